@@ -20,6 +20,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("replica", 1),
     ("projections", 1),
     ("nemesis-net", 1),
+    ("private-net", 1),
     ("checker", 1),
     ("transactions", 1),
     ("workload", 2),

@@ -11,12 +11,17 @@ use std::time::Duration;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeId(pub u16);
 
+impl NodeId {
+    /// The host of all clients, written `clients`. It can be the end of a [`Link`], and is no member of a cluster.
+    pub const CLIENTS: NodeId = NodeId(u16::MAX);
+}
+
 /// A set of nodes. It is ordered, so equal sets are written alike.
 pub type Nodes = BTreeSet<NodeId>;
 
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "n{}", self.0)
+        if *self == NodeId::CLIENTS { f.write_str("clients") } else { write!(f, "n{}", self.0) }
     }
 }
 
@@ -41,6 +46,7 @@ impl FromStr for NodeId {
         text.strip_prefix('n')
             .and_then(|number| number.parse().ok())
             .map(NodeId)
+            .or((text == "clients").then_some(NodeId::CLIENTS))
             .ok_or_else(|| Malformed::new(text, "a node such as \"n2\""))
     }
 }
@@ -58,6 +64,11 @@ impl Link {
     /// The link from `from` to `to`.
     pub fn new(from: NodeId, to: NodeId) -> Link {
         Link { from, to }
+    }
+
+    /// Whether one of its ends is the host of the clients.
+    pub fn has_clients(self) -> bool {
+        self.from == NodeId::CLIENTS || self.to == NodeId::CLIENTS
     }
 
     /// The other direction.

@@ -20,14 +20,14 @@ use std::time::Duration;
 
 use strum::{IntoStaticStr, VariantArray};
 
-use rand::SeedableRng;
 use rand::seq::SliceRandom;
+use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::aim::Aim;
 use crate::fault::kind::{Kind, Kinds};
 use crate::fault::{Fault, LinkConditions};
-use crate::ids::Time;
+use crate::ids::{NodeId, Time};
 use crate::schedule::random::RandomFaults;
 use crate::span::Wait;
 
@@ -231,6 +231,28 @@ impl Schedule {
             }
         }
         self
+    }
+
+    /// Adds what only single packets show to random conditions of links. The first ones are the simulator's most
+    /// telling ones, and half of the others are drawn as there. Deterministic.
+    #[must_use]
+    pub fn on_packets(mut self, seed: u64) -> Schedule {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        for step in self.steps.iter_mut().filter(|step| step.aim.kind() == Kind::Packets) {
+            if step.aim == Aim::telling_on_connections() {
+                step.aim = Aim::telling(Kind::Packets);
+            } else if rng.random() {
+                step.aim = Aim::random(Kind::Packets, Kind::Packets.needs_nodes(), &mut rng);
+            }
+        }
+        self
+    }
+
+    /// Whether one of its faults affects a link of the [clients](NodeId::CLIENTS).
+    pub fn names_clients(&self) -> bool {
+        self.steps
+            .iter()
+            .any(|step| matches!(&step.aim, Aim::Exactly(fault) if fault.nodes().contains(&NodeId::CLIENTS)))
     }
 
     /// The conditions of links in its listed faults.

@@ -35,6 +35,9 @@ use args::{Command, Harness};
 
 fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();
+    if let Some(code) = private_net::helper(&arguments) {
+        return code;
+    }
     let called = arguments.first().map(Path::new).and_then(Path::file_name);
     match called.and_then(OsStr::to_str) {
         Some("raft-node") => return raft_node::main_from(arguments),

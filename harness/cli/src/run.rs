@@ -3,7 +3,7 @@
 mod describe;
 mod trial;
 
-use std::io::IsTerminal as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,10 +32,14 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>) -> Result<Exit, Refusal> {
     build_server.check()?;
     let seeds = args.seeds.as_deref().map(seeds).transpose()?;
     let check = args.check;
-    let (plan, left_out) = plan(args, argv)?;
+    let (mut plan, left_out) = plan(args, argv)?;
     #[cfg(not(feature = "full"))]
     if let Some(server) = crate::parts::server(&plan) {
         return Err(crate::parts::build_and_continue(server));
+    }
+    // Before the first thread.
+    if let Some(note) = plan.enter_network().map_err(|error| refusal(&error))? {
+        let _ = writeln!(std::io::stderr(), "note: {note}");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -134,8 +138,7 @@ impl Runs {
         let screen = Arc::new(Screen::new(plan.time_limit));
         let result = self.runtime.block_on(runner::run(plan, screen.clone(), self.cancel.clone()));
         screen.end();
-        let result = result
-            .map_err(|error| if error.is_users() { Refusal::wrong(&error) } else { Refusal::broken(&error) });
+        let result = result.map_err(|error| refusal(&error));
         let outcome = match &result {
             Ok(report) => Outcome::of(report.verdict, report.reason.as_deref()),
             Err(refusal) => Outcome::Unknown(refusal.why().to_owned()),
@@ -143,6 +146,10 @@ impl Runs {
         let page = result.as_ref().ok().map(|report| report.folder.join("report.html"));
         (result, Case { name, took: began.elapsed(), outcome, page })
     }
+}
+
+fn refusal(error: &runner::Error) -> Refusal {
+    if error.is_users() { Refusal::wrong(error) } else { Refusal::broken(error) }
 }
 
 /// The plan for one seed of a series, with a command line that repeats this run.
@@ -220,6 +227,8 @@ fn plan(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Kinds), Refusal> 
         settings: args.settings.into_iter().collect(),
         link_delay: Duration::from_millis(args.link_delay),
         toxiproxy: args.toxiproxy,
+        network: args.network.map(Into::into),
+        capture: args.capture,
         direct: false,
         cores: None,
         strict: common.strict,
@@ -289,6 +298,7 @@ mod tests {
         std::fs::write(folder.join("schedule.toml"), "").unwrap();
         for flags in [
             "--nemesis kill",
+            "--nemesis packets --network private --capture",
             "--system etcd --bin /bin/true --nemesis kill,pause --interval 1,1s --concurrency 60 --time-limit 40s",
             "--nemesis all --nodes 5 --workload bank --rate 12.5 --bug skip-read-quorum --disk lossy --link-delay 7",
             "--system postgres --isolation repeatable-read --expect serializable --stay-open 9 --bin /bin/true --nemesis kill",

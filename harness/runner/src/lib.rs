@@ -44,6 +44,6 @@ pub use cluster::leaders::LeaderChange;
 pub use error::Error;
 pub use etcd::bench;
 pub use execute::run;
-pub use plan::{Disk, Keep, Plan, Reads};
+pub use plan::{Disk, Keep, NetworkKind, Plan, Reads};
 pub use progress::{Live, Phase, Progress, Silent};
 pub use report::{Check, Failings, FaultReport, KeptData, Program, Report, Standing};

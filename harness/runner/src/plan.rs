@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use strum::IntoStaticStr;
+use strum::{EnumString, IntoStaticStr};
 
 use nemesis::{Kinds, NodeId, Rhythm, Schedule};
 use nemesis_net::Cores;
@@ -58,6 +58,10 @@ pub struct Plan {
     pub link_delay: Duration,
     /// The URL of a Toxiproxy server that carries out the faults of links; by default the harness does.
     pub toxiproxy: Option<String>,
+    /// What connects the nodes; if none, [`Plan::enter_network`] decides, or else there are proxies.
+    pub network: Option<NetworkKind>,
+    /// Whether all packets are written to a file.
+    pub capture: bool,
     /// Whether nodes are connected without proxies, for benchmarks. Then no link can be cut.
     pub direct: bool,
     /// The cores that all nodes share, for benchmarks; by default all.
@@ -70,6 +74,23 @@ pub struct Plan {
     pub out: PathBuf,
     /// The command line, to record it and to repeat the run.
     pub argv: Vec<String>,
+}
+
+/// What connects the nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, EnumString)]
+#[strum(serialize_all = "kebab-case")]
+pub enum NetworkKind {
+    /// All nodes are on loopback, and each link is a TCP proxy.
+    Proxy,
+    /// Each node has a host of its own, and all packets pass a switch.
+    Private,
+}
+
+impl NetworkKind {
+    /// The name in flags and records.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
 }
 
 /// What happens to unsynced writes when a node is killed.
@@ -157,6 +178,8 @@ impl Default for Plan {
             settings: BTreeMap::new(),
             link_delay: Duration::ZERO,
             toxiproxy: None,
+            network: None,
+            capture: false,
             direct: false,
             cores: None,
             strict: false,
@@ -176,6 +199,11 @@ impl Plan {
     /// The number of client slots.
     pub fn concurrency(&self) -> usize {
         self.concurrency.unwrap_or(2 * usize::from(self.nodes))
+    }
+
+    /// Whether the nodes are in a private network.
+    pub fn is_private(&self) -> bool {
+        self.network == Some(NetworkKind::Private)
     }
 
     /// All kinds of fault in this run, from the schedule or chosen at random.

@@ -16,7 +16,7 @@ use workload::sql::Terms;
 use workload::store::{InvalidResponse, Reply, Request};
 
 use crate::plan::{Plan, Reads};
-use crate::system::addresses::Endpoints;
+use crate::system::addresses::{Endpoints, Ports};
 
 #[doc(hidden)]
 pub use crate::system::{PROTOCOLS, named};
@@ -29,6 +29,11 @@ pub trait Protocol: Send + Sync {
     /// The workloads that it supports.
     fn workloads(&self) -> &'static [workload::Name] {
         &workload::Name::STORED
+    }
+
+    /// The ports at which its servers usually listen.
+    fn ports(&self) -> Ports {
+        Ports::starting_at(7000)
     }
 
     /// Whether clients can read a node's own state, which may be old.
@@ -57,6 +62,12 @@ pub trait Protocol: Send + Sync {
     /// What a client has sent for this op, for people; empty if the op says it all.
     fn sent(&self, _op: &WitnessOp, _plan: &Plan) -> Vec<String> {
         Vec::new()
+    }
+
+    /// What the nodes do not agree on at the moment, for systems whose copies catch up later. The final reads wait
+    /// until there is nothing. Nodes that do not answer are left out.
+    fn divergence<'a>(&'a self, _nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Option<String>> {
+        ready(None).boxed()
     }
 
     /// Compares the nodes' data at the end of a run, and describes the first difference. Only for systems whose

@@ -7,8 +7,7 @@
 //! * [`ports`] reserves ports, so that concurrent runs do not collide;
 //! * [`cores`] restricts threads and nodes to some cores, for benchmarks.
 //!
-//! This is the only crate of the workspace that may use `unsafe`, and only for code between `fork` and
-//! `exec`.
+//! It uses `unsafe` only for code between `fork` and `exec`. Faults of single packets are in the crate `private-net`.
 
 pub mod cores;
 mod group;

@@ -1,8 +1,8 @@
 //! Link conditions: delay, loss, duplicates, reordering; and what else happens to TCP connections.
 //!
-//! The simulator's messages are packets, which may be lost, repeated and reordered. The connections of real
-//! processes show none of that: TCP sends lost packets again and restores the order. A loss appears to programs
-//! as a delay of everything behind it. But connections can be slow, deliver data in small pieces, and break.
+//! The simulator's messages and the packets of a private network may be lost, repeated and reordered. Proxies carry
+//! connections, which show none of that: TCP sends lost packets again and restores the order, so a loss appears as a
+//! delay of everything behind it. But connections can be slow, deliver data in small pieces, and break.
 
 use std::fmt;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use runner::{Keep, Reads};
+use runner::{Keep, NetworkKind, Reads};
 use terminal::build_server::BuildServer;
 use transactions::Isolation;
 
@@ -15,6 +15,7 @@ use crate::common::Common;
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness run --workload register --nemesis partition,kill --time-limit 60"
 )]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) common: Common,
@@ -72,6 +73,14 @@ pub(crate) struct RunArgs {
         value_parser = clap::value_parser!(u64).range(..=10_000))]
     pub(crate) link_delay: u64,
 
+    /// What connects the nodes [default: private if the system or its faults call for it]
+    #[arg(long, value_name = "NETWORK", value_enum)]
+    pub(crate) network: Option<NetworkArg>,
+
+    /// Write all packets to traffic.pcapng in the folder of the run, with the faults as comments, for Wireshark
+    #[arg(long)]
+    pub(crate) capture: bool,
+
     /// Let a Toxiproxy server on this machine carry out the faults of links, such as `http://127.0.0.1:8474`
     /// [default: harness does it itself]
     #[arg(long, value_name = "URL")]
@@ -119,6 +128,24 @@ pub(crate) enum DiskArg {
     Real,
     /// They are lost, as in a power failure; for raft and event-store only
     Lossy,
+}
+
+/// What connects the nodes.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum NetworkArg {
+    /// Each node has an address of its own, and faults affect single packets; needs user namespaces
+    Private,
+    /// All nodes are on loopback, and each link is a TCP proxy
+    Proxy,
+}
+
+impl From<NetworkArg> for NetworkKind {
+    fn from(network: NetworkArg) -> NetworkKind {
+        match network {
+            NetworkArg::Private => NetworkKind::Private,
+            NetworkArg::Proxy => NetworkKind::Proxy,
+        }
+    }
 }
 
 /// Which state a read returns.

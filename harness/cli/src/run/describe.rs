@@ -61,6 +61,7 @@ fn conditions(plan: &Plan, left_out: &Kinds) -> String {
     let bugs = if plan.bugs.is_empty() { String::new() } else { format!(", with {}", plan.bugs.join(", ")) };
     let disk = if plan.disk == Disk::Lossy { ", lossy disks" } else { "" };
     let reads = if plan.reads == Reads::Local { ", local reads" } else { "" };
+    let network = if plan.is_private() { " in a private network" } else { "" };
     let first_ends = plan.rhythm.calm + plan.rhythm.on;
     let too_short = if plan.schedule.is_none() && !plan.nemesis.is_empty() && plan.time_limit < first_ends {
         format!(
@@ -77,7 +78,7 @@ fn conditions(plan: &Plan, left_out: &Kinds) -> String {
     };
     let expected = plan.expect.map_or_else(String::new, |level| format!(", checked for {level}"));
     format!(
-        "{} on {}{disk}{reads}{bugs}; {}{level}{expected} with {} for {} s; faults: {}\n{}{too_short}",
+        "{} on {}{network}{disk}{reads}{bugs}; {}{level}{expected} with {} for {} s; faults: {}\n{}{too_short}",
         plan.system,
         count(plan.nodes.into(), "node"),
         plan.workload,

@@ -58,6 +58,11 @@ impl Arguments {
                 "--schedule: `{name}` is a condition of the connections of real processes; use harness run"
             )));
         }
+        if schedule.as_ref().is_some_and(Schedule::names_clients) {
+            return Err(Refusal::wrong(
+                "--schedule: the links of `clients` have faults only with real processes; use harness run",
+            ));
+        }
         let (kinds, left_out) = match &schedule {
             Some(schedule) => (schedule.kinds(), Kinds::default()),
             None => common.kinds(&available_faults(system))?,

@@ -25,26 +25,23 @@ impl Cluster {
     pub(super) fn mend_in_order(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         // Otherwise a link has the connections that a node opened, on which it may also hear the other one.
         if self.system.links() != Links::PerPair {
-            return self.mend_at_once(links);
+            return self.network.mend(links);
         }
-        let ends = links.iter().flat_map(|link| [link.from, link.to]).collect();
+        let ends = links
+            .iter()
+            .flat_map(|link| [link.from, link.to])
+            .filter(|end| *end != NodeId::CLIENTS)
+            .collect();
         let running = self.states(&ends)?.into_iter().filter(|process| !process.still());
         let running = running.map(|process| process.node).collect();
         let statuses = self.wait_for(self.probes.statuses_within(running, PATIENCE));
         let (first, last) = in_order(links, &statuses);
-        let mut counts = self.mend_at_once(&first)?;
+        let mut counts = self.network.mend(&first)?;
         if !last.is_empty() {
             sleep(FOLLOWERS_FIRST);
-            counts.extend(self.mend_at_once(&last)?);
+            counts.extend(self.network.mend(&last)?);
         }
         Ok(counts)
-    }
-
-    fn mend_at_once(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
-        match &mut self.toxiproxy {
-            Some(toxiproxy) => toxiproxy.mend(&self.network, links),
-            None => self.network.mend(links),
-        }
     }
 }
 

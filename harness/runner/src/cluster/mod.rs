@@ -1,7 +1,6 @@
 //! The nodes of a run: starts, kills, pauses, disconnects and stops them.
 //!
-//! Faults act on a cluster. It holds its ports for the whole run, so that a restarted node finds its own again.
-//! All processes end when the cluster is dropped or the harness ends.
+//! Faults act on a cluster. All processes end when the cluster is dropped or the harness ends.
 
 mod clocks;
 mod disks;
@@ -9,12 +8,12 @@ pub(crate) mod faketime;
 pub(crate) mod leaders;
 pub(crate) mod membership;
 mod mending;
+mod network;
 mod node_slots;
 pub mod probe;
 pub(crate) mod programs;
 mod start;
 mod target;
-mod toxiproxy;
 pub(crate) mod usage;
 
 use std::collections::BTreeMap;
@@ -29,15 +28,15 @@ use std::time::{Duration, Instant};
 use itertools::Itertools as _;
 use nemesis::{NodeId, Nodes, ProcessExit, ProcessState};
 use nemesis_net::process::describe;
-use nemesis_net::{Launch, Network, Port, Process, Supervisor};
+use nemesis_net::{Launch, LaunchError, Process};
 use tokio::runtime::Handle;
 
 use crate::cluster::clocks::{Clocks, Folders};
 use crate::cluster::disks::Disks;
 use crate::cluster::faketime::Faketime;
 use crate::cluster::membership::Membership;
+use crate::cluster::network::Network;
 use crate::cluster::node_slots::NodeSlots;
-use crate::cluster::toxiproxy::Toxiproxy;
 use crate::probe::Probes;
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
@@ -58,11 +57,10 @@ pub struct Cluster {
     /// Replaces members, if the system can do that.
     pub(crate) membership: Option<&'static dyn Membership>,
     pub(crate) runtime: Handle,
-    supervisor: Supervisor,
-    network: Network,
-    /// Carries out the faults of links instead, if the user has such a server.
-    toxiproxy: Option<Toxiproxy>,
     members: BTreeMap<NodeId, Member>,
+    network: Box<dyn Network>,
+    /// What the network had to report when the cluster was stopped.
+    pub(crate) network_notes: Vec<String>,
     probes: Probes,
     /// Reports on nodes that had ended by themselves before a fault killed or stopped them.
     unexpected_exits: Vec<String>,
@@ -97,8 +95,15 @@ struct Member {
     endpoints: Endpoints,
     /// None before the start, and while a fault keeps the node down.
     process: Option<Process>,
-    /// Reserved as long as the cluster exists.
-    _ports: Vec<Port>,
+}
+
+impl Member {
+    /// Starts its process, and returns the id.
+    fn start(&mut self, node: NodeId, network: &dyn Network) -> Result<u32, LaunchError> {
+        let pid = self.process.insert(network.spawn(node, self.launch.clone())?).pid();
+        network.announce(node, pid); // before the next one is started: it may connect at once
+        Ok(pid)
+    }
 }
 
 impl Cluster {
@@ -142,12 +147,17 @@ impl Cluster {
     /// Other reasons why a history without a contradiction proves nothing, such as a member that could not
     /// join.
     pub fn doubts(&self) -> Vec<String> {
-        self.slots.doubts().iter().cloned().chain(self.breakdown().map(str::to_owned)).collect()
+        self.slots.doubts().iter().cloned().chain(self.breakdown()).collect()
     }
 
-    /// Why the links are not disturbed any more, if a Toxiproxy server was to do it and has ended.
-    pub(crate) fn breakdown(&self) -> Option<&str> {
-        self.toxiproxy.as_ref().and_then(Toxiproxy::breakdown)
+    /// Why the links are not disturbed any more, if so.
+    pub(crate) fn breakdown(&self) -> Option<String> {
+        self.network.breakdown()
+    }
+
+    /// Adds a line to the record of the traffic, if there is one.
+    pub(crate) fn comment(&self, line: &str) {
+        self.network.comment(line);
     }
 
     /// How much unsynced data was lost in kills, in one sentence; none without lossy disks.
@@ -214,9 +224,7 @@ impl Cluster {
                 });
             }
         });
-        if let Some(toxiproxy) = &mut self.toxiproxy {
-            self.runtime.block_on(toxiproxy.close());
-        }
+        self.network_notes = self.network.close();
     }
 
     /// The node's address for the other nodes.
@@ -261,13 +269,8 @@ impl Cluster {
     /// Starts a process of this node, and returns its id.
     pub(crate) fn spawn(&mut self, node: NodeId) -> io::Result<u32> {
         self.forget_disk_errors(node);
-        let supervisor = self.supervisor.clone();
-        let member = self.member(node)?;
-        let process = supervisor.spawn(member.launch.clone()).map_err(io::Error::other)?;
-        let pid = process.pid();
-        member.process = Some(process);
-        self.network.owns(node, pid); // before the next one is started: it may connect at once
-        Ok(pid)
+        let member = self.members.get_mut(&node).ok_or_else(|| unknown(node))?;
+        member.start(node, &*self.network).map_err(io::Error::other)
     }
 
     /// Whether this node has no running process.
@@ -284,8 +287,7 @@ impl Cluster {
     }
 
     fn member(&mut self, node: NodeId) -> io::Result<&mut Member> {
-        let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("there is no {node}"));
-        self.members.get_mut(&node).ok_or_else(unknown)
+        self.members.get_mut(&node).ok_or_else(|| unknown(node))
     }
 
     /// The folder of each of these nodes through which its clocks and its disk are made to fail.
@@ -324,6 +326,10 @@ impl Cluster {
             tracing::warn!(?nodes, "restarted, but not all of them answer");
         }
     }
+}
+
+fn unknown(node: NodeId) -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, format!("there is no {node}"))
 }
 
 /// The first and the last lines of a file. Programs print the reason why they end before a stack trace or a

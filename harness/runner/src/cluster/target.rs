@@ -17,10 +17,7 @@ use super::{Cluster, RESTART, STOP};
 /// These calls block, so they must not come from a thread of the async runtime.
 impl Target for Cluster {
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
-        match &mut self.toxiproxy {
-            Some(toxiproxy) => toxiproxy.sever(&self.network, links, how),
-            None => self.network.sever(links, how),
-        }
+        self.network.sever(links, how)
     }
 
     fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
@@ -28,22 +25,15 @@ impl Target for Cluster {
     }
 
     fn weather(&mut self, links: &BTreeSet<Link>, conditions: LinkConditions) -> io::Result<()> {
-        match &mut self.toxiproxy {
-            Some(toxiproxy) => toxiproxy.disturb(&self.network, links, &conditions),
-            None => self.network.disturb(links, &conditions),
-        }
+        self.network.disturb(links, &conditions)
     }
 
-    /// Connections do not show what happens to single packets.
-    fn clear_up(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
-        Ok(BTreeMap::new())
+    fn clear_up(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
+        self.network.packets(links)
     }
 
     fn disturbed(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
-        match &mut self.toxiproxy {
-            Some(toxiproxy) => toxiproxy.calm(&self.network, links),
-            None => self.network.calm(links),
-        }
+        self.network.calm(links)
     }
 
     fn kill(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>> {

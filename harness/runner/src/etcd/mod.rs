@@ -38,7 +38,7 @@ use workload::store::{InvalidResponse, Reply, Request};
 use crate::grpc::{PUT, RANGE, TXN};
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
-use crate::system::addresses::Endpoints;
+use crate::system::addresses::{Endpoints, Ports};
 
 /// The errors after which an op certainly did not happen, in etcd's words. The node checked the request and
 /// refused it, or knew no leader for it, before anything could take effect.
@@ -72,6 +72,10 @@ pub struct Etcd;
 impl Protocol for Etcd {
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         Box::new(Client { node: channel(endpoints.client), reads })
+    }
+
+    fn ports(&self) -> Ports {
+        Ports::starting_at(2379)
     }
 
     fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

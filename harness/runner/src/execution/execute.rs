@@ -5,6 +5,7 @@
 //! clients and faults are active              until the time limit
 //! heal all faults ─ wait until each serves   with a deadline: TCP and elections need a moment
 //! clients continue for half a second         only a later write shows that the system works again
+//! wait until the nodes agree                 with a deadline: replicas need a moment
 //! read every key once more                   some workloads: kill all nodes, start them, read again
 //! stop all nodes ─ check the history
 //! ```
@@ -15,7 +16,7 @@
 //! itself must [be able to show a violation](checker::proof). Otherwise a history without a contradiction is
 //! *unknown*, with the reason, and so is one of a workload without a checker. A contradiction is *invalid*
 //! whatever else went wrong. So are a response with data that no client wrote, and nodes that hold different
-//! data at the same revision at the end.
+//! data at the same revision at the end, or that all serve and never agree.
 //!
 //! If one kind of fault had no effect and others had, the verdict stays as it is, and the report names that
 //! kind.
@@ -63,6 +64,9 @@ const PREPARATION: Duration = Duration::from_secs(30);
 const RECOVERY: Duration = Duration::from_secs(30);
 /// How long clients continue after the heal.
 const AFTER_HEAL: Duration = Duration::from_millis(500);
+/// How long the nodes may take to agree, and how often they are compared meanwhile.
+const AGREEMENT: Duration = Duration::from_secs(30);
+const COMPARE_EVERY: Duration = Duration::from_millis(100);
 /// How long the final reads may take.
 const FINAL_READS: Duration = Duration::from_mins(1);
 /// How often the progress is reported.
@@ -190,6 +194,7 @@ impl Run {
         self.report.notes.extend(cluster.losses());
         self.progress.phase(Phase::Stopping);
         block_in_place(|| cluster.stop());
+        self.report.notes.append(&mut cluster.network_notes);
         record.binary = binary.await.expect("reading a file does not panic");
         record.write(&self.plan, &self.folder)
     }
@@ -272,15 +277,41 @@ impl Run {
             drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
         }
 
+        self.await_agreement(&cluster).await;
         self.progress.phase(Phase::FinalReads);
         self.read_all(&mut drive).await?;
         if outlive_all_nodes && !self.system.loses_data() && !self.ending.interrupted {
             restart_all(&mut cluster, recorder)?;
             self.recover(&mut cluster, recorder).await?;
+            self.await_agreement(&cluster).await;
             self.read_all(&mut drive).await?;
         }
-        self.report.failings.disagreement = protocol.disagreement(&cluster.addresses()).await;
+        if self.report.failings.disagreement.is_none() {
+            self.report.failings.disagreement = protocol.disagreement(&cluster.addresses()).await;
+        }
         Ok(cluster)
+    }
+
+    /// Waits until the nodes agree: a final read at a replica that is behind would look like a lost write.
+    async fn await_agreement(&mut self, cluster: &Cluster) {
+        let (nodes, deadline) = (cluster.addresses(), Instant::now() + AGREEMENT);
+        // Nodes that have not recovered need not agree, and the report names them already.
+        if nodes.len() == 1 || !self.report.failings.stuck.is_empty() {
+            return;
+        }
+        let protocol = self.system.protocol();
+        while let Some(Some(difference)) = self.cancel.run_until_cancelled(protocol.divergence(&nodes)).await
+        {
+            if Instant::now() >= deadline {
+                let seconds = AGREEMENT.as_secs();
+                let finding = format!(
+                    "the nodes still differ after {seconds} s without faults and clients: {difference}"
+                );
+                self.report.failings.disagreement = Some(finding);
+                return;
+            }
+            tokio::time::sleep(COMPARE_EVERY).await;
+        }
     }
 
     /// The final reads.

@@ -216,8 +216,8 @@ impl Player {
         let evidence = fault.heal(&mut self.cluster).map_err(|source| failed(fault, name, source))?;
         let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
         let effect = match self.cluster.breakdown() {
-            Some(_) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
-                Effect::NotObserved("nothing is known of it, since the Toxiproxy server ended".to_owned())
+            Some(why) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
+                Effect::NotObserved(format!("nothing is known of it: {why}"))
             }
             _ => effect_of(fault, &active.evidence, &evidence, met),
         };
@@ -248,6 +248,7 @@ impl Player {
     }
 
     fn report(&self, line: &str) {
+        self.cluster.comment(line);
         self.progress.fault(self.recorder.time().since(Time::default()), line);
     }
 }

@@ -10,7 +10,7 @@ use workload::{Isolation, PATIENCE};
 use crate::cluster::{Cluster, Started};
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::plan::Plan;
+use crate::plan::{NetworkKind, Plan};
 use crate::system::programs::find_program_of;
 
 /// What is known of the nodes so far.
@@ -28,6 +28,13 @@ impl RunRecord {
     /// Replaces the record.
     pub(super) fn write(&self, plan: &Plan, folder: &Folder) -> Result<(), Error> {
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        let (network, why) = match plan.network {
+            None => (NetworkKind::Proxy, "the default"),
+            Some(NetworkKind::Proxy) => (NetworkKind::Proxy, "asked for, or the machine allows no other"),
+            Some(NetworkKind::Private) => {
+                (NetworkKind::Private, "asked for, or better for this system and these faults")
+            }
+        };
         let run = json!({
             "harness": env!("CARGO_PKG_VERSION"),
             "argv": plan.argv,
@@ -50,7 +57,7 @@ impl RunRecord {
             "isolation": plan.isolation.name(),
             "expect": plan.expect.map(Isolation::name),
             "settings": plan.settings,
-            "network": { "chosen": "proxy", "why": "the only network so far" },
+            "network": { "chosen": network.as_str(), "why": why },
             "link_delay_s": plan.link_delay.as_secs_f64(),
             "toxiproxy": plan.toxiproxy,
             "machine": {

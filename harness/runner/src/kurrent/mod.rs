@@ -40,7 +40,7 @@ use workload::store::InvalidResponse;
 use crate::etcd::{channel, root, was_sent};
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
-use crate::system::addresses::Endpoints;
+use crate::system::addresses::{Endpoints, Ports};
 use read_models::ReadModels;
 
 pub use system::EventStore;
@@ -80,6 +80,10 @@ impl Protocol for Kurrent {
 
     fn workloads(&self) -> &'static [workload::Name] {
         self.workloads
+    }
+
+    fn ports(&self) -> Ports {
+        Ports { peer: 1112, ..Ports::starting_at(2113) }
     }
 
     fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

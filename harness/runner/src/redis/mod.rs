@@ -7,6 +7,7 @@ pub mod bench;
 pub mod cache;
 mod kept;
 mod probe;
+mod replicas;
 pub(crate) mod resp;
 pub mod system;
 
@@ -26,13 +27,13 @@ use workload::redis::{Answer, Dialect, REDIRECTIONS, Reply, is_definite, moved};
 
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
-use crate::system::addresses::Endpoints;
+use crate::system::addresses::{Endpoints, Ports};
 use kept::Kept;
 
 pub use workload::redis::DEFINITE;
 
-/// The name of the primary and its replicas in Sentinel.
-pub(crate) const MAIN: &str = "main";
+/// Those of Redis, of the bus of Redis Cluster, and of Sentinel.
+const PORTS: Ports = Ports { client: 6379, peer: 16379, metrics: 26379 };
 
 /// The protocol of Redis, RESP2, with the commands of one dialect.
 pub struct Redis(pub Dialect);
@@ -47,8 +48,16 @@ impl Protocol for Redis {
         self.0.workloads()
     }
 
+    fn ports(&self) -> Ports {
+        PORTS
+    }
+
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
         Arc::new(probe::Probe { node, redis: endpoints.client, sentinel: endpoints.metrics })
+    }
+
+    fn divergence<'a>(&'a self, nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Option<String>> {
+        replicas::divergence(nodes).boxed()
     }
 }
 
@@ -198,8 +207,12 @@ impl Connection {
         for words in [&multi[..], &role, words, &exec] {
             resp::send(&mut self.stream, words).await?;
         }
+        // A node of a cluster redirects the read when it is queued, and `EXEC` then only says that it has failed.
+        let mut refusal = None;
         for _queued in 0..3 {
-            resp::receive(&mut self.stream, &mut self.read).await?;
+            if let error @ Answer::Error(_) = resp::receive(&mut self.stream, &mut self.read).await? {
+                refusal.get_or_insert(error);
+            }
         }
         match resp::receive(&mut self.stream, &mut self.read).await? {
             Answer::Reply(Reply::List(both)) => match <[Reply; 2]>::try_from(both) {
@@ -208,7 +221,7 @@ impl Connection {
                 }
                 _ => Ok(Answer::Error("READONLY this is a replica".to_owned())),
             },
-            other => Ok(other),
+            other => Ok(refusal.unwrap_or(other)),
         }
     }
 }

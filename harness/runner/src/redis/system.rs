@@ -5,7 +5,7 @@
 //! never got, and until it learns of the successor it answers reads with overwritten values. So the verdict on
 //! a run with several nodes and faults is rightly *invalid*.
 //!
-//! All nodes know each other by the addresses that they announce, which are those of the proxies. A node
+//! All nodes know each other by the addresses that they announce: their own, or those of their proxies. A node
 //! consists of two programs, so a shell starts them. Both programs rewrite their configuration files, and use
 //! those again after a restart.
 
@@ -22,13 +22,15 @@ use crate::cluster::faketime;
 use crate::error::Error;
 use crate::plan::Plan;
 use crate::protocol::Protocol;
-use crate::redis::MAIN;
 use crate::system::addresses::{ClusterMap, Links};
 use crate::system::interface::{System, refuses_bugs_and_lossy_disks};
 use crate::system::programs::{found, needs_program};
 
 /// The name of the program. It is Redis and Sentinel.
 const PROGRAM: &str = "redis-server";
+
+/// The name of the primary and its replicas in Sentinel.
+const MAIN: &str = "main";
 
 /// Starts both programs. Its first argument is the program.
 const BOTH: &str = "\
@@ -130,7 +132,7 @@ impl System for Redis {
 /// The configuration file of Redis. The first node starts as the primary.
 fn redis(node: NodeId, map: &ClusterMap, plan: &Plan) -> String {
     let client = map.nodes[&node].client;
-    let mut out = format!("bind {}\nport {}\n", client.ip(), client.port());
+    let mut out = format!("bind {}\nport {}\nprotected-mode no\n", client.ip(), client.port());
     if map.nodes.len() > 1 {
         let own = map.advertised(node);
         let _ = writeln!(out, "replica-announce-ip {}\nreplica-announce-port {}", own.ip(), own.port());

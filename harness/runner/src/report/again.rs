@@ -73,6 +73,12 @@ pub fn flags(plan: &Plan) -> String {
     if !plan.link_delay.is_zero() {
         let _ = write!(flags, " --link-delay {}", plan.link_delay.as_millis());
     }
+    if let Some(network) = plan.network {
+        let _ = write!(flags, " --network {}", network.as_str());
+    }
+    if plan.capture {
+        flags.push_str(" --capture");
+    }
     if let Some(url) = &plan.toxiproxy {
         let _ = write!(flags, " --toxiproxy {}", quote(url));
     }

@@ -8,6 +8,7 @@
 //! * `results.json`: the verdict, its evidence, and figures;
 //! * `report.html`: the same as a page for a browser;
 //! * `certificate.json`: an order of the ops that explains a valid history;
+//! * `hosts`, `traffic.pcapng`: the addresses in a private network, and with `--capture` its packets;
 //! * `nodes/<node>/`: the output of each node, and its data if the run was not valid.
 //!
 //! `OUT/latest` links to the newest.
@@ -104,10 +105,12 @@ impl Folder {
     pub fn drop_data(&self) -> Result<(), Error> {
         let nodes = self.path.join("nodes");
         for node in fs::read_dir(&nodes).map_err(Error::file(&nodes))? {
-            let data = node.map_err(Error::file(&nodes))?.path().join("data");
-            match fs::remove_dir_all(&data) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                other => other.map_err(Error::file(&data))?,
+            let node = node.map_err(Error::file(&nodes))?.path();
+            for data in ["data", "tmp"].map(|name| node.join(name)) {
+                match fs::remove_dir_all(&data) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    other => other.map_err(Error::file(&data))?,
+                }
             }
         }
         Ok(())

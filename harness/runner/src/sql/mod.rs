@@ -7,6 +7,7 @@
 //! Some transactions stay open until many others have committed: databases forget what they know of old transactions, and
 //! may forget too early.
 
+mod copies;
 mod dialect;
 mod lists;
 #[cfg(feature = "mysql")]
@@ -21,10 +22,11 @@ mod transaction;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use checker::{Standing, WitnessOp};
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use history::{Asked, Operation as _, Txn};
 use nemesis::NodeId;
 use serde_json::Value;
@@ -40,7 +42,7 @@ use self::transaction::{Stop, Transaction};
 use crate::plan::{Plan, Reads};
 use crate::probe::PROBE_TIMEOUT;
 use crate::protocol::{self, ClientError, NodeStatus, PendingOp, Protocol};
-use crate::system::addresses::Endpoints;
+use crate::system::addresses::{Endpoints, Ports};
 
 /// The workloads, the most telling one first.
 const WORKLOADS: [Name; 8] = [
@@ -53,6 +55,9 @@ const WORKLOADS: [Name; 8] = [
     Name::Bank,
     Name::Lock,
 ];
+
+/// How long a node may take to read all of its rows.
+const READ_ALL: Duration = Duration::from_secs(10);
 
 /// The protocol of a SQL database.
 pub(crate) struct Sql {
@@ -106,6 +111,13 @@ impl Protocol for Sql {
         (self.dialect == Dialect::MySql && !cfg!(feature = "mysql")).then_some("mysql")
     }
 
+    fn ports(&self) -> Ports {
+        match self.dialect {
+            Dialect::Postgres => Ports::starting_at(5432),
+            Dialect::MySql => Ports { peer: 4567, ..Ports::starting_at(3306) },
+        }
+    }
+
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
         Arc::new(Probe { node, dialect: self.dialect, address: endpoints.client, login: self.login.clone() })
     }
@@ -120,6 +132,14 @@ impl Protocol for Sql {
             }
             _ => Vec::new(),
         }
+    }
+
+    fn divergence<'a>(&'a self, nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Option<String>> {
+        let all = nodes.iter().map(async |(node, address)| {
+            let rows = async { copies::rows(&mut *open(self.dialect, *address, &self.login).await?).await };
+            Some((*node, timeout(READ_ALL, rows).await.ok()?.ok()?))
+        });
+        join_all(all).map(|all| copies::difference(&all.into_iter().flatten().collect::<Vec<_>>())).boxed()
     }
 
     /// Creates the tables.
@@ -215,13 +235,21 @@ struct Probe {
 }
 
 impl Probe {
-    /// The version of the server, if a client can log in.
+    /// The version of the server, if a client can log in and work.
     async fn version(&self) -> Result<String, Failure> {
         let connected = async {
             match self.dialect {
                 Dialect::Postgres => Ok(Connection::open(self.address, &self.login).await?.version),
                 Dialect::MySql => {
                     let mut session = open(self.dialect, self.address, &self.login).await?;
+                    // A node of Galera lets clients log in before it has caught up with the others.
+                    let galera =
+                        session.run("SHOW STATUS LIKE 'wsrep_local_state_comment'").await.unwrap_or_default();
+                    if let Some(state) =
+                        galera.rows.into_iter().flatten().flatten().nth(1).filter(|state| state != "Synced")
+                    {
+                        return Err(Failure::Lost(format!("the state of Galera is {state}")));
+                    }
                     let answer = session.run("SELECT VERSION()").await?;
                     Ok(answer.rows.into_iter().flatten().flatten().next().unwrap_or_default())
                 }

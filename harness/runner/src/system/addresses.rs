@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use itertools::Itertools as _;
 use nemesis::{Link, NodeId};
 
 /// The addresses of a cluster: all that a node needs to find the others.
@@ -13,8 +14,8 @@ pub struct ClusterMap {
     pub token: String,
     /// The addresses of every node.
     pub nodes: BTreeMap<NodeId, Endpoints>,
-    /// The address at which `from` reaches `to`: the proxy of that link. With [`Links::PerDestination`] it is
-    /// the same for all nodes that connect to `to`.
+    /// The address at which `from` reaches `to`: the proxy of that link, if there are proxies. With
+    /// [`Links::PerDestination`] it is the same for all nodes that connect to `to`.
     pub dial: BTreeMap<Link, SocketAddr>,
     /// The address at which all nodes reach the second port of each node, if [it has
     /// one](super::System::has_second_port).
@@ -22,6 +23,14 @@ pub struct ClusterMap {
 }
 
 impl ClusterMap {
+    /// Each link, with the address at which its target listens.
+    pub(crate) fn direct_links(&self) -> impl Iterator<Item = (Link, SocketAddr)> {
+        self.nodes
+            .keys()
+            .permutations(2)
+            .map(|pair| (Link::new(*pair[0], *pair[1]), self.nodes[pair[1]].peer))
+    }
+
     /// The address by which all nodes know this one, with [`Links::PerDestination`].
     pub fn advertised(&self, node: NodeId) -> SocketAddr {
         // A single node has no proxy, because no other node connects to it.
@@ -35,7 +44,7 @@ impl ClusterMap {
 pub struct Endpoints {
     /// For clients.
     pub client: SocketAddr,
-    /// For the other nodes, through the proxies.
+    /// For the other nodes.
     pub peer: SocketAddr,
     /// For metrics and health.
     pub metrics: SocketAddr,
@@ -63,6 +72,24 @@ impl Endpoints {
     /// How many bytes the node had written and not synced, now or when it ended. Only a lossy disk counts them.
     pub fn unsynced(&self) -> Option<u64> {
         std::fs::read_to_string(self.data().join(".unsynced")).ok()?.trim().parse().ok()
+    }
+}
+
+/// The ports of the [`Endpoints`] in a private network, where all nodes have the same.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Ports {
+    /// For clients.
+    pub client: u16,
+    /// For the other nodes.
+    pub peer: u16,
+    /// For metrics and health, or for a second program.
+    pub metrics: u16,
+}
+
+impl Ports {
+    /// This port for clients, and the next two.
+    pub(crate) const fn starting_at(client: u16) -> Ports {
+        Ports { client, peer: client + 1, metrics: client + 2 }
     }
 }
 

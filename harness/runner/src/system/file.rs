@@ -22,7 +22,7 @@ use super::addresses::Links;
 use super::placeholders::{self, Where};
 use super::programs::is_installed;
 use crate::error::Error;
-use crate::plan::MOST_NODES;
+use crate::plan::{MOST_NODES, NetworkKind};
 use crate::sql::Login;
 use crate::system::protocols::PROTOCOLS;
 
@@ -43,6 +43,12 @@ pub struct SystemFile {
     pub ready: Option<Ready>,
     /// How each member is written in `{members}` and `{peers}`.
     pub member: String,
+    /// The network that it needs. With proxies, it can have either.
+    pub network: NetworkKind,
+    /// The port for clients in a private network, if not the usual one of the protocol.
+    pub port: Option<u16>,
+    /// The same for the other nodes.
+    pub peer_port: Option<u16>,
     /// Whether nodes use the same port for clients and for each other.
     pub one_port: bool,
     /// Whether a killed node loses its data.
@@ -87,7 +93,7 @@ const POSSIBLE: [Kind; 6] =
     [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Packets, Kind::Restart, Kind::Clock];
 
 /// All keys of a system file.
-const KEYS: [&str; 16] = [
+const KEYS: [&str; 19] = [
     "client",
     "database",
     "environment",
@@ -95,9 +101,12 @@ const KEYS: [&str; 16] = [
     "forgets",
     "member",
     "name",
+    "network",
     "nodes",
     "one-port",
     "password",
+    "peer-port",
+    "port",
     "primary",
     "protocol",
     "ready",
@@ -116,6 +125,9 @@ struct Document {
     setup: Option<Spanned<Vec<String>>>,
     ready: Option<Spanned<ReadyEntry>>,
     member: Option<Spanned<String>>,
+    network: Option<Spanned<String>>,
+    port: Option<Spanned<i64>>,
+    peer_port: Option<Spanned<i64>>,
     user: Option<Spanned<String>>,
     password: Option<Spanned<String>>,
     database: Option<Spanned<String>>,
@@ -223,6 +235,7 @@ impl SystemFile {
         let protocol = reader.protocol(&document.protocol, document.client)?;
         let login = reader.login(&protocol, [document.user, document.password, document.database])?;
         let usual_nodes = if login.is_some() { 1 } else { 3 };
+        let network = document.network.map_or(Ok(NetworkKind::Proxy), |name| reader.network(&name))?;
         Ok(SystemFile {
             name,
             login,
@@ -234,6 +247,9 @@ impl SystemFile {
                 Some(member) => reader.text(member, Where::Client)?,
                 None => "{address}".to_owned(),
             },
+            network,
+            port: document.port.map(|port| reader.port(&port, network)).transpose()?,
+            peer_port: document.peer_port.map(|port| reader.port(&port, network)).transpose()?,
             one_port: document.one_port,
             forgets: document.forgets,
             nodes: document.nodes.map_or(Ok(usual_nodes), |nodes| reader.nodes(&nodes))?,
@@ -350,6 +366,23 @@ impl Reader<'_> {
         }
     }
 
+    fn network(&self, name: &Spanned<String>) -> Result<NetworkKind, String> {
+        let unknown = |_| {
+            self.bad(name.span(), format!("unknown network `{}` (known: private, proxy)", name.get_ref()))
+        };
+        name.get_ref().parse().map_err(unknown)
+    }
+
+    fn port(&self, port: &Spanned<i64>, network: NetworkKind) -> Result<u16, String> {
+        match (u16::try_from(*port.get_ref()), network) {
+            (_, NetworkKind::Proxy) => {
+                Err(self.bad(port.span(), "a fixed port needs `network = \"private\"`"))
+            }
+            (Ok(port @ 1..), _) => Ok(port),
+            _ => Err(self.bad(port.span(), "a port is a number from 1 to 65535")),
+        }
+    }
+
     fn nodes(&self, nodes: &Spanned<u16>) -> Result<u16, String> {
         if (1..=MOST_NODES).contains(nodes.get_ref()) {
             Ok(*nodes.get_ref())
@@ -411,6 +444,9 @@ mod tests {
     fn errors_name_the_line_and_the_nearest_match() {
         for (more, said) in [
             ("strt = 1", "line 4: unknown key `strt`; did you mean `start`? (known: client, "),
+            ("network = \"own\"", "line 4: unknown network `own` (known: private, proxy)"),
+            ("port = 80", "line 4: a fixed port needs `network = "),
+            ("port = 0\nnetwork = \"private\"", "line 4: a port is a number from 1"),
             ("nodes = 99", "line 4: a cluster has 1 to 15 nodes"),
             ("nodes = \"3\"", "line 4: "),
             ("ready = \"udp\"", "line 4: `udp` is neither `tcp`, nor"),

@@ -12,7 +12,7 @@ use nemesis_net::Launch;
 use crate::error::Error;
 use crate::plan::{Disk, Plan};
 use crate::protocol::{Probe, Protocol};
-use crate::system::addresses::{ClusterMap, Endpoints, Links, url};
+use crate::system::addresses::{ClusterMap, Endpoints, Links, Ports, url};
 
 /// How many clients there are for transactions: with few, hardly any overlap.
 const TRANSACTION_CLIENTS: usize = 12;
@@ -60,6 +60,16 @@ pub trait System: Send + Sync {
     /// Whether the user described it in a file. Then it is wrong input if it does not start.
     fn is_user_defined(&self) -> bool {
         false
+    }
+
+    /// Whether each node needs an address of its own.
+    fn needs_private_network(&self) -> bool {
+        false
+    }
+
+    /// The ports of its nodes in a private network.
+    fn ports(&self) -> Ports {
+        self.protocol().ports()
     }
 
     /// Whether nodes use the same port for clients and for each other.

@@ -49,7 +49,7 @@ impl Places {
     pub(super) fn of_node(node: NodeId, map: &ClusterMap, links: Links, member: &str) -> Places {
         let endpoints = &map.nodes[&node];
         let Places(mut places) = Places::of_client(node, endpoints.client);
-        // Other nodes are reached through the proxies.
+        // Other nodes are reached through the proxies, if there are any.
         let reached = |other: NodeId| match links {
             Links::PerDestination => map.advertised(other),
             Links::PerPair => {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use nemesis::{Schedule, ids};
+use nemesis::ids;
 use workload::Isolation;
 
 use crate::cluster::Cluster;
@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::folder::Folder;
 use crate::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
 use crate::system::interface::System;
+use crate::system::network_choice;
 use crate::system::programs::is_file;
 use crate::system::user_defined::Own;
 use crate::{etcd, kurrent, redis, sql};
@@ -108,15 +109,8 @@ impl Plan {
             && self.time_limit > LONGEST_CHANCE
         {
             format!("random faults for {:?}: the longest such run is {LONGEST_CHANCE:?}", self.time_limit)
-        } else if let Some(hidden) = self
-            .schedule
-            .iter()
-            .flat_map(Schedule::link_conditions)
-            .find(|conditions| conditions.is_fine_on_connections())
-        {
-            format!(
-                "--schedule: packets ({hidden}): in a run, connections do not show it, since TCP restores the order"
-            )
+        } else if let Some(why) = network_choice::conflict(self, &*system) {
+            why
         } else if let Some(name) = self.settings.keys().find(|name| !self.has_node_of(name)) {
             let nodes = itertools::join(ids::cluster(self.nodes), " ");
             format!("--set {name}: there is no such node; the nodes are {nodes}")
@@ -152,7 +146,7 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{Kind, Kinds, NodeId, Rhythm};
+    use nemesis::{Kind, Kinds, NodeId, Rhythm, Schedule};
 
     use super::*;
 
@@ -210,12 +204,12 @@ mod tests {
                  conditions = {{ {conditions} }}"
             );
             let schedule = Some(Schedule::parse(&text, &nemesis::cluster(3)).unwrap());
-            Plan { schedule, ..Plan::default() }
+            Plan { schedule, network: Some(crate::NetworkKind::Proxy), ..Plan::default() }
         };
         assert!(conditions("duplicate = 5, delay = \"5ms\"").check().is_ok());
         assert_eq!(
             refused(conditions("duplicate = 5")),
-            "--schedule: packets (duplicate 5%): in a run, connections do not show it, since TCP restores the order"
+            "--schedule: packets (duplicate 5%) needs a private network, so it cannot be combined with --network proxy"
         );
         let power = refused(chance("kill,power", 1));
         assert!(

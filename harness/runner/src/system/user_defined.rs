@@ -7,7 +7,7 @@ use std::sync::Arc;
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
 
-use super::addresses::{ClusterMap, Endpoints, Links};
+use super::addresses::{ClusterMap, Endpoints, Links, Ports};
 use super::file::{Speaks, SystemFile};
 use super::interface::{System, refuses_bugs_and_lossy_disks};
 use super::placeholders::Places;
@@ -17,7 +17,7 @@ use crate::cluster::faketime;
 use crate::cluster::programs::Programs;
 use crate::command::Command;
 use crate::error::Error;
-use crate::plan::Plan;
+use crate::plan::{NetworkKind, Plan};
 use crate::protocol::{Probe, Protocol};
 use crate::sql::Sql;
 
@@ -104,6 +104,19 @@ impl System for Own {
 
     fn links(&self) -> Links {
         self.file.links()
+    }
+
+    fn needs_private_network(&self) -> bool {
+        self.file.network == NetworkKind::Private
+    }
+
+    fn ports(&self) -> Ports {
+        let usual = self.protocol.ports();
+        Ports {
+            client: self.file.port.unwrap_or(usual.client),
+            peer: self.file.peer_port.unwrap_or(usual.peer),
+            ..usual
+        }
     }
 
     fn one_port(&self) -> bool {

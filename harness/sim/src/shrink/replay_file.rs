@@ -211,13 +211,17 @@ impl ReplayFile {
         check_settings(&self.settings).map_err(ReplayError::Invalid)?;
         let (system, _) = self.name()?;
         let bugs = system.bugs(&self.bugs)?;
+        let schedule = Schedule::parse(&self.schedule.join("\n"), &cluster(self.nodes))?;
+        if schedule.names_clients() {
+            return Err(ReplayError::Invalid("`schedule`: only links between nodes"));
+        }
         Ok(RunConfig {
             seed: self.seed,
             nodes: self.nodes,
             concurrency: self.concurrency,
             time_limit: Duration::from_nanos(self.time_limit),
             settings: self.settings.clone(),
-            schedule: Schedule::parse(&self.schedule.join("\n"), &cluster(self.nodes))?,
+            schedule,
             bugs,
             power_cut: None,
         })

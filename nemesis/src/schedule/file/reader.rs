@@ -148,12 +148,12 @@ impl Reader<'_> {
         let weather = self.conditions(entry.conditions.as_ref().ok_or_else(|| missing("conditions"))?)?;
         let links = entry.links.as_ref().ok_or_else(|| missing("links"))?;
         let place = links.span();
-        if self.nodes.len() < 2 {
-            return Err(self.error(&place, "a single node has no links"));
-        }
         Ok(match links.get_ref() {
             RoleOrList::List(names) => {
                 Aim::Exactly(Fault::Packets { links: self.links(names, &place)?, weather })
+            }
+            RoleOrList::Role(_) if self.nodes.len() < 2 => {
+                return Err(self.error(&place, "a single node has no links"));
             }
             RoleOrList::Role(role) => {
                 let route = role.parse::<Route>().map_err(|error| self.error(&place, error.to_string()))?;
@@ -196,7 +196,12 @@ impl Reader<'_> {
             RoleOrList::List(names) if names.is_empty() => {
                 Err(self.error(&field.span(), "the list of nodes is empty"))
             }
-            RoleOrList::List(names) => Ok(Who::These(self.known(names, &field.span())?)),
+            RoleOrList::List(names) => match self.known(names, &field.span())? {
+                nodes if nodes.contains(&NodeId::CLIENTS) => {
+                    Err(self.error(&field.span(), "only `partition` and `packets` can name the clients"))
+                }
+                nodes => Ok(Who::These(nodes)),
+            },
             RoleOrList::Role(role) => {
                 let found = Who::ROLES.into_iter().find(|who| who.to_string() == *role);
                 found.ok_or_else(|| {
@@ -216,7 +221,7 @@ impl Reader<'_> {
     }
 
     fn present(&self, nodes: &Nodes, place: &Range<usize>) -> Result<(), BadSchedule> {
-        match nodes.difference(self.nodes).next() {
+        match nodes.difference(self.nodes).find(|node| **node != NodeId::CLIENTS) {
             None => Ok(()),
             Some(unknown) => {
                 Err(self.error(place, format!("there is no {unknown}; the nodes are {}", list(self.nodes))))

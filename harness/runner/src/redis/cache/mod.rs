@@ -19,7 +19,7 @@ use super::Redis;
 use crate::error::Error;
 use crate::plan::{Disk, Plan, Reads};
 use crate::protocol::{self, Protocol};
-use crate::system::addresses::{ClusterMap, Endpoints};
+use crate::system::addresses::{ClusterMap, Endpoints, Ports};
 use crate::system::bundled;
 use crate::system::interface::System;
 
@@ -119,6 +119,10 @@ impl Protocol for Nodes {
 
     fn workloads(&self) -> &'static [workload::Name] {
         Dialect::Cache.workloads()
+    }
+
+    fn ports(&self) -> Ports {
+        super::PORTS
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

@@ -131,7 +131,7 @@ impl Toxiproxy {
     }
 
     /// Removes its proxies from the server, if that answers in time.
-    pub(super) async fn close(&mut self) {
+    async fn close(&mut self) {
         let names = std::mem::take(&mut self.proxies);
         remove(self.client.clone(), names).await;
     }
@@ -296,7 +296,7 @@ impl Toxiproxy {
     }
 }
 
-/// A run that fails does not close it. Then its runtime is about to end, so the proxies are removed on another one.
+/// The runtime of a run that has failed is about to end, so the proxies are removed on another one.
 impl Drop for Toxiproxy {
     fn drop(&mut self) {
         let names = std::mem::take(&mut self.proxies);

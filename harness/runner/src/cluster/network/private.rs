@@ -1,0 +1,116 @@
+//! Nodes on hosts of their own, in a private network.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever, ids};
+use nemesis_net::{Launch, LaunchError, Process, Supervisor};
+use private_net::{HELPER, Settings, address, on_host};
+
+use super::Network;
+use crate::error::Error;
+use crate::folder::Folder;
+use crate::plan::Plan;
+use crate::system::addresses::{ClusterMap, Endpoints};
+use crate::system::interface::System;
+
+/// The file of `--capture` in the folder of a run.
+const CAPTURE: &str = "traffic.pcapng";
+
+pub(super) struct Private {
+    network: private_net::Network,
+    /// A supervisor in the network of each host, and the folder for the host's files.
+    hosts: BTreeMap<NodeId, (Supervisor, PathBuf)>,
+    capture: Option<PathBuf>,
+}
+
+impl Private {
+    /// Opens the network, and writes all addresses to `map`.
+    pub(super) fn open(
+        system: &dyn System,
+        plan: &Plan,
+        folder: &Folder,
+        map: &mut ClusterMap,
+    ) -> Result<Private, Error> {
+        let failed = |source| Error::Machine { what: "the private network", source };
+        let (nodes, ports) = (ids::cluster(plan.nodes), system.ports());
+        let capture = plan.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
+        let settings = Settings { delay: plan.link_delay, seed: plan.seed, capture };
+        let network = private_net::Network::open(&nodes, folder.path(), settings).map_err(failed)?;
+        let mut hosts = BTreeMap::new();
+        for node in nodes {
+            let (at, folder) = (|port| SocketAddr::from((address(node), port)), folder.node(node)?);
+            let supervisor = network.within(node, || Supervisor::start_on(plan.cores)).map_err(failed)??;
+            hosts.insert(node, (supervisor, folder.clone()));
+            let peer = at(if system.one_port() { ports.client } else { ports.peer });
+            map.nodes.insert(
+                node,
+                Endpoints { client: at(ports.client), peer, metrics: at(ports.metrics), folder },
+            );
+        }
+        map.dial = map.direct_links().collect();
+        Ok(Private { network, hosts, capture: plan.capture.then(|| folder.file(CAPTURE)) })
+    }
+}
+
+impl Network for Private {
+    fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError> {
+        let (supervisor, folder) = &self.hosts[&node];
+        let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
+        supervisor.spawn(Launch {
+            arguments: [on_host(node, folder, &launch.program, name), launch.arguments].concat(),
+            program: "/proc/self/exe".into(),
+            name: Some(HELPER.into()),
+            // No program on a host is root.
+            refuses_root: false,
+            ..launch
+        })
+    }
+
+    fn listening(&self, node: NodeId) -> BTreeSet<SocketAddr> {
+        self.network.listening(node).unwrap_or_default()
+    }
+
+    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+        self.network.sever(links, how)
+    }
+
+    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        self.network.mend(links)
+    }
+
+    fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()> {
+        self.network.disturb(links, conditions)
+    }
+
+    fn packets(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
+        Ok(self.network.disturbed(links)?.into_iter().map(|(link, counts)| (link, counts.packets)).collect())
+    }
+
+    fn calm(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
+        let disturbed = self.network.disturbed(links)?;
+        self.network.calm(links)?;
+        Ok(disturbed.into_iter().map(|(link, counts)| (link, counts.connections)).collect())
+    }
+
+    fn comment(&self, line: &str) {
+        self.network.comment(line);
+    }
+
+    fn breakdown(&self) -> Option<String> {
+        self.network.failure().map(|why| format!("the switch of the private network stopped: {why}"))
+    }
+
+    fn close(&mut self) -> Vec<String> {
+        let lost = Some(self.network.overflows()).filter(|lost| *lost > 0).map(|lost| {
+            format!("{lost} packets were lost without a fault: the buffers of the switch were full (sysctl net.core.rmem_max)")
+        });
+        let capture = self.capture.take().map(|path| match self.network.finish_capture() {
+            Ok(()) => format!("traffic: {}", path.display()),
+            Err(why) => format!("traffic: {} is not complete: {why}", path.display()),
+        });
+        lost.into_iter().chain(capture).collect()
+    }
+}

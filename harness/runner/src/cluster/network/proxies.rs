@@ -1,0 +1,115 @@
+//! Nodes on loopback, with a proxy for each link.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+
+use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, Sever, ids};
+use nemesis_net::{Launch, LaunchError, Port, Process, Supervisor};
+
+use super::Network;
+use super::toxiproxy::Toxiproxy;
+use crate::error::Error;
+use crate::folder::Folder;
+use crate::plan::Plan;
+use crate::system::addresses::{ClusterMap, Endpoints, Links};
+use crate::system::interface::System;
+
+pub(super) struct Proxies {
+    supervisor: Supervisor,
+    own: nemesis_net::Network,
+    /// Carries out the faults instead, if the user has such a server.
+    toxiproxy: Option<Toxiproxy>,
+    /// Reserved for the whole run, so that a restarted node finds its own again.
+    _ports: Vec<Port>,
+}
+
+impl Proxies {
+    /// Opens the proxies, and writes all addresses to `map`.
+    pub(super) async fn open(
+        system: &dyn System,
+        plan: &Plan,
+        folder: &Folder,
+        map: &mut ClusterMap,
+    ) -> Result<Proxies, Error> {
+        let mut ports = Vec::new();
+        let mut reserve = || match Port::reserve() {
+            Ok(port) => Ok(ports.push_mut(port).address()),
+            Err(source) => Err(Error::Machine { what: "a free port on loopback", source }),
+        };
+        for node in ids::cluster(plan.nodes) {
+            let client = reserve()?;
+            let peer = if system.one_port() { client } else { reserve()? };
+            map.nodes
+                .insert(node, Endpoints { client, peer, metrics: reserve()?, folder: folder.node(node)? });
+        }
+        let mut links: Vec<(Link, SocketAddr)> = map.direct_links().collect();
+        let each = |port: fn(&Endpoints) -> SocketAddr| {
+            map.nodes.iter().map(|(node, own)| (*node, port(own))).collect()
+        };
+        let mut own = match system.links() {
+            _ if plan.direct => nemesis_net::Network::open([]).await?,
+            Links::PerPair => nemesis_net::Network::open(links.iter().copied()).await?,
+            Links::PerDestination => nemesis_net::Network::open_shared(&each(|node| node.peer)).await?,
+        };
+        map.dial = links.iter().map(|(link, peer)| (*link, own.entrance(*link).unwrap_or(*peer))).collect();
+        if system.has_second_port(plan) && !plan.direct {
+            map.second_ports = own.open_more(&each(|node| node.metrics)).await?;
+            links.extend(map.dial.keys().map(|link| (*link, map.nodes[&link.to].metrics)));
+        }
+        own.lengthen(plan.link_delay);
+        own.seed(plan.seed);
+        let toxiproxy = match &plan.toxiproxy {
+            Some(url) if !plan.direct => Some(Toxiproxy::open(url, &map.token, &own, links).await?),
+            _ => None,
+        };
+        Ok(Proxies { supervisor: Supervisor::start_on(plan.cores)?, own, toxiproxy, _ports: ports })
+    }
+}
+
+impl Network for Proxies {
+    fn spawn(&self, _: NodeId, launch: Launch) -> Result<Process, LaunchError> {
+        self.supervisor.spawn(launch)
+    }
+
+    fn announce(&self, node: NodeId, pid: u32) {
+        self.own.owns(node, pid);
+    }
+
+    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+        match &mut self.toxiproxy {
+            Some(toxiproxy) => toxiproxy.sever(&self.own, links, how),
+            None => self.own.sever(links, how),
+        }
+    }
+
+    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        match &mut self.toxiproxy {
+            Some(toxiproxy) => toxiproxy.mend(&self.own, links),
+            None => self.own.mend(links),
+        }
+    }
+
+    fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()> {
+        match &mut self.toxiproxy {
+            Some(toxiproxy) => toxiproxy.disturb(&self.own, links, conditions),
+            None => self.own.disturb(links, conditions),
+        }
+    }
+
+    fn calm(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
+        match &mut self.toxiproxy {
+            Some(toxiproxy) => toxiproxy.calm(&self.own, links),
+            None => self.own.calm(links),
+        }
+    }
+
+    fn breakdown(&self) -> Option<String> {
+        self.toxiproxy.as_ref()?.breakdown().map(str::to_owned)
+    }
+
+    fn close(&mut self) -> Vec<String> {
+        self.toxiproxy = None;
+        Vec::new()
+    }
+}

@@ -1,0 +1,79 @@
+//! Which network a plan gets.
+//!
+//! Proxies work on every machine, and leave the nodes within reach of other programs. So a plan gets the private
+//! network only if it needs one, or if its faults are more exact there.
+
+use std::io::ErrorKind;
+
+use nemesis::{Kind, Schedule};
+
+use super::addresses::Links;
+use super::interface::System;
+use super::programs::refuses_missing_program;
+use crate::error::Error;
+use crate::plan::{NetworkKind, Plan};
+
+/// The part of a plan that is not possible with proxies.
+fn needs_private(plan: &Plan, system: &dyn System) -> Option<String> {
+    let mut conditions = plan.schedule.iter().flat_map(Schedule::link_conditions);
+    if system.needs_private_network() {
+        Some(system.name().to_owned())
+    } else if plan.capture {
+        Some("--capture".to_owned())
+    } else if plan.schedule.as_ref().is_some_and(Schedule::names_clients) {
+        Some("--schedule: a fault between clients and nodes".to_owned())
+    } else if let Some(hidden) = conditions.find(|conditions| conditions.is_fine_on_connections()) {
+        Some(format!("--schedule: packets ({hidden})"))
+    } else {
+        plan.is_private().then(|| "--network private".to_owned())
+    }
+}
+
+/// Proxies only imitate the faults of packets, and at a shared address they must find out who has connected. But the
+/// programs of a system file may rely on loopback.
+fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
+    let has = |kind| plan.faults().as_slice().contains(&kind);
+    let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && !system.is_user_defined();
+    is_free && (has(Kind::Packets) || has(Kind::Partition) && system.links() == Links::PerDestination)
+}
+
+/// Why no network fits the plan.
+pub(super) fn conflict(plan: &Plan, system: &dyn System) -> Option<String> {
+    let flag = match plan.network {
+        Some(NetworkKind::Proxy) => "--network proxy",
+        _ if plan.toxiproxy.is_some() => "--toxiproxy",
+        _ => return None,
+    };
+    Some(format!(
+        "{} needs a private network, so it cannot be combined with {flag}",
+        needs_private(plan, system)?
+    ))
+}
+
+impl Plan {
+    /// Decides on the [network](Plan::network), and for a private one [moves this process](private_net::enter) there.
+    /// Returns why proxies are used instead, if this machine allows no better.
+    pub fn enter_network(&mut self) -> Result<Option<String>, Error> {
+        let system = self.check()?;
+        let needs = needs_private(self, &*system);
+        if needs.is_none() && !prefers_private(self, &*system) {
+            return Ok(None);
+        }
+        refuses_missing_program(self)?;
+        let (network, note) = match (private_net::enter(), needs) {
+            (Ok(()), _) => (NetworkKind::Private, None),
+            (Err(source), _) if source.kind() != ErrorKind::Unsupported => {
+                return Err(Error::Machine { what: "the private network", source });
+            }
+            (Err(why), Some(what)) => {
+                return Err(Error::Plan(format!("{what} needs a private network, and {why}")));
+            }
+            (Err(why), None) => (
+                NetworkKind::Proxy,
+                Some(format!("proxies take the place of a private network, since {why}")),
+            ),
+        };
+        self.network = Some(network);
+        Ok(note)
+    }
+}

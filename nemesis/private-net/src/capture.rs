@@ -1,0 +1,112 @@
+//! Records frames in the format pcapng, each when it arrives or is dropped.
+//!
+//! The format has comments only on frames. So a comment on the run gets a frame of its own, which no host sees.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write as _};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use nemesis::NodeId;
+
+use crate::addresses::address;
+
+/// After so many bytes, only comments are recorded.
+const LIMIT: usize = 512 << 20;
+
+const SECTION: u32 = 0x0A0D_0D0A;
+const INTERFACE: u32 = 1;
+const NAMES: u32 = 4;
+const PACKET: u32 = 6;
+
+/// An Ethernet header with the type for local experiments.
+const COMMENT_FRAME: [u8; 14] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x88, 0xb5];
+
+/// A file that is being written. After an error, nothing more is.
+pub(crate) struct Capture {
+    file: io::Result<BufWriter<File>>,
+    bytes: usize,
+}
+
+impl Capture {
+    pub(crate) fn new(file: File, hosts: &[NodeId]) -> Capture {
+        let mut capture = Capture { file: Ok(BufWriter::with_capacity(256 << 10, file)), bytes: 0 };
+        // The mark of the byte order, version 1.0, and an unknown length.
+        capture.block(SECTION, &[0x1A2B_3C4D, 1, u32::MAX, u32::MAX], &[], []);
+        // Ethernet, and whole frames.
+        capture.block(INTERFACE, &[1, 0], &[], []);
+        let name = |host: &NodeId| [&address(*host).octets(), format!("{host}\0").as_bytes()].concat();
+        let names: Vec<Vec<u8>> = hosts.iter().map(name).collect();
+        capture.block(NAMES, &[], &[], names.iter().map(Vec::as_slice));
+        capture
+    }
+
+    pub(crate) fn frame(&mut self, frame: &[u8], comment: Option<&str>) {
+        if self.bytes < LIMIT {
+            self.packet(frame, comment);
+        }
+    }
+
+    pub(crate) fn comment(&mut self, comment: &str) {
+        self.packet(&[&COMMENT_FRAME, comment.as_bytes()].concat(), Some(comment));
+        self.write(BufWriter::flush);
+    }
+
+    /// Ends the file. The error says why it is not complete.
+    pub(crate) fn finish(self) -> io::Result<()> {
+        self.file?.flush()?;
+        if self.bytes >= LIMIT {
+            return Err(io::Error::other(format!("it has only the first {} MiB", LIMIT >> 20)));
+        }
+        Ok(())
+    }
+
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the time is written in halves, and frames are short"
+    )]
+    fn packet(&mut self, frame: &[u8], comment: Option<&str>) {
+        let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
+        let (interface, length) = (0, frame.len() as u32);
+        self.block(
+            PACKET,
+            &[interface, (time >> 32) as u32, time as u32, length, length],
+            frame,
+            comment.map(str::as_bytes),
+        );
+    }
+
+    /// Writes a block. Its `records` have the code 1: that of comments, and of names for IPv4 addresses.
+    fn block<'a>(
+        &mut self,
+        kind: u32,
+        fields: &[u32],
+        data: &[u8],
+        records: impl IntoIterator<Item = &'a [u8]>,
+    ) {
+        let mut block: Vec<u8> =
+            [kind, 0].iter().chain(fields).flat_map(|field| field.to_le_bytes()).collect();
+        let mut append = |bytes: &[u8]| {
+            block.extend(bytes);
+            block.resize(block.len().next_multiple_of(4), 0);
+        };
+        append(data);
+        for record in records {
+            let length = u16::try_from(record.len()).unwrap_or(u16::MAX);
+            append([1, length].map(u16::to_le_bytes).as_flattened());
+            append(&record[..length.into()]);
+        }
+        append(&[0; 4]); // the end of the records
+        let length = u32::try_from(block.len() + 4).expect("blocks are short").to_le_bytes();
+        block[4..8].copy_from_slice(&length);
+        block.extend(length);
+        self.bytes += block.len();
+        // In one piece: the file of a process that was killed ends with a whole block.
+        self.write(|file| file.write_all(&block));
+    }
+
+    fn write(&mut self, write: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) {
+        if let Ok(Err(error)) = self.file.as_mut().map(write) {
+            self.file = Err(error);
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! The thread that moves frames between the sockets of the hosts and the [`Switch`].
+//!
+//! Frames are sent only under the lock of the state. So when a call that cuts a link returns, none passes any more.
+
+use std::collections::BTreeMap;
+use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
+use std::os::fd::AsFd as _;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nemesis::NodeId;
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, ppoll};
+use socket2::Socket;
+
+use crate::capture::Capture;
+use crate::switch::{Output, Switch};
+use crate::sys;
+
+/// The most frames of one host in a row: it must not keep the others waiting.
+const BATCH: usize = 32;
+/// More than any frame: hosts send 1,500 bytes at most after the Ethernet header.
+const LONGEST_FRAME: usize = 2048;
+
+/// The running switch. Its thread ends when this is dropped.
+pub(crate) struct Forwarder {
+    shared: Arc<Shared>,
+    wake: PipeWriter,
+}
+
+struct Shared {
+    started: Instant,
+    state: Mutex<State>,
+    /// Taken before the state, and held only until then. Otherwise a busy thread would get the state again and again.
+    turn: Mutex<()>,
+}
+
+pub(crate) struct State {
+    pub(crate) switch: Switch,
+    pub(crate) ports: Ports,
+    /// Why the thread has ended.
+    pub(crate) failure: Option<String>,
+}
+
+/// The ports of the switch.
+pub(crate) struct Ports {
+    sockets: Arc<BTreeMap<NodeId, Socket>>,
+    pub(crate) capture: Option<Capture>,
+    overflows: u64,
+}
+
+impl Forwarder {
+    pub(crate) fn start(
+        switch: Switch,
+        sockets: BTreeMap<NodeId, Socket>,
+        capture: Option<Capture>,
+    ) -> io::Result<Forwarder> {
+        let ports = Ports { sockets: Arc::new(sockets), capture, overflows: 0 };
+        let state = Mutex::new(State { switch, ports, failure: None });
+        let shared = Arc::new(Shared { started: Instant::now(), state, turn: Mutex::default() });
+        let (woken, wake) = io::pipe()?;
+        let forwarder = Forwarder { shared: Arc::clone(&shared), wake };
+        thread::Builder::new().name("switch".to_owned()).spawn(move || {
+            let failure = shared.forward(&woken).err();
+            shared.lock().failure = failure.map(|error| error.to_string());
+        })?;
+        Ok(forwarder)
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        self.shared.lock()
+    }
+
+    /// Changes the switch, at the current time.
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Switch, Duration) -> T) -> io::Result<T> {
+        let changed = change(&mut self.lock().switch, self.shared.started.elapsed());
+        // Frames may be due now.
+        (&self.wake).write_all(&[0]).map_err(crate::cannot("reach the switch"))?;
+        Ok(changed)
+    }
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        self.state.lock().expect("the switch does not panic")
+    }
+
+    fn forward(&self, mut woken: &PipeReader) -> io::Result<()> {
+        let sockets = Arc::clone(&self.lock().ports.sockets);
+        let sources = sockets.values().map(Socket::as_fd).chain([woken.as_fd()]);
+        let mut sources: Vec<PollFd<'_>> = sources.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        let is_ready = |source: &PollFd<'_>| source.any() != Some(false);
+        let (mut buffer, mut due) = ([0; LONGEST_FRAME], None::<Duration>);
+        loop {
+            match ppoll(&mut sources, due.map(|due| due.saturating_sub(self.started.elapsed()).into()), None)
+            {
+                Err(Errno::EINTR) => continue,
+                polled => polled?,
+            };
+            if sources.last().is_some_and(is_ready) && woken.read(&mut buffer)? == 0 {
+                return Ok(());
+            }
+            let State { switch, ports, .. } = &mut *self.lock();
+            for ((host, mut socket), _) in sockets.iter().zip(&sources).filter(|(_, source)| is_ready(source))
+            {
+                for _ in 0..BATCH {
+                    match socket.read(&mut buffer) {
+                        Ok(length) => switch.receive(self.started.elapsed(), *host, &buffer[..length], ports),
+                        Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                        Err(error) => return Err(error),
+                    }
+                }
+            }
+            due = switch.advance(self.started.elapsed(), ports);
+        }
+    }
+}
+
+impl Ports {
+    /// How many frames the kernel has had no buffer for.
+    pub(crate) fn overflows(&mut self) -> u64 {
+        self.overflows += self.sockets.values().flat_map(sys::overflows).map(u64::from).sum::<u64>();
+        self.overflows
+    }
+}
+
+impl Output for Ports {
+    fn deliver(&mut self, to: NodeId, frame: &[u8], remark: Option<&str>) {
+        self.overflows += u64::from(self.sockets[&to].send(frame).is_err());
+        if let Some(capture) = &mut self.capture {
+            capture.frame(frame, remark);
+        }
+    }
+
+    fn discard(&mut self, to: NodeId, frame: &[u8], why: &str) {
+        if let Some(capture) = &mut self.capture {
+            capture.frame(frame, Some(&format!("{why}, on its way to {to}")));
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Ethernet frames, and the TCP segments in them (RFC 791, RFC 9293).
+
+/// The length of the Ethernet header: receiver, sender, type.
+pub(crate) const ETHERNET: usize = 14;
+/// The length of an IP or TCP header without options.
+const HEADER: usize = 20;
+
+pub(crate) const IPV4: [u8; 2] = [8, 0];
+pub(crate) const ARP: [u8; 2] = [8, 6];
+const TCP: u8 = 6;
+
+pub(crate) const FIN: u8 = 1;
+pub(crate) const SYN: u8 = 2;
+pub(crate) const RST: u8 = 4;
+pub(crate) const ACK: u8 = 16;
+
+/// The ports of sender and receiver. On one link, they identify a connection.
+pub(crate) type Ports = (u16, u16);
+
+/// A frame with a whole TCP segment.
+#[derive(Clone, Copy)]
+pub(crate) struct Segment<'a> {
+    ethernet: &'a [u8],
+    ip: &'a [u8],
+    tcp: &'a [u8],
+    pub(crate) data: &'a [u8],
+}
+
+impl<'a> Segment<'a> {
+    pub(crate) fn of(frame: &'a [u8]) -> Option<Segment<'a>> {
+        let (ethernet, packet) = frame.split_at_checked(ETHERNET)?;
+        let fixed = packet.get(..HEADER)?;
+        let is_fragment = short(fixed, 6) & 0x3fff != 0;
+        if !ethernet.ends_with(&IPV4) || fixed[9] != TCP || is_fragment {
+            return None;
+        }
+        let (ip, rest) =
+            packet.get(..short(fixed, 2).into())?.split_at_checked(4 * usize::from(fixed[0] & 15))?;
+        let (tcp, data) = rest.split_at_checked(4 * usize::from(rest.get(12)? >> 4))?;
+        (ip.len() >= HEADER && tcp.len() >= HEADER).then_some(Segment { ethernet, ip, tcp, data })
+    }
+
+    pub(crate) fn ports(self) -> Ports {
+        (short(self.tcp, 0), short(self.tcp, 2))
+    }
+
+    /// Whether it has one of these flags.
+    pub(crate) fn has(self, flags: u8) -> bool {
+        self.tcp[13] & flags != 0
+    }
+
+    /// How many sequence numbers it takes. If any, its sender repeats it until it is acknowledged.
+    pub(crate) fn length(self) -> usize {
+        self.data.len() + usize::from(self.has(SYN)) + usize::from(self.has(FIN))
+    }
+
+    /// The sequence number this far into it.
+    fn sequence(self, offset: usize) -> [u8; 4] {
+        let first = u32::from(short(self.tcp, 4)) << 16 | u32::from(short(self.tcp, 6));
+        first.wrapping_add(u32::try_from(offset).expect("packets are short")).to_be_bytes()
+    }
+
+    /// The answer of a host that does not know the connection (RFC 9293, §3.10.7.1). A reset gets none.
+    pub(crate) fn reset(self) -> Option<Vec<u8>> {
+        let Segment { ethernet, ip, tcp, .. } = self;
+        let (sequence, flags) = if self.has(ACK) { (&tcp[8..12], RST) } else { (&[0; 4][..], RST | ACK) };
+        let ethernet = [&ethernet[6..12], &ethernet[..6], &IPV4].concat();
+        let ip = [&[0x45, 0, 0, 0, 0, 0, 0, 0, 64, TCP, 0, 0], &ip[16..20], &ip[12..16]].concat();
+        let tcp = [&tcp[2..4], &tcp[..2], sequence, &self.sequence(self.length()), &[5 << 4, flags], &[0; 6]]
+            .concat();
+        (!self.has(RST)).then(|| Segment { ethernet: &ethernet, ip: &ip, tcp: &tcp, data: &[] }.frame())
+    }
+
+    /// The same data in segments of this size.
+    pub(crate) fn slices(self, size: usize) -> impl Iterator<Item = Vec<u8>> {
+        self.data.chunks(size).zip((0..).step_by(size)).map(move |(data, offset)| {
+            let mut tcp = self.tcp.to_vec();
+            tcp[4..8].copy_from_slice(&self.sequence(offset));
+            if offset + size < self.data.len() {
+                tcp[13] &= !FIN;
+            }
+            Segment { tcp: &tcp, data, ..self }.frame()
+        })
+    }
+
+    /// Joins the parts, and fills in the length and the checksums.
+    fn frame(self) -> Vec<u8> {
+        let (mut ip, mut segment) = (self.ip.to_vec(), [self.tcp, self.data].concat());
+        let length = |bytes: usize| u16::try_from(bytes).expect("packets are short").to_be_bytes();
+        ip[2..4].copy_from_slice(&length(self.ip.len() + segment.len()));
+        let pseudo_header = [&ip[12..20], &[0, TCP], &length(segment.len())].concat();
+        set_checksum(&mut ip, 10, &[]);
+        set_checksum(&mut segment, 16, &pseudo_header);
+        [self.ethernet, &ip, &segment].concat()
+    }
+}
+
+fn short(bytes: &[u8], at: usize) -> u16 {
+    u16::from_be_bytes([bytes[at], bytes[at + 1]])
+}
+
+/// Writes the checksum of `before` and `bytes` at this place (RFC 1071).
+fn set_checksum(bytes: &mut [u8], at: usize, before: &[u8]) {
+    bytes[at..at + 2].fill(0);
+    let sum = before.chunks(2).chain(bytes.chunks(2)).fold(0_u16, |sum, pair| {
+        let (sum, carry) = sum.overflowing_add(u16::from_be_bytes([pair[0], *pair.get(1).unwrap_or(&0)]));
+        sum + u16::from(carry)
+    });
+    bytes[at..at + 2].copy_from_slice(&(!sum).to_be_bytes());
+}

@@ -1,0 +1,190 @@
+//! Starts a program as on a machine of its own: with its own host name, `/etc/hosts`, `/tmp`, shared memory and
+//! process ids, and as an ordinary user.
+//!
+//! ```text
+//! helper          creates the namespaces, and ends as the program did
+//! └ init          process 1 of the host; when it ends, the kernel kills all others there
+//!   └ program     not process 1, which would ignore the signals that it has no handler for
+//! ```
+//!
+//! All three are in one process group, so signals to the group reach the program as without them. Init is killed
+//! with the helper. So no process of a host outlives the helper, not even a daemon.
+
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::io::{self, PipeWriter, Read as _, Write as _};
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode, ExitStatus};
+use std::{env, path};
+
+use nemesis::NodeId;
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::prctl;
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::{ForkResult, getegid, geteuid, sethostname};
+
+use crate::namespaces::become_user;
+use crate::{cannot, sys};
+
+/// The name under which this program [starts another one on a host](on_host).
+pub const HELPER: &str = "private-net-host";
+
+pub(crate) const HOSTS: &str = "/etc/hosts";
+const TMP: &str = "/tmp";
+const SHARED_MEMORY: &str = "/dev/shm";
+
+/// The user and group that root becomes. Some programs need a name for it, and every machine has one.
+const UNPRIVILEGED: u32 = 65_534;
+
+/// The exit code if the program cannot be started: that of wrong arguments in this workspace.
+const NOT_STARTED: u8 = 254;
+
+/// The arguments with which [`HELPER`] starts `program` under this `name`; those of the program follow. The host's
+/// own files are kept in `folder`. The helper must be started [within](crate::Network::within) the host's network.
+pub fn on_host(host: NodeId, folder: &Path, program: &Path, name: &OsStr) -> Vec<OsString> {
+    vec![host.to_string().into(), folder.into(), program.into(), name.into()]
+}
+
+/// The helper.
+pub(crate) fn run(words: &[OsString]) -> io::Result<ExitCode> {
+    let [host, folder, program, name, arguments @ ..] = words else {
+        return Err(io::Error::other("expected a host, a folder, a program and its name"));
+    };
+    create_namespaces()?;
+    sethostname(host).map_err(cannot("set the host name"))?;
+    let folder = Path::new(folder);
+    mount_own_files(folder, &needed(folder, program, arguments))
+        .map_err(cannot("give the host its own files"))?;
+
+    SigSet::all().thread_block()?;
+    let (mut reports, report) = io::pipe()?;
+    if sys::fork()?.is_child() {
+        drop(reports);
+        return init(Command::new(program).arg0(name).args(arguments), report);
+    }
+    drop(report);
+    let (_, of_init) = sys::wait()?;
+    let mut reported = [0; 5];
+    let is_reported = reports.read_exact(&mut reported).is_ok();
+    let [_started, of_program @ ..] = reported;
+    end_like(ExitStatus::from_raw(if is_reported { i32::from_ne_bytes(of_program) } else { of_init }))
+}
+
+/// Takes the steps of [`run`] that a machine may refuse.
+pub(crate) fn trial() -> io::Result<()> {
+    create_namespaces()?;
+    if sys::fork()?.is_child() {
+        return mount_proc();
+    }
+    if sys::wait()?.1 == 0 { Ok(()) } else { Err(io::Error::other("cannot start a host")) }
+}
+
+fn create_namespaces() -> io::Result<()> {
+    let ordinary = |id: u32| if id == 0 { UNPRIVILEGED } else { id };
+    become_user(ordinary(geteuid().as_raw()), ordinary(getegid().as_raw()))?;
+    unshare(
+        CloneFlags::CLONE_NEWNS
+            | CloneFlags::CLONE_NEWPID
+            | CloneFlags::CLONE_NEWUTS
+            | CloneFlags::CLONE_NEWIPC,
+    )
+    .map_err(cannot("create the namespaces of a host"))
+}
+
+/// Process 1. Reports one byte when it has started, and then the wait status of the program.
+#[expect(clippy::print_stderr, reason = "in place of the program's own output")]
+fn init(program: &mut Command, mut report: PipeWriter) -> io::Result<ExitCode> {
+    prctl::set_pdeathsig(Signal::SIGKILL)?;
+    // Fails if the helper has ended before, and no signal will come.
+    report.write_all(&[0])?;
+    mount_proc()?;
+    let ForkResult::Parent { child } = sys::fork()? else {
+        SigSet::all().thread_unblock()?;
+        let error = program.exec();
+        eprintln!("cannot start {}: {error}", program.get_program().display());
+        return Ok(NOT_STARTED.into());
+    };
+    let status = loop {
+        // Orphans become children of init.
+        if let (pid, status) = sys::wait()?
+            && pid == child.as_raw()
+        {
+            break status;
+        }
+    };
+    report.write_all(&status.to_ne_bytes())?;
+    // At SIGTERM a shell ends at once, while the servers that it started still shut down.
+    if SignalFd::with_flags(&Signal::SIGTERM.into(), SfdFlags::SFD_NONBLOCK)?.read_signal()?.is_some() {
+        while sys::wait().is_ok() {}
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn end_like(status: ExitStatus) -> io::Result<ExitCode> {
+    if let Some(Ok(signal)) = status.signal().map(Signal::try_from) {
+        // A core file of the helper would replace that of the program.
+        prctl::set_dumpable(false)?;
+        SigSet::from(signal).thread_unblock()?;
+        sys::end_by(signal as i32);
+    }
+    Ok(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX).into())
+}
+
+/// The paths that the program must find even if they are in the machine's `/tmp`: its folders, the files that its
+/// command names, and the search paths of its environment.
+fn needed(folder: &Path, program: &OsString, arguments: &[OsString]) -> Vec<PathBuf> {
+    let mut paths = vec![folder.to_owned(), ".".into()];
+    for word in arguments.iter().chain([program]) {
+        let value =
+            word.to_str().and_then(|word| word.split_once('=')).map(|(_, value)| PathBuf::from(value));
+        paths.extend([word.into()].into_iter().chain(value).filter(|path| path.is_file()));
+    }
+    for (name, value) in env::vars_os() {
+        if ["PATH", "HOME", "TMPDIR"].iter().any(|end| name.as_encoded_bytes().ends_with(end.as_bytes())) {
+            paths.extend(env::split_paths(&value).filter(|path| path.exists()));
+        }
+    }
+    paths.iter().flat_map(|path| [path::absolute(path), path.canonicalize()]).flatten().collect()
+}
+
+fn mount_own_files(folder: &Path, needed: &[PathBuf]) -> io::Result<()> {
+    let (hosts, tmp) = (folder.join("hosts"), folder.join("tmp"));
+    if Path::new(HOSTS).exists() {
+        if !hosts.exists() {
+            fs::copy(HOSTS, &hosts)?;
+        }
+        bind(&hosts, HOSTS.as_ref())?;
+    }
+    if Path::new(SHARED_MEMORY).exists() && !needed.iter().any(|path| path.starts_with(SHARED_MEMORY)) {
+        mount(Some("tmpfs"), SHARED_MEMORY, Some("tmpfs"), MsFlags::empty(), None::<&str>)?;
+    }
+    if !Path::new(TMP).exists() {
+        return Ok(());
+    }
+    fs::create_dir_all(&tmp)?;
+    let entries = needed.iter().filter_map(|path| path.strip_prefix(TMP).ok()?.iter().next());
+    for entry in entries.filter(|entry| *entry != "..").collect::<BTreeSet<&OsStr>>() {
+        let (outside, inside) = (Path::new(TMP).join(entry), tmp.join(entry));
+        if outside.is_dir() {
+            fs::create_dir_all(&inside)?;
+        } else {
+            File::options().append(true).create(true).open(&inside)?;
+        }
+        bind(&outside, &inside)?;
+    }
+    bind(&tmp, TMP.as_ref())
+}
+
+/// Shows a file or folder in the place of another one.
+pub(crate) fn bind(shown: &Path, place: &Path) -> io::Result<()> {
+    Ok(mount(Some(shown), place, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)?)
+}
+
+fn mount_proc() -> io::Result<()> {
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>).map_err(cannot("mount /proc"))
+}

@@ -1,0 +1,65 @@
+//! A private network: each node has an address of its own, and all packets pass a switch that injects faults.
+//!
+//! It needs no privileges and no other program. It starts no nodes and chooses no faults.
+//!
+//! ```text
+//!  this process       n1            n2            one network namespace each, with an interface `eth0`
+//!  10.77.0.254     10.77.0.1     10.77.0.2
+//!       │              │             │            pairs of virtual Ethernet interfaces
+//!       └──────── the switch ────────┘            one thread, with a packet socket for each host
+//! ```
+//!
+//! A program begins its `main` with [`helper`], calls [`enter`] before it has threads, and can then open one
+//! [`Network`] after the other. Nothing has a name outside the process, so the kernel removes all of it with the
+//! last process that uses it.
+//!
+//! Where to read: `switch` and `wire` decide what happens to each `frame`, and do no I/O. `forward` moves the
+//! frames, and `capture` records them. `namespaces` and `netlink` build the network; `host` starts a program as
+//! on a machine of its own. All `unsafe` code is in `sys`.
+//!
+//! Left out: IPv6 between hosts, and any route to the outside.
+
+mod addresses;
+mod capture;
+mod forward;
+mod frame;
+mod host;
+mod namespaces;
+mod netlink;
+mod network;
+mod switch;
+mod sys;
+mod wire;
+
+use std::ffi::OsString;
+use std::io;
+use std::process::ExitCode;
+
+pub use addresses::address;
+pub use host::{HELPER, on_host};
+pub use namespaces::enter;
+pub use network::{Network, Settings};
+pub use wire::Disturbed;
+
+/// Does the work of a helper process if these arguments of `main` are those of one, and returns its exit code.
+/// Helpers are this very program under another name, since they need a process without threads.
+#[expect(clippy::print_stderr, reason = "the parent of a helper reads its standard error")]
+pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
+    let done = match arguments {
+        [name] if name == namespaces::TRIAL => namespaces::trial().map(|()| ExitCode::SUCCESS),
+        [name, rest @ ..] if name == HELPER => host::run(rest),
+        _ => return None,
+    };
+    Some(done.unwrap_or_else(|error| {
+        eprintln!("{error}");
+        ExitCode::from(u8::MAX)
+    }))
+}
+
+/// For `map_err`: says what could not be done.
+fn cannot<E: Into<io::Error>>(what: &str) -> impl FnOnce(E) -> io::Error {
+    move |error| {
+        let error: io::Error = error.into();
+        io::Error::new(error.kind(), format!("cannot {what}: {error}"))
+    }
+}

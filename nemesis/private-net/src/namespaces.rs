@@ -1,0 +1,182 @@
+//! The namespaces of this process, and the network namespaces of hosts.
+//!
+//! In a user namespace of its own, an ordinary user may create all other kinds. A process cannot leave it again, and
+//! some machines let it enter and then refuse the next step. So a helper process tries all steps first.
+
+use std::fs::{self, File};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{io, panic, thread};
+
+use nemesis::NodeId;
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::unistd::{getegid, geteuid};
+use socket2::Socket;
+
+use crate::addresses::{address, mac, number};
+use crate::netlink::{self, LOOPBACK, Peer};
+use crate::{cannot, host, sys};
+
+/// The name of the helper that tries all steps.
+pub(crate) const TRIAL: &str = "private-net-trial";
+
+/// The index of each host's `eth0`; the ports of the switch follow. Some kernels give low ones to tunnels.
+pub(crate) const ETH0: u16 = 100;
+
+/// The settings that forbid user namespaces: name, the value that forbids, and one that allows.
+const SETTINGS: [(&str, &str, &str); 6] = [
+    ("user.max_user_namespaces", "0", "10000"),
+    ("user.max_net_namespaces", "0", "10000"),
+    ("user.max_mnt_namespaces", "0", "10000"),
+    ("user.max_pid_namespaces", "0", "10000"),
+    ("kernel.unprivileged_userns_clone", "0", "1"),
+    ("kernel.apparmor_restrict_unprivileged_userns", "1", "0"),
+];
+
+static HAS_ENTERED: AtomicBool = AtomicBool::new(false);
+
+/// Moves this process out of the machine's network, for good. It keeps its user, its id and its files. It must not
+/// have other threads yet.
+///
+/// # Errors
+/// [`io::ErrorKind::Unsupported`] if this machine does not allow it. Then the process is as before, and the error
+/// says which setting allows it.
+pub fn enter() -> io::Result<()> {
+    sys::needs_one_thread()?;
+    let trial = Command::new("/proc/self/exe").arg0(TRIAL).output()?;
+    if !trial.status.success() {
+        let said = String::from_utf8_lossy(&trial.stderr);
+        let said = said.lines().next().map_or_else(|| trial.status.to_string(), str::to_owned);
+        let why = format!("this machine does not allow one ({said}); {}", remedy());
+        return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+    }
+    leave_machine_network()?;
+    // Programs would send their requests for other nodes to a proxy that they cannot reach.
+    for name in ["http_proxy", "https_proxy", "all_proxy"] {
+        sys::remove_variable(name)?;
+        sys::remove_variable(&name.to_uppercase())?;
+    }
+    HAS_ENTERED.store(true, Ordering::Relaxed);
+    Ok(())
+}
+
+pub(crate) fn has_entered() -> bool {
+    HAS_ENTERED.load(Ordering::Relaxed)
+}
+
+/// Takes each step that needs a permission or a part of the kernel.
+pub(crate) fn trial() -> io::Result<()> {
+    leave_machine_network()?;
+    let _port = Namespace::current()?.connect(NodeId::CLIENTS, &Namespace::current()?)?;
+    host::trial()
+}
+
+fn remedy() -> String {
+    let value = |name: &str| fs::read_to_string(Path::new("/proc/sys").join(name.replace('.', "/")));
+    let in_container = ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| Path::new(mark).exists());
+    let container = "a container needs `--privileged`, or `--security-opt X=unconfined` for each of seccomp, \
+                     apparmor and systempaths";
+    match SETTINGS.iter().find(|(name, forbids, _)| value(name).is_ok_and(|value| value.trim() == *forbids)) {
+        Some((name, _, allows)) if in_container => {
+            format!("allow it with `sudo sysctl {name}={allows}`; {container}")
+        }
+        Some((name, _, allows)) => format!("allow it with `sudo sysctl {name}={allows}`"),
+        None => format!("the kernel needs user namespaces and the module veth, and {container}"),
+    }
+}
+
+fn leave_machine_network() -> io::Result<()> {
+    let kinds = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS;
+    // In a user namespace, root would lose its access to the files of other users.
+    if !is_administrator() {
+        become_user(geteuid().as_raw(), getegid().as_raw())?;
+    }
+    unshare(kinds).map_err(cannot("create a network namespace"))?;
+    // Mounts must not reach the machine.
+    mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE, None::<&str>)
+        .map_err(cannot("have mounts of its own"))?;
+    prepare_network()
+}
+
+/// Whether the process has `CAP_NET_ADMIN`, `CAP_NET_RAW` and `CAP_SYS_ADMIN`. Root in a container often has not.
+fn is_administrator() -> bool {
+    const NEEDED: u64 = 1 << 12 | 1 << 13 | 1 << 21;
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let has =
+        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());
+    has.is_some_and(|has| has & NEEDED == NEEDED)
+}
+
+/// Enters a new user namespace as this user and group, with all capabilities until the next `exec`. For files, the
+/// process stays the user that it was.
+pub(crate) fn become_user(user: u32, group: u32) -> io::Result<()> {
+    let (users, groups) = (format!("{user} {} 1", geteuid()), format!("{group} {} 1", getegid()));
+    unshare(CloneFlags::CLONE_NEWUSER).map_err(cannot("create a user namespace"))?;
+    // Without the second file, the kernel refuses the third.
+    for (file, content) in [("uid_map", &*users), ("setgroups", "deny"), ("gid_map", &groups)] {
+        fs::write(Path::new("/proc/self").join(file), content).map_err(cannot("use a user namespace"))?;
+    }
+    Ok(())
+}
+
+/// Prepares the new network namespace of this thread.
+fn prepare_network() -> io::Result<()> {
+    // Few programs need either, and not every kernel has them.
+    let _ = fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
+    let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
+    netlink::set_up(LOOPBACK).map_err(cannot("configure a network namespace"))
+}
+
+/// A network namespace. It exists as long as this value, or a socket or thread in it.
+pub(crate) struct Namespace(OwnedFd);
+
+impl Namespace {
+    pub(crate) fn current() -> io::Result<Namespace> {
+        Ok(Namespace(File::open("/proc/thread-self/ns/net")?.into()))
+    }
+
+    pub(crate) fn new() -> io::Result<Namespace> {
+        on_new_thread(|| {
+            unshare(CloneFlags::CLONE_NEWNET).map_err(cannot("create a network namespace"))?;
+            prepare_network()?;
+            Namespace::current()
+        })
+    }
+
+    /// Does this work on a thread in the namespace.
+    pub(crate) fn within<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+        on_new_thread(|| {
+            setns(&self.0, CloneFlags::CLONE_NEWNET).map_err(cannot("enter a network namespace"))?;
+            work()
+        })
+    }
+
+    /// Gives this namespace the interface and the address of a host. Returns the port at its other end. The calling
+    /// thread visits both namespaces, and stays in this one.
+    pub(crate) fn connect(&self, host: NodeId, switch: &Namespace) -> io::Result<Socket> {
+        let (index, name) = (ETH0 + u16::from(number(host)), c"eth0");
+        setns(&switch.0, CloneFlags::CLONE_NEWNET)?;
+        netlink::add_pair(index, &Peer { namespace: self.0.as_fd(), index: ETH0, name, mac: mac(host) })
+            .map_err(cannot("create a virtual Ethernet interface"))?;
+        let port = sys::packet_socket(index).map_err(cannot("open a packet socket"))?;
+        setns(&self.0, CloneFlags::CLONE_NEWNET)?;
+        sys::disable_offloads(name)
+            .and_then(|()| netlink::set_up(ETH0))
+            .and_then(|()| netlink::add_address(ETH0, address(host)))
+            .map_err(cannot("configure a virtual Ethernet interface"))?;
+        Ok(port)
+    }
+}
+
+fn on_new_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        thread::Builder::new()
+            .spawn_scoped(scope, work)?
+            .join()
+            .unwrap_or_else(|cause| panic::resume_unwind(cause))
+    })
+}

@@ -1,0 +1,173 @@
+//! A network of hosts, and the faults of its links.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use nemesis::{Link, LinkConditions, LinkCounts, NodeId, Nodes, Sever};
+use nix::mount::{MntFlags, umount2};
+
+use crate::capture::Capture;
+use crate::forward::Forwarder;
+use crate::host::{HOSTS, bind};
+use crate::namespaces::{ETH0, Namespace, has_entered};
+use crate::switch::Switch;
+use crate::wire::Disturbed;
+use crate::{addresses, cannot, netlink};
+
+/// The settings of a network.
+#[derive(Debug, Default)]
+pub struct Settings {
+    /// The delay between nodes in each direction, without any fault.
+    pub delay: Duration,
+    /// The seed for the conditions of links.
+    pub seed: u64,
+    /// The file for all frames, in the format pcapng.
+    pub capture: Option<File>,
+}
+
+/// A host for each node, and one for this process: that of the [clients](NodeId::CLIENTS).
+pub struct Network {
+    forwarder: Forwarder,
+    hosts: BTreeMap<NodeId, Namespace>,
+    _own_host: OwnHost,
+}
+
+impl Network {
+    /// Opens a network for these nodes, and writes the file `hosts` to `folder`. The process must have
+    /// [entered](crate::enter) its namespaces, and have no other network.
+    pub fn open(nodes: &Nodes, folder: &Path, settings: Settings) -> io::Result<Network> {
+        if let Some(node) = nodes.iter().find(|node| !(1..addresses::CLIENTS.into()).contains(&node.0)) {
+            return Err(io::Error::other(format!("there is no address for {node}")));
+        }
+        let names: Vec<NodeId> = nodes.iter().copied().chain([NodeId::CLIENTS]).collect();
+        let own_host = OwnHost::claim(&names, &folder.join("hosts"))?;
+        let mut hosts = BTreeMap::from([(NodeId::CLIENTS, Namespace::current()?)]);
+        for node in nodes {
+            hosts.insert(*node, Namespace::new()?);
+        }
+        // In the namespace of a host, the kernel would take frames for that host from all ports.
+        let ports = Namespace::new()?;
+        let sockets = ports.within(|| {
+            hosts.iter().map(|(name, host)| Ok((*name, host.connect(*name, &ports)?))).collect()
+        })?;
+        let capture = settings.capture.map(|file| Capture::new(file, &names));
+        let forwarder =
+            Forwarder::start(Switch::new(&names, settings.delay, settings.seed), sockets, capture)?;
+        Ok(Network { forwarder, hosts, _own_host: own_host })
+    }
+
+    /// Does this work on a host. Its sockets, threads and processes stay there.
+    pub fn within<T: Send>(&self, host: NodeId, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+        let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("there is no {host}"));
+        self.hosts.get(&host).ok_or_else(unknown)?.within(|| Ok(work()))
+    }
+
+    /// The addresses at which a host accepts TCP connections.
+    pub fn listening(&self, host: NodeId) -> io::Result<BTreeSet<SocketAddr>> {
+        let read = |table| fs::read_to_string(format!("/proc/thread-self/net/{table}")).unwrap_or_default();
+        self.within(host, || addresses::listening(&["tcp", "tcp6"].map(read).concat()).collect())
+    }
+
+    /// Cuts these links. When this returns, no further packet passes.
+    pub fn sever(&self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+        self.on_each(links, |switch, _, link| switch.wire(link).sever(how)).map(drop)
+    }
+
+    /// Restores these links, and returns what each kept from arriving. Connections continue at once.
+    pub fn mend(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        self.on_each(links, Switch::mend)
+    }
+
+    /// Applies these conditions to all packets on these links.
+    pub fn disturb(&self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()> {
+        self.on_each(links, |switch, _, link| switch.wire(link).disturb(*conditions)).map(drop)
+    }
+
+    /// What the conditions of these links have done so far.
+    pub fn disturbed(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, Disturbed>> {
+        self.on_each(links, |switch, _, link| switch.wire(link).counts().copied().unwrap_or_default())
+    }
+
+    /// Ends the conditions of these links.
+    pub fn calm(&self, links: &BTreeSet<Link>) -> io::Result<()> {
+        self.on_each(links, Switch::calm).map(drop)
+    }
+
+    /// Adds a comment to the capture, if there is one.
+    pub fn comment(&self, comment: &str) {
+        if let Some(capture) = &mut self.forwarder.lock().ports.capture {
+            capture.comment(comment);
+        }
+    }
+
+    /// Ends the capture. The error says why it is not complete.
+    pub fn finish_capture(&self) -> io::Result<()> {
+        self.forwarder.lock().ports.capture.take().map_or(Ok(()), Capture::finish)
+    }
+
+    /// How many packets were lost without any fault, because a buffer was full.
+    pub fn overflows(&self) -> u64 {
+        let mut state = self.forwarder.lock();
+        state.ports.overflows() + state.switch.overflows
+    }
+
+    /// Why the switch has stopped, if it has.
+    pub fn failure(&self) -> Option<String> {
+        self.forwarder.lock().failure.clone()
+    }
+
+    /// Changes all these links at the same moment, or none.
+    fn on_each<T>(
+        &self,
+        links: &BTreeSet<Link>,
+        change: impl Fn(&mut Switch, Duration, Link) -> T,
+    ) -> io::Result<BTreeMap<Link, T>> {
+        self.forwarder.change(|switch, now| match links.iter().find(|link| !switch.has(**link)) {
+            Some(link) => Err(io::Error::new(io::ErrorKind::NotFound, format!("there is no link {link}"))),
+            None => Ok(links.iter().map(|link| (*link, change(switch, now, *link))).collect()),
+        })?
+    }
+}
+
+/// The interface and the `/etc/hosts` of this process. Dropping it frees them for the next network.
+struct OwnHost {
+    has_names: bool,
+}
+
+static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
+
+impl OwnHost {
+    fn claim(hosts: &[NodeId], file: &Path) -> io::Result<OwnHost> {
+        // Root could otherwise change the network of the machine.
+        if !has_entered() {
+            return Err(io::Error::other("the process has not entered its namespaces"));
+        }
+        if IS_CLAIMED.swap(true, Ordering::Acquire) {
+            return Err(io::Error::other("the process has a private network already"));
+        }
+        let mut host = OwnHost { has_names: false };
+        if Path::new(HOSTS).exists() {
+            fs::write(file, addresses::names(hosts))
+                .and_then(|()| bind(file, HOSTS.as_ref()))
+                .map_err(cannot("give the hosts their names"))?;
+            host.has_names = true;
+        }
+        Ok(host)
+    }
+}
+
+impl Drop for OwnHost {
+    fn drop(&mut self) {
+        // If either stays, the next network fails to open, or covers it.
+        let _ = netlink::remove_pair(ETH0);
+        if self.has_names {
+            let _ = umount2(HOSTS, MntFlags::MNT_DETACH);
+        }
+        IS_CLAIMED.store(false, Ordering::Release);
+    }
+}

@@ -1,0 +1,203 @@
+//! The switch: leads each frame over the [`Wire`] to its receiver, and keeps those that arrive later.
+//!
+//! It does no I/O, and times are durations since its start. ARP passes all faults: a host whose neighbour does not
+//! answer reports "no route" to its programs, and a partition must be silent.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use nemesis::{Link, LinkCounts, NodeId, Sever};
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
+
+use crate::addresses::mac;
+use crate::frame::{ARP, ETHERNET, IPV4, Segment};
+use crate::wire::{Fate, Wire};
+
+/// The most frames that are under way: 100 MB. Further ones are lost, and counted.
+const MOST_WAITING: usize = 1 << 16;
+
+/// Where frames end.
+pub(crate) trait Output {
+    /// The frame arrives at this host. The remark says what a fault did to it.
+    fn deliver(&mut self, to: NodeId, frame: &[u8], remark: Option<&str>);
+
+    /// The frame does not arrive.
+    fn discard(&mut self, to: NodeId, frame: &[u8], why: &str);
+}
+
+/// The links between all hosts.
+pub(crate) struct Switch {
+    hosts: Vec<NodeId>,
+    wires: BTreeMap<Link, Wire>,
+    /// By their time of arrival, and then by their number.
+    waiting: BTreeMap<(Duration, u64), Waiting>,
+    /// The number of the latest frame.
+    number: u64,
+    /// The highest number that has arrived on each link, without duplicates.
+    arrived: BTreeMap<Link, u64>,
+    /// Frames that were lost because too many waited.
+    pub(crate) overflows: u64,
+}
+
+struct Waiting {
+    link: Link,
+    frame: Vec<u8>,
+    origin: Origin,
+}
+
+#[derive(Clone, Copy)]
+enum Origin {
+    Host,
+    Duplicate,
+    Heal,
+}
+
+impl Switch {
+    /// Frames between nodes take `length` without any fault; those of clients take no time.
+    pub(crate) fn new(hosts: &[NodeId], length: Duration, seed: u64) -> Switch {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let links = hosts.iter().flat_map(|from| hosts.iter().map(|to| Link::new(*from, *to)));
+        let wires = links.filter(|link| link.from != link.to).map(|link| {
+            let length = if link.has_clients() { Duration::ZERO } else { length };
+            (link, Wire::new(length, ChaCha8Rng::from_rng(&mut rng)))
+        });
+        let (waiting, arrived) = (BTreeMap::new(), BTreeMap::new());
+        Switch { hosts: hosts.to_vec(), wires: wires.collect(), waiting, number: 0, arrived, overflows: 0 }
+    }
+
+    pub(crate) fn has(&self, link: Link) -> bool {
+        self.wires.contains_key(&link)
+    }
+
+    pub(crate) fn wire(&mut self, link: Link) -> &mut Wire {
+        self.wires.get_mut(&link).expect("there is a wire between any two hosts")
+    }
+
+    /// Takes a frame from a host.
+    pub(crate) fn receive(&mut self, now: Duration, from: NodeId, frame: &[u8], out: &mut impl Output) {
+        let Some(header) = frame.get(..ETHERNET) else { return };
+        // Otherwise the frame could overtake those that are due.
+        self.advance(now, out);
+        let is_for_all = header[0] & 1 == 1;
+        for place in 0..self.hosts.len() {
+            let to = self.hosts[place];
+            if to == from || !(is_for_all || header.starts_with(&mac(to))) {
+                continue;
+            }
+            if header.ends_with(&ARP) {
+                out.deliver(to, frame, None);
+            } else if header.ends_with(&IPV4) {
+                self.send(now, Link::new(from, to), frame, out);
+            }
+        }
+    }
+
+    /// Delivers the frames that are due, and returns when the next one is.
+    pub(crate) fn advance(&mut self, now: Duration, out: &mut impl Output) -> Option<Duration> {
+        loop {
+            let first = self.waiting.first_entry()?;
+            let (at, number) = *first.key();
+            if at > now {
+                return Some(at);
+            }
+            let Waiting { link, frame, origin } = first.remove();
+            if self.passes(link, &frame, out) {
+                self.arrive(link, &frame, number, origin, out);
+            }
+        }
+    }
+
+    /// Ends the cut of a link.
+    pub(crate) fn mend(&mut self, now: Duration, link: Link) -> LinkCounts {
+        self.deliver_lost(now, link);
+        self.wire(link).mend()
+    }
+
+    /// Ends the conditions of a link. They no longer delay the frames that are under way.
+    pub(crate) fn calm(&mut self, now: Duration, link: Link) {
+        let usual = now + self.wire(link).length;
+        let late: Vec<_> = self.waiting.extract_if((usual, 0).., |_, waiting| waiting.link == link).collect();
+        self.waiting.extend(late.into_iter().map(|((_, number), waiting)| ((usual, number), waiting)));
+        self.deliver_lost(now, link);
+        self.wire(link).calm();
+    }
+
+    fn deliver_lost(&mut self, now: Duration, link: Link) {
+        let at = now + self.wire(link).length;
+        for frame in self.wire(link).take_lost() {
+            self.enqueue(at, Waiting { link, frame, origin: Origin::Heal });
+        }
+    }
+
+    fn send(&mut self, now: Duration, link: Link, frame: &[u8], out: &mut impl Output) {
+        if !self.passes(link, frame, out) {
+            return;
+        }
+        let (at, slice, again) = match self.wire(link).fate(now, frame) {
+            Fate::Lost => return out.discard(link.to, frame, "dropped: lost"),
+            Fate::Refused => return refuse(link, frame, out),
+            Fate::Arrives { at, slice, again } => (at, slice, again),
+        };
+        if let Some(slices) = slice.and_then(|size| Some(Segment::of(frame)?.slices(size))) {
+            slices.for_each(|frame| self.enqueue(at, Waiting { link, frame, origin: Origin::Host }));
+        } else if at > now {
+            self.enqueue(at, Waiting { link, frame: frame.to_vec(), origin: Origin::Host });
+        } else {
+            self.number += 1;
+            self.arrive(link, frame, self.number, Origin::Host, out);
+        }
+        if let Some(at) = again {
+            self.enqueue(at, Waiting { link, frame: frame.to_vec(), origin: Origin::Duplicate });
+        }
+    }
+
+    /// Whether the link is not cut. Otherwise the frame ends here.
+    fn passes(&mut self, link: Link, frame: &[u8], out: &mut impl Output) -> bool {
+        match self.wire(link).stop(frame) {
+            None => return true,
+            Some(Sever::Hold) => out.discard(link.to, frame, "dropped: partition"),
+            Some(Sever::Cut) => refuse(link, frame, out),
+        }
+        false
+    }
+
+    fn enqueue(&mut self, at: Duration, waiting: Waiting) {
+        if self.waiting.len() < MOST_WAITING {
+            self.number += 1;
+            self.waiting.insert((at, self.number), waiting);
+        } else {
+            self.overflows += 1;
+        }
+    }
+
+    fn arrive(&mut self, link: Link, frame: &[u8], number: u64, origin: Origin, out: &mut impl Output) {
+        let highest = self.arrived.entry(link).or_default();
+        let remark = match origin {
+            Origin::Duplicate => Some("duplicate"),
+            Origin::Heal => Some("delivered by the heal"),
+            Origin::Host if number < *highest => {
+                if let Some(counts) = self.wire(link).counts() {
+                    counts.packets.overtaken += 1;
+                }
+                Some("reordered")
+            }
+            Origin::Host => {
+                *highest = number;
+                None
+            }
+        };
+        out.deliver(link.to, frame, remark);
+    }
+}
+
+/// Resets the connection at the sender, as a firewall does. The receiver learns of it when it sends.
+fn refuse(link: Link, frame: &[u8], out: &mut impl Output) {
+    out.discard(link.to, frame, "dropped: refused");
+    if let Some(reset) = Segment::of(frame).and_then(Segment::reset) {
+        out.deliver(link.from, &reset, Some("reset by the switch"));
+    }
+}
+
+#[cfg(test)]
+mod tests;

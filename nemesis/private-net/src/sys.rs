@@ -1,0 +1,121 @@
+//! The system calls for which `nix` and `socket2` have no safe form.
+#![expect(unsafe_code, reason = "this file holds all of the crate's")]
+
+use std::ffi::CStr;
+use std::os::fd::AsRawFd as _;
+use std::{env, fs, io, mem};
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::unistd::ForkResult;
+use socket2::{Domain, Socket, Type};
+
+/// How many bytes may wait for the switch at each port. The kernel lowers it to `net.core.rmem_max`.
+const BUFFER: usize = 8 << 20;
+
+/// Refuses a process with several threads.
+pub(crate) fn needs_one_thread() -> io::Result<()> {
+    match fs::read_dir("/proc/self/task")?.count() {
+        1 => Ok(()),
+        threads => Err(io::Error::other(format!("the process has {threads} threads, and must have one"))),
+    }
+}
+
+pub(crate) fn fork() -> io::Result<ForkResult> {
+    needs_one_thread()?;
+    // SAFETY: there is no other thread whose locks the child could inherit.
+    Ok(unsafe { nix::unistd::fork() }?)
+}
+
+pub(crate) fn remove_variable(name: &str) -> io::Result<()> {
+    needs_one_thread()?;
+    // SAFETY: there is no other thread that could read the environment.
+    unsafe { env::remove_var(name) };
+    Ok(())
+}
+
+/// Ends this process by a signal, if that is what the signal does by default.
+pub(crate) fn end_by(signal: i32) {
+    // SAFETY: neither call takes a pointer, and the default action runs no code of this process.
+    unsafe {
+        libc::signal(signal, libc::SIG_DFL);
+        libc::raise(signal);
+    }
+}
+
+/// Waits until a child ends, and returns its id and wait status. `nix` fails on real-time signals.
+pub(crate) fn wait() -> io::Result<(i32, i32)> {
+    let mut status = 0;
+    // SAFETY: `status` is valid during the call.
+    let pid = Errno::result(unsafe { libc::wait(&raw mut status) })?;
+    Ok((pid, status))
+}
+
+/// A socket that receives the frames which arrive at an interface, and sends frames out of it. It never blocks.
+pub(crate) fn packet_socket(interface: u16) -> io::Result<Socket> {
+    // Without a protocol it receives nothing until it is bound, so no frame of another interface.
+    let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None)?;
+    socket.set_recv_buffer_size(BUFFER)?;
+    let fd = socket.as_raw_fd();
+    // The queue of a new interface drops frames until the kernel has noticed, in the background, that it is up.
+    for option in [libc::PACKET_IGNORE_OUTGOING, libc::PACKET_QDISC_BYPASS] {
+        let on: libc::c_int = 1;
+        // SAFETY: the pointer and the length are those of `on`.
+        Errno::result(unsafe {
+            libc::setsockopt(fd, libc::SOL_PACKET, option, (&raw const on).cast(), length(&on))
+        })?;
+    }
+    #[expect(clippy::cast_possible_truncation, reason = "both constants are small")]
+    let address = libc::sockaddr_ll {
+        sll_family: libc::AF_PACKET as u16,
+        sll_protocol: (libc::ETH_P_ALL as u16).to_be(),
+        sll_ifindex: interface.into(),
+        sll_hatype: 0,
+        sll_pkttype: 0,
+        sll_halen: 0,
+        sll_addr: [0; 8],
+    };
+    // SAFETY: the pointer and the length are those of `address`.
+    Errno::result(unsafe { libc::bind(fd, (&raw const address).cast(), length(&address)) })?;
+    Ok(socket)
+}
+
+/// How many frames did not fit into the buffer of a packet socket since the last call.
+pub(crate) fn overflows(socket: &Socket) -> io::Result<u32> {
+    let mut counts = libc::tpacket_stats { tp_packets: 0, tp_drops: 0 };
+    let (fd, mut size) = (socket.as_raw_fd(), length(&counts));
+    // SAFETY: the kernel writes at most `size` bytes to `counts`, for which all values are valid.
+    Errno::result(unsafe {
+        libc::getsockopt(
+            fd,
+            libc::SOL_PACKET,
+            libc::PACKET_STATISTICS,
+            (&raw mut counts).cast(),
+            &raw mut size,
+        )
+    })?;
+    Ok(counts.tp_drops)
+}
+
+/// Makes an interface send frames as they are on a cable. Otherwise the kernel leaves it to the hardware to compute
+/// checksums and to cut 64 KiB into segments, and a virtual interface does neither.
+pub(crate) fn disable_offloads(interface: &CStr) -> io::Result<()> {
+    const ETHTOOL_STXCSUM: u32 = 0x17;
+    let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
+    let mut command_and_value = [ETHTOOL_STXCSUM, 0];
+    // SAFETY: zeros are a valid `ifreq`.
+    let mut request: libc::ifreq = unsafe { mem::zeroed() };
+    for (to, byte) in request.ifr_name.iter_mut().zip(interface.to_bytes()) {
+        *to = libc::c_char::from_ne_bytes([*byte]);
+    }
+    request.ifr_ifru.ifru_data = command_and_value.as_mut_ptr().cast();
+    // SAFETY: the request points to an `ethtool_value`, and both are valid during the call.
+    Errno::result(unsafe {
+        libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as libc::Ioctl, &raw mut request)
+    })?;
+    Ok(())
+}
+
+fn length<T>(value: &T) -> libc::socklen_t {
+    size_of_val(value).try_into().expect("options and addresses are small")
+}

@@ -1,0 +1,224 @@
+//! The faults of one direction between two hosts: whether a frame arrives, when, and how often.
+//!
+//! TCP doubles its wait after each loss, so a connection that was cut for 30 s would stay silent for another 20.
+//! Therefore a wire keeps the latest lost segment of each connection, and the heal delivers it. The receiver's
+//! answer ends the wait. A real network may do the same: it is one packet that was late.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::time::Duration;
+
+use nemesis::{ConnectionCounts, LinkConditions, LinkCounts, PacketCounts, Sever};
+use rand::RngExt as _;
+use rand_chacha::ChaCha8Rng;
+
+use crate::frame::{FIN, Ports, SYN, Segment};
+
+/// The most connections that a wire keeps anything for. Others recover by their own timers.
+const MOST_CONNECTIONS: usize = 4096;
+/// How long a frame may wait for its turn at a limited rate. Later ones are lost, as at a router.
+const LONGEST_BACKLOG: Duration = Duration::from_millis(500);
+/// How much later a reordered frame and a duplicate arrive, as in the simulator.
+const REORDERED: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(25)];
+const DUPLICATE: [Duration; 2] = [Duration::ZERO, Duration::from_millis(100)];
+
+/// What the conditions of a link did.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Disturbed {
+    /// To packets.
+    pub packets: PacketCounts,
+    /// To TCP connections.
+    pub connections: ConnectionCounts,
+}
+
+/// What happens to a frame.
+pub(crate) enum Fate {
+    /// It does not arrive.
+    Lost,
+    /// It does not arrive, and its connection is reset.
+    Refused,
+    /// It arrives at this time, perhaps in slices of this size, and perhaps again.
+    Arrives { at: Duration, slice: Option<usize>, again: Option<Duration> },
+}
+
+/// One direction between two hosts.
+pub(crate) struct Wire {
+    /// The delay without any fault.
+    pub(crate) length: Duration,
+    cut: Option<Cut>,
+    disturbance: Option<Disturbance>,
+    /// The latest lost segments of each connection: one that its sender repeats, and one that it does not.
+    lost: BTreeMap<(Ports, bool), Vec<u8>>,
+    rng: ChaCha8Rng,
+}
+
+struct Cut {
+    how: Sever,
+    connections: BTreeSet<Ports>,
+    bytes: u64,
+}
+
+#[derive(Default)]
+struct Disturbance {
+    conditions: LinkConditions,
+    counts: Disturbed,
+    connections: BTreeMap<Ports, Connection>,
+    /// When all frames so far have left, at a limited rate.
+    free: Duration,
+    /// When the latest frame arrives that keeps its turn.
+    latest: Duration,
+}
+
+#[derive(Clone, Copy)]
+enum Connection {
+    Spared,
+    Affected { first_data: Option<Duration> },
+    Reset,
+}
+
+impl Wire {
+    pub(crate) fn new(length: Duration, rng: ChaCha8Rng) -> Wire {
+        Wire { length, cut: None, disturbance: None, lost: BTreeMap::new(), rng }
+    }
+
+    pub(crate) fn sever(&mut self, how: Sever) {
+        self.cut = Some(Cut { how, connections: BTreeSet::new(), bytes: 0 });
+    }
+
+    pub(crate) fn mend(&mut self) -> LinkCounts {
+        let Some(Cut { how, connections, bytes }) = self.cut.take() else { return LinkCounts::default() };
+        let counts = LinkCounts { bytes, ..LinkCounts::default() };
+        match how {
+            Sever::Hold => LinkCounts { held: connections.len() as u64, ..counts },
+            Sever::Cut => LinkCounts { refused: connections.len() as u64, ..counts },
+        }
+    }
+
+    pub(crate) fn disturb(&mut self, conditions: LinkConditions) {
+        self.disturbance = Some(Disturbance { conditions, ..Disturbance::default() });
+    }
+
+    pub(crate) fn calm(&mut self) {
+        self.disturbance = None;
+    }
+
+    /// What its conditions have done so far, if it has any.
+    pub(crate) fn counts(&mut self) -> Option<&mut Disturbed> {
+        self.disturbance.as_mut().map(|disturbance| &mut disturbance.counts)
+    }
+
+    /// The segments to deliver after a heal.
+    pub(crate) fn take_lost(&mut self) -> Vec<Vec<u8>> {
+        mem::take(&mut self.lost).into_values().collect()
+    }
+
+    /// How the wire is cut, if it is; then the frame does not pass.
+    pub(crate) fn stop(&mut self, frame: &[u8]) -> Option<Sever> {
+        let (cut, segment) = (self.cut.as_mut()?, Segment::of(frame));
+        if cut.connections.len() < MOST_CONNECTIONS {
+            cut.connections.extend(segment.map(Segment::ports));
+        }
+        let how = cut.how;
+        if how == Sever::Hold || segment.is_none() {
+            cut.bytes += frame.len() as u64;
+            self.keep(frame);
+        }
+        Some(how)
+    }
+
+    /// What the conditions do to a frame that is sent now.
+    pub(crate) fn fate(&mut self, now: Duration, frame: &[u8]) -> Fate {
+        let usual = now + self.length;
+        let fate =
+            self.disturbance.as_mut().and_then(|disturbance| disturbance.fate(usual, frame, &mut self.rng));
+        if matches!(fate, Some(Fate::Lost)) {
+            self.keep(frame);
+        }
+        fate.unwrap_or(Fate::Arrives { at: usual, slice: None, again: None })
+    }
+
+    fn keep(&mut self, frame: &[u8]) {
+        let Some(segment) = Segment::of(frame) else { return };
+        let key = (segment.ports(), segment.length() > 0);
+        if self.lost.len() < 2 * MOST_CONNECTIONS || self.lost.contains_key(&key) {
+            self.lost.insert(key, frame.to_vec());
+        }
+    }
+}
+
+impl Disturbance {
+    /// The fate of a frame that would arrive at the `usual` time, unless its connection is spared.
+    fn fate(&mut self, usual: Duration, frame: &[u8], rng: &mut ChaCha8Rng) -> Option<Fate> {
+        let LinkConditions { delay, jitter, loss, duplicate, reorder, slice, close, .. } = self.conditions;
+        let segment = Segment::of(frame);
+        match segment.map(|segment| self.connection(usual, segment, rng)) {
+            Some(Connection::Spared) => return None,
+            Some(Connection::Reset) => return Some(Fate::Refused),
+            Some(Connection::Affected { .. }) | None => {}
+        }
+        let Some(turn) = self.turn(usual, frame.len()).filter(|_| !happens(loss, rng)) else {
+            self.counts.packets.lost += 1;
+            return Some(Fate::Lost);
+        };
+        let Disturbed { packets, connections } = &mut self.counts;
+        // Jitter keeps the order, so that `reorder` alone says how many frames are overtaken.
+        self.latest =
+            self.latest.max(turn + delay.duration() + between([Duration::ZERO, jitter.duration()], rng));
+        let mut at = self.latest;
+        if happens(reorder, rng) {
+            at += between(REORDERED, rng);
+        }
+        if !close.is_zero() && segment.is_some_and(|segment| segment.has(FIN)) {
+            at += close.duration();
+            connections.ended_late += 1;
+        }
+        let again = happens(duplicate, rng).then(|| at + between(DUPLICATE, rng));
+        let data = segment.filter(|segment| !segment.has(SYN)).map_or(0, |segment| segment.data.len());
+        let slice = usize::try_from(slice).ok().filter(|size| (1..data).contains(size));
+        packets.delayed += u64::from(at > usual);
+        packets.duplicated += u64::from(again.is_some());
+        if data > 0 && (at > usual || slice.is_some()) {
+            connections.pieces += data.div_ceil(slice.unwrap_or(data)) as u64;
+            connections.bytes += data as u64;
+        }
+        Some(Fate::Arrives { at, slice, again })
+    }
+
+    /// When a frame has passed the limit of the rate, unless too many wait.
+    fn turn(&mut self, now: Duration, bytes: usize) -> Option<Duration> {
+        let Some(kilobytes) = self.conditions.rate else { return Some(now) };
+        let takes = Duration::from_millis(bytes as u64).checked_div(kilobytes)?;
+        (self.free <= now + LONGEST_BACKLOG).then(|| {
+            self.free = self.free.max(now) + takes;
+            self.free
+        })
+    }
+
+    /// The state of this segment's connection.
+    fn connection(&mut self, now: Duration, segment: Segment<'_>, rng: &mut ChaCha8Rng) -> Connection {
+        let LinkConditions { connections: share, reset, .. } = self.conditions;
+        if self.connections.len() > MOST_CONNECTIONS {
+            self.connections.pop_first();
+        }
+        let sample = || {
+            if happens(share, rng) { Connection::Affected { first_data: None } } else { Connection::Spared }
+        };
+        let connection = self.connections.entry(segment.ports()).or_insert_with(sample);
+        if let (Connection::Affected { first_data }, Some(after)) = (&mut *connection, reset)
+            && !segment.data.is_empty()
+            && now >= *first_data.get_or_insert(now) + after.duration()
+        {
+            *connection = Connection::Reset;
+            self.counts.connections.reset += 1;
+        }
+        *connection
+    }
+}
+
+fn happens(percent: u8, rng: &mut ChaCha8Rng) -> bool {
+    rng.random_range(0..100) < percent
+}
+
+fn between([least, most]: [Duration; 2], rng: &mut ChaCha8Rng) -> Duration {
+    rng.random_range(least..=most)
+}
