@@ -17,6 +17,7 @@ jobs:
           path: ~/.cargo/bin/harness
           key: harness-1
       - run: command -v harness || cargo install --locked --git "$HARNESS" harness
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0   # for a private network
       - name: Ten runs
         run: |
           first=$((10 * GITHUB_RUN_NUMBER))

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 /// Only a hang takes longer.
 const DEADLINE: Duration = Duration::from_mins(1);
 
-fn becomes_true(what: impl Fn() -> bool) -> bool {
+pub(super) fn becomes_true(what: impl Fn() -> bool) -> bool {
     let deadline = Instant::now() + DEADLINE;
     while !what() {
         if Instant::now() >= deadline {

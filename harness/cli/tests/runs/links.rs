@@ -1,4 +1,4 @@
-//! Real nodes with bad links, by the harness's own proxies and by a Toxiproxy server.
+//! Real nodes with bad links, in a private network, by the harness's own proxies, and by a Toxiproxy server.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use super::{is_installed, run_in};
+use super::{has_namespaces, is_installed, run_in};
 
 /// Everything that can happen to the links of the leader.
 const SCHEDULE: &str = r#"
@@ -98,7 +98,14 @@ fn survives(more: &[&str]) {
 
 #[test]
 fn raft_node_survives_bad_links() {
-    survives(&[]);
+    survives(&["--network", "proxy"]);
+}
+
+#[test]
+fn private_network_plays_the_same_schedule() {
+    if has_namespaces() {
+        survives(&["--network", "private"]);
+    }
 }
 
 #[test]

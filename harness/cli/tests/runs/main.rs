@@ -14,8 +14,11 @@ mod etcd;
 mod links;
 mod manual;
 mod other_systems;
+mod private_network;
 mod raft_node;
 mod sql;
+
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples");
 
 /// `harness run --json` with these arguments, and a folder for its files.
 fn run_in(out: &Path, arguments: &[&str]) -> Command {
@@ -37,6 +40,19 @@ fn evidence(out: &Path, f: &str) -> Vec<Value> {
     let lines = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let halves = lines.filter(|line| line["f"] == f && line["value"]["evidence"].is_object());
     halves.map(|line| line["value"]["evidence"].clone()).collect()
+}
+
+/// Whether the machine allows a private network. Another program finds that out, so that a bug skips no test.
+#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
+fn has_namespaces() -> bool {
+    let tried = Command::new("unshare")
+        .args("--map-root-user --net --pid --fork --mount-proc true".split(' '))
+        .status();
+    let has = tried.is_ok_and(|status| status.success());
+    if !has {
+        println!("skipped: this machine allows no user namespaces");
+    }
+    has
 }
 
 /// Whether a program is installed. If not, the test is skipped with a message.

@@ -4,6 +4,8 @@ use std::sync::{Mutex, PoisonError};
 
 use serde_json::Value;
 
+use super::{EXAMPLES, has_namespaces};
+
 /// One database at a time: they would slow down the other tests.
 static MACHINE: Mutex<()> = Mutex::new(());
 
@@ -55,6 +57,20 @@ fn mariadb_loses_updates_at_repeatable_read() {
     assert_eq!(results["verdict"], "valid", "{results:#}");
 }
 
+/// Whether it loses commits is up to Galera. It must come back.
+#[test]
+fn galera_recovers_from_a_kill_of_all_and_loses_updates() {
+    let flags = format!(
+        "--system galera --isolation repeatable-read --schedule {EXAMPLES}/kill-all.toml --time-limit 10"
+    );
+    let Some(results) = has_namespaces().then(|| run(&format!("{flags} --rate 300"))).flatten() else {
+        return;
+    };
+    assert_eq!(results["verdict"], "invalid", "{results:#}");
+    assert_eq!(results["faults"][0]["took_effect"], true, "{results:#}");
+    assert!(!results["notes"].to_string().contains("did not serve"), "{results:#}");
+}
+
 #[test]
 fn other_workloads_work_with_sql() {
     for system in ["postgres", "mariadb"] {
@@ -72,7 +88,7 @@ fn system_file_can_name_a_sql_database() {
     if !super::is_installed("mariadbd") {
         return;
     }
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/own-system/mariadb.toml");
+    let file = format!("{EXAMPLES}/own-system/mariadb.toml");
     let results = run(&format!("--system {file} --workload register --time-limit 2")).unwrap();
     assert_eq!(results["verdict"], "valid", "{results:#}");
 }

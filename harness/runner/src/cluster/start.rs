@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use itertools::Itertools as _;
 use nemesis::{Kind, NodeId};
@@ -27,9 +27,6 @@ use crate::plan::Plan;
 use crate::probe::Probes;
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
-
-/// How long a cluster may take to start.
-const START: Duration = Duration::from_secs(30);
 
 /// How far a node has started.
 #[derive(Clone, Copy)]
@@ -106,12 +103,13 @@ impl Cluster {
     async fn set_up(&self, setup: Launch, output: PathBuf) -> Result<(), Error> {
         let setup = Launch { stdout: output.clone(), stderr: output.clone(), ..setup };
         let mut process = self.network.spawn(NodeId(1), setup)?;
-        let deadline = Instant::now() + START;
+        let limit = self.system.start_time();
+        let deadline = Instant::now() + limit;
         let how = loop {
             match process.ended().map_err(Error::file(&output))? {
                 Some(status) if status.success() => return Ok(()),
                 Some(status) => break describe(status),
-                None if Instant::now() >= deadline => break format!("no end within {} s", START.as_secs()),
+                None if Instant::now() >= deadline => break format!("no end within {} s", limit.as_secs()),
                 None => tokio::time::sleep(POLL).await,
             }
         };
@@ -157,7 +155,8 @@ impl Cluster {
     }
 
     async fn await_start(&mut self, stage: Stage) -> Result<(), Error> {
-        let deadline = Instant::now() + START;
+        let limit = self.system.start_time();
+        let deadline = Instant::now() + limit;
         loop {
             let missing = self.behind(stage).await;
             if missing.is_empty() {
@@ -171,7 +170,7 @@ impl Cluster {
             if Instant::now() >= deadline {
                 let missing =
                     format!("{}; {}", missing.iter().join(" "), self.why_not_ready(missing[0]).await);
-                return Err(Error::NotReady { seconds: START.as_secs(), missing });
+                return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
             tokio::time::sleep(POLL).await;
         }

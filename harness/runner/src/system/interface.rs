@@ -94,6 +94,11 @@ pub trait System: Send + Sync {
         Duration::ZERO
     }
 
+    /// How long a cluster may take to start.
+    fn start_time(&self) -> Duration {
+        Duration::from_secs(30)
+    }
+
     /// A command that runs once, when all nodes accept connections.
     fn setup(&self, _map: &ClusterMap) -> Option<Launch> {
         None

@@ -32,7 +32,7 @@ pub(crate) fn found(plan: &Plan, name: &str) -> PathBuf {
 }
 
 /// Whether the program is in a folder of `PATH`.
-pub(super) fn is_installed(program: &Path) -> bool {
+pub(crate) fn is_installed(program: &Path) -> bool {
     program.to_str().and_then(find_program).is_some()
 }
 

@@ -19,7 +19,7 @@ use crate::system::user_defined::Own;
 use crate::{etcd, kurrent, redis, sql};
 
 /// The systems that need no file.
-pub fn systems() -> [Arc<dyn System>; 7] {
+pub fn systems() -> [Arc<dyn System>; 8] {
     [
         Arc::new(etcd::systems::Raft),
         Arc::new(redis::cache::Cache),
@@ -28,6 +28,7 @@ pub fn systems() -> [Arc<dyn System>; 7] {
         Arc::new(redis::system::Redis),
         Arc::new(sql::systems::Postgres::default()),
         Arc::new(sql::systems::MariaDb::default()),
+        Arc::new(sql::systems::Galera::default()),
     ]
 }
 
@@ -181,7 +182,7 @@ mod tests {
         let unknown = Plan { system: "rift".to_owned(), ..Plan::default() };
         assert_eq!(
             refused(unknown),
-            "unknown system `rift`; known: raft, cache, event-store, etcd, redis, postgres, mariadb, or a system file such as ./system.toml"
+            "unknown system `rift`; known: raft, cache, event-store, etcd, redis, postgres, mariadb, galera, or a system file such as ./system.toml"
         );
         let none = Plan { nodes: 0, ..Plan::default() };
         assert_eq!(refused(none), "0 nodes: a cluster has 1 to 15");

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
 
+use super::by_script;
 use crate::error::Error;
 use crate::plan::Plan;
 use crate::protocol::Protocol;
 use crate::sql::{Login, Sql};
 use crate::system::addresses::ClusterMap;
 use crate::system::interface::{System, refuses_bugs_and_lossy_disks};
-use crate::system::programs::{find_program_of, found, needs_program, refuses_missing_program};
+use crate::system::programs::{find_program_of, found, is_installed, needs_program, refuses_missing_program};
 
 /// MariaDB 10 or later, or MySQL 8.
 pub(crate) struct MariaDb(Sql);
@@ -24,6 +25,11 @@ impl Default for MariaDb {
 
 const PROGRAM: &str = "mariadbd";
 
+/// The program in `PATH`, or else where packages put it: on Debian, only root has that folder in its `PATH`.
+fn installed() -> &'static str {
+    if is_installed(PROGRAM.as_ref()) { PROGRAM } else { "/usr/sbin/mariadbd" }
+}
+
 /// Creates the data folder before the first start. Its first argument is the program.
 const START: &str = "\
 if ! [ -e mysql ]; then
@@ -34,7 +40,7 @@ if ! [ -e mysql ]; then
         \"$0\" --no-defaults --initialize-insecure --datadir=. || exit
     fi
 fi
-echo 'CREATE DATABASE IF NOT EXISTS test;' >../init.sql
+printf '%s\\n' 'CREATE DATABASE IF NOT EXISTS test;' 'CREATE USER IF NOT EXISTS root;' 'GRANT ALL ON *.* TO root;' >../init.sql
 exec \"$0\" --no-defaults --datadir=. --init-file=\"$PWD/../init.sql\" --socket=socket --pid-file=pid \"$@\"";
 
 impl System for MariaDb {
@@ -60,11 +66,11 @@ impl System for MariaDb {
 
     fn check(&self, plan: &Plan) -> Result<(), Error> {
         if plan.nodes > 1 {
-            return Err(Error::Plan("mariadb runs as one node".to_owned()));
+            return Err(Error::Plan(
+                "mariadb runs as one node; for a cluster, use --system galera".to_owned(),
+            ));
         }
-        refuses_bugs_and_lossy_disks(self, plan)?;
-        refuses_missing_program(plan)?;
-        needs_program(plan, PROGRAM, "MariaDB is not installed: apt-get install mariadb-server")
+        check(self, plan)
     }
 
     fn program(&self, launch: &Launch) -> PathBuf {
@@ -72,30 +78,37 @@ impl System for MariaDb {
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
-        let program = find_program_of(&found(plan, PROGRAM));
-        let program = std::path::absolute(&program).unwrap_or(program);
-        let endpoints = &map.nodes[&node];
-        let own = [
-            ("bind-address", endpoints.client.ip().to_string()),
-            ("port", endpoints.client.port().to_string()),
-            ("max-connections", (2 * plan.concurrency() + 10).to_string()),
-            ("innodb-buffer-pool-size", "64M".to_owned()),
-            // As long as clients wait; less is not possible.
-            ("innodb-lock-wait-timeout", "1".to_owned()),
-        ];
-        let own = own.iter().map(|(name, value)| (*name, value.as_str()));
-        let settings =
-            own.chain(plan.settings_of(node)).map(|(name, value)| format!("--{name}={value}").into());
-        let data = endpoints.data();
-        Launch {
-            program: "/bin/sh".into(),
-            arguments: ["-c".into(), START.into(), program.into_os_string()]
-                .into_iter()
-                .chain(settings)
-                .collect(),
-            folder: Some(std::path::absolute(&data).unwrap_or(data)),
-            refuses_root: true,
-            ..Launch::default()
-        }
+        launch(START, &[], node, map, plan)
     }
+}
+
+/// Refuses a plan that no MariaDB can run.
+pub(super) fn check(system: &dyn System, plan: &Plan) -> Result<(), Error> {
+    refuses_bugs_and_lossy_disks(system, plan)?;
+    refuses_missing_program(plan)?;
+    needs_program(plan, installed(), "MariaDB is not installed: apt-get install mariadb-server")
+}
+
+/// Starts a node by this script, with more settings. Those of the plan take precedence.
+pub(super) fn launch(
+    script: &str,
+    more: &[(&str, &str)],
+    node: NodeId,
+    map: &ClusterMap,
+    plan: &Plan,
+) -> Launch {
+    let program = find_program_of(&found(plan, installed()));
+    let program = std::path::absolute(&program).unwrap_or(program);
+    let endpoints = &map.nodes[&node];
+    let own = [
+        ("bind-address", endpoints.client.ip().to_string()),
+        ("port", endpoints.client.port().to_string()),
+        ("max-connections", (2 * plan.concurrency() + 10).to_string()),
+        ("innodb-buffer-pool-size", "64M".to_owned()),
+        // As long as clients wait; less is not possible.
+        ("innodb-lock-wait-timeout", "1".to_owned()),
+    ];
+    let own = own.iter().map(|(name, value)| (*name, value.as_str()));
+    let settings = own.chain(more.iter().copied()).chain(plan.settings_of(node));
+    by_script(script, program, settings.map(|(name, value)| format!("--{name}={value}")), endpoints)
 }

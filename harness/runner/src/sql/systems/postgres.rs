@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
 
+use super::by_script;
 use crate::error::Error;
 use crate::plan::Plan;
 use crate::protocol::Protocol;
@@ -25,6 +26,7 @@ impl Default for Postgres {
 /// Creates the data folder before the first start. Its first argument is the program.
 const START: &str = "\
 [ -e PG_VERSION ] || \"${0%/*}/initdb\" --pgdata . --username postgres --auth trust --encoding UTF8 --no-locale --no-sync || exit
+printf '%s\\n' 'local all all trust' 'host all all samenet trust' >pg_hba.conf
 exec \"$0\" -D . \"$@\"";
 
 /// The folders in which packages put the program. It is not always in `PATH`.
@@ -84,7 +86,6 @@ impl System for Postgres {
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
         let Some(program) = program(plan) else { unreachable!("the plan was checked") };
         let (endpoints, clients) = (&map.nodes[&node], plan.concurrency());
-        let data = endpoints.data();
         // Read locks of finished transactions are merged when there are ten times as many as processes. So few processes
         // are allowed: a client that has given up may still have one beside that of its successor, and probes need some.
         let own = [
@@ -104,16 +105,7 @@ impl System for Postgres {
         let own = own.iter().map(|(name, value)| (*name, value.as_str()));
         let settings = own.chain(plan.settings_of(node));
         let settings = settings.flat_map(|(name, value)| ["-c".to_owned(), format!("{name}={value}")]);
-        Launch {
-            program: "/bin/sh".into(),
-            arguments: ["-c".into(), START.into(), program.into_os_string()]
-                .into_iter()
-                .chain(settings.map(Into::into))
-                .collect(),
-            folder: Some(std::path::absolute(&data).unwrap_or(data)),
-            refuses_root: true,
-            ..Launch::default()
-        }
+        by_script(START, program, settings, endpoints)
     }
 
     fn program(&self, launch: &Launch) -> PathBuf {
