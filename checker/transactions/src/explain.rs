@@ -21,13 +21,37 @@ pub(crate) fn witness(anomaly: &Anomaly, keys: &[&Key], transactions: &[Transact
             reads(anomaly.kind, keys[*key as usize], *element, transactions, &mut names)
         }
     };
+    witness_of(format!("{}: {sentence}", anomaly.kind.name()), &names)
+}
+
+/// The evidence for the first of so many lost commits.
+pub(crate) fn lost_commit(
+    writer_and_reader: [Node; 2],
+    key: &Key,
+    element: i64,
+    all: usize,
+    transactions: &[Transaction],
+) -> Witness {
+    let mut names = Names { known: Vec::new(), transactions };
+    let [writer, reader] = writer_and_reader.map(|node| names.of(node));
+    let more = if all > 1 { format!("; {all} acknowledged commits are lost") } else { String::new() };
+    witness_of(
+        format!(
+            "lost commit: {writer} appended {element} to {key}, and the final read by {reader} does not have it{more}"
+        ),
+        &names,
+    )
+}
+
+fn witness_of(sentence: String, names: &Names<'_>) -> Witness {
+    let transactions = names.transactions;
     let mut ops: Vec<WitnessOp> =
         names.known.iter().map(|node| witness_op(&transactions[*node as usize])).collect();
     ops.sort_by_key(|op| op.invoked);
     let prefix_ends = ops.iter().filter_map(|op| op.completed).max().unwrap_or_default();
     let before = transactions.iter().filter(|attempt| attempt.invoked.index < prefix_ends).count();
     Witness {
-        sentence: format!("{}: {sentence}", anomaly.kind.name()),
+        sentence,
         key: None,
         by: By {
             engine: "the dependencies of transactions".into(),

@@ -14,6 +14,7 @@
 //! - `unseen`: transactions that wrote the same key, without a read that shows in which order.
 //! - `time`: which transactions ended before others began.
 //! - `graph` and `cycles`: the edges, and the search for cycles.
+//! - `durability`: commits that are missing at the end, whatever the level.
 //! - `order`: the proof. `explain`: the sentence.
 //!
 //! Not here: linearizability (crate `checker`), and reading files (crate `history`).
@@ -21,6 +22,7 @@
 
 mod anomaly;
 mod cycles;
+mod durability;
 mod explain;
 mod graph;
 mod inferred;
@@ -42,6 +44,7 @@ use history::{Attempt, History, Line, Txn, TxnRead};
 use graph::Why;
 
 pub use anomaly::{Cycle, Kind};
+pub use durability::lost_commit;
 pub use isolation::{Isolation, UnknownIsolation};
 
 /// A transaction of a client, and its outcome.

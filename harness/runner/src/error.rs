@@ -19,7 +19,7 @@ pub enum Error {
     #[error("{0}")]
     Plan(String),
     /// A node ended while the cluster started.
-    #[error("{node} ended while it started ({}); from {}:\n{output}", describe(*status), stderr.display())]
+    #[error("{node} ended while it started ({}){}; from {}:\n{output}", describe(*status), hint(*status), stderr.display())]
     Start {
         /// The node.
         node: NodeId,
@@ -112,6 +112,10 @@ pub enum Error {
         /// The cause.
         source: io::Error,
     },
+}
+
+fn hint(status: ExitStatus) -> &'static str {
+    if status.success() { ", but it must stay in the foreground" } else { "" }
 }
 
 impl Error {

@@ -64,10 +64,12 @@ pub trait Protocol: Send + Sync {
         Vec::new()
     }
 
-    /// What the nodes do not agree on at the moment, for systems whose copies catch up later. The final reads wait
-    /// until there is nothing. Nodes that do not answer are left out.
-    fn divergence<'a>(&'a self, _nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Option<String>> {
-        ready(None).boxed()
+    /// Whether the nodes agree at the moment, for systems whose copies catch up later. The final reads wait for it.
+    fn agreement<'a>(
+        &'a self,
+        _nodes: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Result<(), NoAgreement>> {
+        ready(Ok(())).boxed()
     }
 
     /// Compares the nodes' data at the end of a run, and describes the first difference. Only for systems whose
@@ -78,6 +80,15 @@ pub trait Protocol: Send + Sync {
     ) -> BoxFuture<'a, Option<String>> {
         ready(None).boxed()
     }
+}
+
+/// Why the nodes are not known to agree.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum NoAgreement {
+    /// They differ in this.
+    Difference(String),
+    /// This node could not be read, for this reason.
+    Unreadable(NodeId, String),
 }
 
 /// A client of one node, for one process, with a connection of its own.

@@ -218,7 +218,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         verdict: verdict.to_owned(),
         reason,
         // A simulated run can fail for reasons that clients do not see.
-        beyond_history: checks.all(|check| check["verdict"] != "invalid")
+        beyond_history: checks
+            .all(|check| check["verdict"] != "invalid" || check["name"] == runner::Check::DURABILITY)
             && bad["sort"] != "history"
             && !gave_up,
         model,

@@ -18,8 +18,8 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use checker::Checker;
-use history::{Key, NodeId, Observation, Operation, Outcome, Process};
+use checker::{Checker, Witness};
+use history::{History, Key, NodeId, Observation, Operation, Outcome, Process};
 use transactions::Isolation;
 
 /// The input of a generator: the time and the free processes.
@@ -175,6 +175,12 @@ pub trait Workload: Send + Sync + 'static {
         Self: Sized,
     {
         self
+    }
+
+    /// An acknowledged op that the final reads do not show, if the checkers allow for old reads. The final reads begin at
+    /// the line `from`, when all nodes agreed.
+    fn lost(&self, _history: &History<Self::Op, Self::Ret>, _from: u64) -> Option<Witness> {
+        None
     }
 
     /// How many others commit before this transaction ends.

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use checker::Checker;
-use history::{Key, Kind, MicroOp, Observation, Process, Txn, TxnRead};
+use checker::{Checker, Witness};
+use history::{History, Key, Kind, MicroOp, Observation, Process, Txn, TxnRead};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use transactions::{Isolation, Transactions};
@@ -64,6 +64,10 @@ impl Workload for ListAppend {
 
     fn with_isolation(self, isolation: Isolation, stay_open: u32) -> ListAppend {
         ListAppend { isolation, stay_open, ..self }
+    }
+
+    fn lost(&self, history: &History<Txn, TxnRead>, from: u64) -> Option<Witness> {
+        (self.isolation < Isolation::StrictSerializable).then(|| transactions::lost_commit(history, from))?
     }
 
     fn stays_open(&self, op: &Txn) -> u32 {

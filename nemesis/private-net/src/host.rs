@@ -25,7 +25,8 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::unistd::{ForkResult, getegid, geteuid, sethostname};
+use nix::sys::wait::waitpid;
+use nix::unistd::{ForkResult, Pid, getegid, geteuid, sethostname};
 
 use crate::namespaces::become_user;
 use crate::{cannot, sys};
@@ -34,6 +35,7 @@ use crate::{cannot, sys};
 pub const HELPER: &str = "private-net-host";
 
 pub(crate) const HOSTS: &str = "/etc/hosts";
+const FOR_PROGRAM: &str = "PRIVATE_NET_";
 const TMP: &str = "/tmp";
 const SHARED_MEMORY: &str = "/dev/shm";
 
@@ -47,6 +49,16 @@ const NOT_STARTED: u8 = 254;
 /// own files are kept in `folder`. The helper must be started [within](crate::Network::within) the host's network.
 pub fn on_host(host: NodeId, folder: &Path, program: &Path, name: &OsStr) -> Vec<OsString> {
     vec![host.to_string().into(), folder.into(), program.into(), name.into()]
+}
+
+/// The name under which [`HELPER`] takes an environment variable for its program. Those of the dynamic linker must not
+/// affect the helper itself.
+pub fn variable_on_host(name: OsString) -> OsString {
+    if name.as_encoded_bytes().starts_with(b"LD_") {
+        [FOR_PROGRAM.into(), name].into_iter().collect()
+    } else {
+        name
+    }
 }
 
 /// The helper.
@@ -64,7 +76,9 @@ pub(crate) fn run(words: &[OsString]) -> io::Result<ExitCode> {
     let (mut reports, report) = io::pipe()?;
     if sys::fork()?.is_child() {
         drop(reports);
-        return init(Command::new(program).arg0(name).args(arguments), report);
+        let variables = env::vars_os()
+            .filter_map(|(name, value)| Some((name.to_str()?.strip_prefix(FOR_PROGRAM)?.to_owned(), value)));
+        return init(Command::new(program).arg0(name).args(arguments).envs(variables), report);
     }
     drop(report);
     let (_, of_init) = sys::wait()?;
@@ -117,9 +131,10 @@ fn init(program: &mut Command, mut report: PipeWriter) -> io::Result<ExitCode> {
         }
     };
     report.write_all(&status.to_ne_bytes())?;
-    // At SIGTERM a shell ends at once, while the servers that it started still shut down.
+    // At SIGTERM a shell ends at once, while the servers that it started still shut down. Daemons got no signal.
     if SignalFd::with_flags(&Signal::SIGTERM.into(), SfdFlags::SFD_NONBLOCK)?.read_signal()?.is_some() {
-        while sys::wait().is_ok() {}
+        let own_group = Pid::from_raw(0);
+        while waitpid(own_group, None).is_ok() {}
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -36,7 +36,7 @@ use std::io;
 use std::process::ExitCode;
 
 pub use addresses::address;
-pub use host::{HELPER, on_host};
+pub use host::{HELPER, on_host, variable_on_host};
 pub use namespaces::enter;
 pub use network::{Network, Settings};
 pub use wire::Disturbed;

@@ -200,6 +200,9 @@ impl Disturbance {
         if self.connections.len() > MOST_CONNECTIONS {
             self.connections.pop_first();
         }
+        if segment.has(SYN) {
+            self.connections.remove(&segment.ports());
+        }
         let sample = || {
             if happens(share, rng) { Connection::Affected { first_data: None } } else { Connection::Spared }
         };

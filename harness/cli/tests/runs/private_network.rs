@@ -136,6 +136,17 @@ fn without_namespaces_proxies_serve_where_they_can() {
 }
 
 #[test]
+fn daemon_does_not_delay_a_shutdown() {
+    if !has_namespaces() || !is_installed("redis-server") {
+        return;
+    }
+    let out = redis("setsid --fork sleep 600; redis-server --protected-mode no");
+    let report = run(&out, "--system system.toml --nodes 1 --nemesis restart --interval 1,1 --time-limit 4");
+    assert_eq!(report["faults"][0]["took_effect"], true, "{report:#}");
+    assert_eq!(report["verdict"], "valid", "Redis saves its data after the shell has ended: {report:#}");
+}
+
+#[test]
 fn killed_harness_leaves_not_even_a_daemon() {
     if !has_namespaces() || !is_installed("redis-server") {
         return;

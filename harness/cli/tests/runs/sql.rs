@@ -57,9 +57,9 @@ fn mariadb_loses_updates_at_repeatable_read() {
     assert_eq!(results["verdict"], "valid", "{results:#}");
 }
 
-/// Whether it loses commits is up to Galera. It must come back.
+/// It does not keep this level even without faults.
 #[test]
-fn galera_recovers_from_a_kill_of_all_and_loses_updates() {
+fn galera_recovers_from_a_kill_of_all() {
     let flags = format!(
         "--system galera --isolation repeatable-read --schedule {EXAMPLES}/kill-all.toml --time-limit 10"
     );
@@ -68,7 +68,18 @@ fn galera_recovers_from_a_kill_of_all_and_loses_updates() {
     };
     assert_eq!(results["verdict"], "invalid", "{results:#}");
     assert_eq!(results["faults"][0]["took_effect"], true, "{results:#}");
-    assert!(!results["notes"].to_string().contains("did not serve"), "{results:#}");
+    assert_eq!(results["failings"]["stuck"], serde_json::json!([]), "{results:#}");
+}
+
+#[test]
+fn postgres_replicas_catch_up_with_their_isolated_primary() {
+    if !has_namespaces() || !std::path::Path::new("/usr/lib/postgresql").exists() {
+        return;
+    }
+    let flags = "--isolation repeatable-read --nemesis partition --interval 3,1 --time-limit 5 --rate 200";
+    let results = run(&format!("--system {EXAMPLES}/postgres-replicas/system.toml {flags}")).unwrap();
+    assert_eq!(results["verdict"], "valid", "{results:#}");
+    assert_eq!(results["faults"][0]["blocks"][0][0], "n1", "{results:#}");
 }
 
 #[test]

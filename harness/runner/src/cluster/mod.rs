@@ -16,7 +16,7 @@ mod start;
 mod target;
 pub(crate) mod usage;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
-use nemesis::{NodeId, Nodes, ProcessExit, ProcessState};
+use nemesis::{Link, NodeId, Nodes, ProcessExit, ProcessState};
 use nemesis_net::process::describe;
 use nemesis_net::{Launch, LaunchError, Process};
 use tokio::runtime::Handle;
@@ -59,6 +59,8 @@ pub struct Cluster {
     pub(crate) runtime: Handle,
     members: BTreeMap<NodeId, Member>,
     network: Box<dyn Network>,
+    /// The links of clients that are cut. Probes use them, too.
+    cut_from_clients: BTreeSet<Link>,
     /// What the network had to report when the cluster was stopped.
     pub(crate) network_notes: Vec<String>,
     probes: Probes,
@@ -314,8 +316,9 @@ impl Cluster {
 
     /// Waits until these nodes answer. They need not serve clients: they may have no quorum.
     fn await_answer(&self, nodes: &Nodes) {
+        let is_cut = |node| self.cut_from_clients.iter().any(|link| link.from == node || link.to == node);
         let answer = async {
-            for node in nodes {
+            for node in nodes.iter().filter(|node| !is_cut(**node)) {
                 while self.probes.of(*node).status().await.is_none() {
                     tokio::time::sleep(POLL).await;
                 }

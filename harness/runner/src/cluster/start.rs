@@ -68,6 +68,7 @@ impl Cluster {
             membership,
             runtime,
             network,
+            cut_from_clients: [].into(),
             network_notes: Vec::new(),
             members,
             probes,

@@ -17,10 +17,12 @@ use super::{Cluster, RESTART, STOP};
 /// These calls block, so they must not come from a thread of the async runtime.
 impl Target for Cluster {
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+        self.cut_from_clients.extend(links.iter().filter(|link| link.has_clients()));
         self.network.sever(links, how)
     }
 
     fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        self.cut_from_clients.retain(|link| !links.contains(link));
         self.mend_in_order(links)
     }
 
@@ -89,7 +91,7 @@ impl Target for Cluster {
                 births.push(ProcessStart { node: *node, pid: self.spawn(*node)? });
             }
         }
-        if self.system.loses_data() {
+        if self.system.loses_data() && self.cut_from_clients.is_empty() {
             let runtime = self.runtime.clone();
             runtime.block_on(self.await_health(RESTART));
         } else {

@@ -24,6 +24,8 @@ pub(super) struct Ending {
     pub(super) doubts: Vec<String>,
     /// Whether the run was cancelled while clients and faults were active.
     pub(super) interrupted: bool,
+    /// The line of the history at which the final reads began, if all nodes had the same data then.
+    pub(super) agreed_from: Option<u64>,
     /// How often leadership changed.
     pub(super) leader_changes: u64,
     /// How long clients and faults were active.
@@ -39,7 +41,7 @@ pub(super) fn conclude(
     ending: Ending,
     checked: Checked,
 ) -> Result<Report, Error> {
-    let Ending { played, mut doubts, interrupted, leader_changes, lasted } = ending;
+    let Ending { played, mut doubts, interrupted, leader_changes, lasted, .. } = ending;
     let (requested, tally) = (plan.faults(), recorder.tally());
     doubts.extend(report.failings.ended.iter().chain(&report.failings.stuck).cloned());
     // If the run ended early, faults may be missing or not over.

@@ -52,6 +52,7 @@ use crate::plan::Plan;
 use crate::play::{Player, Recovery};
 use crate::probe::Leadership;
 use crate::progress::{Live, Phase, Progress};
+use crate::protocol::NoAgreement;
 use crate::recorder::Recorder;
 use crate::report::{Program, Report, Sent};
 use crate::system::addresses::Endpoints;
@@ -135,7 +136,7 @@ impl Run {
         }
         self.progress.phase(Phase::Checking);
         let excuse = self.ending.played.excuse.as_ref();
-        let checked = ops.check(self.online, excuse.map(|(_, from)| *from));
+        let checked = ops.check(self.online, excuse.map(|(_, from)| *from), self.ending.agreed_from);
         let shown = checked.checks.iter().find_map(|check| match &check.verdict {
             Verdict::Invalid { witness } => Some(witness),
             _ => None,
@@ -277,7 +278,9 @@ impl Run {
             drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
         }
 
-        self.await_agreement(&cluster).await;
+        // Only the nodes of SQL databases are compared row by row.
+        let agree = self.await_agreement(&cluster).await && protocol.isolates();
+        self.ending.agreed_from = agree.then(|| recorder.next_index());
         self.progress.phase(Phase::FinalReads);
         self.read_all(&mut drive).await?;
         if outlive_all_nodes && !self.system.loses_data() && !self.ending.interrupted {
@@ -293,25 +296,32 @@ impl Run {
     }
 
     /// Waits until the nodes agree: a final read at a replica that is behind would look like a lost write.
-    async fn await_agreement(&mut self, cluster: &Cluster) {
+    /// Returns whether they do.
+    async fn await_agreement(&mut self, cluster: &Cluster) -> bool {
         let (nodes, deadline) = (cluster.addresses(), Instant::now() + AGREEMENT);
         // Nodes that have not recovered need not agree, and the report names them already.
-        if nodes.len() == 1 || !self.report.failings.stuck.is_empty() {
-            return;
+        if nodes.len() == 1 || !self.report.failings.stuck.is_empty() || cluster.breakdown().is_some() {
+            return nodes.len() == 1;
         }
         let protocol = self.system.protocol();
-        while let Some(Some(difference)) = self.cancel.run_until_cancelled(protocol.divergence(&nodes)).await
-        {
-            if Instant::now() >= deadline {
-                let seconds = AGREEMENT.as_secs();
-                let finding = format!(
-                    "the nodes still differ after {seconds} s without faults and clients: {difference}"
-                );
-                self.report.failings.disagreement = Some(finding);
-                return;
+        let seconds = AGREEMENT.as_secs();
+        while let Some(Err(why)) = self.cancel.run_until_cancelled(protocol.agreement(&nodes)).await {
+            match why {
+                _ if Instant::now() < deadline => tokio::time::sleep(COMPARE_EVERY).await,
+                NoAgreement::Difference(what) => {
+                    let finding = format!(
+                        "the nodes still differ after {seconds} s without faults and clients: {what}"
+                    );
+                    self.report.failings.disagreement = Some(finding);
+                    return false;
+                }
+                NoAgreement::Unreadable(node, why) => {
+                    self.ending.doubts.push(format!("{node} could not be compared with the others: {why}"));
+                    return false;
+                }
             }
-            tokio::time::sleep(COMPARE_EVERY).await;
         }
+        !self.cancel.is_cancelled()
     }
 
     /// The final reads.

@@ -54,8 +54,14 @@ pub(crate) trait Ops: Send {
     /// Also checks all that is recorded from now on at once.
     fn check_online(&mut self, online: &mut OnlineCheck);
 
-    /// Checks the whole history. From the line `may_lose_from` on, the system may lose data.
-    fn check(self: Box<Self>, online: OnlineCheck, may_lose_from: Option<u64>) -> Checked;
+    /// Checks the whole history. From the line `may_lose_from` on, the system may lose data. From `agreed_from` on,
+    /// there are only final reads, at nodes that agree.
+    fn check(
+        self: Box<Self>,
+        online: OnlineCheck,
+        may_lose_from: Option<u64>,
+        agreed_from: Option<u64>,
+    ) -> Checked;
 }
 
 /// An op that a client carries out. It returns to the [`Ops`] that it is from.
@@ -238,7 +244,12 @@ impl<W: Askable> Ops for OpsOf<W> {
         }
     }
 
-    fn check(mut self: Box<Self>, online: OnlineCheck, may_lose_from: Option<u64>) -> Checked {
+    fn check(
+        mut self: Box<Self>,
+        online: OnlineCheck,
+        may_lose_from: Option<u64>,
+        agreed_from: Option<u64>,
+    ) -> Checked {
         self.push_nemesis();
         self.online.clear(); // there are no more lines
         let OpsOf { workload, history, .. } = *self;
@@ -265,7 +276,14 @@ impl<W: Askable> Ops for OpsOf<W> {
             }
             Check { name: checker.name(), verdict, remarks }
         });
-        let (checks, took) = (checks.collect(), began.elapsed());
+        let lost =
+            agreed_from.filter(|_| may_lose_from.is_none()).and_then(|from| workload.lost(&history, from));
+        let lost = lost.map(|witness| Check {
+            name: Check::DURABILITY,
+            verdict: Verdict::Invalid { witness: Box::new(witness) },
+            remarks: Vec::new(),
+        });
+        let (checks, took) = (lost.into_iter().chain(checks).collect(), began.elapsed());
         let page =
             move |title: &str, verdict: &_, run: &_| html::run_page(title, &untyped(&history), verdict, run);
         Checked { checks, is_excused, took, found_online, unproven, page: Box::new(page) }
@@ -413,8 +431,11 @@ mod tests {
                     }));
                 }
             }
-            let Checked { checks, is_excused, .. } = Box::new(ops)
-                .check(OnlineCheck::new(tokio_util::sync::CancellationToken::new()), may_lose_from);
+            let Checked { checks, is_excused, .. } = Box::new(ops).check(
+                OnlineCheck::new(tokio_util::sync::CancellationToken::new()),
+                may_lose_from,
+                None,
+            );
             let Verdict::Invalid { witness } = &checks[0].verdict else { panic!("it is wrong") };
             (is_excused, witness.prefix_ends)
         };

@@ -28,13 +28,9 @@ impl RunRecord {
     /// Replaces the record.
     pub(super) fn write(&self, plan: &Plan, folder: &Folder) -> Result<(), Error> {
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-        let (network, why) = match plan.network {
-            None => (NetworkKind::Proxy, "the default"),
-            Some(NetworkKind::Proxy) => (NetworkKind::Proxy, "asked for, or the machine allows no other"),
-            Some(NetworkKind::Private) => {
-                (NetworkKind::Private, "asked for, or better for this system and these faults")
-            }
-        };
+        let network = plan.network.unwrap_or(NetworkKind::Proxy);
+        let is_asked = plan.argv.iter().any(|word| word.starts_with("--network"));
+        let why = if is_asked { "--network" } else { "the default for this run on this machine" };
         let run = json!({
             "harness": env!("CARGO_PKG_VERSION"),
             "argv": plan.argv,

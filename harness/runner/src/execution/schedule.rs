@@ -19,14 +19,13 @@ pub(super) fn schedule_of(plan: &Plan, system: &dyn System, limit: Time) -> Sche
         let end = schedule.until.map_or(limit, |until| until.min(limit));
         let random = schedule.random.take();
         let drawn = random.map(|random| Schedule::from(random.draw(plan.seed, nodes, end)));
-        let drawn =
-            drawn.map(|drawn| if plan.is_private() { drawn } else { drawn.on_connections(plan.seed) });
+        let drawn = drawn.map(|drawn| drawn.on_connections(plan.seed));
         (schedule, drawn.unwrap_or_default())
     } else {
         let drawn = drawn(plan, system, nodes, limit);
-        let drawn = if plan.is_private() { drawn.on_packets(plan.seed) } else { drawn };
         (Schedule::default(), if system.loses_data() { one_at_a_time(drawn) } else { drawn })
     };
+    let drawn = if plan.is_private() { drawn.on_packets(plan.seed) } else { drawn };
     // What the user lists stays as it is, even if the system need not tolerate it.
     let drawn = within_leases(drawn, allowed_drift(plan, system));
     let possible = |step| if plan.is_private() { step } else { on_connections(step) };

@@ -26,7 +26,7 @@ use workload::PATIENCE;
 use workload::redis::{Answer, Dialect, REDIRECTIONS, Reply, is_definite, moved};
 
 use crate::plan::Reads;
-use crate::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
 use crate::system::addresses::{Endpoints, Ports};
 use kept::Kept;
 
@@ -56,8 +56,11 @@ impl Protocol for Redis {
         Arc::new(probe::Probe { node, redis: endpoints.client, sentinel: endpoints.metrics })
     }
 
-    fn divergence<'a>(&'a self, nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Option<String>> {
-        replicas::divergence(nodes).boxed()
+    fn agreement<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Result<(), NoAgreement>> {
+        replicas::agreement(nodes).boxed()
     }
 }
 

@@ -123,7 +123,7 @@ pub(super) async fn primaries(address: SocketAddr) -> Option<BTreeSet<Primary>> 
     Some(text(&call(address, &["CLUSTER", "NODES"]).await?)?.lines().filter_map(primary).collect())
 }
 
-pub(super) async fn info(address: SocketAddr) -> Option<Fields> {
+async fn info(address: SocketAddr) -> Option<Fields> {
     Some(Fields::of_lines(&text(&call(address, &["INFO"]).await?)?))
 }
 

@@ -6,32 +6,54 @@ use std::net::SocketAddr;
 use futures_util::future::join_all;
 use itertools::Itertools as _;
 use nemesis::NodeId;
+use workload::redis::Reply;
 
-use super::probe::{Fields, info, primaries};
+use super::probe::{Fields, ask, call, primaries, text};
+use crate::protocol::NoAgreement;
 
-/// What the nodes that answer do not agree on.
-pub(super) async fn divergence(addresses: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
+pub(super) async fn agreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Result<(), NoAgreement> {
+    // Primaries send pings without any client. So replicas need only have what their primary had a moment before.
+    let before = states(addresses).await?;
     let maps = addresses.iter().map(async |(node, address)| Some((*node, primaries(*address).await?)));
     let maps = join_all(maps).await;
     if let Some(((one, _), (other, _))) = maps.iter().flatten().tuple_windows().find(|(a, b)| a.1 != b.1) {
-        return Some(format!("{one} and {other} name different primaries for a slot"));
+        return Err(NoAgreement::Difference(format!(
+            "{one} and {other} name different primaries for a slot"
+        )));
     }
-    let ask = async || {
-        let all = addresses.iter().map(async |(node, address)| Some((*node, info(*address).await?)));
-        join_all(all).await.into_iter().flatten().collect::<Vec<_>>()
-    };
-    // Primaries send pings without any client. So replicas need only have what their primary had a moment before.
-    of_replication(&ask().await, &ask().await)
+    let channels =
+        addresses.values().map(|address| call(*address, &["PUBSUB", "CHANNELS", "__sentinel__:*"]));
+    let has_sentinels = join_all(channels)
+        .await
+        .iter()
+        .any(|reply| matches!(reply, Some(Reply::List(all)) if !all.is_empty()));
+    difference(&before, &states(addresses).await?, has_sentinels)
+        .map(NoAgreement::Difference)
+        .map_or(Ok(()), Err)
 }
 
-fn of_replication(before: &[(NodeId, Fields)], now: &[(NodeId, Fields)]) -> Option<String> {
+/// The `INFO` of each node; empty for a server that does not have this command.
+async fn states(addresses: &BTreeMap<NodeId, SocketAddr>) -> Result<Vec<(NodeId, Fields)>, NoAgreement> {
+    let all = addresses.iter().map(async |(node, address)| {
+        let reply = ask(*address, ["INFO"])
+            .await
+            .ok_or_else(|| NoAgreement::Unreadable(*node, "no answer".to_owned()))?;
+        Ok((*node, Fields::of_lines(&reply.ok().as_ref().and_then(text).unwrap_or_default())))
+    });
+    join_all(all).await.into_iter().collect()
+}
+
+fn difference(before: &[(NodeId, Fields)], now: &[(NodeId, Fields)], has_sentinels: bool) -> Option<String> {
     let primaries: Vec<_> = before.iter().filter(|(_, info)| info.get("role") == Some("master")).collect();
-    now.iter().filter(|(_, info)| info.get("role") == Some("slave")).find_map(|(replica, own)| {
-        if let [(one, _), (other, _), ..] = primaries[..]
-            && own.get("cluster_enabled") != Some("1")
-        {
-            return Some(format!("both {one} and {other} are primaries"));
-        }
+    let replicas: Vec<_> = now.iter().filter(|(_, info)| info.get("role") == Some("slave")).collect();
+    // In other systems with this protocol, every node may call itself a primary.
+    if let [(one, info), (other, _), ..] = primaries[..]
+        && info.get("cluster_enabled") != Some("1")
+        && (has_sentinels || !replicas.is_empty())
+    {
+        return Some(format!("both {one} and {other} are primaries"));
+    }
+    replicas.into_iter().find_map(|(replica, own)| {
         let history = own.get("master_replid")?;
         let Some((primary, theirs)) =
             primaries.iter().find(|(_, info)| info.get("master_replid") == Some(history))
@@ -56,7 +78,7 @@ mod tests {
                 ))
             });
             let nodes: Vec<_> = (1..).map(NodeId).zip(nodes).collect();
-            of_replication(&nodes, &nodes)
+            difference(&nodes, &nodes, false)
         };
         assert_eq!(with_third(("slave", "a", 12)), None);
         assert_eq!(with_third(("slave", "a", 2)).unwrap(), "n3 is 7 bytes behind n1");

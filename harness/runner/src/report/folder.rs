@@ -132,6 +132,7 @@ fn link(out: &Path, run: &Path) -> Result<(), Error> {
     let out = fs::canonicalize(out).map_err(Error::out(out))?;
     let target = run.strip_prefix(&out).unwrap_or(run);
     let (latest, beside) = (out.join("latest"), out.join(format!("latest.{}", std::process::id())));
+    let _ = fs::remove_file(&beside); // of a killed process: in containers, ids repeat
     symlink(target, &beside).map_err(Error::out(&beside))?;
     fs::rename(&beside, &latest).map_err(|error| {
         let _ = fs::remove_file(&beside); // the first error is the useful one

@@ -100,7 +100,7 @@ pub struct Failings {
     /// What did not recover after all faults were healed. Slow final reads are not included: the machine may be
     /// the cause.
     pub stuck: Vec<String>,
-    /// A difference between the data of two nodes at the same revision.
+    /// A difference between the data of two nodes at the same revision, or one that did not end.
     pub disagreement: Option<String>,
 }
 
@@ -115,6 +115,11 @@ pub struct Check {
     /// What else it has found.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
+}
+
+impl Check {
+    /// The name of the check for lost commits. It needs more than the history, and is listed only if it found one.
+    pub const DURABILITY: &str = "durability";
 }
 
 /// What a client sent for an op, such as SQL statements.

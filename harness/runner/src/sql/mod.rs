@@ -14,6 +14,7 @@ mod lists;
 mod mysql;
 mod ops;
 mod postgres;
+mod probe;
 mod session;
 mod shared;
 pub(crate) mod systems;
@@ -26,7 +27,7 @@ use std::time::Duration;
 
 use checker::{Standing, WitnessOp};
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, try_join_all};
 use history::{Asked, Operation as _, Txn};
 use nemesis::NodeId;
 use serde_json::Value;
@@ -35,13 +36,13 @@ use workload::{Isolation, ListAppend, Name, PATIENCE, Workload as _};
 
 use self::dialect::Dialect;
 use self::postgres::Connection;
+use self::probe::Probe;
 pub(crate) use self::session::Login;
 use self::session::{Failure, Session};
 use self::shared::Shared;
 use self::transaction::{Stop, Transaction};
 use crate::plan::{Plan, Reads};
-use crate::probe::PROBE_TIMEOUT;
-use crate::protocol::{self, ClientError, NodeStatus, PendingOp, Protocol};
+use crate::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
 use crate::system::addresses::{Endpoints, Ports};
 
 /// The workloads, the most telling one first.
@@ -134,12 +135,19 @@ impl Protocol for Sql {
         }
     }
 
-    fn divergence<'a>(&'a self, nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Option<String>> {
+    fn agreement<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Result<(), NoAgreement>> {
         let all = nodes.iter().map(async |(node, address)| {
             let rows = async { copies::rows(&mut *open(self.dialect, *address, &self.login).await?).await };
-            Some((*node, timeout(READ_ALL, rows).await.ok()?.ok()?))
+            let rows =
+                timeout(READ_ALL, rows).await.unwrap_or_else(|late| Err(Failure::Lost(late.to_string())));
+            Ok((*node, rows.map_err(|failure| NoAgreement::Unreadable(*node, failure.why()))?))
         });
-        join_all(all).map(|all| copies::difference(&all.into_iter().flatten().collect::<Vec<_>>())).boxed()
+        try_join_all(all)
+            .map(|all| copies::difference(&all?).map(NoAgreement::Difference).map_or(Ok(()), Err))
+            .boxed()
     }
 
     /// Creates the tables.
@@ -223,57 +231,6 @@ impl Client {
         let mut session = open(self.dialect, self.address, &self.login).await?;
         session.run(&self.dialect.isolation(isolation)).await?;
         Ok(session)
-    }
-}
-
-/// A probe of one node.
-struct Probe {
-    node: NodeId,
-    dialect: Dialect,
-    address: SocketAddr,
-    login: Login,
-}
-
-impl Probe {
-    /// The version of the server, if a client can log in and work.
-    async fn version(&self) -> Result<String, Failure> {
-        let connected = async {
-            match self.dialect {
-                Dialect::Postgres => Ok(Connection::open(self.address, &self.login).await?.version),
-                Dialect::MySql => {
-                    let mut session = open(self.dialect, self.address, &self.login).await?;
-                    // A node of Galera lets clients log in before it has caught up with the others.
-                    let galera =
-                        session.run("SHOW STATUS LIKE 'wsrep_local_state_comment'").await.unwrap_or_default();
-                    if let Some(state) =
-                        galera.rows.into_iter().flatten().flatten().nth(1).filter(|state| state != "Synced")
-                    {
-                        return Err(Failure::Lost(format!("the state of Galera is {state}")));
-                    }
-                    let answer = session.run("SELECT VERSION()").await?;
-                    Ok(answer.rows.into_iter().flatten().flatten().next().unwrap_or_default())
-                }
-            }
-        };
-        let late = |_| Failure::Lost(format!("no answer within {PROBE_TIMEOUT:?}"));
-        timeout(PROBE_TIMEOUT, connected).await.map_err(late)?
-    }
-}
-
-impl protocol::Probe for Probe {
-    /// Each node counts as a leader, since each takes writes.
-    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
-        let member = self.node.0.into();
-        async move { Some(NodeStatus { member, term: 0, leader: member, version: self.version().await.ok()? }) }
-            .boxed()
-    }
-
-    fn serves(&self) -> BoxFuture<'_, bool> {
-        self.version().map(|version| version.is_ok()).boxed()
-    }
-
-    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
-        self.version().map(|version| version.err().map(Failure::why)).boxed()
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{Conn, Error, OptsBuilder, Row, Value};
+use mysql_async::{Conn, Error, IoError, OptsBuilder, Row, Value};
 
 use super::session::{Answer, Failure, Login, Session};
 
@@ -49,6 +49,7 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         match error {
             Error::Server(error) => Failure::Refused { code: error.code.to_string(), message: error.message },
+            Error::Io(IoError::Io(error)) => error.into(),
             other => Failure::Lost(other.to_string()),
         }
     }

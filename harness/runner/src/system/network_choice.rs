@@ -29,12 +29,13 @@ fn needs_private(plan: &Plan, system: &dyn System) -> Option<String> {
     }
 }
 
-/// Proxies only imitate the faults of packets, and at a shared address they must find out who has connected. But the
-/// programs of a system file may rely on loopback.
+/// Proxies only imitate the faults of packets, and at a shared address they must find out who has connected. But with
+/// an address for each link they can stop the messages of one direction alone, which finds more than a cut that also
+/// drops acknowledgements. And the programs of a system file may rely on loopback.
 fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
     let has = |kind| plan.faults().as_slice().contains(&kind);
     let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && !system.is_user_defined();
-    is_free && (has(Kind::Packets) || has(Kind::Partition) && system.links() == Links::PerDestination)
+    is_free && if has(Kind::Partition) { system.links() == Links::PerDestination } else { has(Kind::Packets) }
 }
 
 /// Why no network fits the plan.

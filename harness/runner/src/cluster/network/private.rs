@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever, ids};
 use nemesis_net::{Launch, LaunchError, Process, Supervisor};
-use private_net::{HELPER, Settings, address, on_host};
+use private_net::{HELPER, Settings, address, on_host, variable_on_host};
 
 use super::Network;
 use crate::error::Error;
@@ -61,6 +61,11 @@ impl Network for Private {
         let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
         supervisor.spawn(Launch {
             arguments: [on_host(node, folder, &launch.program, name), launch.arguments].concat(),
+            environment: launch
+                .environment
+                .into_iter()
+                .map(|(name, value)| (variable_on_host(name), value))
+                .collect(),
             program: "/proc/self/exe".into(),
             name: Some(HELPER.into()),
             // No program on a host is root.
