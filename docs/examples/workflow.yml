@@ -1,30 +1,51 @@
-# Tests a database in GitHub Actions, with other seeds each night.
+# Tests a database in GitHub Actions: 40 runs on four machines, with other seeds each time.
 name: consistency
 on:
   pull_request:
   schedule:
     - cron: "17 3 * * *"
+env:
+  WHEEL: https://example.com/distributed_harness.whl   # the address of the wheel for x86_64, from a release of harness
 jobs:
-  harness:
+  part:
+    strategy:
+      fail-fast: false
+      matrix:
+        machine: [1, 2, 3, 4]
     runs-on: ubuntu-latest
     timeout-minutes: 30
-    env:
-      HARNESS: https://example.com/harness.git   # the repository of harness
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/cache@v4
-        with:
-          path: ~/.cargo/bin/harness
-          key: harness-1
-      - run: command -v harness || cargo install --locked --git "$HARNESS" harness
+      - run: pipx install "$WHEEL"
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0   # for a private network
-      - name: Ten runs
+      - name: Run a part of the seeds
+        env:
+          INDEX: ${{ strategy.job-index }}
+          TOTAL: ${{ strategy.job-total }}
         run: |
-          first=$((10 * GITHUB_RUN_NUMBER))
-          harness run --system test/system.toml --workload register --nemesis partition,kill \
-            --seeds $first..$((first + 10)) --out runs --junit junit.xml --summary "$GITHUB_STEP_SUMMARY"
+          first=$((40 * GITHUB_RUN_NUMBER))
+          harness run --system test/system.toml --workload register --nemesis partition,kill --keep never \
+            --seeds "$first..$((first + 40))" --part "$((INDEX + 1))/$TOTAL" --out results
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: part-${{ strategy.job-index }}
+          path: results
+          overwrite: true
+  merge:
+    needs: part
+    if: always()
+    runs-on: ubuntu-latest
+    steps:
+      - run: pipx install "$WHEEL"
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: part-*
+          path: results
+      - run: harness merge results --summary "$GITHUB_STEP_SUMMARY"
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: runs
-          path: runs
+          name: results
+          path: results
+          overwrite: true

@@ -34,6 +34,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("event-store", 3),
     ("terminal", 4),
     ("bench", 5),
+    ("parts", 5),
     ("suite", 5),
     ("harness", 6),
     ("docs", 6),

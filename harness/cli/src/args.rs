@@ -11,6 +11,7 @@ use std::ffi::OsString;
 use bench::BenchArgs;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use parts::MergeArgs;
 #[cfg(feature = "full")]
 use suite::SuiteArgs;
 
@@ -43,8 +44,9 @@ impl Harness {
     pub(crate) fn parse_from_words(arguments: Vec<OsString>) -> Result<Harness, clap::Error> {
         let command = Harness::command();
         #[cfg(not(feature = "full"))]
-        let command = command
-            .subcommands(crate::parts::COMMANDS.map(|(name, about)| clap::Command::new(name).about(about)));
+        let command = command.subcommands(
+            crate::partial_build::COMMANDS.map(|(name, about)| clap::Command::new(name).about(about)),
+        );
         let names: Vec<String> = command.get_subcommands().map(|one| one.get_name().to_owned()).collect();
         let matches = command.try_get_matches_from(arguments).map_err(|error| with_suggestion(error, &names));
         Harness::from_arg_matches(&matches?)
@@ -68,6 +70,7 @@ pub(crate) enum Command {
     Run(RunArgs),
     Check(CheckArgs),
     Sim(SimArgs),
+    Merge(MergeArgs),
     Script(ScriptArgs),
     Model(ModelArgs),
     #[cfg(feature = "full")]

@@ -69,6 +69,8 @@ pub(crate) struct Common {
     pub(crate) json: bool,
 }
 
+/// From this many runs on, a requested fault without any effect makes the verdict unknown.
+pub(crate) const ENOUGH_RUNS: u64 = 100;
 /// The most nodes that a schedule can name.
 const MAX_NODES: u16 = 15;
 /// The default time limit.

@@ -18,7 +18,7 @@ mod list;
 mod model;
 #[cfg(any(test, not(feature = "full")))]
 #[cfg_attr(feature = "full", expect(dead_code, reason = "only a partial build needs all of it"))]
-mod parts;
+mod partial_build;
 mod run;
 mod script;
 #[cfg(feature = "full")]
@@ -57,13 +57,14 @@ fn harness(arguments: Vec<OsString>) -> Exit {
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let json = words.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     #[cfg(not(feature = "full"))]
-    if let Some(command) = parts::command(&words) {
-        return parts::build_and_continue(command).tell_all(json);
+    if let Some(command) = partial_build::command(&words) {
+        return partial_build::build_and_continue(command).tell_all(json);
     }
     let result = match Harness::parse_from_words(arguments) {
         Err(error) => return exit::of_clap(&error, json),
         Ok(Harness { command: Command::Run(args) }) => run::run(args, words),
         Ok(Harness { command: Command::Check(args) }) => check::check(&args),
+        Ok(Harness { command: Command::Merge(args) }) => parts::merge(args),
         Ok(Harness { command: Command::Convert(args) }) => convert::convert(&args),
         #[cfg(feature = "full")]
         Ok(Harness { command: Command::Bench(args) }) => bench::bench(args),
@@ -71,10 +72,10 @@ fn harness(arguments: Vec<OsString>) -> Exit {
         Ok(Harness { command: Command::Sim(args) }) => sim::sim(&args),
         #[cfg(not(feature = "full"))]
         Ok(Harness { command: Command::Sim(args) }) => {
-            Err(args.check().err().unwrap_or_else(|| parts::build_and_continue("sim")))
+            Err(args.check().err().unwrap_or_else(|| partial_build::build_and_continue("sim")))
         }
         #[cfg(not(feature = "full"))]
-        Ok(Harness { command: Command::Model(_) }) => Err(parts::build_and_continue("model")),
+        Ok(Harness { command: Command::Model(_) }) => Err(partial_build::build_and_continue("model")),
         Ok(Harness { command: Command::Script(args) }) => script::script(&args),
         #[cfg(feature = "full")]
         Ok(Harness { command: Command::Model(args) }) => model::model(&args),

@@ -1,6 +1,7 @@
 //! `harness run`: runs clients against a real cluster, and prints the verdict.
 
 mod describe;
+mod part;
 mod trial;
 
 use std::io::{IsTerminal as _, Write as _};
@@ -31,11 +32,12 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>) -> Result<Exit, Refusal> {
     let build_server = args.build_server.clone();
     build_server.check()?;
     let seeds = args.seeds.as_deref().map(seeds).transpose()?;
+    let part = seeds.as_ref().map(|seeds| args.part.part(seeds)).transpose()?.flatten();
     let check = args.check;
     let (mut plan, left_out) = plan(args, argv)?;
     #[cfg(not(feature = "full"))]
-    if let Some(server) = crate::parts::server(&plan) {
-        return Err(crate::parts::build_and_continue(server));
+    if let Some(server) = crate::partial_build::server(&plan) {
+        return Err(crate::partial_build::build_and_continue(server));
     }
     // Before the first thread.
     if let Some(note) = plan.enter_network().map_err(|error| refusal(&error))? {
@@ -51,10 +53,11 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>) -> Result<Exit, Refusal> {
     let stop = cancel.clone();
     runtime.spawn(on_signal(move || stop.cancel()));
     let runs = Runs { runtime, cancel, json, build_server };
-    match seeds {
-        None if check => runs.trial(&trial::plan(plan)),
-        None => runs.one(plan, &left_out),
-        Some(seeds) => runs.many(&plan, &left_out, seeds),
+    match (seeds, part) {
+        (None, _) if check => runs.trial(&trial::plan(plan)),
+        (None, _) => runs.one(plan, &left_out),
+        (Some(seeds), None) => runs.many(&plan, &left_out, seeds),
+        (Some(seeds), Some(part)) => runs.part(&plan, &left_out, &seeds, part),
     }
 }
 
@@ -67,10 +70,13 @@ struct Runs {
 }
 
 impl Runs {
+    /// Prints a text, unless the output is JSON.
+    fn print(&self, text: &str) -> Result<(), Refusal> {
+        if self.json { Ok(()) } else { render::text(&render::without_controls(text)) }
+    }
+
     fn one(&self, plan: Plan, left_out: &Kinds) -> Result<Exit, Refusal> {
-        if !self.json {
-            render::text(&describe::announce(&plan, left_out))?;
-        }
+        self.print(&describe::announce(&plan, left_out))?;
         let suite = describe::title(&plan);
         let (report, case) = self.run(plan);
         let written = self.build_server.write(&suite, &[case]);
@@ -86,6 +92,9 @@ impl Runs {
 
     fn trial(&self, plan: &Plan) -> Result<Exit, Refusal> {
         let report = self.run(plan.clone()).0?;
+        if self.cancel.is_cancelled() {
+            return render::text("interrupted\n").map(|()| Exit::Unknown);
+        }
         let (text, exit) = trial::report(plan, &report);
         render::text(&render::without_controls(&text))?;
         Ok(exit)
@@ -96,17 +105,13 @@ impl Runs {
         let (mut reports, mut cases) = (Vec::new(), Vec::new());
         let wanted = usize::try_from(seeds.end - seeds.start).unwrap_or(usize::MAX);
         let mut failure = None;
-        if !self.json {
-            render::text(&describe::announce_many(plan, left_out, &seeds))?;
-        }
+        self.print(&describe::announce_many(plan, left_out, &seeds))?;
         for seed in seeds {
             let (report, case) = self.run(with_seed(plan, seed));
             cases.push(case);
             match report {
                 Ok(report) => {
-                    if !self.json {
-                        render::text(&render::without_controls(&describe::summary_line(&report)))?;
-                    }
+                    self.print(&describe::summary_line(&report))?;
                     reports.push(report);
                 }
                 Err(refusal) => failure = Some(refusal),
@@ -157,9 +162,9 @@ fn with_seed(plan: &Plan, seed: u64) -> Plan {
     let mut argv = Vec::new();
     let mut words = plan.argv.iter();
     while let Some(word) = words.next() {
-        if word == "--seeds" {
+        if word == "--seeds" || word == "--part" {
             words.next();
-        } else if !word.starts_with("--seeds=") {
+        } else if !word.starts_with("--seeds=") && !word.starts_with("--part=") {
             argv.push(word.clone());
         }
     }
@@ -318,7 +323,7 @@ mod tests {
 
     #[test]
     fn run_of_a_series_is_repeated_by_its_own_seed() {
-        for seeds in ["--seeds 3..5", "--seeds=3..5"] {
+        for seeds in ["--seeds 3..5", "--seeds=3..5", "--part 2/2 --seeds 3..5"] {
             let plan = with_seed(&planned(&words(&format!("harness run {seeds} --nemesis kill"))), 4);
             let commands = runner::Commands::of(&plan, Path::new("/runs/1"));
             assert!(commands.repeat.ends_with("run --nemesis kill --seed 4"), "{}", commands.repeat);

@@ -3,6 +3,7 @@
 mod arguments;
 mod describe;
 mod failure;
+mod part;
 mod replay;
 mod report;
 mod settings;
@@ -24,9 +25,13 @@ use arguments::Arguments;
 /// Runs what the arguments ask for, and prints the results.
 pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
     threads::use_threads(args.threads)?;
-    match &args.replay {
-        Some(path) => replay::replay(path, args.trace, args.common.json),
-        None => run_sweep(&Arguments::from(args)?, args.common.json),
+    if let Some(path) = &args.replay {
+        return replay::replay(path, args.trace, args.common.json);
+    }
+    let arguments = Arguments::from(args)?;
+    match args.part.part(&arguments.seeds)? {
+        Some(part) => part::run(&arguments, part, args.common.json),
+        None => run_sweep(&arguments, args.common.json),
     }
 }
 
@@ -60,7 +65,7 @@ fn run_sweep(arguments: &Arguments, json: bool) -> Result<Exit, Refusal> {
     let failure = swept
         .failed
         .as_ref()
-        .map(|(seed, replay)| failure::investigate(arguments, *seed, replay, &Board::new()))
+        .map(|(seed, replay)| failure::investigate(arguments, &arguments.out, *seed, replay, &Board::new()))
         .transpose()?;
     let verdict = if failure.is_some() { "invalid" } else { report.verdict() };
     let mut object = report.object();

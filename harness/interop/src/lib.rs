@@ -200,7 +200,11 @@ fn port_flag(client: &Port, _: &Port) -> Vec<(&'static str, String)> {
 }
 
 /// The path of a server of this repository: from this variable, or where `cargo build --package` puts it.
-fn ours(variable: &str, package: &str) -> PathBuf {
+///
+/// # Panics
+/// If it is not built.
+#[must_use]
+pub fn ours(variable: &str, package: &str) -> PathBuf {
     let built = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/debug").join(package);
     let program = env::var_os(variable).map_or_else(built, PathBuf::from);
     assert!(program.exists(), "{} is missing: cargo build --package {package}", program.display());

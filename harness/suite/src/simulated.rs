@@ -13,6 +13,11 @@ const SHOWN: usize = 3;
 
 /// The command that runs these seeds by this plan, with its faults from a file if they are in one.
 pub fn command(plan: &Plan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
+    format!("{} sim {} --seeds {seeds:?}", program(), flags(plan, schedule))
+}
+
+/// Its flags, without the seeds.
+pub fn flags(plan: &Plan, schedule: Option<&Path>) -> String {
     let Plan { workload, nodes, concurrency, rate, time_limit, kinds, .. } = plan;
     let faults = match schedule {
         Some(path) => format!("--schedule {}", quote(&path.to_string_lossy())),
@@ -21,17 +26,15 @@ pub fn command(plan: &Plan, schedule: Option<&Path>, seeds: Range<u64>) -> Strin
     };
     let system = match plan.system() {
         "raft" => String::new(),
-        other => format!(" --system {other}"),
+        other => format!("--system {other} "),
     };
     let mut words = format!(
-        "{} sim{system} --workload {workload} {faults} --nodes {nodes} --concurrency {concurrency} --rate {rate} --time-limit {}",
-        program(),
+        "{system}--workload {workload} {faults} --nodes {nodes} --concurrency {concurrency} --rate {rate} --time-limit {}",
         time_limit.as_secs_f64()
     );
     for bug in plan.bug_names() {
         let _ = write!(words, " --bug {bug}");
     }
-    let _ = write!(words, " --seeds {}..{}", seeds.start, seeds.end);
     words
 }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use parts::PartArgs;
 use runner::{Keep, NetworkKind, Reads};
 use terminal::build_server::BuildServer;
 use transactions::Isolation;
@@ -22,16 +23,19 @@ pub(crate) struct RunArgs {
 
     /// Seed of the clients' ops and of the faults; the timing of real processes still varies [default:
     /// random, printed]
-    #[arg(long, value_name = "N", value_parser = seed, allow_negative_numbers = true)]
+    #[arg(long, value_name = "N", conflicts_with = "part", value_parser = seed, allow_negative_numbers = true)]
     pub(crate) seed: Option<u64>,
 
     /// Run once for each seed from A up to, but not including, B; the worst verdict is returned
     #[arg(long, value_name = "A..B", conflicts_with = "seed", allow_hyphen_values = true)]
     pub(crate) seeds: Option<String>,
 
+    #[command(flatten)]
+    pub(crate) part: PartArgs,
+
     /// Only start the nodes, run ops for a few seconds without faults, and report which kinds of op work; to
     /// test a new system file or client program
-    #[arg(long, conflicts_with_all = ["seeds", "junit", "summary", "json"])]
+    #[arg(long, conflicts_with_all = ["seeds", "part", "junit", "summary", "json"])]
     pub(crate) check: bool,
 
     #[command(flatten)]

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use parts::PartArgs;
 use terminal::flags::in_seconds;
 
 use crate::common::Common;
@@ -26,15 +27,18 @@ pub(crate) struct SimArgs {
     #[arg(long, alias = "seed", value_name = "A..B|N", default_value = "0..100", allow_hyphen_values = true)]
     pub(crate) seeds: String,
 
+    #[command(flatten)]
+    pub(crate) part: PartArgs,
+
     /// Repeat the minimized failure in this file, which a sweep has saved as replay.json
     #[arg(long, alias = "life", value_name = "FILE", conflicts_with_all = [
         "system", "workload", "nemesis", "nodes", "concurrency", "rate", "time_limit", "seeds", "schedule",
-        "bug", "out",
+        "bug", "out", "part",
     ])]
     pub(crate) replay: Option<PathBuf>,
 
     /// Print the trace of a run on standard error; only for a single seed, or with --replay
-    #[arg(long)]
+    #[arg(long, conflicts_with = "part")]
     pub(crate) trace: bool,
 
     /// How many runs at a time [default: one per core]

@@ -2,8 +2,10 @@
 
 use std::fmt::Write as _;
 use std::os::unix::fs::symlink;
+use std::path::Path;
 
 use nemesis::{Schedule, Step};
+use parts::Case;
 use runner::folder::Folder;
 use serde_json::{Value, json};
 use sim::{RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
@@ -18,14 +20,16 @@ use super::{describe, settings};
 
 /// What is known of the failure.
 pub(super) struct Failure {
-    folder: Folder,
+    pub(super) folder: Folder,
+    pub(super) minimized: Option<Case>,
     pub(super) text: String,
     pub(super) object: Value,
 }
 
-/// Saves, minimizes and describes a failure.
+/// Saves a failure in a new folder in `out`, minimizes and describes it.
 pub(super) fn investigate(
     arguments: &Arguments,
+    out: &Path,
     seed: u64,
     result: &RunResult,
     board: &Board,
@@ -34,7 +38,7 @@ pub(super) fn investigate(
     // The run is saved first: minimizing may be interrupted.
     board.phase(&format!("seed {seed} failed ({}); repeating it with a trace", result.outcome.kind()));
     let recorded = arguments.plan.record(seed, RunOptions::traced().until(stop_on_signal()));
-    let folder = save(arguments, seed, &recorded)?;
+    let folder = save(arguments, out, seed, &recorded)?;
     let (kind, kept) = (result.outcome.kind(), folder.path().display());
     board.phase(&format!("seed {seed} failed ({kind}); saved in {kept}, minimizing it"));
     let mut seen = |ops, faults, out_of_budget| {
@@ -103,21 +107,8 @@ pub(super) fn investigate(
         }
         None => {}
     }
-    let shrunk = shrunk.as_ref().ok().map(|Shrunk { file, recorded, ops, faults, .. }| {
-        json!({
-            "ops": ops,
-            "faults": faults,
-            "nodes": file.nodes,
-            "seed": file.seed,
-            "kind": recorded.result.outcome.kind().to_string(),
-            "sort": recorded.result.outcome.kind().to_string(),
-            "sentence": recorded.result.outcome.to_string(),
-            "witness": witness(&recorded.result),
-            "replay": path(REPLAY_FILE),
-            "life": path(OLD_REPLAY_FILE),
-            "repeat": again,
-        })
-    });
+    let minimized = shrunk.as_ref().ok().map(|shrunk| case_of(shrunk, seed, &repeat));
+    let shrunk = shrunk.as_ref().ok().map(|shrunk| object_of(shrunk, &folder, &again));
     let object = json!({
         "seed": seed,
         "kind": outcome.kind().to_string(),
@@ -130,7 +121,39 @@ pub(super) fn investigate(
         "repeat": repeat,
         "shrunk": shrunk,
     });
-    Ok(Failure { folder, text, object })
+    Ok(Failure { folder, minimized, text, object })
+}
+
+fn case_of(Shrunk { file, recorded, ops, faults, .. }: &Shrunk, seed: u64, repeat: &str) -> Case {
+    Case {
+        seed,
+        sentence: recorded.result.outcome.to_string(),
+        ops: *ops as u64,
+        faults: *faults as u64,
+        minimized: true,
+        evidence: describe::ops(file)
+            + &describe::faults(&recorded.result)
+            + &settings::describe(&file.settings),
+        repeat: repeat.to_owned(),
+        folder: None,
+    }
+}
+
+fn object_of(Shrunk { file, recorded, ops, faults, .. }: &Shrunk, folder: &Folder, again: &str) -> Value {
+    let path = |name: &str| folder.file(name).to_string_lossy().into_owned();
+    json!({
+        "ops": ops,
+        "faults": faults,
+        "nodes": file.nodes,
+        "seed": file.seed,
+        "kind": recorded.result.outcome.kind().to_string(),
+        "sort": recorded.result.outcome.kind().to_string(),
+        "sentence": recorded.result.outcome.to_string(),
+        "witness": witness(&recorded.result),
+        "replay": path(REPLAY_FILE),
+        "life": path(OLD_REPLAY_FILE),
+        "repeat": again,
+    })
 }
 
 /// Why the minimized run has another seed, if it has.
@@ -168,14 +191,14 @@ fn describe_events(result: &RunResult, original: &str) -> String {
     format!("what happened:\n{trace}\n{}", describe::outcome(&result.outcome))
 }
 
-fn save(arguments: &Arguments, seed: u64, recorded: &RecordedRun) -> Result<Folder, Refusal> {
+fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) -> Result<Folder, Refusal> {
     let faults = match &arguments.schedule {
         Some(_) => "schedule".to_owned(),
         None => faults_flag(&arguments.kinds).replace(',', "+"),
     };
     let group = format!("sim-{}-{}-{faults}", arguments.plan.system(), arguments.plan.workload);
     let write = || {
-        let folder = Folder::named(&arguments.out, &group, &seed.to_string())?;
+        let folder = Folder::named(out, &group, &seed.to_string())?;
         folder.write("history.jsonl", &recorded.history)?;
         let steps: Vec<Step> = recorded.result.faults.iter().cloned().map(Step::from).collect();
         let schedule = Schedule::from(steps).to_toml().replacen("harness run", "harness sim", 1);

@@ -9,9 +9,7 @@ use sim::{NoVerdict, SweepResult};
 use suite::simulated::{no_verdicts, seeds_run};
 
 use super::arguments::Arguments;
-
-/// From this many runs on, a requested fault without any effect makes the verdict unknown.
-const ENOUGH_RUNS: u64 = 100;
+use crate::common::ENOUGH_RUNS;
 
 /// The result of a sweep, and how long it took.
 pub(super) struct Report<'a> {
@@ -45,7 +43,7 @@ fn share(part: u64, of: u64) -> f64 {
 }
 
 /// Whether this situation can occur in the system. Only the event store has event files.
-fn applies_to(arguments: &Arguments, situation: &str) -> bool {
+pub(super) fn applies_to(arguments: &Arguments, situation: &str) -> bool {
     arguments.plan.system() == "event-store" || !situation.starts_with("event file")
 }
 

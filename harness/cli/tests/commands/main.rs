@@ -11,6 +11,7 @@ mod model;
 mod online;
 mod other_formats;
 mod pages;
+mod parts;
 mod public_items;
 mod shared_inputs;
 mod sim;

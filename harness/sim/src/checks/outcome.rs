@@ -1,14 +1,15 @@
 //! How a run ended.
 
 use std::fmt;
-use std::mem::{Discriminant, discriminant};
 
 use checker::{Verdict, Why};
 use raft::invariants::{Property, Violation};
 use raft::{EntryId, Index, NodeId, RequestId};
+use strum::IntoStaticStr;
 
 /// A violation that was detected while the run went on.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Breach {
     /// An invariant of the protocol does not hold.
     Invariant(Violation),
@@ -166,7 +167,8 @@ pub enum RunOutcome {
 
 /// What a cluster without progress is missing: the first that applies, since without a leader the others are missing
 /// too.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Missing {
     /// A leader.
     Leader,
@@ -188,7 +190,7 @@ pub(crate) enum Reason {
     /// This property was violated.
     Property(Property),
     /// Another violation of this kind was detected.
-    Breach(Discriminant<Breach>),
+    Breach(&'static str),
     /// The assertion at this place failed.
     Assertion(String),
     /// The cluster made no progress, and this was missing.
@@ -245,7 +247,7 @@ impl RunOutcome {
     pub(crate) fn reason(&self) -> Reason {
         match self {
             RunOutcome::Broken(Breach::Invariant(violation)) => Reason::Property(violation.property()),
-            RunOutcome::Broken(breach) => Reason::Breach(discriminant(breach)),
+            RunOutcome::Broken(breach) => Reason::Breach(breach.into()),
             RunOutcome::Panicked(message) => {
                 let place = message.rsplit_once(" (").map_or(message.as_str(), |(_, place)| place);
                 Reason::Assertion(place.to_owned())
@@ -253,6 +255,18 @@ impl RunOutcome {
             RunOutcome::Stuck { missing, .. } => Reason::Missing(*missing),
             other => Reason::Kind(other.kind()),
         }
+    }
+
+    /// The reason in a few words, the same for all runs that failed in this way: `invariant: log matching`.
+    pub fn group(&self) -> String {
+        let reason = match self.reason() {
+            Reason::Property(property) => property.to_string(),
+            Reason::Breach(name) => name.replace('-', " "),
+            Reason::Assertion(place) => place.trim_end_matches(')').to_owned(),
+            Reason::Missing(missing) => format!("missing {}", <&str>::from(missing)),
+            Reason::Kind(kind) => return kind.to_string(),
+        };
+        format!("{}: {reason}", self.kind())
     }
 
     /// Whether the run violated safety or made no progress.

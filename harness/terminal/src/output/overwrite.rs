@@ -8,13 +8,16 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// The last line of every page that `check` writes.
+/// The last line of every page that `check` and `merge` write.
 pub const PAGE: &str = "<!-- harness check -->\n";
 
 /// The first characters of files that harness writes, and a later part that identifies them: pages (also of
 /// earlier versions) and reports for build servers.
-const BEGINS: [(&str, &str); 2] =
-    [("<!doctype html>", "--culprit-fill:"), ("<?xml ", "<testsuite name=\"bugs-")];
+const BEGINS: [(&str, &str); 3] = [
+    ("<!doctype html>", "--culprit-fill:"),
+    ("<?xml ", "<testsuite name=\"bugs-"),
+    ("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=", "\">\n  <testcase classname="),
+];
 
 /// Whether a file may be replaced: it is empty, written by harness, or a device such as `/dev/null`.
 pub fn may_replace(file: &Path) -> io::Result<bool> {

@@ -1,0 +1,3 @@
+FROM scratch
+COPY harness /harness
+ENTRYPOINT ["/harness"]

@@ -1,0 +1,122 @@
+//! Searches in parts, and `harness merge`.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+use tempfile::tempdir;
+
+use super::{refused, words};
+
+const VALID: &str = "sim --time-limit 2 --threads 1";
+const INVALID: &str =
+    "sim --time-limit 3 --threads 1 --nemesis partition --bug skip-read-quorum --seeds 0..24";
+
+fn command(folder: &Path, line: &str) -> Command {
+    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    harness.args(line.split(' ')).current_dir(folder).stdin(Stdio::null());
+    harness
+}
+
+/// What a command prints with `--json`. Its exit code must be that of the verdict.
+fn json(folder: &Path, line: &str) -> Value {
+    let output = command(folder, line).arg("--json").output().unwrap();
+    let object: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let code = (0..).zip(["valid", "invalid", "unknown"]).find(|(_, verdict)| object["verdict"] == *verdict);
+    assert_eq!(output.status.code().filter(|code| *code < 254), code.map(|(code, _)| code), "{object:#}");
+    object
+}
+
+fn assert_same_runs(one: &Value, other: &Value) {
+    for key in ["verdict", "runs", "ops", "checksum", "faults", "situations"] {
+        assert!(!one[key].is_null() && one[key] == other[key], "{key}: {one:#} {other:#}");
+    }
+}
+
+#[test]
+fn merged_parts_have_the_failures_of_one_run() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let whole = json(folder, &format!("{INVALID} --part 1/1 --out whole"));
+    json(folder, &format!("{INVALID} --part 1/2 --out parts"));
+    assert_eq!(json(folder, "merge parts")["verdict"], "invalid", "a failure decides over a missing part");
+    json(folder, &format!("{INVALID} --part 2/2 --out parts"));
+    fs::rename(folder.join("parts"), folder.join("<moved>")).unwrap();
+    let merged = json(folder, "merge <moved>");
+    assert_same_runs(&merged, &whole);
+    let [finding, expected] = [&merged, &whole].map(|results| &results["failures"]["invariant: stale read"]);
+    assert!(finding["seeds"][1].is_u64() && finding["seeds"] == expected["seeds"], "{merged:#}");
+    assert_eq!(finding["seeds"][0], json(folder, INVALID)["bad"]["seed"]);
+
+    let replay = finding["smallest"]["repeat"].as_str().unwrap().split_once("harness ").unwrap().1;
+    assert_eq!(json(folder, &replay.replace('\'', ""))["verdict"], "invalid");
+    for (name, content) in [("report.html", "<a href=\"part-"), ("junit.xml", "failures=\"1\" errors=\"0\"")]
+    {
+        let text = fs::read_to_string(folder.join("<moved>").join(name)).unwrap();
+        assert!(
+            text.contains(content) && text.contains("&lt;moved&gt;") && !text.contains("<moved>"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn killed_part_continues_with_its_unfinished_seeds() {
+    let folder = tempdir().unwrap();
+    let (folder, line) = (folder.path(), format!("{VALID} --seeds 0..1000 --part 1/1 --out"));
+    let mut first = command(folder, &format!("{line} .")).stdout(Stdio::null()).spawn().unwrap();
+    while json(folder, "merge .")["runs"] == 0 && first.try_wait().unwrap().is_none() {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    let second = json(folder, &format!("{line} ."));
+    first.kill().unwrap();
+    first.wait().unwrap();
+    assert!(second["error"].as_str().unwrap().starts_with("another process runs part 1/1"));
+    let killed = json(folder, "merge .");
+    assert_eq!(
+        killed["doubts"][0],
+        format!("part 1/1 has not finished: seeds {}..1000 are left", killed["runs"])
+    );
+    let again = words(&command(folder, &format!("{line} .")).output().unwrap());
+    assert!(again.contains(&format!("; {} runs finished earlier", killed["runs"])), "{again}");
+    assert_same_runs(&json(folder, "merge ."), &json(folder, &format!("{line} whole")));
+}
+
+#[test]
+fn parts_that_do_not_fit_make_the_verdict_unknown() {
+    let folder = tempdir().unwrap();
+    let folder = folder.path();
+    let run = |flags: &str| json(folder, &format!("{VALID} --seeds 0..8 --part {flags}"));
+    let doubt = |folders: &str, runs: u64, expected: &str| {
+        let merged = json(folder, &format!("merge {folders}"));
+        assert!(merged["verdict"] == "unknown" && merged["runs"] == runs, "{merged:#}");
+        assert!(merged["doubts"][0].as_str().unwrap().starts_with(expected), "{merged:#}");
+    };
+    doubt(".", 0, "no part has results in .");
+    run("2/4 --out a");
+    doubt("a", 2, "parts 1,3-4 of 4 have no results");
+    for flags in ["3/4 --out a", "4/4 --out a", "1/4 --out b", "1/4 --out c --nodes 5"] {
+        run(flags);
+    }
+    assert_eq!(json(folder, "merge a b")["verdict"], "valid");
+    doubt("a", 6, "part 1/4 has no results");
+    doubt("a b b", 8, "part 1/4 is given twice");
+    doubt("c a", 6, "part 1/4 in c/part-1-of-4 is of another search (with `--nodes 5");
+    assert!(run("1/4 --out c")["error"].as_str().unwrap().ends_with("delete it, or choose another --out"));
+    let file = folder.join("b/part-1-of-4/part.json");
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(&file, text.replace("\"version\":\"", "\"version\":\"9")).unwrap();
+    doubt("a b", 6, "part 1/4 in b/part-1-of-4 is of another version (9");
+    fs::write(&file, &text[..100]).unwrap();
+    doubt("a b", 6, "b/part-1-of-4/part.json cannot be read");
+}
+
+#[test]
+fn wrong_part_is_refused() {
+    refused(&["sim", "--seeds", "0..9", "--part", "0/4"], &["--part 0/4", "counted from 1"]);
+    refused(&["run", "--seeds", "0..9", "--part", "3"], &["such as 3/64"]);
+    refused(&["run", "--part", "1/4"], &["--seeds"]);
+    refused(&["merge", "no-such-folder"], &["no-such-folder"]);
+}
