@@ -43,9 +43,16 @@ fn recorded_steps_show_each_bug() {
 fn bug_list_is_complete() {
     let found: BTreeSet<Bug> = recorded().into_iter().map(|(bug, ..)| bug).collect();
     // The model has no time, and therefore no async mode, and no clients that keep values. Its shards have one key, so a copy
-    // has one piece.
-    let others =
-        [Bug::IgnoreWindow, Bug::ReportAgain, Bug::KeepExpired, Bug::IgnoreDoubt, Bug::ApplyDuringCopy];
+    // has one piece. It has no transactions or scripts.
+    let others = [
+        Bug::IgnoreWindow,
+        Bug::ReportAgain,
+        Bug::KeepExpired,
+        Bug::IgnoreDoubt,
+        Bug::ApplyDuringCopy,
+        Bug::SplitTransaction,
+        Bug::RepeatScript,
+    ];
     let detectable = Bug::ALL.into_iter().filter(|bug| !others.contains(bug));
     assert_eq!(found, detectable.collect());
 }

@@ -147,6 +147,11 @@ pub trait PendingOp: Send {
     /// Takes the reply to that command.
     fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse>;
 
+    /// If that command is `WATCH`: the commands between `MULTI` and `EXEC`, for these values of the watched keys.
+    fn transaction(&self, _watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse> {
+        Ok(Vec::new())
+    }
+
     /// How a SQL database carries it out, if the workload has tables.
     fn sql(&self) -> Option<Terms> {
         None

@@ -304,7 +304,7 @@ pub(crate) enum OpSource<'a> {
     Recorded(&'a [ReplayOp]),
 }
 
-/// Simulates a run of a workload on this system, which must have it. Programs can ask for two workloads that exist for real
+/// Simulates a run of a workload on this system, which must have it. Programs can ask for workloads that exist for real
 /// nodes only, and get the ones that these extend.
 pub(crate) fn simulate(
     system: System,
@@ -327,7 +327,7 @@ pub(crate) fn simulate(
         (_, Name::Set | Name::AsyncSet) => run.of(StoreWorkload(Sets::default())),
         (_, Name::Counter) => run.of(StoreWorkload(Counters::default())),
         (_, Name::UniqueIds) => run.of(StoreWorkload(UniqueIds)),
-        (_, Name::Bank) => run.of(StoreWorkload(Banks::default())),
+        (_, Name::Bank | Name::CacheTransactions) => run.of(StoreWorkload(Banks::default())),
         (_, Name::ListAppend) => run.of(StoreWorkload(ListAppend::default())),
         (_, Name::Lock) => run.of(StoreWorkload(Locks::default())),
         (_, Name::Events) => run.of(Events { deletes, ..Events::default() }),

@@ -18,10 +18,12 @@ const CONTROL: u32 = 5;
 const FIRST: u64 = 1_000_000;
 
 /// Bugs of the cache that the simulator cannot find or has not found, and why. The model checker or real runs find them.
-const NOT_SIMULATED: [(&str, &str); 3] = [
+const NOT_SIMULATED: [(&str, &str); 5] = [
     ("ignore-since", "it needs a record that arrives after two changes of the primary"),
     ("skip-takeover", "it needs a primary that is replaced and returns before it reads a map"),
     ("reuse-copy", "it needs a new member that becomes the primary right after a failed proposal"),
+    ("split-transaction", "it needs transactions, which only real runs of cache-transactions have"),
+    ("repeat-script", "it needs scripts, which only real runs of cache-transactions have"),
 ];
 
 /// The search that the arguments ask for; `None` if their suite is not about one of these servers.

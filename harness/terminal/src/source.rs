@@ -249,7 +249,7 @@ fn model_of(workload: Name) -> Option<Model> {
         Name::Set => Some(Model::Set),
         Name::Counter => Some(Model::Counter),
         Name::UniqueIds => Some(Model::UniqueIds),
-        Name::Bank => Some(Model::Bank),
+        Name::Bank | Name::CacheTransactions => Some(Model::Bank),
         Name::Events | Name::Subscription => Some(Model::Events),
         Name::Projection => Some(Model::Projection),
         Name::CachedReads => Some(Model::CachedReads),

@@ -23,6 +23,8 @@ pub struct Banks {
     pub spread: Spread,
     /// When a key is replaced.
     pub share: Share,
+    /// Whether Redis stores each account as a string, instead of each bank as a hash.
+    pub as_strings: bool,
 }
 
 impl Default for Banks {
@@ -32,6 +34,7 @@ impl Default for Banks {
             greatest: 5,
             spread: Spread::Halves { hot: 2, quiet: 8 },
             share: Share { ops: 96, unanswered: 4 },
+            as_strings: false,
         }
     }
 }

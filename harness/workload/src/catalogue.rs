@@ -40,6 +40,8 @@ pub enum Name {
     CachedReads,
     /// [`AsyncSets`]. Only for `cache-server`.
     AsyncSet,
+    /// [`Banks`] with a key for each account. Only for the protocol of Redis.
+    CacheTransactions,
 }
 
 /// A workload with an implementation for every protocol.
@@ -65,7 +67,7 @@ impl Name {
     pub const STORED: [Name; 8] = *Name::VARIANTS.first_chunk().unwrap();
 
     /// All workloads.
-    pub const EVERY: [Name; 13] = *Name::VARIANTS.as_array().unwrap();
+    pub const EVERY: [Name; 14] = *Name::VARIANTS.as_array().unwrap();
 
     /// The name used on command lines.
     pub fn as_str(self) -> &'static str {
@@ -112,6 +114,9 @@ impl Name {
             Name::AsyncSet => {
                 "as set, on a cache with --replication async; checked: only the latest answered adds are lost, and the cache has counted them"
             }
+            Name::CacheTransactions => {
+                "as bank, with a key for each account, by WATCH and MULTI or by a script; checked: linearizability per bank"
+            }
         }
     }
 
@@ -125,7 +130,12 @@ impl Name {
             Name::Bank => Table::Accounts(Banks::default().bank),
             Name::ListAppend => Table::Lists,
             Name::Lock => Table::Locks { expiry_ms: Locks::default().expiry_ms, fencing },
-            Name::Events | Name::Subscription | Name::Projection | Name::CachedReads | Name::AsyncSet => {
+            Name::Events
+            | Name::Subscription
+            | Name::Projection
+            | Name::CachedReads
+            | Name::AsyncSet
+            | Name::CacheTransactions => {
                 return None;
             }
         })
@@ -148,6 +158,7 @@ impl Name {
             Name::Projection => visitor.visit(Transfers::default()),
             Name::CachedReads => visitor.visit(CachedReads::default()),
             Name::AsyncSet => visitor.visit(AsyncSets::default()),
+            Name::CacheTransactions => visitor.visit(Banks { as_strings: true, ..Banks::default() }),
         }
     }
 }

@@ -93,9 +93,15 @@ crate::bugs! {
     IgnoreDoubt "ignore-doubt":
         "clients that keep values are not told when another node may have taken over"
         => "a read of a value that was replaced long ago";
+    SplitTransaction "split-transaction":
+        "a new primary applies only half of the last transaction"
+        => "a transfer that changes only one account";
+    RepeatScript "repeat-script":
+        "copies get the result of running a script again, not its effects"
+        => "copies with different data";
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 24] = BUGS;
+    pub const ALL: [Bug; 26] = BUGS;
 }

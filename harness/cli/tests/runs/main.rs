@@ -8,6 +8,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::Value;
 
 mod bench_cache;
+mod cache_transactions;
 mod cleanup;
 mod disks;
 mod etcd;

@@ -18,7 +18,7 @@ fn redis_survives_kills_only_if_it_syncs() {
     }
     let out = tempfile::tempdir().unwrap();
     let kill = "--system redis --nemesis kill --interval 1,1 --time-limit 6 --seed 1";
-    for workload in ["register", "cas-register", "set", "counter", "bank"] {
+    for workload in ["register", "cas-register", "set", "counter", "bank", "cache-transactions"] {
         let (code, results, said) = run(&format!("{kill} --workload {workload}"), out.path());
         assert_eq!((code, &results["verdict"]), (Some(0), &"valid".into()), "{workload}: {results}\n{said}");
         assert_eq!(results["program"]["system"], "redis");

@@ -375,6 +375,10 @@ impl<W: Askable> PendingOp for Open<W> {
         Ok(())
     }
 
+    fn transaction(&self, watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse> {
+        self.workload.transaction(&self.op, self.key.as_ref(), watched)
+    }
+
     fn sql(&self) -> Option<Terms> {
         self.sql
     }

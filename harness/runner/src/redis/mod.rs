@@ -10,6 +10,7 @@ mod probe;
 mod replicas;
 pub(crate) mod resp;
 pub mod system;
+mod transaction;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -108,7 +109,6 @@ impl Client {
         deadline: Instant,
         pending: &mut dyn PendingOp,
     ) -> Result<Option<Moved>, ClientError> {
-        let late = || format!("no answer within {PATIENCE:?}");
         let keeps_values = pending.keeps_values();
         let open = async {
             if keeps_values {
@@ -134,7 +134,8 @@ impl Client {
         let command = pending.command(self.dialect);
         // `cache-server` refuses reads on replicas itself.
         let may_be_replica = self.dialect == Dialect::Redis && self.reads == Reads::Linearizable;
-        let only_at_primary = !command.changes && may_be_replica;
+        let watches = command.words[0] == "WATCH";
+        let only_at_primary = !command.changes && !watches && may_be_replica;
         let kept = &mut self.kept;
         let answer = async {
             if keeps_values {
@@ -153,6 +154,9 @@ impl Client {
             }
         };
         match timeout_at(deadline, answer).await {
+            Ok(Ok(Answer::Reply(_))) if watches => {
+                return self.transact(address, connection, &command.words[1..], deadline, pending).await;
+            }
             Ok(Ok(answer)) => {
                 self.connections.insert(address, connection);
                 match answer {
@@ -176,6 +180,10 @@ impl Client {
         }
         Ok(None)
     }
+}
+
+fn late() -> String {
+    format!("no answer within {PATIENCE:?}")
 }
 
 /// The address that a node redirects to.

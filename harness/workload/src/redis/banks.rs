@@ -3,7 +3,7 @@
 use checker::bank::{Op, Ret};
 use history::Key;
 
-use super::{Command, Commands, Dialect, InvalidResponse, Reply};
+use super::{Command, Commands, Dialect, InvalidResponse, Reply, string_banks};
 use crate::Banks;
 use crate::store::object;
 
@@ -17,6 +17,9 @@ return 1";
 
 impl Commands for Banks {
     fn command(&self, op: &Op, key: Option<&Key>, _: Dialect) -> Command {
+        if self.as_strings {
+            return string_banks::command(self.bank, op, key);
+        }
         match op {
             Op::Read => Command::reading(["HGETALL", object(key)]),
             Op::Transfer { from, to, amount } => {
@@ -28,7 +31,19 @@ impl Commands for Banks {
         }
     }
 
+    fn transaction(
+        &self,
+        op: &Op,
+        key: Option<&Key>,
+        watched: &Reply,
+    ) -> Result<Vec<Command>, InvalidResponse> {
+        string_banks::transaction(self.bank, op, key, watched)
+    }
+
     fn replied(&self, op: &Op, reply: Reply) -> Result<Ret, InvalidResponse> {
+        if self.as_strings {
+            return string_banks::replied(self.bank, op, &reply);
+        }
         if let Op::Transfer { .. } = op {
             return Ok(Ret::Moved(reply.truth()?));
         }

@@ -26,14 +26,15 @@ impl Commands for Locks {
         let key = object(key);
         match op {
             Op::Acquire(hold) if self.fencing => {
-                let keys = [key, &format!("{key}-holders")];
+                // The tag puts both keys into one slot of a cluster.
+                let keys = [key, &format!("{{{key}}}-holders")];
                 Command::script(ACQUIRE, &keys, [hold.to_string(), self.expiry_ms.to_string()])
             }
             Op::Write(token) => Command::script(WRITE, &[&register(key)], [token.to_string()]),
             Op::Acquire(hold) => {
                 Command::changing(["SET", key, &hold.to_string(), "NX", "PX", &self.expiry_ms.to_string()])
             }
-            // Without scripts: the lock expires at once.
+            // The lock expires at once.
             Op::Release(hold) if dialect == Dialect::Cache => {
                 Command::changing(["SET", key, "0", "IFEQ", &hold.to_string(), "PX", "1"])
             }

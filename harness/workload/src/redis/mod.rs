@@ -1,7 +1,7 @@
 //! Which command of Redis carries out an op: one for each.
 //!
 //! Redis has types that [a store like etcd](crate::store) lacks, and scripts, which are atomic. So no op has to
-//! read before it changes something, and none fails because of a conflict.
+//! read before it changes something, and none fails because of a conflict, except where `WATCH` itself is tested.
 //!
 //! | Workload | Stored as | Changed by | Read by |
 //! |---|---|---|---|
@@ -10,10 +10,11 @@
 //! | counter | a string | `INCRBY` | `GET` |
 //! | unique-ids | a string | `INCR` | – |
 //! | bank | a hash, with a field for each account | a script | `HGETALL` |
+//! | cache-transactions | a string for each account | `WATCH` and `MULTI`; a script | `MGET` |
 //! | list-append | a list for each key | a script | the same |
 //! | lock | a string that expires | `SET … NX PX`; scripts that compare, or count holders | – |
 //!
-//! `cache-server` speaks the same protocol. It has neither sets nor scripts, but `SET … IFEQ`: see [`Dialect`].
+//! `cache-server` speaks the same protocol. It has neither sets nor lists, but `SET … IFEQ`: see [`Dialect`].
 
 mod answer;
 mod banks;
@@ -21,6 +22,7 @@ mod growing;
 mod list_append;
 mod locks;
 mod registers;
+mod string_banks;
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -39,7 +41,7 @@ pub use answer::{Answer, DEFINITE, LONGEST, NotAnAnswer, REDIRECTIONS, is_defini
 pub enum Dialect {
     /// Those of Redis 7.
     Redis,
-    /// Those of `cache-server`: strings only. A compare-and-set is `SET … IFEQ`, and a set is a text to which
+    /// Those of `cache-server`. A compare-and-set is `SET … IFEQ`, and a set is a text to which
     /// elements are appended.
     Cache,
 }
@@ -58,6 +60,7 @@ impl Dialect {
                 Name::ListAppend,
                 Name::Lock,
                 Name::CachedReads,
+                Name::CacheTransactions,
             ],
             Dialect::Cache => &[
                 Name::Register,
@@ -68,6 +71,7 @@ impl Dialect {
                 Name::Lock,
                 Name::CachedReads,
                 Name::AsyncSet,
+                Name::CacheTransactions,
             ],
         }
     }
@@ -83,6 +87,20 @@ pub trait Commands: Workload {
     /// # Errors
     /// The response is invalid: a correct server never returns it.
     fn replied(&self, op: &Self::Op, reply: Reply) -> Result<Self::Ret, InvalidResponse>;
+
+    /// If the op's command is `WATCH`: the commands between `MULTI` and `EXEC`, for these values of the watched keys. The
+    /// reply to the op is that to `EXEC`.
+    ///
+    /// # Errors
+    /// The values are invalid.
+    fn transaction(
+        &self,
+        _op: &Self::Op,
+        _key: Option<&Key>,
+        _watched: &Reply,
+    ) -> Result<Vec<Command>, InvalidResponse> {
+        Ok(Vec::new())
+    }
 
     /// Whether clients keep the values that they have read, until the server says that these are outdated.
     fn keeps_values(&self) -> bool {

@@ -64,10 +64,6 @@ impl System for Cache {
                 format!("a single node of cache has the only copy of the data: `{kind}` needs --nodes 3");
             return Err(Error::Plan(why));
         }
-        if plan.fencing {
-            let why = "--fencing needs a step that changes two keys at once, and cache has none";
-            return Err(Error::Plan(why.to_owned()));
-        }
         let of_disks = |kind: &&Kind| matches!(kind, Kind::SlowDisk | Kind::FullDisk | Kind::FailedSync);
         if let (1, Some(kind)) = (plan.nodes, faults.as_slice().iter().find(of_disks)) {
             let why = format!("a single node of cache writes no file: `{kind}` needs --nodes 3");

@@ -58,7 +58,7 @@ fn catches(name: Name) -> &'static [StoreBug] {
         Name::Lock | Name::Events | Name::Subscription | Name::Projection | Name::CachedReads => {
             unreachable!("these workloads need another store")
         }
-        Name::AsyncSet => unreachable!("this workload uses the cache"),
+        Name::AsyncSet | Name::CacheTransactions => unreachable!("these workloads use the cache"),
     }
 }
 
