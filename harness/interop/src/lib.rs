@@ -81,11 +81,25 @@ impl Cluster {
     /// If `harness` is not built, or does not accept connections.
     #[must_use]
     pub fn toxiproxy() -> Cluster {
+        Cluster::alone(&ours("HARNESS", "harness"), &["toxiproxy"])
+    }
+
+    /// One `cache-server` that belongs to no cluster, and so has several databases.
+    ///
+    /// # Panics
+    /// If it is not built, or does not accept connections.
+    #[must_use]
+    pub fn single_cache_server() -> Cluster {
+        Cluster::alone(&ours("CACHE_SERVER", "cache-server"), &[])
+    }
+
+    fn alone(program: &Path, arguments: &[&str]) -> Cluster {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let supervisor = Supervisor::start().expect("a thread can be started");
         let [client, peer] = [(); 2].map(|()| Port::reserve().expect("the machine has a free port"));
-        let arguments = ["toxiproxy".into(), "--port".into(), client.address().port().to_string().into()];
-        let process = launch(&supervisor, &ours("HARNESS", "harness"), arguments.into(), folder.path(), "n1");
+        let mut arguments: Vec<OsString> = arguments.iter().map(OsString::from).collect();
+        arguments.extend(["--port".into(), client.address().port().to_string().into()]);
+        let process = launch(&supervisor, program, arguments, folder.path(), "n1");
         let nodes = vec![Node { _process: process, client, _peer: peer }];
         let cluster = Cluster { nodes, _folder: folder };
         cluster.await_open();
@@ -257,6 +271,7 @@ pub struct Script {
 
 impl Script {
     /// A Python script of this crate's tests. Prints that the test is skipped if the client cannot be installed.
+    /// Several packages are separated by spaces.
     ///
     /// # Panics
     /// If no folder can be made.
@@ -268,7 +283,9 @@ impl Script {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let environment = folder.path().join("venv");
         let made = succeeds(Command::new("python3").args(["-m", "venv"]).arg(&environment))
-            && succeeds(Command::new(environment.join("bin/pip")).args(["install", "-q", package]));
+            && succeeds(
+                Command::new(environment.join("bin/pip")).args(["install", "-q"]).args(package.split(' ')),
+            );
         Script::installed(made, package, script, environment.join("bin/python"), None, folder)
     }
 
@@ -283,7 +300,7 @@ impl Script {
         }
         let folder = tempfile::tempdir().expect("a folder can be made");
         let install = ["install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"];
-        let made = succeeds(Command::new("npm").args(install).arg(folder.path()).arg(package));
+        let made = succeeds(Command::new("npm").args(install).arg(folder.path()).args(package.split(' ')));
         let modules = ("NODE_PATH", folder.path().join("node_modules"));
         Script::installed(made, package, script, "node".into(), Some(modules), folder)
     }
