@@ -1,5 +1,6 @@
 //! The command line. All flags are checked before the program does anything else.
 
+use std::fmt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use cache::command::Preview;
 use cache::map::Traits;
 use cache::store::{Limit, Policy};
 use clap::{Parser, Subcommand, ValueEnum};
+use node::Password;
 use node::cluster::{Cluster, ClusterFlags};
 
 /// An in-memory cache that speaks the protocol of Redis.
@@ -30,9 +32,13 @@ pub(crate) struct Flags {
     #[arg(long, default_value_t = 6379)]
     port: u16,
 
-    /// The address at which to listen. There is no password: anyone who can connect can read and write
+    /// The address at which to listen. Without --requirepass, anyone who can connect can read and write
     #[arg(long, default_value = "127.0.0.1")]
     bind: IpAddr,
+
+    /// The password that clients and other nodes must give; empty is none. In a cluster, give all nodes the same
+    #[arg(long, value_name = "PASSWORD", env = PASSWORD, hide_env_values = true, allow_hyphen_values = true)]
+    requirepass: Option<Secret>,
 
     /// The memory for keys and values, such as 100mb or 2gb; 0 is no limit. In a cluster, give all nodes the same
     #[arg(long, value_name = "BYTES", default_value = "0", value_parser = bytes)]
@@ -106,6 +112,32 @@ pub(crate) enum Action {
     },
 }
 
+/// The environment variable for `--requirepass`. Unlike a flag, it does not show in the list of processes.
+const PASSWORD: &str = "CACHE_REQUIREPASS";
+
+/// The value of `--requirepass`, which `Debug` does not show.
+#[derive(Clone)]
+pub(crate) struct Secret(String);
+
+impl Secret {
+    /// The password, unless it is empty.
+    pub(crate) fn text(&self) -> Option<&str> {
+        (!self.0.is_empty()).then_some(&self.0)
+    }
+}
+
+impl From<String> for Secret {
+    fn from(text: String) -> Secret {
+        Secret(text)
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secret").finish_non_exhaustive()
+    }
+}
+
 /// The state of the cluster when this node starts for the first time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum ClusterState {
@@ -139,7 +171,7 @@ Examples:
   cache-server plan --node 127.0.0.1:7001 --add 1";
 
 /// The checked flags.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Plan {
     /// The listen address for clients.
     pub(crate) clients: SocketAddr,
@@ -149,6 +181,17 @@ pub(crate) struct Plan {
     pub(crate) fault_dir: Option<PathBuf>,
     /// The cluster that this node belongs to, if any.
     pub(crate) cluster: Option<ClusterPlan>,
+    /// The password of clients. It is not empty.
+    pub(crate) password: Option<String>,
+}
+
+impl fmt::Debug for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Plan")
+            .field("clients", &self.clients)
+            .field("cluster", &self.cluster)
+            .finish_non_exhaustive()
+    }
 }
 
 /// The flags of a node that belongs to a cluster.
@@ -162,6 +205,7 @@ pub(crate) struct ClusterPlan {
     /// The window of async mode, if this node wants it.
     pub(crate) window: Option<Duration>,
     pub(crate) bugs: Bugs,
+    pub(crate) password: Password,
 }
 
 /// Why the flags are invalid.
@@ -182,11 +226,12 @@ impl Flags {
     pub(crate) fn plan(&self) -> Result<Plan, BadFlags> {
         let clients = SocketAddr::new(self.bind, self.port);
         let limit = Limit { bytes: self.maxmemory, policy: self.maxmemory_policy };
+        let password = self.requirepass.as_ref().and_then(Secret::text).map(str::to_owned);
         let mut place = self.cluster.cluster()?;
         if self.cluster.is_alone() {
             return match place.metrics {
                 Some(_) => Err(BadFlags::Alone("listen-metrics-urls")),
-                None => Ok(Plan { clients, limit, fault_dir: place.fault_dir, cluster: None }),
+                None => Ok(Plan { clients, limit, fault_dir: place.fault_dir, cluster: None, password }),
             };
         }
         let data_dir = self.data_dir.clone();
@@ -201,8 +246,9 @@ impl Flags {
         let window = (self.replication == Replication::Async).then_some(window);
         let bugs = bugs(&self.bug)?;
         let announced = (self.cluster_announce_ip.clone(), self.cluster_announce_port);
-        let cluster = ClusterPlan { place, data_dir, announced, traits, window, bugs };
-        Ok(Plan { clients, limit, fault_dir: None, cluster: Some(cluster) })
+        let of_nodes = password.as_deref().map_or(Password::NONE, Password::new);
+        let cluster = ClusterPlan { place, data_dir, announced, traits, window, bugs, password: of_nodes };
+        Ok(Plan { clients, limit, fault_dir: None, cluster: Some(cluster), password })
     }
 }
 
@@ -312,6 +358,15 @@ mod tests {
         assert_eq!(window(&["async"]), Some(Duration::from_millis(100)));
         assert_eq!(window(&["async", "--async-window", "5"]), Some(Duration::from_millis(5)));
         assert_eq!(window(&["sync", "--async-window", "5"]), None);
+    }
+
+    #[test]
+    fn password_is_not_shown_and_not_empty() {
+        let flags = ["cache-server", "--name", "n1", "--initial-cluster", THREE, "--requirepass", "-sesame"];
+        let flags = Flags::try_parse_from(flags).unwrap();
+        assert_eq!(flags.plan().unwrap().password.as_deref(), Some("-sesame"));
+        assert!(!format!("{flags:?} {:?}", flags.plan()).contains("sesame"));
+        assert_eq!(plan(&["--requirepass", ""]).unwrap().password, None);
     }
 
     #[test]

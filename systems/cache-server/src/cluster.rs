@@ -1,6 +1,7 @@
 //! A process of a cluster: its replicated data, and the streams to and from the other processes.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::mem;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use cache::reply::Counts;
 use cache::timers::Timers;
 use cache::{Bugs, Millis, Store};
 use mio::{Interest, Registry, Token};
-use node::Clock;
+use node::{Clock, Password};
 use raft::{Mono, NodeId};
 
 use crate::args::ClusterPlan;
@@ -45,6 +46,9 @@ pub(crate) struct Cluster {
     policy: Policy,
     /// The name of the cluster.
     name: String,
+    password: Password,
+    /// Whether the log already says that a stream had a wrong password. Its sender tries again ten times a second.
+    has_refused_password: bool,
     clock: Clock,
     started: Mono,
     outgoing: BTreeMap<NodeId, Outgoing>,
@@ -106,6 +110,8 @@ impl Cluster {
             node: new_node(id, plan.bugs),
             policy: Policy::new(address, founders).with_traits(plan.traits.clone()).with_window(plan.window),
             name: plan.place.members.token().to_owned(),
+            password: plan.password,
+            has_refused_password: false,
             started: clock.now().mono,
             clock,
             outgoing: BTreeMap::new(),
@@ -378,7 +384,7 @@ impl Cluster {
         loop {
             let message = match incoming.held.take() {
                 Some(message) => message,
-                None => match incoming.next() {
+                None => match incoming.next(&self.password) {
                     Ok(Some(Said::Message(message))) => message,
                     Ok(Some(Said::Hello(hello))) => {
                         let own = (self.node.id(), self.node.incarnation());
@@ -398,6 +404,13 @@ impl Cluster {
                             return Ok(Heard::End);
                         }
                         continue;
+                    }
+                    Err(why) if why.kind() == ErrorKind::PermissionDenied => {
+                        if !mem::replace(&mut self.has_refused_password, true) {
+                            let address = incoming.stream.peer_addr().ok();
+                            tracing::warn!(?address, %why, "stream refused; further ones are not logged");
+                        }
+                        return Ok(Heard::End);
                     }
                     Err(why) => {
                         tracing::warn!(%why, "a stream of the peer port was refused");
@@ -465,7 +478,7 @@ impl Cluster {
                     map: self.node.map().version,
                     taken: self.node.taken_from(peer, stream.incarnation),
                 };
-                stream.dial(registry, &hello.frame(), now);
+                stream.dial(registry, &self.password, &hello.frame(), now);
             }
             stream.write();
         }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cache::map::{AsyncMode, Incarnation, Machine, Map, Proposal, Reply, Shard};
 use mio::Waker;
-use node::cluster::JoinError;
+use node::cluster::{JoinError, join_with_password};
 use node::place::Misplaced;
 use node::{Clock, End, Hooks};
 use raft::NodeId;
@@ -139,7 +139,9 @@ async fn run(
     let client_urls = vec![format!("redis://{clients}")];
     let (maps, map) = watch::channel(Arc::clone(machine.map()));
     let hooks = hooks(notify, figures, maps);
-    let joined = node::cluster::join(&plan.place, &plan.data_dir, client_urls, machine, hooks, |_| {}).await;
+    let joined =
+        join_with_password(&plan.place, plan.password, &plan.data_dir, client_urls, machine, hooks, |_| {})
+            .await;
     let (own, handle) = joined.map_err(|why| (said(&why, &plan.place.name), why.exit_code()))?;
     notify.send(Event::Started(own, handle.clock().clone()));
     let _housekeeping = AbortOnDropHandle::new(tokio::spawn(housekeeping::run(handle.clone(), own, map)));

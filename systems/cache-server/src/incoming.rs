@@ -7,8 +7,9 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use cache::replication::{Hello, Message};
 use cache::request::LONGEST_IN_CLUSTER;
 use mio::net::TcpStream;
+use node::Password;
 
-use crate::outgoing::GREETING;
+use crate::outgoing::{GREETING, GREETING_WITH_PASSWORD};
 
 /// How many bytes are read at once.
 pub(crate) const PIECE: usize = 256 << 10;
@@ -67,17 +68,20 @@ impl Incoming {
         }
     }
 
-    /// The next handshake or message, if it has arrived completely.
-    pub(crate) fn next(&mut self) -> io::Result<Option<Said>> {
+    /// The next handshake or message, if it has arrived completely. A wrong password is `PermissionDenied`.
+    pub(crate) fn next(&mut self, password: &Password) -> io::Result<Option<Said>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
         if !self.has_greeted {
-            if self.bytes.len() < GREETING.len() {
-                return Ok(None);
-            }
-            if !self.bytes.starts_with(GREETING) {
-                return Err(invalid("it speaks another protocol"));
-            }
-            self.bytes.advance(GREETING.len());
+            let Some((greeting, rest)) = self.bytes.split_first_chunk() else { return Ok(None) };
+            let digest = match greeting {
+                GREETING => None,
+                GREETING_WITH_PASSWORD if rest.len() < Password::DIGEST => return Ok(None),
+                GREETING_WITH_PASSWORD => Some(&rest[..Password::DIGEST]),
+                _ => return Err(invalid("it speaks another protocol")),
+            };
+            password.check(digest).map_err(|why| io::Error::new(io::ErrorKind::PermissionDenied, why))?;
+            let length = GREETING.len() + digest.map_or(0, <[u8]>::len);
+            self.bytes.advance(length);
             self.has_greeted = true;
         }
         let Some(length) = self.bytes.first_chunk().map(|length| u32::from_le_bytes(*length) as usize) else {

@@ -13,9 +13,12 @@ use cache::map::Incarnation;
 use cache::replication::Message;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
+use node::Password;
 
 /// The first bytes of a stream. They tell it apart from other protocols at the same port.
 pub(crate) const GREETING: &[u8; 8] = b"cache/1\n";
+/// The first bytes in a cluster with a password. Its digest follows.
+pub(crate) const GREETING_WITH_PASSWORD: &[u8; GREETING.len()] = b"cache/1+";
 /// How many buffers one system call writes at most.
 const AT_ONCE: usize = 32;
 /// The time between two attempts to connect.
@@ -125,13 +128,16 @@ impl Outgoing {
     }
 
     /// Connects, and begins the stream with the handshake `hello`.
-    pub(crate) fn dial(&mut self, registry: &Registry, hello: &[u8], now: Duration) {
+    pub(crate) fn dial(&mut self, registry: &Registry, password: &Password, hello: &[u8], now: Duration) {
         self.dialled = now.max(Duration::from_nanos(1));
         let Some(address) = self.address else { return };
         let Ok(mut stream) = TcpStream::connect(address) else { return };
         let both = Interest::READABLE | Interest::WRITABLE;
         if registry.register(&mut stream, self.token, both).is_ok() {
-            let first = [&GREETING[..], hello].concat();
+            let first = match password.digest() {
+                Some(digest) => [GREETING_WITH_PASSWORD, digest, hello].concat(),
+                None => [GREETING, hello].concat(),
+            };
             self.connection = Some(Connection { stream, is_open: false, first, begun: 0 });
             self.given = 0;
         }

@@ -13,8 +13,9 @@ use crate::config::{Config, Listeners};
 use crate::handle::{Handle, Machine};
 use crate::joining;
 use crate::members::{BadMembers, Members};
+use crate::password::Password;
 use crate::place::{self, Misplaced, Place};
-use crate::start::{Hooks, StartError, start_with};
+use crate::start::{Hooks, StartError, start_with_password};
 use crate::urls;
 use crate::{About, NO_ROOM};
 
@@ -218,10 +219,10 @@ impl JoinError {
 const LEAVING: Duration = Duration::from_secs(5);
 
 /// Finds the place of a node. An operator may replace a node that has yet to leave: its removal was accepted.
-async fn find(start: &place::Start, adds_itself: bool) -> Result<Place, Misplaced> {
+async fn find(start: &place::Start, adds_itself: bool, password: Password) -> Result<Place, Misplaced> {
     let deadline = Instant::now() + LEAVING;
     loop {
-        match place::find(start).await {
+        match place::find_with_password(start, password).await {
             Err(Misplaced::Blank { .. }) if adds_itself && !start.is_new && Instant::now() < deadline => {
                 sleep(Duration::from_millis(200)).await;
             }
@@ -243,6 +244,23 @@ pub async fn join<M: Machine>(
     hooks: Hooks<M>,
     tune: impl FnOnce(&mut Config),
 ) -> Result<(NodeId, Handle<M>), JoinError> {
+    join_with_password(cluster, Password::NONE, data_dir, client_urls, machine, hooks, tune).await
+}
+
+/// Like [`join`], in a cluster whose nodes refuse callers without this password. Connections that are passed to
+/// [`Hooks::connected`] are not checked: the server does that, with [`Password::check`].
+///
+/// # Errors
+/// As for [`join`]; or the node starts for the first time, and the running nodes have another password.
+pub async fn join_with_password<M: Machine>(
+    cluster: &Cluster,
+    password: Password,
+    data_dir: &Path,
+    client_urls: Vec<String>,
+    machine: M,
+    hooks: Hooks<M>,
+    tune: impl FnOnce(&mut Config),
+) -> Result<(NodeId, Handle<M>), JoinError> {
     let peer_urls = cluster.members.named(&cluster.name).map(|own| own.peer_urls.clone()).unwrap_or_default();
     let start = place::Start {
         node: cluster.node,
@@ -253,13 +271,13 @@ pub async fn join<M: Machine>(
         detours: cluster.detours.clone(),
         data_dir: data_dir.to_owned(),
     };
-    let place = match find(&start, cluster.adds_itself).await {
+    let place = match find(&start, cluster.adds_itself, password).await {
         Err(Misplaced::NotAdded { url, .. }) if cluster.adds_itself => {
             let others = cluster.members.iter().filter(|member| member.name != cluster.name);
             let others: Vec<String> = others.map(|member| member.peer_urls[0].clone()).collect();
-            let added = joining::add_member(&url, &others, &cluster.detours).await;
+            let added = joining::add_member(&url, &others, &cluster.detours, password).await;
             added.map_err(|why| JoinError::Refused { url, why })?;
-            place::find(&start).await?
+            place::find_with_password(&start, password).await?
         }
         found => found?,
     };
@@ -274,7 +292,7 @@ pub async fn join<M: Machine>(
     config.fault_dir.clone_from(&cluster.fault_dir);
     config.about = About { name: cluster.name.clone(), peer_urls, client_urls, ..About::default() };
     tune(&mut config);
-    let started = start_with(config, listeners, machine, hooks).await;
+    let started = start_with_password(config, password, listeners, machine, hooks).await;
     let handle = started.map_err(|source| JoinError::Start { folder: data_dir.to_owned(), source })?;
     Ok((own, handle))
 }

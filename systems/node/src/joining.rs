@@ -14,6 +14,7 @@ use wire::etcdserverpb::cluster_client::ClusterClient;
 
 use crate::config::detour;
 use crate::operators::refusal::Rejected;
+use crate::password::Password;
 
 /// How long a node keeps asking.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -30,12 +31,13 @@ pub(crate) async fn add_member(
     url: &str,
     peers: &[String],
     detours: &BTreeMap<String, Uri>,
+    password: Password,
 ) -> Result<(), String> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let mut last = "there is no other node to ask".to_owned();
         for peer in peers {
-            match timeout(ANSWER, ask(url, peer, detours)).await {
+            match timeout(ANSWER, ask(url, peer, detours, password)).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(why)) => last = format!("{peer}: {why}"),
                 Err(_elapsed) => last = format!("{peer}: no answer"),
@@ -48,11 +50,16 @@ pub(crate) async fn add_member(
     }
 }
 
-async fn ask(url: &str, peer: &str, detours: &BTreeMap<String, Uri>) -> Result<(), String> {
+async fn ask(
+    url: &str,
+    peer: &str,
+    detours: &BTreeMap<String, Uri>,
+    password: Password,
+) -> Result<(), String> {
     let uri = detour(detours, peer).or_else(|| peer.parse().ok()).ok_or("invalid URL")?;
     let channel = Endpoint::from(uri).connect().await.map_err(|error| crate::peers::chain(&error))?;
     let request = MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner: true };
-    match ClusterClient::new(channel).member_add(request).await {
+    match ClusterClient::new(channel).member_add(password.request(request)).await {
         Ok(_) => Ok(()),
         // An earlier request has taken effect, though its answer was lost.
         Err(status) if status.message() == Rejected::UrlTaken.to_string() => Ok(()),

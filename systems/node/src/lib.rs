@@ -27,7 +27,7 @@
 //! running cluster ([`roster`]).
 //!
 //! # Left out
-//! There is no TLS; connections are plain TCP.
+//! There is no TLS; connections are plain TCP, also with a [`Password`].
 #![forbid(unsafe_code)]
 
 mod accept;
@@ -43,6 +43,7 @@ pub mod logs;
 pub mod members;
 mod memory;
 pub mod operators;
+mod password;
 mod peers;
 pub mod place;
 mod publish;
@@ -65,6 +66,7 @@ pub use config::{Config, DiskKind, Listeners, Retry};
 pub use handle::{Handle, Machine};
 pub use http::{Connections, Http};
 pub use memory::memory;
+pub use password::{Password, WrongPassword};
 pub use peers::{URL, URLS};
 pub use roster::{Answers, Roster, Silence, roster, rosters};
 pub use shared::Status;

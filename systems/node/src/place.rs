@@ -28,7 +28,8 @@ use wal::Identity;
 use wire::peer::About;
 
 use crate::members::{BadMembers, Members};
-use crate::roster::{Roster, Silence, roster, rosters};
+use crate::password::Password;
+use crate::roster::{Roster, Silence, ask_all, ask_until, check_password};
 
 /// How long a joining node keeps asking for the member list.
 const JOINING: Duration = Duration::from_secs(15);
@@ -138,10 +139,17 @@ impl Start {
 /// # Errors
 /// The node has no place: see [`Misplaced`].
 pub fn find(plan: &Start) -> BoxFuture<'_, Result<Place, Misplaced>> {
-    Box::pin(search(plan))
+    find_with_password(plan, Password::NONE)
 }
 
-async fn search(plan: &Start) -> Result<Place, Misplaced> {
+pub(crate) fn find_with_password(
+    plan: &Start,
+    password: Password,
+) -> BoxFuture<'_, Result<Place, Misplaced>> {
+    Box::pin(search(plan, password))
+}
+
+async fn search(plan: &Start, password: Password) -> Result<Place, Misplaced> {
     let folder = plan.data_dir.display().to_string();
     let found = Identity::in_folder(&plan.data_dir);
     match found.map_err(|source| Misplaced::Folder { folder: folder.clone(), source })? {
@@ -149,12 +157,12 @@ async fn search(plan: &Start) -> Result<Place, Misplaced> {
             let mut place =
                 saved_place(plan, found).map_err(|source| Misplaced::Members { folder, source })?;
             if place.identity.members.is_empty() {
-                place.told = others(plan, place.identity.node).await;
+                place.told = others(plan, password, place.identity.node).await;
             }
             Ok(place)
         }
-        None if !plan.is_new => place_in_running_cluster(plan, folder).await,
-        None => place_in_new_cluster(plan, folder).await,
+        None if !plan.is_new => place_in_running_cluster(plan, password, folder).await,
+        None => place_in_new_cluster(plan, password, folder).await,
     }
 }
 
@@ -171,9 +179,13 @@ fn saved_place(plan: &Start, found: Identity) -> Result<Place, BadMembers> {
     Ok(Place { told: urls(&members, found.node), membership: first_membership(&members), identity })
 }
 
-async fn place_in_running_cluster(plan: &Start, folder: String) -> Result<Place, Misplaced> {
+async fn place_in_running_cluster(
+    plan: &Start,
+    password: Password,
+    folder: String,
+) -> Result<Place, Misplaced> {
     let token = plan.members.token();
-    let roster = roster(token, &plan.others(), &plan.detours, JOINING).await?;
+    let roster = ask_until(token, &plan.others(), &plan.detours, password, JOINING).await?;
     let url = plan.peer_urls[0].clone();
     let Some(node) = roster.at(&url) else {
         let shown =
@@ -188,10 +200,13 @@ async fn place_in_running_cluster(plan: &Start, folder: String) -> Result<Place,
     Ok(Place { identity, membership: Membership::default(), told })
 }
 
-async fn place_in_new_cluster(plan: &Start, folder: String) -> Result<Place, Misplaced> {
+async fn place_in_new_cluster(plan: &Start, password: Password, folder: String) -> Result<Place, Misplaced> {
     let members = &plan.members;
     let cluster = members.token().to_owned();
-    let (rosters, _) = rosters(&cluster, &plan.others(), &plan.detours).await;
+    let answers = ask_all(&cluster, &plan.others(), &plan.detours, password).await;
+    // A node that refuses the password may know that this member has run before, and a later start would not ask again.
+    check_password(&answers)?;
+    let (rosters, _) = answers;
     for roster in rosters {
         let (node, url) = (plan.node, plan.peer_urls[0].clone());
         let was_removed = roster.last >= node && !roster.members.contains_key(&node);
@@ -205,8 +220,8 @@ async fn place_in_new_cluster(plan: &Start, folder: String) -> Result<Place, Mis
 }
 
 /// Addresses of the others, for a node that joined and may have been stopped before its log named them.
-async fn others(plan: &Start, own: NodeId) -> BTreeMap<NodeId, String> {
-    let (rosters, _) = rosters(plan.members.token(), &plan.others(), &plan.detours).await;
+async fn others(plan: &Start, password: Password, own: NodeId) -> BTreeMap<NodeId, String> {
+    let (rosters, _) = ask_all(plan.members.token(), &plan.others(), &plan.detours, password).await;
     rosters.iter().flat_map(|roster| told_by(roster, own)).collect()
 }
 

@@ -24,6 +24,7 @@ use wire::peer::peer_client::PeerClient;
 use wire::peer::{About, RosterRequest, RosterResponse};
 
 use crate::config::detour;
+use crate::password::{Password, REFUSED};
 
 /// How long a node may take to answer.
 const ANSWER: Duration = Duration::from_secs(1);
@@ -53,13 +54,19 @@ impl Roster {
 
 /// No node returned a member list.
 #[derive(Debug, thiserror::Error)]
-#[error("no up-to-date member list from {asked} within {seconds} s; last answer: {last}")]
+#[error("{why}")]
 pub struct Silence {
-    asked: String,
-    seconds: u64,
-    last: String,
+    why: String,
     /// Whether all nodes that were asked belong to other clusters.
     pub strangers: bool,
+}
+
+/// Fails if no node has returned a list, and one has refused the password.
+pub(crate) fn check_password((rosters, errors): &Answers) -> Result<(), Silence> {
+    match errors.iter().find(|(code, _)| *code == REFUSED) {
+        Some((_, why)) if rosters.is_empty() => Err(Silence { why: why.clone(), strangers: false }),
+        _ => Ok(()),
+    }
 }
 
 /// Asks all nodes at `peers` at the same time, and again until one of them returns an up-to-date list or
@@ -74,18 +81,21 @@ pub fn roster<'a>(
     detours: &'a BTreeMap<String, Uri>,
     timeout: Duration,
 ) -> BoxFuture<'a, Result<Roster, Silence>> {
-    Box::pin(ask_until(cluster, peers, detours, timeout))
+    Box::pin(ask_until(cluster, peers, detours, Password::NONE, timeout))
 }
 
-async fn ask_until(
+pub(crate) async fn ask_until(
     cluster: &str,
     peers: &[String],
     detours: &BTreeMap<String, Uri>,
+    password: Password,
     timeout: Duration,
 ) -> Result<Roster, Silence> {
     let start = Instant::now();
     loop {
-        let (rosters, errors) = rosters(cluster, peers, detours).await;
+        let answers = ask_all(cluster, peers, detours, password).await;
+        check_password(&answers)?;
+        let (rosters, errors) = answers;
         let known = rosters.len();
         if let Some(fresh) = rosters.into_iter().find(|roster| roster.fresh) {
             return Ok(fresh);
@@ -94,7 +104,9 @@ async fn ask_until(
         if strangers || start.elapsed() >= timeout {
             let last = errors.into_iter().next_back().map_or("no leader is known".to_owned(), |(_, why)| why);
             let (asked, seconds) = (peers.join(", "), start.elapsed().as_secs());
-            return Err(Silence { asked, seconds, last, strangers });
+            let why =
+                format!("no up-to-date member list from {asked} within {seconds} s; last answer: {last}");
+            return Err(Silence { why, strangers });
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -109,11 +121,16 @@ pub fn rosters<'a>(
     peers: &'a [String],
     detours: &'a BTreeMap<String, Uri>,
 ) -> BoxFuture<'a, Answers> {
-    Box::pin(ask_all(cluster, peers, detours))
+    Box::pin(ask_all(cluster, peers, detours, Password::NONE))
 }
 
-async fn ask_all(cluster: &str, peers: &[String], detours: &BTreeMap<String, Uri>) -> Answers {
-    let answers: FuturesUnordered<_> = peers.iter().map(|url| ask(cluster, url, detours)).collect();
+pub(crate) async fn ask_all(
+    cluster: &str,
+    peers: &[String],
+    detours: &BTreeMap<String, Uri>,
+    password: Password,
+) -> Answers {
+    let answers: FuturesUnordered<_> = peers.iter().map(|url| ask(cluster, url, detours, password)).collect();
     let (mut rosters, mut errors) = (Vec::new(), Vec::new());
     for answer in answers.collect::<Vec<_>>().await {
         match answer {
@@ -129,21 +146,22 @@ async fn ask(
     cluster: &str,
     url: &str,
     detours: &BTreeMap<String, Uri>,
+    password: Password,
 ) -> Result<RosterResponse, (Code, String)> {
     let Some(uri) = detour(detours, url).or_else(|| url.parse().ok()) else {
         return Err((Code::InvalidArgument, format!("{url}: invalid URL")));
     };
-    match tokio::time::timeout(ANSWER, call(cluster, uri)).await {
+    match tokio::time::timeout(ANSWER, call(cluster, uri, password)).await {
         Ok(answer) => answer.map_err(|status| (status.code(), format!("{url}: {}", status.message()))),
         Err(_) => Err((Code::DeadlineExceeded, format!("{url}: no answer"))),
     }
 }
 
-async fn call(cluster: &str, uri: Uri) -> Result<RosterResponse, Status> {
+async fn call(cluster: &str, uri: Uri, password: Password) -> Result<RosterResponse, Status> {
     let connected = Endpoint::from(uri).connect().await;
     let channel = connected.map_err(|error| Status::unavailable(crate::peers::chain(&error)))?;
     let request = RosterRequest { cluster: cluster.to_owned() };
-    Ok(PeerClient::new(channel).roster(request).await?.into_inner())
+    Ok(PeerClient::new(channel).roster(password.request(request)).await?.into_inner())
 }
 
 fn read(answer: RosterResponse) -> Roster {

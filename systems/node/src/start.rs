@@ -18,6 +18,7 @@ use crate::config::{Config, DiskKind, Listeners};
 use crate::event_loop::{Callers, EventLoop};
 use crate::handle::{Handle, Machine};
 use crate::operators::{Ids, Operators};
+use crate::password::Password;
 use crate::peers::{self, Incoming, Links};
 use crate::publish::publish;
 use crate::shared::{DiskFigures, Shared};
@@ -80,6 +81,16 @@ pub async fn start_with<M: Machine>(
     machine: M,
     hooks: Hooks<M>,
 ) -> Result<Handle<M>, StartError> {
+    start_with_password(config, Password::NONE, listeners, machine, hooks).await
+}
+
+pub(crate) async fn start_with_password<M: Machine>(
+    config: Config,
+    password: Password,
+    listeners: Listeners,
+    machine: M,
+    hooks: Hooks<M>,
+) -> Result<Handle<M>, StartError> {
     let (report, reports) = mpsc::unbounded_channel();
     let report = move |ticket, result| {
         // The receiver is gone once the loop has ended.
@@ -112,7 +123,7 @@ pub async fn start_with<M: Machine>(
 
     let stop = CancellationToken::new();
     let tasks = Tasks::new(stop.clone());
-    let links = Arc::new(Links::new(&config, tasks.clone()));
+    let links = Arc::new(Links::new(&config, password, tasks.clone()));
     let shared =
         Arc::new(Shared::new(status, Arc::clone(&replica.members().now), links, figures, clock.clone()));
     let (queue, requests) = mpsc::channel(config.queue);
@@ -141,6 +152,7 @@ pub async fn start_with<M: Machine>(
         hooks.connected,
         tasks.clone(),
         (incoming, operators),
+        password,
         stop.clone(),
     ));
     if let Some(admin) = listeners.admin {

@@ -5,4 +5,5 @@ mod against_redis;
 mod alone;
 mod async_mode;
 mod cluster;
+mod peer_password;
 mod running;

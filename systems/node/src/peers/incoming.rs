@@ -13,7 +13,8 @@ use replica::{Call, Outcome};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
+use tonic::service::interceptor::InterceptedService;
+use tonic::service::{Interceptor, Routes};
 use tonic::{Request, Response, Status, Streaming};
 use wire::etcdserverpb::cluster_server::ClusterServer;
 use wire::peer::peer_server::{Peer, PeerServer};
@@ -25,6 +26,7 @@ use crate::config::Config;
 use crate::handle::{self, Machine, Queue};
 use crate::http::{Connections, Http};
 use crate::operators::Operators;
+use crate::password::Password;
 use crate::shared::Shared;
 use crate::start::Tasks;
 
@@ -265,22 +267,39 @@ fn http2_only(mut accept: Accept, connected: Connected, tasks: Tasks) -> Connect
     Box::pin(ReceiverStream::new(receiver))
 }
 
+/// Refuses calls without the password before their messages are read. Logs that once for each calling host.
+fn require(password: Password, shared: Arc<Shared>) -> impl Interceptor + Clone {
+    let hosts = Arc::new(Mutex::new(RecentReasons::default()));
+    move |request: Request<()>| {
+        let Err(refusal) = password.admit(&request) else { return Ok(request) };
+        shared.counters.refused_links.add(1);
+        let host = request.remote_addr().map(|address| address.ip().to_string()).unwrap_or_default();
+        if hosts.lock().unwrap_or_else(PoisonError::into_inner).is_new(&host) {
+            let why = refusal.message();
+            tracing::warn!(host, why, "caller refused; further ones from this host are only counted");
+        }
+        Err(refusal)
+    }
+}
+
 /// Serves peers until the node stops.
 pub(crate) async fn listen<M: Machine>(
     accept: Accept,
     connected: Option<Connected>,
     tasks: Tasks,
     (incoming, operators): (Incoming<M>, Option<Operators<M>>),
+    password: Password,
     stop: CancellationToken,
 ) {
     let connections = match connected {
         Some(connected) => http2_only(accept, connected, tasks),
         None => accept.into_stream(),
     };
+    let check = require(password, Arc::clone(&incoming.shared));
     let service = PeerServer::new(incoming).max_decoding_message_size(MAX_FRAME);
-    let mut routes = Routes::new(service);
+    let mut routes = Routes::new(InterceptedService::new(service, check.clone()));
     if let Some(operators) = operators {
-        routes = routes.add_service(ClusterServer::new(operators));
+        routes = routes.add_service(ClusterServer::with_interceptor(operators, check));
     }
     if let Err(error) = PEERS.serve(routes, connections, stop).await {
         tracing::error!(%error, "the listener for peers has failed");

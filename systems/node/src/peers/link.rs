@@ -17,6 +17,7 @@ use wire::peer::peer_client::PeerClient;
 
 use super::queue::Queue;
 use crate::config::{Config, Retry};
+use crate::password::Password;
 
 /// How long a peer may take to accept a connection, or to answer a ping.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,13 +36,15 @@ pub(crate) struct Introduction {
     boot: u64,
     /// Where the peer can reach this node, if its log does not say it yet.
     peer_urls: Vec<String>,
+    /// Sent in a header, before the first frame.
+    password: Password,
 }
 
 impl Introduction {
-    pub(crate) fn new(config: &Config) -> Introduction {
+    pub(crate) fn new(config: &Config, password: Password) -> Introduction {
         let SessionId(boot) = config.replica.boot;
         let cluster = config.replica.identity.cluster.clone();
-        Introduction { cluster, from: config.id(), boot, peer_urls: config.about.peer_urls.clone() }
+        Introduction { cluster, from: config.id(), boot, peer_urls: config.about.peer_urls.clone(), password }
     }
 }
 
@@ -139,7 +142,8 @@ impl Link {
             .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(WINDOW);
         let channel = endpoint.connect().await.map_err(|error| Status::unavailable(chain(&error)))?;
-        let mut answers = PeerClient::new(channel).link(self.frames()).await?.into_inner();
+        let request = self.introduction.password.request(self.frames());
+        let mut answers = PeerClient::new(channel).link(request).await?.into_inner();
         self.up.store(true, Ordering::Relaxed);
         tracing::info!(from = %self.introduction.from, peer = %self.peer, %uri, "link is up");
         let mut end = Ok(());

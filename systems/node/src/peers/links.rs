@@ -20,6 +20,7 @@ use wire::peer::About;
 
 use super::link::{Introduction, Link, keep};
 use crate::config::{Config, Retry, detour};
+use crate::password::Password;
 use crate::start::Tasks;
 
 /// How long a link to a node that is not a member is kept without messages.
@@ -66,11 +67,11 @@ impl Inner {
 }
 
 impl Links {
-    pub(crate) fn new(config: &Config, tasks: Tasks) -> Links {
+    pub(crate) fn new(config: &Config, password: Password, tasks: Tasks) -> Links {
         let announced = config.peers.iter().map(|(node, url)| (*node, vec![url.clone()])).collect();
         let inner = Inner { announced, ..Inner::default() };
         Links {
-            introduction: Introduction::new(config),
+            introduction: Introduction::new(config, password),
             detours: config.detours.clone(),
             retry: config.retry,
             tasks,

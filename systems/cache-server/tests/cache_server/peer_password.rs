@@ -1,0 +1,130 @@
+//! Tests of the password between the nodes of a cluster.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::Duration;
+
+use nemesis_net::Port;
+use tempfile::TempDir;
+
+use crate::running::{Running, until};
+
+const PASSWORD: &str = "sesame";
+const WRONG: &str = "sesame-2";
+const DIFFER: &str = "the passwords of the two nodes differ";
+
+/// The peer ports and the data of two founders, and of a third node that joins.
+struct Cluster {
+    peers: [Port; 3],
+    data: TempDir,
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        Cluster { peers: [(); 3].map(|()| Port::reserve().unwrap()), data: tempfile::tempdir().unwrap() }
+    }
+
+    fn flags(&self, node: usize, password: &str) -> Vec<String> {
+        let listed = self.peers.iter().zip(1..=node.max(2));
+        let listed: Vec<_> =
+            listed.map(|(port, node)| format!("n{node}=http://{}", port.address())).collect();
+        vec![
+            format!("--name=n{node}"),
+            format!("--initial-cluster={}", listed.join(",")),
+            format!("--initial-cluster-state={}", if node == 3 { "existing" } else { "new" }),
+            format!("--data-dir={}/n{node}", self.data.path().display()),
+            format!("--requirepass={password}"),
+        ]
+    }
+
+    fn start(&self, node: usize, password: &str) -> Running {
+        let flags = self.flags(node, password);
+        let node = Running::start_with(Port::reserve().unwrap(), tempfile::tempdir().unwrap(), &flags);
+        until_logged(&node, "listens at");
+        node
+    }
+
+    /// Expects that a new node ends with one sentence.
+    fn refuses(&self, node: usize, password: &str) {
+        let port = Port::reserve().unwrap();
+        let mut command = program();
+        command.arg(format!("--port={}", port.address().port())).args(self.flags(node, password));
+        let output = command.output().unwrap();
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert_eq!((output.status.code(), said.lines().count()), (Some(254), 1), "{said}");
+        assert!(said.contains(DIFFER) && !said.contains(PASSWORD), "{said}");
+    }
+}
+
+fn program() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_cache-server"))
+}
+
+fn log(node: &Running) -> String {
+    std::fs::read_to_string(node.folder.path().join("stderr")).unwrap()
+}
+
+fn until_logged(node: &Running, text: &str) {
+    until(text, || log(node).contains(text).then_some(()));
+}
+
+fn until_copies(node: &Running, copies: usize) {
+    until("every node holds every shard", || {
+        let status = node.ask(format!("AUTH {PASSWORD}\r\nCACHE STATUS\r\n").as_bytes());
+        status.contains(&format!("smallest_set:{copies}\r\n")).then_some(())
+    });
+}
+
+#[test]
+fn node_joins_only_with_the_password() {
+    let cluster = Cluster::new();
+    let first = cluster.start(1, PASSWORD);
+    cluster.refuses(2, WRONG);
+    let _second = cluster.start(2, PASSWORD);
+    until_copies(&first, 2);
+    cluster.refuses(3, WRONG);
+    cluster.refuses(3, "");
+    until_copies(&cluster.start(3, PASSWORD), 3);
+}
+
+#[test]
+fn cluster_without_password_refuses_a_node_with_one() {
+    let cluster = Cluster::new();
+    let _first = cluster.start(1, "");
+    cluster.refuses(2, PASSWORD);
+}
+
+#[test]
+fn restart_with_wrong_password_is_logged_once() {
+    let cluster = Cluster::new();
+    let (first, mut second) = (cluster.start(1, PASSWORD), cluster.start(2, PASSWORD));
+    until_copies(&first, 2);
+    second.process.kill().unwrap();
+    let second = cluster.start(2, WRONG);
+    until_logged(&second, "stream refused");
+    // Each side logs that it refuses links, and that its own is refused. The second node also refuses streams.
+    let lines = || [&first, &second].map(|node| log(node).matches(DIFFER).count());
+    until("both sides log it", || (lines() == [2, 3]).then_some(()));
+    std::thread::sleep(Duration::from_secs(2));
+    let logs = log(&first) + &log(&second);
+    assert_eq!(lines(), [2, 3], "{logs}");
+    assert!(!logs.contains(PASSWORD) && !log(&second).contains("link is up"), "{logs}");
+}
+
+#[test]
+fn stream_without_password_is_closed() {
+    let cluster = Cluster::new();
+    let first = cluster.start(1, PASSWORD);
+    let mut stream = TcpStream::connect(cluster.peers[0].address()).unwrap();
+    stream.write_all(b"cache/1\n").unwrap();
+    until_logged(&first, "stream refused");
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+}
+
+#[test]
+fn help_hides_the_password() {
+    let help = program().arg("--help").env("CACHE_REQUIREPASS", PASSWORD).output().unwrap();
+    let help = String::from_utf8(help.stdout).unwrap();
+    assert!(help.contains("CACHE_REQUIREPASS") && !help.contains(PASSWORD), "{help}");
+}

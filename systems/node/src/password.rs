@@ -1,0 +1,83 @@
+//! The password between the nodes of a cluster.
+//!
+//! Every call at the peer port carries a digest of the password, and is refused unless the receiver has the same. A node
+//! without a password sends none, and refuses callers that do: otherwise its links would work in one direction.
+//!
+//! Not here: TLS. A host that reads the traffic, or listens at a member's address, learns the digest and can use it.
+
+use std::fmt;
+
+use sha2::{Digest as _, Sha256};
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Request, Status};
+
+/// The header with the digest.
+const HEADER: &str = "peer-password-bin";
+/// The code that tells a caller that the passwords differ. It is used for nothing else.
+pub(crate) const REFUSED: Code = Code::Unauthenticated;
+
+/// The password of a cluster, or none. Only its digest is kept, and `Debug` does not show it.
+#[derive(Clone, Copy)]
+pub struct Password(Option<[u8; Password::DIGEST]>);
+
+/// The caller's password is not that of the receiver, or only one of them has a password.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("the passwords of the two nodes differ: give all nodes the same --requirepass")]
+pub struct WrongPassword;
+
+impl Password {
+    /// No password.
+    pub const NONE: Password = Password(None);
+    /// The length of a digest, in bytes.
+    pub const DIGEST: usize = 32;
+
+    /// The password with this text.
+    pub fn new(text: &str) -> Password {
+        Password(Some(Sha256::new_with_prefix(HEADER).chain_update(text).finalize().into()))
+    }
+
+    /// What a caller sends.
+    pub fn digest(&self) -> Option<&[u8]> {
+        self.0.as_ref().map(|digest| &digest[..])
+    }
+
+    /// Checks what a caller sent, in constant time.
+    ///
+    /// # Errors
+    /// It is not the [digest](Password::digest) of this password.
+    pub fn check(&self, given: Option<&[u8]>) -> Result<(), WrongPassword> {
+        let is_same = match (self.digest(), given) {
+            (None, None) => true,
+            // Both are hashed again, so that the time reveals nothing even if the compiler ends the loop early.
+            (Some(own), Some(given)) => {
+                let pairs = Sha256::digest(own).into_iter().zip(Sha256::digest(given));
+                pairs.fold(0, |bits, (own, given)| bits | (own ^ given)) == 0
+            }
+            _ => false,
+        };
+        is_same.then_some(()).ok_or(WrongPassword)
+    }
+
+    /// A request that carries the digest.
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(digest) = self.digest() {
+            let mut value = MetadataValue::from_bytes(digest);
+            value.set_sensitive(true);
+            request.metadata_mut().insert_bin(HEADER, value);
+        }
+        request
+    }
+
+    /// Checks the digest that a request carries.
+    pub(crate) fn admit(&self, request: &Request<()>) -> Result<(), Status> {
+        let given = request.metadata().get_bin(HEADER).map(|value| value.to_bytes().unwrap_or_default());
+        self.check(given.as_deref()).map_err(|why| Status::new(REFUSED, why.to_string()))
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Password").field("is_set", &self.0.is_some()).finish()
+    }
+}
