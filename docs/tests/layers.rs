@@ -18,6 +18,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("nemesis", 0),
     ("history", 0),
     ("replica", 1),
+    ("cache-scripts", 1),
     ("projections", 1),
     ("nemesis-net", 1),
     ("private-net", 1),

@@ -109,6 +109,10 @@ pub(crate) enum Action {
         /// A node that leaves, by its number in `CACHE STATUS`, such as n4, or its id in `CLUSTER NODES`; repeatable
         #[arg(long, value_name = "ID")]
         remove: Vec<String>,
+
+        /// The password of that node; empty is none
+        #[arg(long, value_name = "PASSWORD", env = PASSWORD, hide_env_values = true, allow_hyphen_values = true)]
+        requirepass: Option<Secret>,
     },
 }
 

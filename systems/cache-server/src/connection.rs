@@ -4,16 +4,15 @@ use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
 use std::mem;
 use std::ops::Range;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cache::Command;
 use cache::replication::{Asked, Progress, Wait};
 use cache::reply::{Resp3, Sink};
 use cache::tracking::{Notice, Repeats};
 use mio::net::TcpStream;
 
-use crate::refused::Refused;
+use crate::commands::Transaction;
 use crate::replicas::Waiting;
 
 /// How many bytes are read at once. The rest waits until the other clients had their turn.
@@ -43,8 +42,12 @@ pub(crate) struct Connection {
     taken: usize,
     /// Where the last message ends that tells the client to discard all values, if it was not sent yet.
     discards: usize,
-    /// What was refused that the next commands depend on.
-    pub(crate) refused: Refused,
+    /// Whether the client has yet to give the password.
+    pub(crate) needs_password: bool,
+    pub(crate) database: usize,
+    /// When the last `SELECT` was refused, if it was.
+    pub(crate) refused_select: Option<Instant>,
+    pub(crate) transaction: Transaction,
     /// Whether there are invalidations among the replies that were not sent yet.
     pub(crate) is_told: bool,
     /// Whether it receives the invalidations as messages of a channel.
@@ -76,7 +79,7 @@ pub(crate) struct Connection {
 #[derive(Debug)]
 pub(crate) enum Blocked {
     /// The shard of this command is being handed over. The time is when the command began to wait.
-    Handover(Command, Duration),
+    Handover(Duration),
     /// Other nodes have yet to acknowledge what the client was answered.
     Replicas(Waiting),
     /// The Raft thread has not answered the last `CACHE STATUS` yet.
@@ -115,7 +118,10 @@ impl Connection {
             replies: Vec::new(),
             taken: 0,
             discards: 0,
-            refused: Refused::default(),
+            needs_password: false,
+            database: 0,
+            refused_select: None,
+            transaction: Transaction::default(),
             is_told: false,
             is_subscribed: false,
             held: VecDeque::new(),
@@ -134,12 +140,12 @@ impl Connection {
 
     /// Whether too many replies are not sent yet.
     pub(crate) fn is_behind(&self) -> bool {
-        self.replies.len() > self.most_replies()
+        self.replies.len() > self.taken + UNTAKEN
     }
 
-    /// The length of `replies` above which too many of them are not sent yet.
-    pub(crate) fn most_replies(&self) -> usize {
-        self.taken + UNTAKEN
+    /// Whether it has subscribed in RESP2, where replies could not be told from messages.
+    pub(crate) fn only_listens(&self) -> bool {
+        self.is_subscribed && !self.speaks_resp3
     }
 
     /// Reads into `piece`, and returns the number of bytes. `None` if the client has closed its side.
@@ -314,7 +320,7 @@ mod tests {
         assert!(map.apply(Index(1), &register));
         let mut node = Node::new(node, incarnation, 1, Bugs::none());
         node.learn(&Arc::new(map)).unwrap();
-        let read = Command::parse(&["GET", "k"].map(Bytes::from), Millis(0)).unwrap();
+        let read = cache::Command::parse(&["GET", "k"].map(Bytes::from), Millis(0)).unwrap();
         match node.execute(read, Millis(0), &mut Vec::new()) {
             Outcome::Replied(Some(wait)) => wait,
             other => panic!("{other:?}"),

@@ -11,19 +11,18 @@
 
 mod args;
 mod cluster;
+mod commands;
 mod connection;
 mod control;
+mod engine;
 mod figures;
 mod housekeeping;
 mod incoming;
 mod invalidation;
 mod outgoing;
-mod pattern;
 mod preview;
-mod refused;
 mod replicas;
 pub mod server;
-mod session;
 mod topology;
 mod tracking;
 mod turn;
@@ -66,8 +65,8 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
             return ExitCode::from(if said.use_stderr() { WRONG } else { 0 });
         }
     };
-    if let Some(Action::Plan { node, add, remove }) = &flags.action {
-        return match preview::ask(*node, add, remove) {
+    if let Some(Action::Plan { node, add, remove, requirepass }) = &flags.action {
+        return match preview::ask(*node, add, remove, requirepass.as_ref()) {
             // If standard output is closed, there is no reader.
             Ok(text) => {
                 let _ = writeln!(std::io::stdout(), "{text}");
@@ -93,6 +92,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         }
     };
     server.limit(plan.limit);
+    server.password = plan.password.as_ref().map(|text| commands::Password::of(text.as_bytes()));
     match Clock::open(plan.fault_dir.as_deref()) {
         Ok(clock) => server.read_time_of(clock),
         Err(error) => return complain(&format!("--fault-dir: {error}"), WRONG),
@@ -108,6 +108,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
+    node::logs::start("info", node::logs::Format::Text);
     let listens = || writeln!(std::io::stderr(), "cache-server listens at {}", plan.clients);
     let Some(cluster) = &plan.cluster else {
         end_when_asked(signals, None);
@@ -115,7 +116,6 @@ fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
         let Err(end) = server.serve();
         return end;
     };
-    node::logs::start("info", node::logs::Format::Text);
     let end = match join(plan, cluster, server, signals) {
         Ok(()) => {
             let _ = listens();

@@ -12,6 +12,7 @@ use cache::map::{Map, Traits};
 use cache::placement::{self, Move};
 use raft::NodeId;
 
+use crate::args::Secret;
 use crate::topology;
 
 /// The timeout for the answer.
@@ -66,7 +67,12 @@ fn held(map: &Map) -> Vec<Vec<NodeId>> {
 }
 
 /// Asks a running node, and returns its answer.
-pub(crate) fn ask(node: SocketAddr, add: &[String], remove: &[String]) -> io::Result<String> {
+pub(crate) fn ask(
+    node: SocketAddr,
+    add: &[String],
+    remove: &[String],
+    password: Option<&Secret>,
+) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&node, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     let options = |name: &str, values: &[String]| {
@@ -74,15 +80,26 @@ pub(crate) fn ask(node: SocketAddr, add: &[String], remove: &[String]) -> io::Re
     };
     let words = [vec!["CACHE".to_owned(), "PLAN".to_owned()], options("ADD", add), options("REMOVE", remove)]
         .concat();
-    let mut request = format!("*{}\r\n", words.len());
-    for word in words {
-        let _ = write!(request, "${}\r\n{word}\r\n", word.len());
+    let auth = password.and_then(Secret::text).map(|password| vec!["AUTH".to_owned(), password.to_owned()]);
+    let mut request = String::new();
+    for words in auth.iter().chain([&words]) {
+        let _ = write!(request, "*{}\r\n", words.len());
+        for word in words {
+            let _ = write!(request, "${}\r\n{word}\r\n", word.len());
+        }
     }
     stream.write_all(request.as_bytes())?;
     stream.shutdown(std::net::Shutdown::Write)?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    match answer.split_once("\r\n") {
+    // The error is not shown: a server that does not know `AUTH` repeats its arguments.
+    if auth.is_some() && answer.starts_with('-') {
+        return Err(io::Error::other("--requirepass: this node has another password, or none"));
+    }
+    match answer.trim_start_matches("+OK\r\n").split_once("\r\n") {
+        Some((first, _)) if first.starts_with("-NOAUTH") => {
+            Err(io::Error::other("this node has a password: give it with --requirepass"))
+        }
         Some((first, rest)) if first.starts_with('$') => Ok(rest.trim_end_matches("\r\n").to_owned()),
         Some((first, _)) => Err(io::Error::other(first.trim_start_matches("-ERR ").to_owned())),
         None => Err(io::Error::other("no answer of a cache; is this the port for clients?")),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use cache::replication::Outcome;
 use cache::reply;
 
 use crate::cluster::Cluster;
@@ -45,14 +44,5 @@ impl Waiting {
             }
         };
         reply::integer(&mut connection.replies, i64::try_from(replicas).unwrap_or(i64::MAX));
-    }
-}
-
-/// Remembers what a client was answered. Without async mode that is not needed: all members have it.
-pub(crate) fn note(connection: &mut Connection, cluster: &Cluster, outcome: &Outcome) {
-    if let Outcome::Replied(Some(wait)) = outcome
-        && cluster.is_async()
-    {
-        connection.asked.add(wait);
     }
 }

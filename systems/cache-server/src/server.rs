@@ -24,16 +24,20 @@ use cache::reply::Counts;
 use cache::slots::SHARDS;
 use cache::store::Limit;
 use cache::tracking::{ClientId, Tracking};
+use cache::watches::Watches;
 use cache::{Millis, Store, reply};
+use cache_scripts::Scripts;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
 use node::Clock;
 
 use crate::cluster::{Cluster, News, STREAMS, Stop};
+use crate::commands::{Busy, Password, Settings, Slowlog, Turn};
 use crate::connection::{Connection, Next, PIECE};
 use crate::control::DONE;
+use crate::engine::Engine;
 use crate::invalidation;
-use crate::turn::{self, Turn};
+use crate::turn;
 
 const LISTENER: Token = Token(usize::MAX);
 const WAKER: Token = Token(usize::MAX - 1);
@@ -71,32 +75,31 @@ pub struct Server {
     /// Connections with a command that waits for other nodes.
     blocked: BTreeSet<usize>,
     /// The places of all connections, by number.
-    places: BTreeMap<ClientId, usize>,
+    pub(crate) places: BTreeMap<ClientId, usize>,
     /// What clients keep, and have to be told when it changes.
-    tracking: Tracking,
+    pub(crate) tracking: Tracking,
     /// Whether new connections may wait to be accepted.
     waiting: bool,
     /// Whether more expired keys are left.
     is_expiring: bool,
-    engine: Engine,
-    counts: Counts,
-    started: Instant,
+    pub(crate) engine: Engine,
+    pub(crate) watches: Watches,
+    /// The interpreter, from the first script on.
+    pub(crate) scripts: Option<Box<Scripts>>,
+    /// Set while other clients have their turns during a script.
+    pub(crate) busy_script: Option<Busy>,
+    pub(crate) password: Option<Password>,
+    pub(crate) settings: Settings,
+    pub(crate) slowlog: Slowlog,
+    pub(crate) counts: Counts,
+    pub(crate) started: Instant,
     clock: Clock,
     /// Empty buffers for replies. An idle connection has none.
     spare: Vec<Vec<u8>>,
     /// The buffer for reading, shared by all connections. `words` has the positions of the words of the current
     /// request.
-    piece: Box<[u8]>,
-    words: Vec<Range<usize>>,
-}
-
-/// What executes commands.
-#[derive(Debug)]
-pub(crate) enum Engine {
-    /// A process without a cluster.
-    Alone(Store),
-    /// A process of a cluster.
-    Cluster(Box<Cluster>),
+    piece: Option<Box<[u8]>>,
+    pub(crate) words: Vec<Range<usize>>,
 }
 
 impl Server {
@@ -125,12 +128,18 @@ impl Server {
             tracking: Tracking::with_random_seed(SHARDS.into()),
             waiting: false,
             is_expiring: false,
-            engine: Engine::Alone(Store::with_random_seed(PARTS)),
+            engine: Engine::Alone(Box::new(Store::with_random_seed(PARTS))),
+            watches: Watches::default(),
+            scripts: None,
+            busy_script: None,
+            password: None,
+            settings: Settings::default(),
+            slowlog: Slowlog::default(),
             counts: Counts::default(),
             started: Instant::now(),
             clock: Clock::default(),
             spare: Vec::new(),
-            piece: vec![0; PIECE].into(),
+            piece: None,
             words: Vec::new(),
         })
     }
@@ -394,7 +403,8 @@ impl Server {
             }
             if is_registered {
                 self.count += 1;
-                self.connections[place] = Some(Connection::new(stream, self.count));
+                self.connections[place].insert(Connection::new(stream, self.count)).needs_password =
+                    self.password.is_some();
                 self.places.insert(self.count, place);
                 self.busy.push(place);
             } else {
@@ -405,34 +415,39 @@ impl Server {
 
     /// Reads and executes requests. Returns whether the connection is still open.
     fn turn(&mut self, place: usize, now: Millis) -> bool {
-        let clients = self.connections.len() - self.free.len();
-        let Some(connection) = &mut self.connections[place] else { return false };
+        let Some(mut connection) = self.connections[place].take() else { return false };
         if connection.replies.capacity() == 0 {
             connection.replies = self.spare.pop().unwrap_or_default();
         }
-        let mut turn = Turn {
-            engine: &mut self.engine,
-            piece: &mut self.piece,
-            words: &mut self.words,
-            place,
-            now,
-            started: self.started,
-            clients,
-            tracking: &mut self.tracking,
-            places: &self.places,
-            counts: &mut self.counts,
-        };
-        if !turn::serve(connection, &mut turn) {
-            self.close(place);
-            return false;
-        }
+        // The turn of a busy script has the buffer while others have theirs.
+        let mut piece = self.piece.take().unwrap_or_else(|| vec![0; PIECE].into());
+        let is_open = turn::serve(&mut Turn::new(self, &mut connection, place, now), &mut piece);
         if connection.waits_since().is_some() {
             self.holding.insert(place);
         }
         if connection.retries() {
             self.blocked.insert(place);
         }
-        true
+        (self.connections[place], self.piece) = (Some(connection), Some(piece));
+        if !is_open {
+            self.close(place);
+        }
+        is_open
+    }
+
+    /// Gives a turn to all connections but that of a busy script. The events of the kernel stay for the next pass.
+    pub(crate) fn serve_others(&mut self, now: Millis) {
+        self.accept();
+        for place in 0..self.connections.len() {
+            if let Some(connection) = &mut self.connections[place] {
+                connection.readable = true;
+            }
+            if self.turn(place, now) {
+                self.write(place);
+            }
+        }
+        self.busy.sort_unstable();
+        self.busy.dedup();
     }
 
     /// Writes the replies that may be sent.
@@ -448,7 +463,8 @@ impl Server {
     }
 
     fn close(&mut self, place: usize) {
-        if let Some(connection) = self.connections[place].take() {
+        if let Some(mut connection) = self.connections[place].take() {
+            connection.transaction.end(connection.number, &mut self.watches);
             self.places.remove(&connection.number);
             self.tracking.remove(connection.number);
         }

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use cache::Command;
-use cache::command::{Client, Mode, Refused, TrackingOptions, table};
+use cache::command::table::{self, Spec};
+use cache::command::{Client, Mode, Refused, TrackingOptions, shown};
 use cache::reply::{self, Sink};
 use cache::tracking::{ClientId, Tracking};
+use cache::{Command, Millis};
 
 use crate::connection::Connection;
 use crate::invalidation::CHANNEL;
@@ -117,26 +118,20 @@ pub(crate) fn subscribe(connection: &mut Connection, is_on: bool, channels: &[By
 
 /// Why a client that has subscribed may not send this command, if it may not: in RESP2, the messages of the channel could not
 /// be told from its reply. As in Redis, a command that does not exist gets another error.
-pub(crate) fn forbidden(
-    connection: &Connection,
-    words: &[Bytes],
-    parsed: &Result<Command, Refused>,
-) -> Option<String> {
-    const ALLOWED: [&str; 5] = ["subscribe", "unsubscribe", "ping", "quit", "reset"];
-    if !connection.is_subscribed
-        || connection.speaks_resp3
-        || matches!(parsed, Err(Refused::Unknown { .. } | Refused::Count(_) | Refused::Subcommand(..)))
+pub(crate) fn forbidden(connection: &Connection, spec: &Spec, words: &[&[u8]]) -> Option<String> {
+    if !connection.only_listens()
+        || ["subscribe", "unsubscribe", "ping", "quit", "reset"].contains(&spec.name)
     {
         return None;
     }
-    let lower = |word: &Bytes| String::from_utf8_lossy(word).to_ascii_lowercase();
-    let mut name = lower(&words[0]);
-    if ALLOWED.contains(&&*name) {
-        return None;
+    let owned: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
+    if let Err(refused @ (Refused::Count(_) | Refused::Subcommand(..))) = Command::parse(&owned, Millis(0)) {
+        return Some(refused.to_string());
     }
-    if let (Some(_), Some(subcommand)) = (table::help(name.as_bytes()), words.get(1)) {
-        name = format!("{name}|{}", lower(subcommand));
-    }
+    let name = match (table::help(words[0]), words.get(1)) {
+        (Some(_), Some(subcommand)) => format!("{}|{}", spec.name, shown(subcommand).to_ascii_lowercase()),
+        _ => spec.name.to_owned(),
+    };
     let allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
     Some(format!("ERR Can't execute '{name}': {allowed}"))
 }

@@ -43,6 +43,24 @@ pub enum Effect {
     Cleared,
     /// A key was removed because the memory was used up.
     Evicted(Bytes),
+    /// A part of a string is replaced. A missing or short string is filled with zeros up to there.
+    Overwrite {
+        /// The key.
+        key: Bytes,
+        /// Where the part begins.
+        offset: usize,
+        /// The new part.
+        bytes: Bytes,
+    },
+    /// Fields of a hash change. The hash begins with its first field, and ends with its last one.
+    Fields {
+        /// The key.
+        key: Bytes,
+        /// The fields with their values. One without a value is removed.
+        fields: Vec<(Bytes, Option<Bytes>)>,
+        /// Whether the hash gets a table of its own, unless it has one.
+        is_large: bool,
+    },
 }
 
 impl Effect {
@@ -51,6 +69,8 @@ impl Effect {
         match self {
             Effect::Put { key, .. }
             | Effect::Append { key, .. }
+            | Effect::Overwrite { key, .. }
+            | Effect::Fields { key, .. }
             | Effect::Expires { key, .. }
             | Effect::Removed(key)
             | Effect::Expired(key)
@@ -63,7 +83,16 @@ impl Effect {
     pub fn size(&self) -> usize {
         match self {
             Effect::Put { key, value, .. } => key.len() + value.len(),
-            Effect::Append { key, more } => key.len() + more.len(),
+            Effect::Append { key, more } | Effect::Overwrite { key, bytes: more, .. } => {
+                key.len() + more.len()
+            }
+            Effect::Fields { key, fields, .. } => {
+                key.len()
+                    + fields
+                        .iter()
+                        .map(|(field, value)| field.len() + value.as_ref().map_or(0, Bytes::len))
+                        .sum::<usize>()
+            }
             Effect::Expires { key, .. }
             | Effect::Removed(key)
             | Effect::Expired(key)
@@ -101,6 +130,15 @@ pub struct Changes {
 }
 
 impl Changes {
+    /// The keys of these effects.
+    pub fn of(effects: &[Effect]) -> Changes {
+        let mut changes = Changes::default();
+        for effect in effects {
+            changes.add(effect);
+        }
+        changes
+    }
+
     /// Adds the key of an effect.
     pub fn add(&mut self, effect: &Effect) {
         match effect {
@@ -119,6 +157,17 @@ impl Journal for Changes {
 
     fn note(&mut self, effect: impl FnOnce() -> Effect) {
         self.add(&effect());
+    }
+}
+
+/// Keeps effects only if they are wanted.
+impl Journal for Option<&mut Vec<Effect>> {
+    const LONGEST: usize = LONGEST;
+
+    fn note(&mut self, effect: impl FnOnce() -> Effect) {
+        if let Some(effects) = self {
+            effects.push(effect());
+        }
     }
 }
 

@@ -4,12 +4,12 @@
 //! with every command. So the same commands at the same times have the same results, in a server and in a test.
 //!
 //! * [`request`] reads client requests from the received bytes (RESP, the protocol of Redis);
-//! * [`command`] parses them into typed commands, and refuses invalid ones with the error texts of Redis;
+//! * [`command`] has the table of all commands, and refuses invalid requests with the error texts of Redis;
 //! * [`store`] executes commands, and [`reply`] encodes their results;
 //! * [`slots`] says to which shard a key belongs, and [`map`] which nodes hold a shard;
 //! * [`replication`] keeps the copies of a shard equal, and says which replies may be sent;
 //! * [`policy`] decides when shards are copied and primaries replaced, and [`timers`] when it is asked;
-//! * [`tracking`] tells clients which of the values that they keep are outdated;
+//! * [`tracking`] tells clients which of the values that they keep are outdated, and [`watches`] which transactions must fail;
 //! * [`placement`] computes which nodes should hold which shard after nodes join or leave.
 #![forbid(unsafe_code)]
 
@@ -17,6 +17,7 @@ pub mod bug;
 pub mod command;
 pub mod effect;
 pub mod map;
+pub mod pattern;
 pub mod placement;
 pub mod policy;
 pub mod replication;
@@ -26,6 +27,7 @@ pub mod slots;
 pub mod store;
 pub mod timers;
 pub mod tracking;
+pub mod watches;
 
 pub use bug::{Bug, Bugs};
 pub use command::Command;

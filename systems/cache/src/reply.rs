@@ -18,6 +18,19 @@ pub trait Sink {
         list(self.bytes(), count);
     }
 
+    /// Writes a bulk string, or the null value.
+    fn text_or_nil(&mut self, value: Option<&[u8]>) {
+        match value {
+            Some(value) => text(self.bytes(), value),
+            None => self.nil(),
+        }
+    }
+
+    /// Whether it is version 3.
+    fn speaks_resp3(&self) -> bool {
+        false
+    }
+
     /// Notes that a command has read a key, and whether the key exists.
     fn looked_up(&mut self, _exists: bool) {}
 }
@@ -45,6 +58,10 @@ pub struct Counted<'a> {
 }
 
 impl Sink for Counted<'_> {
+    fn speaks_resp3(&self) -> bool {
+        self.speaks_resp3
+    }
+
     fn bytes(&mut self) -> &mut Vec<u8> {
         self.out
     }
@@ -87,6 +104,10 @@ impl Sink for Vec<u8> {
 pub struct Resp3<'a>(pub &'a mut Vec<u8>);
 
 impl Sink for Resp3<'_> {
+    fn speaks_resp3(&self) -> bool {
+        true
+    }
+
     fn bytes(&mut self) -> &mut Vec<u8> {
         self.0
     }
@@ -118,7 +139,10 @@ pub fn error(out: &mut Vec<u8>, text: &str) {
 
 /// Writes an integer, such as `:7`.
 pub fn integer(out: &mut Vec<u8>, number: i64) {
-    write!(out, ":{number}\r\n").expect("a vector takes everything");
+    match usize::try_from(number) {
+        Ok(positive) => self::number(out, b':', positive),
+        Err(_) => line(out, b':', number.to_string().as_bytes()),
+    }
 }
 
 /// Writes a bulk string, which may contain any bytes.
@@ -136,7 +160,30 @@ pub fn nil(out: &mut Vec<u8>) {
 
 /// Begins an array of this many replies, which follow.
 pub fn list(out: &mut Vec<u8>, count: usize) {
-    write!(out, "*{count}\r\n").expect("a vector takes everything");
+    number(out, b'*', count);
+}
+
+/// Writes an array of bulk strings.
+pub fn texts(out: &mut Vec<u8>, texts: &[impl AsRef<[u8]>]) {
+    list(out, texts.len());
+    for one in texts {
+        text(out, one.as_ref());
+    }
+}
+
+/// Begins the reply to `SCAN`. The array of keys follows.
+pub(crate) fn cursor(out: &mut Vec<u8>, cursor: usize) {
+    list(out, 2);
+    text(out, cursor.to_string().as_bytes());
+}
+
+/// The number in the first line of a reply, or 0, and what follows that line.
+pub fn header(reply: &[u8]) -> (i64, &[u8]) {
+    let end = reply.iter().position(|byte| *byte == b'\r').unwrap_or(reply.len());
+    (
+        reply.get(1..end).and_then(crate::command::integer).unwrap_or(0),
+        reply.get(end + 2..).unwrap_or_default(),
+    )
 }
 
 /// Writes a line with a length. The formatting of the standard library would take longer than all the rest of a `GET`.

@@ -146,10 +146,17 @@ fn list(bytes: &[u8], longest: usize, words: &mut Vec<Range<usize>>) -> Result<F
 /// The number in the line that begins at `from`, and the start of the next line. `None` if the line is incomplete.
 fn number(bytes: &[u8], from: usize, what: &'static str) -> Result<Option<(i64, usize)>, Malformed> {
     let rest = &bytes[from.min(bytes.len())..];
-    // The fast path: a single digit.
-    if let [digit @ b'0'..=b'9', b'\r', b'\n', ..] = rest {
-        return Ok(Some((i64::from(digit - b'0'), from + 3)));
+    match rest {
+        [a @ b'0'..=b'9', b'\r', b'\n', ..] => Ok(Some((i64::from(a - b'0'), from + 3))),
+        [a @ b'0'..=b'9', b @ b'0'..=b'9', b'\r', b'\n', ..] => {
+            Ok(Some((i64::from((a - b'0') * 10 + (b - b'0')), from + 4)))
+        }
+        _ => long_number(rest, from, what),
     }
+}
+
+#[inline(never)]
+fn long_number(rest: &[u8], from: usize, what: &'static str) -> Result<Option<(i64, usize)>, Malformed> {
     // No valid number has a longer line.
     let line = &rest[..rest.len().min(32)];
     let Some(end) = line.iter().position(|byte| *byte == b'\r') else {

@@ -261,17 +261,32 @@ impl Tracking {
 
     /// A client executes a command. If that reads keys, they are tracked from now on.
     pub fn executes(&mut self, client: ClientId, command: &Command) {
-        let Some(known) = self.clients.get_mut(&client) else { return };
-        let is_excepted = mem::take(&mut known.is_excepted);
+        if command.reads() {
+            self.reads(client, command.keys().iter().map(|key| &**key));
+        }
+        self.ends_exception(client);
+    }
+
+    /// The command, script or transaction after a `CLIENT CACHING` has ended.
+    pub fn ends_exception(&mut self, client: ClientId) {
+        if let Some(known) = self.clients.get_mut(&client) {
+            known.is_excepted = false;
+        }
+    }
+
+    /// A client has read these keys.
+    pub fn reads<'a>(&mut self, client: ClientId, keys: impl Iterator<Item = &'a [u8]>) {
+        let Some(known) = self.clients.get(&client) else { return };
+        let is_excepted = known.is_excepted;
         let is_tracked = if known.modes.contains(&Mode::OptIn) { is_excepted } else { !is_excepted };
-        if !is_tracked || !command.reads() || known.modes.contains(&Mode::Broadcast) {
+        if !is_tracked || known.modes.contains(&Mode::Broadcast) {
             return;
         }
-        for key in command.keys() {
+        for key in keys {
             let part = self.part_of(key);
-            let readers = match self.parts[part].get_mut(&key[..]) {
+            let readers = match self.parts[part].get_mut(key) {
                 Some(readers) => readers,
-                None => self.parts[part].entry(key[..].into()).or_default(),
+                None => self.parts[part].entry(key.into()).or_default(),
             };
             if let Err(place) = readers.binary_search(&client) {
                 readers.insert(place, client);

@@ -128,3 +128,18 @@ fn help_hides_the_password() {
     let help = String::from_utf8(help.stdout).unwrap();
     assert!(help.contains("CACHE_REQUIREPASS") && !help.contains(PASSWORD), "{help}");
 }
+
+#[test]
+fn plan_gives_the_password() {
+    let cluster = Cluster::new();
+    let (first, _second) = (cluster.start(1, PASSWORD), cluster.start(2, PASSWORD));
+    until_copies(&first, 2);
+    for (password, expected) in
+        [(PASSWORD, "copies move"), (WRONG, "another password"), ("", "has a password")]
+    {
+        let plan = ["plan", "--add", "1", "--node", &first.address.to_string()];
+        let output = program().args(plan).env("CACHE_REQUIREPASS", password).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(said.contains(expected) && !said.contains(PASSWORD), "{said}");
+    }
+}

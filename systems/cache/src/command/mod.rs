@@ -1,14 +1,19 @@
 //! Commands, with the names, arguments and errors of Redis.
+//!
+//! The [`table`] says what executes a request. Stores work on its words as they were received. A [`Command`] is a request
+//! as a value: for the commands about the server, and for callers that keep a command, as the model checker does.
 
-mod options;
+mod help;
+pub(crate) mod options;
 mod session;
 pub mod table;
+mod words;
 
 use bytes::Bytes;
 
 use self::options::Clock;
 pub use self::session::{Client, Cluster, Hello, Mode, Preview, Request, TrackingOptions};
-use self::table::Help;
+use self::table::{Help, Runner};
 use crate::store::Millis;
 
 /// A parsed command.
@@ -86,7 +91,7 @@ pub enum Command {
         /// The limit.
         timeout: u64,
     },
-    /// Select a database. Only number 0 exists.
+    /// Select a database.
     Select(i64),
     /// Return facts about the server, and switch to this version of the protocol.
     Hello(Hello),
@@ -117,6 +122,13 @@ pub enum Command {
     Preview(Preview),
     /// End the connection.
     Quit,
+    /// Any other command of the table.
+    Other {
+        /// Its name and its arguments.
+        words: Vec<Bytes>,
+        /// Those of them that are keys.
+        keys: Vec<Bytes>,
+    },
 }
 
 /// The arguments of `SET`.
@@ -252,6 +264,12 @@ pub enum Refused {
     /// The timeout is negative.
     #[error("ERR timeout is negative")]
     Timeout,
+    /// The command is for a type or a feature that was left out.
+    #[error("ERR unknown command '{0}': cache-server has strings and hashes, and no {1}")]
+    LeftOut(String, &'static str),
+    /// Any other error, with its code.
+    #[error("{0}")]
+    Other(&'static str),
 }
 
 impl Command {
@@ -272,62 +290,39 @@ impl Command {
             | Command::ExpireTime(key, _)
             | Command::Persist(key)
             | Command::Ttl(key, _) => std::slice::from_ref(key),
-            Command::Del(keys) | Command::Exists(keys) | Command::MGet(keys) | Command::MSet { keys, .. } => {
-                keys
-            }
+            Command::Del(keys)
+            | Command::Exists(keys)
+            | Command::MGet(keys)
+            | Command::MSet { keys, .. }
+            | Command::Other { keys, .. } => keys,
             _ => &[],
         }
     }
 
     /// Whether a [`Store`](crate::Store) executes it, since it is not about the server or the connection.
     pub fn is_about_keys(&self) -> bool {
-        !self.keys().is_empty()
-            || matches!(self, Command::Ping(_) | Command::Echo(_) | Command::DbSize | Command::FlushAll)
+        self.spec().is_some_and(|spec| matches!(spec.runner, Runner::Store(_)))
     }
 
     /// Whether it may change a key.
     pub fn writes(&self) -> bool {
-        matches!(
-            self,
-            Command::Set(_)
-                | Command::Append(..)
-                | Command::IncrBy(..)
-                | Command::Del(_)
-                | Command::Expire(..)
-                | Command::ExpireIf(..)
-                | Command::GetDel(_)
-                | Command::GetEx(_, Some(_))
-                | Command::MSet { .. }
-                | Command::SetNx(..)
-                | Command::Persist(_)
-                | Command::FlushAll
-        )
+        self.spec().is_some_and(table::Spec::writes)
     }
 
     /// Whether it reads keys and can never change one. Clients that [track](crate::tracking) keys may keep what it returns.
     pub fn reads(&self) -> bool {
-        matches!(
-            self,
-            Command::Get(_)
-                | Command::Strlen(_)
-                | Command::Exists(_)
-                | Command::MGet(_)
-                | Command::Type(_)
-                | Command::ExpireTime(..)
-                | Command::Ttl(..)
-        )
+        !self.keys().is_empty()
+            && !matches!(self, Command::GetEx(..))
+            && self.spec().is_some_and(|spec| spec.has(table::READS))
     }
 
     /// Whether it may need more memory than before. It is refused when the memory is used up.
     pub fn needs_memory(&self) -> bool {
-        matches!(
-            self,
-            Command::Set(_)
-                | Command::Append(..)
-                | Command::IncrBy(..)
-                | Command::MSet { .. }
-                | Command::SetNx(..)
-        )
+        self.spec().is_some_and(|spec| spec.has(table::GROWS))
+    }
+
+    fn spec(&self) -> Option<&'static table::Spec> {
+        table::named(self.words().first()?)
     }
 
     /// Parses a request of at least one word, received at the time `now`.
@@ -335,21 +330,26 @@ impl Command {
     /// # Errors
     /// The request is not a valid command. The error text is that of Redis.
     pub fn parse(words: &[Bytes], now: Millis) -> Result<Command, Refused> {
-        // No command has a longer name.
-        let mut lower = [0; 16];
-        let (name, arguments) = (&words[0], &words[1..]);
-        let Some(lower) = lower.get_mut(..name.len()) else { return Err(unknown(name, arguments)) };
-        lower.copy_from_slice(name);
-        lower.make_ascii_lowercase();
+        let plain: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
+        let (spec, name, arguments) = (table::find(&plain)?, &words[0], &words[1..]);
+        let lower = spec.name.as_bytes();
         let add = |key: &Bytes, number: Option<i64>| {
             number.map(|number| Command::IncrBy(key.clone(), number)).ok_or(Refused::Number)
         };
         let clock = |name, unit, from| Clock { name, unit, from };
         let (seconds, millis, epoch) = (Unit::Seconds, Unit::Millis, Millis(0));
-        Ok(match (&*lower, arguments) {
+        Ok(match (lower, arguments) {
             (b"get", [key]) => Command::Get(key.clone()),
-            (b"set", [key, value, options @ ..]) => {
-                Command::Set(options::set(key.clone(), value.clone(), options, now)?)
+            (b"set", [key, value, ..]) => {
+                let options = options::of_set(&plain[3..])?;
+                let expires = options.expires("set", now)?.unwrap_or(Expires::Never);
+                Command::Set(Set {
+                    key: key.clone(),
+                    value: value.clone(),
+                    expires,
+                    condition: options.condition,
+                    get: options.get,
+                })
             }
             (b"del" | b"unlink", [_, ..]) => Command::Del(arguments.to_vec()),
             (b"exists", [_, ..]) => Command::Exists(arguments.to_vec()),
@@ -376,20 +376,14 @@ impl Command {
                 set_until(key, value, clock("psetex", millis, now).positive(time)?)
             }
             (b"getdel", [key]) => Command::GetDel(key.clone()),
-            (b"getex", [key, options @ ..]) => options::getex(key, options, now)?,
+            (b"getex", [key, ..]) => {
+                Command::GetEx(key.clone(), options::of_getex(&plain[2..])?.expires("getex", now)?)
+            }
             (b"type", [key]) => Command::Type(key.clone()),
-            (b"expire", [key, time, options @ ..]) => {
-                options::expire(key, time, options, clock("expire", seconds, now))?
-            }
-            (b"pexpire", [key, time, options @ ..]) => {
-                options::expire(key, time, options, clock("pexpire", millis, now))?
-            }
-            (b"expireat", [key, time, options @ ..]) => {
-                options::expire(key, time, options, clock("expireat", seconds, epoch))?
-            }
-            (b"pexpireat", [key, time, options @ ..]) => {
-                options::expire(key, time, options, clock("pexpireat", millis, epoch))?
-            }
+            (b"expire", [key, ..]) => expire(key, &plain, clock("expire", seconds, now))?,
+            (b"pexpire", [key, ..]) => expire(key, &plain, clock("pexpire", millis, now))?,
+            (b"expireat", [key, ..]) => expire(key, &plain, clock("expireat", seconds, epoch))?,
+            (b"pexpireat", [key, ..]) => expire(key, &plain, clock("pexpireat", millis, epoch))?,
             (b"ttl", [key]) => Command::Ttl(key.clone(), seconds),
             (b"pttl", [key]) => Command::Ttl(key.clone(), millis),
             (b"expiretime", [key]) => Command::ExpireTime(key.clone(), seconds),
@@ -402,7 +396,13 @@ impl Command {
                 }
                 _ => Command::FlushAll,
             },
-            _ => Command::about_server(lower, name, arguments)?,
+            _ if matches!(spec.runner, Runner::Server) || matches!(spec.name, "ping" | "echo" | "mset") => {
+                Command::about_server(lower, name, arguments)?
+            }
+            _ => Command::Other {
+                words: words.to_vec(),
+                keys: spec.keys(&plain).map(Bytes::copy_from_slice).collect(),
+            },
         })
     }
 
@@ -448,7 +448,7 @@ impl Command {
             {
                 Command::Request(request)
             }
-            (b"cache", [what, ..]) if table::is_subcommand("CACHE", what) => return Err(Refused::Syntax),
+            (b"cache", [what, ..]) if help::is_subcommand("CACHE", what) => return Err(Refused::Syntax),
             (b"cache", [what, ..]) => return Err(Refused::Subcommand(shown(what), "CACHE")),
             (b"wait", [replicas, timeout]) => match (integer(replicas), integer(timeout)) {
                 (Some(replicas), Some(timeout @ 0..)) => Command::WaitFor {
@@ -469,11 +469,11 @@ impl Command {
             (b"unsubscribe", _) => Command::Subscribe { is_on: false, channels: arguments.to_vec() },
             (b"cluster", [_, ..]) => Command::Cluster(session::cluster(arguments)?),
             (b"asking" | b"readonly" | b"readwrite", []) => Command::Nothing,
+            // There are no functions to remove.
+            (b"function", [what, ..]) if what.eq_ignore_ascii_case(b"flush") => Command::Nothing,
+            (b"function", _) => return Err(Refused::Other("ERR FUNCTION is not supported; use EVAL")),
             (b"quit", _) => Command::Quit,
-            (known, _) if table::known(known).is_some() => {
-                return Err(Refused::Count(String::from_utf8_lossy(known).into_owned()));
-            }
-            _ => return Err(unknown(name, arguments)),
+            _ => return Err(Refused::Count(shown(lower))),
         })
     }
 }
@@ -484,17 +484,26 @@ fn set_until(key: &Bytes, value: &Bytes, at: Millis) -> Command {
 }
 
 /// The part of a client's text that an error message repeats.
-fn shown(text: &[u8]) -> String {
+pub fn shown(text: &[u8]) -> String {
     String::from_utf8_lossy(&text[..text.len().min(128)]).into_owned()
 }
 
-fn unknown(name: &Bytes, arguments: &[Bytes]) -> Refused {
-    let arguments = arguments.iter().take(8).map(|argument| format!("'{}' ", shown(argument)));
-    Refused::Unknown { name: shown(name), arguments: arguments.collect() }
+fn expire(key: &Bytes, words: &[&[u8]], clock: Clock<'_>) -> Result<Command, Refused> {
+    let (when, at) = (options::of_expire(&words[3..])?, clock.any(words[2])?);
+    Ok(if when == When::default() {
+        Command::Expire(key.clone(), at)
+    } else {
+        Command::ExpireIf(key.clone(), at, when)
+    })
 }
 
 /// Parses an integer as Redis does: without a plus sign and without leading zeros.
-pub(crate) fn integer(text: &[u8]) -> Option<i64> {
-    let number: i64 = str::from_utf8(text).ok()?.parse().ok()?;
-    (number.to_string().as_bytes() == text).then_some(number)
+pub fn integer(text: &[u8]) -> Option<i64> {
+    let is_plain = text.len() <= 20 && matches!(text, b"0" | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
+    is_plain.then(|| str::from_utf8(text).ok()?.parse().ok())?
+}
+
+/// The same for an argument.
+pub fn number(text: &[u8]) -> Result<i64, Refused> {
+    integer(text).ok_or(Refused::Number)
 }

@@ -2,31 +2,31 @@
 
 use bytes::Bytes;
 
-use super::{Command, Condition, Expires, Refused, Set, Unit, When, integer};
+use super::{Condition, Expires, Refused, Unit, When, number};
 use crate::store::Millis;
 
 /// How an expiry time is given: as a duration or as a point in time, in seconds or in milliseconds. `name` is the name
 /// of the command.
 #[derive(Clone, Copy)]
-pub(super) struct Clock<'a> {
-    pub(super) name: &'a str,
-    pub(super) unit: Unit,
+pub(crate) struct Clock<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) unit: Unit,
     /// The start of the count: now, or the year 1970.
-    pub(super) from: Millis,
+    pub(crate) from: Millis,
 }
 
 impl Clock<'_> {
     /// Parses a time that may have passed: that removes the key.
-    fn any(self, time: &Bytes) -> Result<Millis, Refused> {
-        let after = integer(time).ok_or(Refused::Number)?.checked_mul(self.unit.in_millis());
+    pub(crate) fn any(self, time: &[u8]) -> Result<Millis, Refused> {
+        let after = number(time)?.checked_mul(self.unit.in_millis());
         let at = after.and_then(|after| i64::try_from(self.from.0).ok()?.checked_add(after));
         let at = at.ok_or_else(|| Refused::Time(self.name.to_owned()))?;
         Ok(Millis(at.try_into().unwrap_or(0)))
     }
 
     /// Parses a time that must be positive and in range.
-    pub(super) fn positive(self, time: &Bytes) -> Result<Millis, Refused> {
-        let time = integer(time).ok_or(Refused::Number)?;
+    pub(crate) fn positive(self, time: &[u8]) -> Result<Millis, Refused> {
+        let time = number(time)?;
         let at = time.checked_mul(self.unit.in_millis()).filter(|time| *time > 0);
         let at =
             at.filter(|time| i64::try_from(self.from.0).is_ok_and(|from| from.checked_add(*time).is_some()));
@@ -37,12 +37,7 @@ impl Clock<'_> {
 }
 
 /// The options of `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`.
-pub(super) fn expire(
-    key: &Bytes,
-    time: &Bytes,
-    options: &[Bytes],
-    clock: Clock<'_>,
-) -> Result<Command, Refused> {
+pub(crate) fn of_expire(options: &[&[u8]]) -> Result<When, Refused> {
     let mut when = When::default();
     for option in options {
         match option.to_ascii_lowercase().as_slice() {
@@ -59,73 +54,83 @@ pub(super) fn expire(
     if when.later && when.earlier {
         return Err(Refused::Exclusive("GT and LT"));
     }
-    let at = clock.any(time)?;
-    Ok(if when == When::default() {
-        Command::Expire(key.clone(), at)
-    } else {
-        Command::ExpireIf(key.clone(), at, when)
-    })
+    Ok(when)
 }
 
-/// The time after the option `EX`, `PX`, `EXAT` or `PXAT`.
-fn time<'a>(
-    name: &str,
-    option: &[u8],
-    mut rest: impl Iterator<Item = &'a Bytes>,
-    now: Millis,
-) -> Result<Millis, Refused> {
-    let unit = if option.starts_with(b"e") { Unit::Seconds } else { Unit::Millis };
-    let from = if option.ends_with(b"at") { Millis(0) } else { now };
-    Clock { name, unit, from }.positive(rest.next().ok_or(Refused::Syntax)?)
+/// The options of `SET` or `GETEX`.
+pub(crate) struct Write<'a> {
+    pub(crate) condition: Condition,
+    pub(crate) get: bool,
+    /// The option about the expiry time, with its argument. It may be repeated, and the last one counts.
+    expiry: Option<(&'static str, &'a [u8])>,
 }
 
-/// Whether no other option about the expiry time was given before. The same one may be repeated, and the last one
-/// counts.
-fn is_only(given: &mut Option<Vec<u8>>, option: &[u8]) -> bool {
-    given.get_or_insert_with(|| option.to_owned()) == option
+impl Write<'_> {
+    pub(crate) fn expires(&self, name: &str, now: Millis) -> Result<Option<Expires>, Refused> {
+        let Some((option, time)) = self.expiry else { return Ok(None) };
+        let unit = if option.starts_with('e') { Unit::Seconds } else { Unit::Millis };
+        let from = if option.ends_with("at") { Millis(0) } else { now };
+        Ok(Some(match option {
+            "keepttl" => Expires::Keep,
+            "persist" => Expires::Never,
+            _ => Expires::At(Clock { name, unit, from }.positive(time)?),
+        }))
+    }
 }
 
-/// The options of `GETEX`. Without any, the expiry time of the key stays as it is.
-pub(super) fn getex(key: &Bytes, options: &[Bytes], now: Millis) -> Result<Command, Refused> {
-    let (mut expires, mut given) = (None, None);
-    let mut options = options.iter();
+pub(crate) fn of_set<'a>(options: &[&'a [u8]]) -> Result<Write<'a>, Refused> {
+    of_write(options, &["ex", "px", "exat", "pxat", "keepttl", "nx", "xx", "ifeq", "get"])
+}
+
+pub(crate) fn of_getex<'a>(options: &[&'a [u8]]) -> Result<Write<'a>, Refused> {
+    of_write(options, &["ex", "px", "exat", "pxat", "persist"])
+}
+
+fn of_write<'a>(options: &[&'a [u8]], known: &[&'static str]) -> Result<Write<'a>, Refused> {
+    let (mut write, mut options) =
+        (Write { condition: Condition::None, get: false, expiry: None }, options.iter());
     while let Some(option) = options.next() {
-        let option = option.to_ascii_lowercase();
-        match option.as_slice() {
-            b"persist" if is_only(&mut given, &option) => expires = Some(Expires::Never),
-            b"ex" | b"px" | b"exat" | b"pxat" if is_only(&mut given, &option) => {
-                expires = Some(Expires::At(time("getex", &option, &mut options, now)?));
+        let option = *known
+            .iter()
+            .find(|known| option.eq_ignore_ascii_case(known.as_bytes()))
+            .ok_or(Refused::Syntax)?;
+        let mut argument = || options.next().copied().ok_or(Refused::Syntax);
+        let is_only = write.expiry.is_none_or(|(before, _)| before == option);
+        match (option, &write.condition) {
+            ("get", _) => write.get = true,
+            ("nx", Condition::None | Condition::Absent) => write.condition = Condition::Absent,
+            ("xx", Condition::None | Condition::Present) => write.condition = Condition::Present,
+            ("ifeq", Condition::None) => {
+                write.condition = Condition::Equals(Bytes::copy_from_slice(argument()?));
             }
+            ("keepttl" | "persist", _) if is_only => write.expiry = Some((option, &[])),
+            ("ex" | "px" | "exat" | "pxat", _) if is_only => write.expiry = Some((option, argument()?)),
             _ => return Err(Refused::Syntax),
         }
     }
-    Ok(Command::GetEx(key.clone(), expires))
+    Ok(write)
 }
 
-/// The options of `SET`.
-pub(super) fn set(key: Bytes, value: Bytes, options: &[Bytes], now: Millis) -> Result<Set, Refused> {
-    let mut set = Set { key, value, expires: Expires::Never, condition: Condition::None, get: false };
-    let mut given = None;
-    let mut options = options.iter();
-    while let Some(option) = options.next() {
-        let option = option.to_ascii_lowercase();
-        match option.as_slice() {
-            b"get" => set.get = true,
-            b"nx" if matches!(set.condition, Condition::None | Condition::Absent) => {
-                set.condition = Condition::Absent;
-            }
-            b"xx" if matches!(set.condition, Condition::None | Condition::Present) => {
-                set.condition = Condition::Present;
-            }
-            b"ifeq" if set.condition == Condition::None => {
-                set.condition = Condition::Equals(options.next().ok_or(Refused::Syntax)?.clone());
-            }
-            b"keepttl" if is_only(&mut given, &option) => set.expires = Expires::Keep,
-            b"ex" | b"px" | b"exat" | b"pxat" if is_only(&mut given, &option) => {
-                set.expires = Expires::At(time("set", &option, &mut options, now)?);
-            }
+/// The options of `SCAN` or `HSCAN`.
+pub(crate) struct Scan<'a> {
+    pub(crate) pattern: &'a [u8],
+    pub(crate) count: usize,
+    pub(crate) kind: Option<&'a [u8]>,
+}
+
+pub(crate) fn cursor(text: &[u8]) -> Result<usize, Refused> {
+    str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(Refused::Other("ERR invalid cursor"))
+}
+
+pub(crate) fn of_scan<'a>(options: &[&'a [u8]], has_types: bool) -> Result<Scan<'a>, Refused> {
+    let mut scan = Scan { pattern: b"*", count: 10, kind: None };
+    for pair in options.chunks(2) {
+        match (&*pair[0].to_ascii_lowercase(), pair.get(1)) {
+            (b"match", Some(pattern)) => scan.pattern = pattern,
+            (b"type", Some(kind)) if has_types => scan.kind = Some(kind),
+            (b"count", Some(count)) if let Ok(count @ 1..) = number(count)?.try_into() => scan.count = count,
             _ => return Err(Refused::Syntax),
         }
     }
-    Ok(set)
+    Ok(scan)
 }

@@ -174,7 +174,7 @@ pub(super) fn hello(words: &[Bytes]) -> Result<Hello, Refused> {
                 hello.name = Some(client_name(name)?);
                 rest
             }
-            // There are no passwords: the only user, `default`, may give any.
+            // The only user is `default`. The server checks the password.
             [option, user, _, rest @ ..] if option.eq_ignore_ascii_case(b"auth") => {
                 if user != "default" {
                     return Err(Refused::Password);

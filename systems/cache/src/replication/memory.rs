@@ -22,6 +22,8 @@ const INTERVAL: u32 = 2;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Memory {
     limit: Limit,
+    /// Whether this node or another one had a limit at the last eviction.
+    is_limited: bool,
     /// Heartbeats since it last asked.
     beats: u32,
     /// By which share everything that it holds has to shrink, when it last asked.
@@ -58,7 +60,9 @@ impl Node {
     pub fn evict(&mut self, now: Millis) {
         let Limit { bytes, policy } = self.memory.limit;
         let is_asked = self.peers.values().any(|peer| peer.share > 0);
-        if bytes == 0 && !is_asked {
+        // One more round after the last limit has gone lifts those of the shards.
+        let was_limited = std::mem::replace(&mut self.memory.is_limited, bytes > 0 || is_asked);
+        if !was_limited && !self.memory.is_limited {
             return;
         }
         let used = self.used_memory();
@@ -103,11 +107,11 @@ impl Node {
     pub(super) fn asks_for_memory(&mut self) -> bool {
         let Limit { bytes, .. } = self.memory.limit;
         self.memory.beats += 1;
-        if bytes == 0 || self.memory.beats < INTERVAL {
+        if bytes == 0 && self.peers.values().all(|peer| peer.told == 0) || self.memory.beats < INTERVAL {
             return false;
         }
         let used = self.used_memory();
-        let share = share(used.saturating_sub(bytes), used);
+        let share = if bytes > 0 { share(used.saturating_sub(bytes), used) } else { 0 };
         let led = self.shards.iter().filter(|holding| holding.lead.is_some());
         let led: usize = led.filter_map(|holding| Some(holding.data.as_ref()?.store.used_memory())).sum();
         self.memory.expected = (used - led) * share as usize / WHOLE;

@@ -43,6 +43,7 @@ mod message;
 mod office;
 mod primary;
 mod replica;
+mod router;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -54,11 +55,12 @@ pub use early::Asked;
 pub use message::{Batch, Hello, Message, Part, Record, What};
 pub use primary::{Outcome, Progress, Wait};
 pub use replica::Refused;
+pub use router::{Refusal, common_slot};
 
 use crate::bug::{Bug, Bugs};
 use crate::effect::{Changes, Effect};
 use crate::map::{Change, Incarnation, Map};
-use crate::slots::{SLOTS, slot};
+use crate::slots::slot;
 use crate::store::Store;
 
 /// One process of a cluster: the shards that it holds, and those of which it is the primary.
@@ -294,7 +296,7 @@ impl Node {
 
     /// The shard to which a key belongs.
     pub fn shard_of(&self, key: &[u8]) -> usize {
-        usize::from(slot(key)) * self.shards.len() / usize::from(SLOTS)
+        self.shard_of_slot(slot(key))
     }
 
     /// The log entry with which the current primary term of this process for a shard began. `None` if it does not lead

@@ -155,7 +155,7 @@ impl Node {
 
     /// Becomes the primary: applies its tail, and sends it to the other members (D5).
     fn take_office(&mut self, shard: usize, known: &Shard) {
-        let sends = !self.has(Bug::KeepTail);
+        let (sends, splits) = (!self.has(Bug::KeepTail), self.has(Bug::SplitTransaction));
         let limit = Limit { bytes: usize::MAX, ..self.limit() };
         let holding = &mut self.shards[shard];
         if let Some(data) = &mut holding.data {
@@ -163,6 +163,9 @@ impl Node {
             data.store.set_limit(limit);
         }
         let Some(data) = &mut holding.data else { return };
+        if let Some((_, record)) = data.tail.back_mut().filter(|(_, record)| splits && record.len() > 1) {
+            record.truncate(1);
+        }
         let base = data.seq;
         let tail = data.tail.iter().map(|(_, record)| record.clone()).filter(|_| sends).collect();
         while data.apply_next() {}

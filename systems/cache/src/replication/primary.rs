@@ -1,4 +1,4 @@
-//! The primary of a shard: it executes commands, waits for acknowledgements, adds members and hands over (D3, D4, D7).
+//! The primary of a shard: it waits for acknowledgements, adds members and hands over (D3, D4, D7).
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -12,8 +12,6 @@ use crate::bug::Bug;
 use crate::command::Command;
 use crate::effect::Effect;
 use crate::map::{Change, Incarnation};
-use crate::reply::{self, Sink};
-use crate::slots::slot;
 use crate::store::{self, Millis};
 
 /// A new piece of a copy waits while more than this many bytes of copies are not acknowledged.
@@ -70,6 +68,15 @@ impl Wait {
         Wait { pending: Vec::new(), ..self.clone() }
     }
 
+    /// [Joins](Wait::join) two waits, of which either may be missing.
+    pub fn add(all: &mut Option<Wait>, more: Option<Wait>) {
+        match (all, more) {
+            (Some(all), Some(more)) => all.join(&more),
+            (all @ None, more) => *all = more,
+            (Some(_), None) => {}
+        }
+    }
+
     /// Waits for both: the replies to one client are sent in order.
     pub fn join(&mut self, other: &Wait) {
         self.batch = self.batch.max(other.batch);
@@ -95,51 +102,7 @@ impl Node {
         store::read_ahead(bytes, |key| Some(&self.shards[self.shard_of(key)].data.as_ref()?.store))
     }
 
-    /// Executes a command, or refuses it with an error reply. A refused command has changed nothing.
-    pub fn execute(&mut self, command: Command, now: Millis, out: &mut impl Sink) -> Outcome {
-        let keys = command.keys();
-        let Some(first) = keys.first() else {
-            // Without keys, a command concerns all shards or none.
-            return self.execute_all(command, now, out);
-        };
-        let slot_ = slot(first);
-        if keys[1..].iter().any(|key| slot(key) != slot_) {
-            reply::error(out.bytes(), "CROSSSLOT Keys in request don't hash to the same slot");
-            return Outcome::Replied(None);
-        }
-        let shard = self.shard_of(first);
-        let writes = command.writes();
-        match self.refusal(shard, slot_, writes) {
-            Some(Refusal::Error(text)) => {
-                reply::error(out.bytes(), &text);
-                return Outcome::Replied(None);
-            }
-            Some(Refusal::Later) => return Outcome::Later(command),
-            None => {}
-        }
-        let has_changed = self.carry_out(shard, command, now, out);
-        Outcome::Replied(self.wait(shard, writes, has_changed))
-    }
-
-    /// Executes a command for one shard. Returns whether it changed something, apart from keys that had expired or were
-    /// evicted.
-    fn carry_out(&mut self, shard: usize, command: Command, now: Millis, out: &mut impl Sink) -> bool {
-        let holding = &mut self.shards[shard];
-        if let (Some(data), Some(lead)) = (&mut holding.data, &mut holding.lead) {
-            let before = lead.effects.len();
-            data.store.execute_noting(command, now, out, &mut lead.effects);
-            self.changed += lead.effects[before..].iter().map(Effect::size).sum::<usize>();
-            if let Some(changes) = &mut self.changes {
-                lead.effects[before..].iter().for_each(|effect| changes.add(effect));
-            }
-            self.touched.insert(shard);
-            let is_asked = |effect: &Effect| !matches!(effect, Effect::Expired(_) | Effect::Evicted(_));
-            return lead.effects[before..].iter().any(is_asked);
-        }
-        false
-    }
-
-    fn wait(&self, shard: usize, writes: bool, has_changed: bool) -> Option<Wait> {
+    pub(super) fn wait(&self, shard: usize, writes: bool, has_changed: bool) -> Option<Wait> {
         let at_once = self.has(if writes { Bug::AnswerWritesAtOnce } else { Bug::AnswerReadsAtOnce });
         let mut wait = (!at_once).then(|| Wait::new(self.number + 1, shard, writes))?;
         if writes && has_changed && self.map.async_mode.window.is_some() {
@@ -148,74 +111,6 @@ impl Node {
             wait.pending.push(Pending { shard, record, count: 1 });
         }
         Some(wait)
-    }
-
-    /// `DBSIZE` and `FLUSHALL` concern all shards that this process leads. Anything else concerns none.
-    fn execute_all(&mut self, command: Command, now: Millis, out: &mut impl Sink) -> Outcome {
-        if !matches!(command, Command::DbSize | Command::FlushAll) {
-            crate::Store::default().execute_noting(command, now, out, &mut ());
-            return Outcome::Replied(None);
-        }
-        let led: Vec<usize> = (0..self.shards.len()).filter(|shard| self.leads(*shard)).collect();
-        let writes = command.writes();
-        for shard in &led {
-            match self.refusal(*shard, 0, writes) {
-                Some(Refusal::Error(text)) => {
-                    reply::error(out.bytes(), &text);
-                    return Outcome::Replied(None);
-                }
-                Some(Refusal::Later) => return Outcome::Later(command),
-                None => {}
-            }
-        }
-        let mut all: Option<Wait> = None;
-        let mut keys = 0;
-        for shard in led {
-            // A command that is lost counts once.
-            let has_changed = self.carry_out(shard, command.clone(), now, &mut Vec::new()) && all.is_none();
-            keys += self.shards[shard].data.as_ref().map_or(0, |data| data.store.len());
-            if let Some(wait) = self.wait(shard, writes, has_changed) {
-                match &mut all {
-                    Some(all) => all.join(&wait),
-                    None => all = Some(wait),
-                }
-            }
-        }
-        if writes {
-            reply::status(out.bytes(), "OK");
-        } else {
-            reply::integer(out.bytes(), keys.try_into().unwrap_or(i64::MAX));
-        }
-        Outcome::Replied(all)
-    }
-
-    /// Whether this process would execute a command for that shard now.
-    pub fn serves(&self, shard: usize, writes: bool) -> bool {
-        self.refusal(shard, 0, writes).is_none()
-    }
-
-    /// Why this process does not execute a command for this shard now. `None` if it does.
-    fn refusal(&self, shard: usize, slot: u16, writes: bool) -> Option<Refusal> {
-        let known = &self.map.shards[shard];
-        let error = |text: &str| Some(Refusal::Error(text.to_owned()));
-        let Some(lead) = &self.shards[shard].lead else {
-            let primary = known.primary.filter(|primary| *primary != self.id && self.is_registered());
-            let address = primary.and_then(|primary| self.map.nodes.get(&primary)).map(|node| &node.address);
-            return match address {
-                Some(address) => error(&format!("MOVED {slot} {address}")),
-                None => error("CLUSTERDOWN Hash slot not served"),
-            };
-        };
-        if lead.is_stalled {
-            return error("CLUSTERDOWN The replicas of this slot do not answer");
-        }
-        if lead.is_paused() {
-            return Some(Refusal::Later);
-        }
-        if writes && known.members.len() < self.map.min_in_sync {
-            return error("NOREPLICAS Not enough good replicas to write.");
-        }
-        None
     }
 
     /// Whether a reply may be sent (D3).
@@ -523,12 +418,6 @@ impl Node {
             }
         }
     }
-}
-
-/// Why a command is not executed.
-enum Refusal {
-    Error(String),
-    Later,
 }
 
 impl Joining {

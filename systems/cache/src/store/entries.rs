@@ -20,11 +20,30 @@ const LARGE: u8 = 2 * (CLASSES + 1);
 const CLASSES: u8 = 56;
 /// The size of the largest class in bytes.
 const LARGEST: usize = 4096;
-/// The length of the first part of an entry: the length of the key, the number of unused bytes at the end, and the
+/// The length of the first part of an entry: the length of the key with the kind, the number of unused bytes at the end, and the
 /// access time.
 const HEADER: usize = 8;
 /// The length of the expiry time, which follows if there is one.
 const EXPIRY: usize = 8;
+
+/// How many bits the length of a key has. The kind is in those above.
+const KEY_BITS: u32 = 30;
+
+/// What the value of an entry is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    String,
+    /// The [fields](super::fields) of a small hash.
+    PackedHash,
+    /// Nothing: the fields are in a table of their own.
+    LargeHash,
+}
+
+impl Kind {
+    pub(super) fn name(self) -> &'static str {
+        if self == Kind::String { "string" } else { "hash" }
+    }
+}
 
 /// Where an entry is. It changes when entries of the same class are removed.
 ///
@@ -43,6 +62,7 @@ pub(super) struct Entry<'a> {
 /// What is written to a new entry.
 #[derive(Clone, Copy)]
 pub(super) struct New<'a> {
+    pub(super) kind: Kind,
     pub(super) key: &'a [u8],
     pub(super) value: &'a [u8],
     pub(super) expires: Option<Millis>,
@@ -176,7 +196,24 @@ impl<'a> Entry<'a> {
 
     fn split(self) -> usize {
         let [a, b, c, d, ..] = *self.bytes else { return self.from };
-        self.from + u32::from_le_bytes([a, b, c, d]) as usize
+        self.from + u32::from_le_bytes([a, b, c, d]) as usize % (1 << KEY_BITS)
+    }
+
+    pub(super) fn kind(self) -> Kind {
+        match self.bytes[3] >> (KEY_BITS - 24) {
+            0 => Kind::String,
+            1 => Kind::PackedHash,
+            _ => Kind::LargeHash,
+        }
+    }
+
+    /// Its memory in bytes.
+    pub(super) fn size(self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn has_expired(self, now: Millis) -> bool {
+        self.expires().is_some_and(|at| at <= now)
     }
 
     pub(super) fn key(self) -> &'a [u8] {
@@ -200,7 +237,8 @@ impl<'a> Entry<'a> {
 
     /// Whether both have the same key, value and expiry time.
     pub(super) fn same(self, other: Entry<'_>) -> bool {
-        (self.key(), self.value(), self.expires()) == (other.key(), other.value(), other.expires())
+        (self.kind(), self.key(), self.value(), self.expires())
+            == (other.kind(), other.key(), other.value(), other.expires())
     }
 
     pub(super) fn accessed(self) -> Seen {
@@ -229,7 +267,8 @@ impl New<'_> {
     /// Writes it to the end of `out`, where it fills `size` bytes.
     fn write(&self, out: &mut Vec<u8>, size: usize) {
         let end = out.len() + size;
-        let key = u32::try_from(self.key.len()).expect("no request has so long a text");
+        let key = u32::try_from(self.key.len()).ok().filter(|length| length >> KEY_BITS == 0);
+        let key = key.expect("no request has so long a text") | (self.kind as u32) << KEY_BITS;
         let mut header = [0; HEADER];
         header[..4].copy_from_slice(&key.to_le_bytes());
         header[4] = u8::try_from(size - self.length()).expect("classes are less than 256 bytes apart");
@@ -346,6 +385,10 @@ impl Clone for Entries {
 }
 
 impl Entries {
+    pub(super) fn len(&self) -> usize {
+        self.counts.iter().sum()
+    }
+
     /// The bytes that all entries take.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
@@ -360,13 +403,23 @@ impl Entries {
         Entry::new(bytes, place.expires())
     }
 
-    /// Notes that an entry was read.
-    pub(super) fn touch(&mut self, place: Place, now: Use) {
+    fn get_mut(&mut self, place: Place) -> &mut [u8] {
         let class = usize::from(place.class());
-        let bytes = match self.classes.get_mut(class) {
+        match self.classes.get_mut(class) {
             Some(class) => class.get_mut(place.index()),
             None => &mut self.large[class % 2][place.index()],
-        };
+        }
+    }
+
+    /// Replaces a part of the value of an entry.
+    pub(super) fn overwrite(&mut self, place: Place, offset: usize, bytes: &[u8]) {
+        let from = self.get(place).split() + offset;
+        self.get_mut(place)[from..from + bytes.len()].copy_from_slice(bytes);
+    }
+
+    /// Notes that an entry was read.
+    pub(super) fn touch(&mut self, place: Place, now: Use) {
+        let bytes = self.get_mut(place);
         let last = &mut bytes[5..HEADER];
         let seen = now.after(Some(Seen([last[0], last[1], last[2]])));
         last.copy_from_slice(&seen.0);
@@ -415,11 +468,7 @@ impl Entries {
 
     /// Sets the expiry time of an entry that has one.
     pub(super) fn set_expiry(&mut self, place: Place, Millis(at): Millis) {
-        let class = usize::from(place.class());
-        let bytes = match self.classes.get_mut(class) {
-            Some(class) => class.get_mut(place.index()),
-            None => &mut self.large[class % 2][place.index()],
-        };
+        let bytes = self.get_mut(place);
         bytes[HEADER..HEADER + EXPIRY].copy_from_slice(&at.to_le_bytes());
     }
 

@@ -102,13 +102,6 @@ pub(super) struct Eviction {
 }
 
 impl Eviction {
-    /// Whether the store has to know when its keys were read.
-    pub(super) fn needs_reads(&self) -> bool {
-        use Policy::{AllKeysLfu, AllKeysLru, VolatileLfu, VolatileLru};
-        let policy = self.limit.policy;
-        self.limit.bytes > 0 && matches!(policy, AllKeysLru | VolatileLru | AllKeysLfu | VolatileLfu)
-    }
-
     /// How keys note that they are used now.
     pub(super) fn note(&mut self, now: Millis) -> Use {
         if !matches!(self.limit.policy, Policy::AllKeysLfu | Policy::VolatileLfu) {
@@ -118,29 +111,50 @@ impl Eviction {
         Use::Counted { minute, random: u32::try_from(self.number() >> 32).unwrap_or(0) }
     }
 
-    pub(super) fn is_over(&self, keys: &Table) -> bool {
-        self.limit.bytes > 0 && keys.bytes() > self.limit.bytes
-    }
-
-    /// The key that has to be removed next, if any may be removed.
-    pub(super) fn choose(&mut self, keys: &Table) -> Option<Place> {
-        let expiring = match self.limit.policy {
+    /// The key that has to be removed next, with the number of its database, if any may be removed.
+    pub(super) fn choose<'a>(
+        &mut self,
+        databases: impl Iterator<Item = &'a Table> + Clone,
+        now: Use,
+    ) -> Option<(usize, Place)> {
+        let (samples, expiring) = match self.limit.policy {
             Policy::NoEviction => return None,
-            Policy::VolatileTtl => return keys.first_due(),
-            Policy::AllKeysRandom => return keys.random(self.number(), false),
-            Policy::VolatileRandom => return keys.random(self.number(), true),
-            Policy::AllKeysLru | Policy::AllKeysLfu => false,
-            Policy::VolatileLru | Policy::VolatileLfu => true,
+            Policy::VolatileTtl => {
+                let due =
+                    databases.enumerate().filter_map(|(number, keys)| Some((keys.next_due()?, number, keys)));
+                let (_, number, keys) = due.min_by_key(|(at, ..)| *at)?;
+                return Some((number, keys.first_due()?));
+            }
+            Policy::AllKeysRandom => (1, false),
+            Policy::VolatileRandom => (1, true),
+            Policy::AllKeysLru | Policy::AllKeysLfu => (SAMPLES, false),
+            Policy::VolatileLru | Policy::VolatileLfu => (SAMPLES, true),
         };
-        let samples = std::iter::repeat_with(|| keys.random(self.number(), expiring)).take(SAMPLES).flatten();
-        samples.max_by_key(|place| keys.now.idleness(keys.get(*place).accessed()))
+        let count = |keys: &Table| (if expiring { keys.expiring() } else { keys.len() }) as u64;
+        let all: u64 = databases.clone().map(count).sum();
+        let sample = |_| {
+            let mut index = self.number().checked_rem(all)?;
+            for (number, keys) in databases.clone().enumerate() {
+                if index < count(keys) {
+                    let place = keys.random(index, expiring)?;
+                    return Some((now.idleness(keys.get(place).accessed()), (number, place)));
+                }
+                index -= count(keys);
+            }
+            None
+        };
+        (0..samples).filter_map(sample).max_by_key(|(idleness, _)| *idleness).map(|(_, found)| found)
     }
 
-    /// The next random number (`SplitMix64`, Steele et al. 2014).
-    fn number(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.random ^ self.random >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ mixed >> 31
+    pub(super) fn number(&mut self) -> u64 {
+        random(&mut self.random)
     }
+}
+
+/// The next random number (`SplitMix64`, Steele et al. 2014).
+pub(super) fn random(state: &mut u64) -> u64 {
+    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mixed = (*state ^ *state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ mixed >> 31
 }

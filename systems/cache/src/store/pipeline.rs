@@ -2,13 +2,14 @@
 //!
 //! Most of their time would be spent waiting for memory: for the hash table, for the place that it holds, and for the
 //! entry there. So the next requests of a pipeline are parsed first. Then this memory is read for all their keys at
-//! once, and the processor waits for all of it together. Then the requests are executed in order.
+//! once, and the processor waits for all of it together. Then the requests are executed as any others.
 
 use std::array;
 
 use super::table::Table;
-use super::{Effect, Millis, Store};
-use crate::reply::{Counted, Counts, Sink as _};
+use super::{Context, Effect, Millis, Store};
+use crate::command::table;
+use crate::reply::Sink;
 
 /// How many requests are parsed before they are executed.
 pub(super) const AHEAD: usize = 16;
@@ -37,56 +38,47 @@ impl Store {
         }
     }
 
-    /// Executes the plain `GET` and `SET` requests at the beginning of `bytes`, up to the first other or incomplete
-    /// one, or until `out` has more than `most` bytes. Returns the length of the executed requests. The replies are
-    /// in RESP2.
-    pub fn execute_pipeline(&mut self, bytes: &[u8], now: Millis, most: usize, out: &mut Vec<u8>) -> usize {
-        let counts = &mut Counts::default();
-        self.execute_and_count(bytes, now, most, &mut Counted { out, speaks_resp3: false, counts })
+    /// Executes a request if it is `GET` or `SET` without options. Returns whether it is.
+    #[doc(hidden)]
+    pub fn execute_plain(&mut self, words: &[&[u8]], now: Millis, out: &mut impl Sink) -> bool {
+        let spec = matches!(words.len(), 2 | 3).then(|| table::find(words).ok()).flatten();
+        let plain = spec.filter(|spec| matches!(spec.name, "get" | "set"));
+        plain.map(|spec| Context::plain(now, out, |context| self.call(spec, words, context, None))).is_some()
     }
 
-    /// The same, and counts the requests.
-    pub fn execute_and_count(
-        &mut self,
-        bytes: &[u8],
-        now: Millis,
-        most: usize,
-        out: &mut Counted<'_>,
-    ) -> usize {
+    /// Executes such requests at the beginning of `bytes`, until `out` has more than `most` bytes. Returns their length.
+    #[doc(hidden)]
+    pub fn execute_pipeline(&mut self, bytes: &[u8], now: Millis, most: usize, out: &mut Vec<u8>) -> usize {
         let mut done = 0;
-        loop {
-            let (requests, count) = parse_ahead(bytes, done);
-            let requests = &requests[..count];
-            if count > 1 {
-                let key = |place: usize| Some((&self.keys, requests.get(place)?.key));
-                Table::read_ahead(&array::from_fn(key));
-            }
-            for request in requests {
-                if out.bytes().len() > most {
-                    return done;
-                }
-                out.counts.commands += 1;
-                match request.value {
-                    Some(value) => self.set_plain(request.key, value, now, out),
-                    None => self.get_plain(request.key, now, out),
-                }
-                done = request.end;
-            }
-            if count < AHEAD {
-                return done;
-            }
+        while let Some(Request { key, value, end }) = parse(bytes, done).filter(|_| out.len() <= most) {
+            match value {
+                Some(value) => self.execute_plain(&[b"set", key, value], now, out),
+                None => self.execute_plain(&[b"get", key], now, out),
+            };
+            done = end;
         }
+        done
+    }
+
+    /// [`read_ahead`] in one database of this store.
+    pub fn read_ahead(&self, database: usize, bytes: &[u8]) -> usize {
+        let table = self.tables().nth(database);
+        read_ahead_in(bytes, |_| table)
     }
 }
 
 /// Reads the memory for the next requests of a pipeline into the caches of the processor, as far as they are plain. `store`
 /// returns where a key is. Returns the number of these requests.
 pub fn read_ahead<'a>(bytes: &'a [u8], store: impl Fn(&'a [u8]) -> Option<&'a Store>) -> usize {
+    read_ahead_in(bytes, |key| Some(&store(key)?.keys))
+}
+
+fn read_ahead_in<'a>(bytes: &'a [u8], table: impl Fn(&'a [u8]) -> Option<&'a Table>) -> usize {
     let (requests, count) = parse_ahead(bytes, 0);
     if count > 1 {
         let key = |place: usize| {
             let key = requests[..count].get(place)?.key;
-            Some((&store(key)?.keys, key))
+            Some((table(key)?, key))
         };
         Table::read_ahead(&array::from_fn(key));
     }

@@ -10,10 +10,11 @@ use std::hash::BuildHasher as _;
 use std::hint::black_box;
 
 use foldhash::fast::SeedableRandomState;
-use hashbrown::HashTable;
+use hashbrown::{HashMap, HashTable};
 
 use super::Millis;
-use super::entries::{Entries, Entry, New, Place, Use};
+use super::entries::{Entries, Entry, Kind, New, Place, Use};
+use super::fields::Large;
 use super::pipeline::AHEAD;
 use crate::command::Expires;
 
@@ -34,6 +35,9 @@ pub(super) struct Table {
     due: BTreeSet<(Millis, u64)>,
     /// The memory of all parts, in bytes.
     index: usize,
+    /// The fields of large hashes, by key, and their memory.
+    pub(super) large: HashMap<Box<[u8]>, Large, SeedableRandomState>,
+    pub(super) large_bytes: usize,
     /// How entries note that the current command uses them.
     pub(super) now: Use,
 }
@@ -42,6 +46,8 @@ impl Table {
     pub(super) fn new(parts: usize, hasher: SeedableRandomState) -> Table {
         Table {
             parts: vec![HashTable::new(); parts],
+            large: HashMap::with_hasher(hasher.clone()),
+            large_bytes: 0,
             hasher,
             entries: Entries::default(),
             due: BTreeSet::new(),
@@ -51,7 +57,7 @@ impl Table {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.parts.iter().map(HashTable::len).sum()
+        self.entries.len()
     }
 
     /// How many keys have an expiry time.
@@ -61,7 +67,19 @@ impl Table {
 
     /// The memory of all entries and of both indexes, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.entries.bytes() + self.index + self.due.len() * DUE
+        self.entries.bytes() + self.index + self.due.len() * DUE + self.large_bytes
+    }
+
+    /// The memory of one key.
+    pub(super) fn bytes_of(&self, place: Place) -> usize {
+        let entry = self.get(place);
+        let fields = self.large.get(entry.key()).map_or(0, |large| large.bytes);
+        entry.size() + size_of::<Place>() + 1 + entry.expires().map_or(0, |_| DUE) + fields
+    }
+
+    /// The entries of a part, if there is one with this number.
+    pub(super) fn entries_of(&self, part: usize) -> Option<impl Iterator<Item = Entry<'_>>> {
+        Some(self.parts.get(part)?.iter().map(|place| self.entries.get(*place)))
     }
 
     /// The memory of the hash table, in bytes.
@@ -119,14 +137,28 @@ impl Table {
         black_box(bytes);
     }
 
-    /// Sets the value of a key. Returns its expiry time.
+    /// Sets a key to a string. Returns its expiry time.
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], expires: Expires) -> Option<Millis> {
+        if !self.large.is_empty() {
+            self.large_bytes -= self.large.remove(key).map_or(0, |large| large.bytes);
+        }
+        self.put_as(Kind::String, key, value, expires)
+    }
+
+    /// Sets the entry of a key. Returns its expiry time.
+    pub(super) fn put_as(
+        &mut self,
+        kind: Kind,
+        key: &[u8],
+        value: &[u8],
+        expires: Expires,
+    ) -> Option<Millis> {
         let (hash, now) = (self.hash(key), self.now);
         let part = self.part(hash);
         let Table { parts, entries, hasher, .. } = self;
         let Some(place) = parts[part].find_mut(hash, |place| entries.get(*place).key() == key) else {
             let expires = if let Expires::At(at) = expires { Some(at) } else { None };
-            let place = entries.add(&New { key, value, expires, accessed: now.after(None) });
+            let place = entries.add(&New { kind, key, value, expires, accessed: now.after(None) });
             let part = &mut parts[part];
             if part.len() == part.capacity() {
                 self.index -= part.allocation_size();
@@ -143,12 +175,15 @@ impl Table {
             Expires::Never => None,
             Expires::At(at) => Some(at),
         };
-        if before.is_some() == after.is_some() && entries.replace(*place, value, now) {
+        if before.is_some() == after.is_some()
+            && entries.get(*place).kind() == kind
+            && entries.replace(*place, value, now)
+        {
             if let Some(at) = after {
                 entries.set_expiry(*place, at);
             }
         } else {
-            let new = New { key, value, expires: after, accessed: now.after(Some(last)) };
+            let new = New { kind, key, value, expires: after, accessed: now.after(Some(last)) };
             let old = std::mem::replace(place, entries.add(&new));
             self.free(old);
         }
@@ -184,6 +219,16 @@ impl Table {
         Some(length)
     }
 
+    /// Replaces a part of a string, which is first filled with zeros up to its end.
+    pub(super) fn overwrite(&mut self, key: &[u8], offset: usize, bytes: &[u8]) {
+        let end = offset + bytes.len();
+        match self.find(key).map(|place| self.get(place).value().len()) {
+            Some(length) => _ = self.append(key, &vec![0; end.saturating_sub(length)]),
+            None => _ = self.put(key, &vec![0; end], Expires::Never),
+        }
+        self.entries.overwrite(self.find(key).expect("it was just written"), offset, bytes);
+    }
+
     /// Changes the expiry time of a key.
     pub(super) fn set_expiry(&mut self, key: &[u8], at: Option<Millis>) {
         let Some(place) = self.find(key) else { return };
@@ -194,12 +239,15 @@ impl Table {
         }
         if before != at {
             let value = self.entries.get(place).value().to_vec();
-            self.put(key, &value, at.map_or(Expires::Never, Expires::At));
+            self.put_as(self.get(place).kind(), key, &value, at.map_or(Expires::Never, Expires::At));
         }
     }
 
     pub(super) fn remove(&mut self, place: Place) {
         let entry = self.entries.get(place);
+        if entry.kind() == Kind::LargeHash {
+            self.large_bytes -= self.large.remove(entry.key()).map_or(0, |large| large.bytes);
+        }
         let (hash, expires) = (self.hash(entry.key()), entry.expires());
         let part = self.part(hash);
         let (part, entries, hasher) = (&mut self.parts[part], &self.entries, &self.hasher);
@@ -237,14 +285,19 @@ impl Table {
 
     /// Removes all keys.
     pub(super) fn clear(&mut self) {
-        let empty = Table::new(self.parts.len(), self.hasher.clone());
-        *self = Table { now: self.now, ..empty };
+        *self = self.empty();
+    }
+
+    /// A table like this one, without keys.
+    pub(super) fn empty(&self) -> Table {
+        Table { now: self.now, ..Table::new(self.parts.len(), self.hasher.clone()) }
     }
 }
 
 impl PartialEq for Table {
     fn eq(&self, other: &Table) -> bool {
         self.len() == other.len()
+            && self.large == other.large
             && self
                 .iter()
                 .all(|entry| other.find(entry.key()).is_some_and(|place| other.get(place).same(entry)))

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 use super::{Limit, Millis, Policy, Store};
 use crate::Command;
+use crate::command::Expires;
 use crate::effect::Effect;
 
 const NOW: Millis = Millis(1 << 20);
@@ -175,7 +176,7 @@ fn size_classes_are_the_smallest_that_fit() {
 fn table_memory_per_key_is_even() {
     let mut store = Store::with_random_seed(256);
     for key in 0..400_000 {
-        store.keys.put(format!("{key}").as_bytes(), b"", super::Expires::Never);
+        store.keys.put(format!("{key}").as_bytes(), b"", Expires::Never);
         if key > 100_000 && key % 10_000 == 0 {
             let each = store.keys.index_bytes() / key;
             assert!((8..=11).contains(&each), "{each} bytes for each of {key} keys");
@@ -186,7 +187,7 @@ fn table_memory_per_key_is_even() {
 #[test]
 fn appending_does_not_copy_the_value_each_time() {
     let mut store = Store::default();
-    store.keys.put(b"a", &vec![0; 100_000], super::Expires::Never);
+    store.keys.put(b"a", &vec![0; 100_000], Expires::Never);
     let mut sizes = std::collections::BTreeSet::new();
     for _ in 0..100_000 {
         store.keys.append(b"a", b"x");

@@ -62,6 +62,7 @@ fn effect_of(effect: &Effect, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Effect::Removed(key) | Effect::Expired(key) | Effect::Evicted(key) => {
             write!(f, " {} removed", text(key))
         }
+        Effect::Overwrite { key, .. } | Effect::Fields { key, .. } => write!(f, " {} changed", text(key)),
         Effect::Cleared => f.write_str(" all removed"),
     }
 }

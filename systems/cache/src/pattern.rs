@@ -1,7 +1,7 @@
 //! Patterns with `*`, `?`, `[a-z]`, `[^a]` and `\\`, as Redis knows them.
 
 /// Whether all of `text` matches the pattern.
-pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern, mut text) = (pattern, text);
     // What follows the last `*`, and the text from which that was tried last.
     let mut star: Option<(&[u8], &[u8])> = None;

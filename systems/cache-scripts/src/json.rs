@@ -1,0 +1,113 @@
+//! `cjson`, with the settings that it has in Redis.
+
+use mlua::{Error, Lua, LuaString, Result, Table, Value};
+use serde_json::Value as Json;
+
+use crate::MEMORY;
+use crate::values::{DEEPEST, number, with_digits};
+
+/// The longest text that is decoded. Meanwhile its values take many times as much, outside of the interpreter.
+const LONGEST: usize = MEMORY / 16;
+
+pub(crate) fn functions(lua: &Lua) -> Result<Table> {
+    let encode = lua.create_function(|lua, value: Value| {
+        let mut out = Vec::new();
+        encode(&value, 0, &mut out).and_then(|()| lua.create_string(out))
+    })?;
+    let decode = lua.create_function(|lua, text: LuaString| match &*text.as_bytes() {
+        text if text.len() > LONGEST => Err(Error::runtime("cjson.decode takes 16 MiB at most")),
+        text => decoded(lua, serde_json::from_slice(text).map_err(Error::runtime)?),
+    })?;
+    lua.create_table_from([
+        ("encode", Value::Function(encode)),
+        ("decode", Value::Function(decode)),
+        ("null", Value::NULL),
+    ])
+}
+
+fn decoded(lua: &Lua, json: Json) -> Result<Value> {
+    let table = |pairs: &mut dyn Iterator<Item = (Json, Json)>| {
+        let table = lua.create_table()?;
+        for (key, value) in pairs {
+            table.raw_set(decoded(lua, key)?, decoded(lua, value)?)?;
+        }
+        Ok(Value::Table(table))
+    };
+    match json {
+        Json::Null => Ok(Value::NULL),
+        Json::Bool(truth) => Ok(Value::Boolean(truth)),
+        Json::Number(number) => Ok(Value::Number(number.as_f64().unwrap_or(f64::NAN))),
+        Json::String(text) => lua.create_string(text).map(Value::String),
+        Json::Array(elements) => table(&mut (1..).map(Json::from).zip(elements)),
+        Json::Object(fields) => table(&mut fields.into_iter().map(|(name, value)| (name.into(), value))),
+    }
+}
+
+fn refused(what: &str) -> Error {
+    Error::runtime(format!("Cannot serialise {what}"))
+}
+
+fn encode(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+    match (value, number(value)) {
+        _ if depth > DEEPEST || out.len() > MEMORY => {
+            return Err(refused("table: too long, or excessive nesting"));
+        }
+        (_, Some(number)) if number.is_finite() => out.extend(with_digits(number, 14).bytes()),
+        (_, Some(_)) => return Err(refused("number: must not be NaN or Inf")),
+        (Value::Nil | Value::LightUserData(_), _) => out.extend(b"null"),
+        (Value::Boolean(truth), _) => out.extend(truth.to_string().bytes()),
+        (Value::String(text), _) => string(&text.as_bytes(), out),
+        (Value::Table(table), _) => encode_table(table, depth + 1, out)?,
+        (other, _) => return Err(refused(&format!("{}: type not supported", other.type_name()))),
+    }
+    Ok(())
+}
+
+/// A table is an array if it has keys, and all are positive integers.
+fn encode_table(table: &Table, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+    let mut indexes =
+        table.pairs::<Value, Value>().map(|pair| pair.ok()?.0.as_usize().filter(|index| *index > 0));
+    let array = indexes.try_fold((0, 0), |(count, last), index| Some((count + 1, index?.max(last))));
+    let end = if let Some((count @ 1.., last)) = array {
+        if last > 10.max(2 * count) {
+            return Err(refused("table: excessively sparse array"));
+        }
+        out.push(b'[');
+        (1..=last)
+            .try_for_each(|index| encode(&table.raw_get(index)?, depth, out).map(|()| out.push(b',')))?;
+        b']'
+    } else {
+        out.push(b'{');
+        table.for_each(|key: Value, value: Value| {
+            match (&key, number(&key)) {
+                (Value::String(name), _) => string(&name.as_bytes(), out),
+                (_, Some(number)) => string(with_digits(number, 14).as_bytes(), out),
+                _ => {
+                    return Err(refused(&format!(
+                        "{}: table key must be a number or string",
+                        key.type_name()
+                    )));
+                }
+            }
+            out.push(b':');
+            encode(&value, depth, out).map(|()| out.push(b','))
+        })?;
+        b'}'
+    };
+    out.pop_if(|last| *last == b',');
+    out.push(end);
+    Ok(())
+}
+
+/// Strings of Lua are bytes, and those above ASCII stay as they are.
+fn string(text: &[u8], out: &mut Vec<u8>) {
+    out.push(b'"');
+    for byte in text {
+        match b"\"\\/\x08\x0c\n\r\t".iter().position(|special| special == byte) {
+            Some(place) => out.extend([b'\\', b"\"\\/bfnrt"[place]]),
+            None if byte.is_ascii_control() => out.extend(format!("\\u{byte:04x}").bytes()),
+            None => out.push(*byte),
+        }
+    }
+    out.push(b'"');
+}

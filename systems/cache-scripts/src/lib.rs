@@ -1,0 +1,236 @@
+//! Runs the Lua scripts of Redis in a sandbox. It knows no key and no connection: commands go to a [`Host`].
+//!
+//! `sandbox.lua` builds all that a script can reach: no files, no system, and nothing that it could change for the next
+//! script. `library` has the functions of `redis` that are written in Rust, `json` those of `cjson`, and `values` converts
+//! between Lua and replies.
+//!
+//! Left out: the libraries `cmsgpack`, `struct` and `bit`, and the debugger.
+
+mod json;
+mod library;
+mod values;
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+
+use cache::reply;
+use hashbrown::HashMap;
+use mlua::chunk::ChunkMode;
+use mlua::{Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, Value, VmState};
+use sha1::{Digest as _, Sha1};
+
+use library::{RUNNING, Running};
+
+/// The memory of the interpreter, with all compiled scripts; and the longest reply of a script.
+const MEMORY: usize = 256 << 20;
+/// How many scripts are kept that were only sent with `EVAL`, and how many bytes of them. Some clients send a new one
+/// each time.
+const MOST_KEPT: (usize, usize) = (500, 16 << 20);
+/// The host is asked after this many instructions whether the script may go on.
+const INSTRUCTIONS: u32 = 10_000;
+/// The name of scripts in messages.
+const CHUNK: &str = "@user_script";
+
+/// The server, for a script that runs.
+pub trait Host {
+    /// Executes a command, and adds its reply to `out`.
+    fn call(&mut self, words: &[&[u8]], speaks_resp3: bool, out: &mut Vec<u8>);
+
+    /// Called again and again while the script runs. An error ends it, and cannot be caught.
+    fn may_go_on(&mut self) -> Result<(), &'static str>;
+
+    /// Logs a line of the script.
+    fn log(&mut self, line: &str);
+}
+
+/// A compiled script.
+#[derive(Debug)]
+pub struct Script {
+    /// The SHA-1 of its text, in hexadecimal.
+    pub sha: String,
+    /// What its first line declares, if that begins with `#!`.
+    pub flags: Option<Flags>,
+    function: RegistryKey,
+}
+
+/// The flags of a script.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Flags {
+    /// `no-writes`
+    pub never_writes: bool,
+    /// `allow-oom`
+    pub ignores_memory_limit: bool,
+    /// `no-cluster`
+    pub refuses_clusters: bool,
+}
+
+/// An interpreter, and the scripts that it knows.
+pub struct Scripts {
+    lua: Lua,
+    globals: Table,
+    /// Calls a script with its keys and arguments.
+    enter: Function,
+    by_sha: HashMap<Box<[u8]>, Arc<Script>>,
+    /// To hash a text for this map is much faster than its SHA-1.
+    by_text: HashMap<Arc<[u8]>, Arc<Script>>,
+    /// The texts that may be forgotten, the oldest first.
+    evictable: VecDeque<Arc<[u8]>>,
+}
+
+impl Scripts {
+    /// An interpreter whose random numbers begin with this seed.
+    pub fn new(seed: u32) -> Scripts {
+        let build = || {
+            let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
+            let sandbox = lua.load(include_str!("sandbox.lua")).set_name("=sandbox");
+            let (globals, enter) =
+                sandbox.call((library::functions(&lua)?, json::functions(&lua)?, seed >> 1))?;
+            lua.set_memory_limit(MEMORY)?;
+            let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS);
+            lua.set_global_hook(triggers, |_, _| library::may_go_on().map(|()| VmState::Continue))?;
+            mlua::Result::Ok(Scripts {
+                lua,
+                globals,
+                enter,
+                by_sha: HashMap::new(),
+                by_text: HashMap::new(),
+                evictable: VecDeque::new(),
+            })
+        };
+        build().expect("the sandbox does not depend on any input")
+    }
+
+    /// The script with this SHA-1, in any case.
+    pub fn get(&self, sha: &[u8]) -> Option<Arc<Script>> {
+        self.by_sha.get(sha).or_else(|| self.by_sha.get(&*sha.to_ascii_lowercase())).cloned()
+    }
+
+    /// How many scripts it knows.
+    pub fn count(&self) -> usize {
+        self.by_sha.len()
+    }
+
+    /// Compiles a script, unless it is known. One that `stays` is never forgotten.
+    ///
+    /// # Errors
+    /// The reply for a text that is no script.
+    pub fn load(&mut self, text: &[u8], stays: bool) -> Result<Arc<Script>, String> {
+        if stays {
+            self.evictable.retain(|known| **known != *text);
+        }
+        if let Some(known) = self.by_text.get(text) {
+            return Ok(Arc::clone(known));
+        }
+        self.evict();
+        let (flags, code) = flags(text)?;
+        let chunk = self
+            .lua
+            .load(code)
+            .set_name(CHUNK)
+            .set_mode(ChunkMode::Text)
+            .set_environment(self.globals.clone());
+        let function = chunk.into_function().and_then(|function| self.lua.create_registry_value(function));
+        let function = function.map_err(|error| {
+            format!("ERR Error compiling script (new function): {}", library::message(&error))
+        })?;
+        let (script, text) = (Arc::new(Script { sha: sha1(text), flags, function }), Arc::from(text));
+        self.evictable.extend((!stays).then(|| Arc::clone(&text)));
+        self.by_sha.insert(script.sha.as_bytes().into(), Arc::clone(&script));
+        self.by_text.insert(text, Arc::clone(&script));
+        Ok(script)
+    }
+
+    fn evict(&mut self) {
+        while self.evictable.len() >= MOST_KEPT.0
+            || self.evictable.iter().map(|text| text.len()).sum::<usize>() > MOST_KEPT.1
+        {
+            if let Some(script) = self.evictable.pop_front().and_then(|text| self.by_text.remove(&text)) {
+                self.by_sha.remove(script.sha.as_bytes());
+            }
+        }
+        self.lua.expire_registry_values();
+    }
+
+    /// Runs a script with its keys and its arguments, and adds its reply to `out`.
+    pub fn run(
+        &self,
+        script: &Script,
+        words: [&[&[u8]]; 2],
+        host: &mut dyn Host,
+        speaks_resp3: bool,
+        out: &mut Vec<u8>,
+    ) {
+        let (from, mut running) = (out.len(), Running::new(host));
+        let returned = RUNNING.set(&mut running as &mut dyn library::Current, || {
+            let [keys, arguments] =
+                words.map(|words| self.lua.create_sequence_from(words.iter().map(mlua::LuaString::wrap)));
+            self.enter.call::<(bool, Value)>((&script.function, keys?, arguments?))
+        });
+        let mut writer = values::Writer {
+            out,
+            speaks_resp3,
+            has_booleans: running.state.speaks_resp3,
+            most: from + MEMORY,
+        };
+        let failure = match returned {
+            Ok((true, value)) => {
+                writer.write(&value, 0).err().map(|error| format!("ERR {}", library::message(&error)))
+            }
+            Ok((false, error)) => Some(library::reply_to(&error)),
+            Err(error) => Some(format!("ERR {}", library::message(&error))),
+        };
+        if let Some(failure) = running.state.ended.map(str::to_owned).or(failure) {
+            let place = running.state.line.map(|line| format!(" script: {}, on {CHUNK}:{line}.", script.sha));
+            out.truncate(from);
+            reply::error(out, &(failure + &place.unwrap_or_default()));
+        }
+        // Lua 5.1 does not collect its garbage when it reaches the limit.
+        if self.lua.used_memory() > MEMORY / 4 {
+            let _ = self.lua.gc_collect();
+        }
+    }
+}
+
+impl fmt::Debug for Scripts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.by_sha.values()).finish()
+    }
+}
+
+fn sha1(bytes: &[u8]) -> String {
+    format!("{:x}", Sha1::digest(bytes))
+}
+
+/// The flags in a line such as `#!lua flags=no-writes`, and the code behind it.
+fn flags(text: &[u8]) -> Result<(Option<Flags>, &[u8]), String> {
+    if !text.starts_with(b"#!") {
+        return Ok((None, text));
+    }
+    let (line, code) =
+        text.split_at(text.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid script shebang")?);
+    let (line, mut flags) = (String::from_utf8_lossy(line), Flags::default());
+    let mut words = line.split_whitespace();
+    if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
+        return Err(format!("ERR Unexpected engine in script shebang: {engine}"));
+    }
+    for option in words {
+        for flag in option
+            .strip_prefix("flags=")
+            .ok_or(format!("ERR Unknown lua shebang option: {option}"))?
+            .split_terminator(',')
+        {
+            match flag {
+                "no-writes" => flags.never_writes = true,
+                "allow-oom" => flags.ignores_memory_limit = true,
+                "no-cluster" => flags.refuses_clusters = true,
+                "allow-stale" | "allow-cross-slot-keys" => {}
+                _ => return Err(format!("ERR Unexpected flag in script shebang: {flag}")),
+            }
+        }
+    }
+    Ok((Some(flags), code))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,187 @@
+//! The functions through which a script reaches its [`Host`].
+//!
+//! They are created once, and the host exists only during a run. So they find it in a variable of the thread.
+
+use std::{fmt, mem};
+
+use mlua::{BorrowedBytes, Error, Lua, LuaString, MultiValue, Result, Table, Value};
+use smallvec::SmallVec;
+
+use crate::{CHUNK, Host, sha1, values};
+
+scoped_tls_hkt::scoped_thread_local!(pub(crate) static mut RUNNING: for<'a> &'a mut (dyn Current + 'a));
+
+/// A script that runs.
+pub(crate) struct Running<'a> {
+    host: &'a mut dyn Host,
+    pub(crate) state: State,
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    /// Whether it wants the replies to its commands in RESP3.
+    pub(crate) speaks_resp3: bool,
+    /// Why the host has ended it.
+    pub(crate) ended: Option<&'static str>,
+    /// Where it has failed.
+    pub(crate) line: Option<usize>,
+    buffer: Vec<u8>,
+}
+
+/// [`Running`] without its lifetime, which a variable of a thread cannot have.
+pub(crate) trait Current {
+    fn parts(&mut self) -> (&mut dyn Host, &mut State);
+}
+
+impl Running<'_> {
+    pub(crate) fn new(host: &mut dyn Host) -> Running<'_> {
+        Running { host, state: State::default() }
+    }
+}
+
+impl Current for Running<'_> {
+    fn parts(&mut self) -> (&mut dyn Host, &mut State) {
+        (self.host, &mut self.state)
+    }
+}
+
+fn with<T>(work: impl FnOnce(&mut dyn Host, &mut State) -> T) -> T {
+    RUNNING.with(|running| {
+        let (host, state) = running.parts();
+        work(host, state)
+    })
+}
+
+/// An error reply, with its code, that `redis.call` raises.
+#[derive(Debug)]
+struct Reply(String);
+
+impl fmt::Display for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Reply {}
+
+/// The functions that `sandbox.lua` needs.
+pub(crate) fn functions(lua: &Lua) -> Result<Table> {
+    let sha1hex = |_: &Lua, text: Option<LuaString>| {
+        Ok(sha1(&text.ok_or(Error::runtime("wrong number of arguments"))?.as_bytes()))
+    };
+    let setresp = |_: &Lua, version: u8| {
+        with(|_, state| state.speaks_resp3 = version == 3);
+        if matches!(version, 2 | 3) { Ok(()) } else { Err(Error::runtime("RESP version must be 2 or 3.")) }
+    };
+    let log = |_: &Lua, line: LuaString| {
+        with(|host, _| host.log(&line.to_string_lossy()));
+        Ok(())
+    };
+    lua.create_table_from([
+        ("call", lua.create_function(|lua, words| call(lua, &words, true))?),
+        ("pcall", lua.create_function(|lua, words| call(lua, &words, false))?),
+        ("sha1hex", lua.create_function(sha1hex)?),
+        ("setresp", lua.create_function(setresp)?),
+        ("log", lua.create_function(log)?),
+        ("caught", lua.create_function(caught)?),
+        ("failed", lua.create_function(|lua, error| Ok(failed(lua, error)))?),
+    ])
+}
+
+pub(crate) fn may_go_on() -> Result<()> {
+    with(|host, state| {
+        state.ended = state.ended.or_else(|| host.may_go_on().err());
+        state.ended.map_or(Ok(()), |why| Err(Error::runtime(why)))
+    })
+}
+
+/// `redis.call`, which `raises` an error reply, and `redis.pcall`, which returns it.
+fn call(lua: &Lua, words: &MultiValue, raises: bool) -> Result<Value> {
+    enum Word {
+        Text(BorrowedBytes),
+        Number(String),
+    }
+    may_go_on()?;
+    let word = |value: &Value| match value {
+        Value::String(text) => Some(Word::Text(text.as_bytes())),
+        other => values::number(other).map(|number| Word::Number(values::with_digits(number, 17))),
+    };
+    let words: Option<SmallVec<[Word; 6]>> = words.iter().map(word).collect();
+    let mut reply = with(|host, state| {
+        let mut out = mem::take(&mut state.buffer);
+        match words.as_deref() {
+            None => cache::reply::error(
+                &mut out,
+                "ERR Lua redis lib command arguments must be strings or integers",
+            ),
+            Some([]) => cache::reply::error(
+                &mut out,
+                "ERR Please specify at least one argument for this redis lib call",
+            ),
+            Some(words) => {
+                let words = words.iter().map(|word| match word {
+                    Word::Text(text) => &**text,
+                    Word::Number(text) => text.as_bytes(),
+                });
+                host.call(&words.collect::<SmallVec<[&[u8]; 6]>>(), state.speaks_resp3, &mut out);
+            }
+        }
+        out
+    });
+    if let ([b'-', text @ .., _, _], true) = (&*reply, raises) {
+        return Err(Error::external(Reply(String::from_utf8_lossy(text).into_owned())));
+    }
+    let value = values::read(lua, &mut &*reply);
+    reply.clear();
+    with(|_, state| state.buffer = reply);
+    value
+}
+
+/// What a script sees of an error that it has caught. One that the host has ended must not go on.
+fn caught(lua: &Lua, error: Value) -> Result<Value> {
+    may_go_on()?;
+    Ok(match &error {
+        Value::Error(error) => Value::String(lua.create_string(message(error))?),
+        Value::Table(table) if let Ok(text @ Value::String(_)) = table.raw_get("err") => text,
+        _ => error,
+    })
+}
+
+/// Notes the line of an error that the script has not caught.
+fn failed(lua: &Lua, error: Value) -> Value {
+    let line = |level| {
+        lua.inspect_stack(level, |frame| {
+            frame.current_line().filter(|_| frame.source().source.as_deref() == Some(CHUNK))
+        })
+    };
+    let line = (0..20).map_while(line).flatten().next();
+    with(|_, state| state.line = line);
+    error
+}
+
+/// The reply for an error that a script has raised.
+pub(crate) fn reply_to(error: &Value) -> String {
+    match error {
+        Value::Error(error) if cause(error).downcast_ref::<Reply>().is_some() => message(error),
+        Value::Error(error) => format!("ERR {}", message(error)),
+        Value::Table(table) if let Ok(text) = table.raw_get("err") => text,
+        // To ask a table for its text could run more of the script.
+        Value::Table(_) => "ERR unknown error".to_owned(),
+        Value::String(text) => format!("ERR {}", text.to_string_lossy()),
+        other => format!("ERR {}", other.to_string().unwrap_or_default()),
+    }
+}
+
+fn cause(error: &Error) -> &Error {
+    if let Error::CallbackError { cause: inner, .. } = error { cause(inner) } else { error }
+}
+
+/// The text of an error, without a traceback.
+pub(crate) fn message(error: &Error) -> String {
+    match cause(error) {
+        Error::RuntimeError(message) | Error::MemoryError(message) | Error::SyntaxError { message, .. } => {
+            message.clone()
+        }
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,139 @@
+//! Converts replies to values of Lua and back, as Redis does. No metamethod is called.
+
+use cache::reply::{self, Counted, Counts, Sink as _};
+use mlua::{Error, Lua, Result, Table, Value};
+
+/// How deep tables may be nested. One may contain itself.
+pub(crate) const DEEPEST: usize = 100;
+
+/// Takes one reply of the server from the beginning of `bytes`.
+pub(crate) fn read(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
+    let (number, rest) = reply::header(bytes);
+    let (kind, line) = (bytes[0], &bytes[1..bytes.len() - rest.len() - 2]);
+    *bytes = rest;
+    let tagged = |tag: &str, value: Value| lua.create_table_from([(tag, value)]).map(Value::Table);
+    match (kind, usize::try_from(number)) {
+        (b':', _) => Ok(Value::Integer(number)),
+        (b'+' | b'-', _) => {
+            tagged(if kind == b'+' { "ok" } else { "err" }, Value::String(lua.create_string(line)?))
+        }
+        (b'_', _) => Ok(Value::Nil),
+        (_, Err(_)) => Ok(Value::Boolean(false)),
+        (b'$', Ok(length)) => {
+            *bytes = &rest[length + 2..];
+            lua.create_string(&rest[..length]).map(Value::String)
+        }
+        (_, Ok(count)) => {
+            let table = lua.create_table()?;
+            for index in 1..=count {
+                match (kind, read(lua, bytes)?) {
+                    (b'%', key) => table.raw_set(key, read(lua, bytes)?)?,
+                    (b'~', element) => table.raw_set(element, true)?,
+                    (_, element) => table.raw_set(index, element)?,
+                }
+            }
+            match kind {
+                b'*' => Ok(Value::Table(table)),
+                _ => tagged(if kind == b'%' { "map" } else { "set" }, Value::Table(table)),
+            }
+        }
+    }
+}
+
+/// Writes what a script has returned.
+pub(crate) struct Writer<'a> {
+    pub(crate) out: &'a mut Vec<u8>,
+    /// Whether the client does.
+    pub(crate) speaks_resp3: bool,
+    /// Whether the script has chosen RESP3, in which `false` is not the null value.
+    pub(crate) has_booleans: bool,
+    /// How long `out` may become.
+    pub(crate) most: usize,
+}
+
+impl Writer<'_> {
+    pub(crate) fn write(&mut self, value: &Value, depth: usize) -> Result<()> {
+        if depth > DEEPEST || self.out.len() > self.most {
+            return Err(Error::runtime("the reply of the script is too long, or nested too deeply"));
+        }
+        match value {
+            Value::String(text) => reply::text(self.out, &text.as_bytes()),
+            Value::Integer(number) => reply::integer(self.out, *number),
+            #[expect(clippy::cast_possible_truncation, reason = "Redis drops the fraction")]
+            Value::Number(number) => reply::integer(self.out, *number as i64),
+            Value::Boolean(truth) if self.has_booleans && self.speaks_resp3 => {
+                self.line('#', if *truth { "t" } else { "f" });
+            }
+            Value::Boolean(truth) if self.has_booleans || *truth => reply::integer(self.out, (*truth).into()),
+            Value::Table(table) => self.table(table, depth + 1)?,
+            _ => self.sink(&mut Counts::default()).nil(),
+        }
+        Ok(())
+    }
+
+    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        for tag in ["err", "ok", "double", "big_number", "map", "set"] {
+            match (tag, table.raw_get(tag)?) {
+                ("err", Value::String(text)) => self.line('-', &text.to_string_lossy()),
+                ("ok", Value::String(text)) => self.line('+', &text.to_string_lossy()),
+                ("big_number", Value::String(text)) => self.line('(', &text.to_string_lossy()),
+                ("double", value) if let Some(number) = number(&value) => {
+                    self.line(',', &with_digits(number, 17));
+                }
+                ("map", Value::Table(map)) => {
+                    self.sink(&mut Counts::default()).map(map.pairs::<Value, Value>().count());
+                    map.for_each(|key: Value, value: Value| {
+                        self.write(&key, depth).and_then(|()| self.write(&value, depth))
+                    })?;
+                }
+                ("set", Value::Table(set)) => {
+                    self.sink(&mut Counts::default()).set(set.pairs::<Value, Value>().count());
+                    set.for_each(|key: Value, _: Value| self.write(&key, depth))?;
+                }
+                _ => continue,
+            }
+            return Ok(());
+        }
+        reply::list(self.out, table.sequence_values::<Value>().count());
+        table.sequence_values().try_for_each(|element| self.write(&element?, depth))
+    }
+
+    /// A reply of one line. The kinds that RESP2 does not have are strings there.
+    fn line(&mut self, kind: char, text: &str) {
+        let text = text.replace(['\r', '\n'], " ");
+        if self.speaks_resp3 || matches!(kind, '+' | '-') {
+            self.out.extend(format!("{kind}{text}\r\n").bytes());
+        } else {
+            reply::text(self.out, text.as_bytes());
+        }
+    }
+
+    fn sink<'a>(&'a mut self, counts: &'a mut Counts) -> Counted<'a> {
+        Counted { out: self.out, speaks_resp3: self.speaks_resp3, counts }
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "every number of Lua 5.1 is a float")]
+pub(crate) fn number(value: &Value) -> Option<f64> {
+    value.as_number().or(value.as_integer().map(|integer| integer as f64))
+}
+
+/// A number with at most so many digits, as `%g` of C prints it.
+pub(crate) fn with_digits(number: f64, digits: u8) -> String {
+    if number.fract() == 0.0 && number.abs() < 1e14 {
+        return number.to_string();
+    }
+    let short = |text: &str| {
+        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }.to_owned()
+    };
+    let scientific = format!("{number:.*e}", usize::from(digits - 1));
+    let Some((mantissa, Ok(exponent))) =
+        scientific.split_once('e').map(|(mantissa, rest)| (mantissa, rest.parse::<i32>()))
+    else {
+        return scientific.to_lowercase();
+    };
+    match usize::try_from(i32::from(digits) - 1 - exponent) {
+        Ok(places) if exponent >= -4 => short(&format!("{number:.places$}")),
+        _ => format!("{}e{exponent:+03}", short(mantissa)),
+    }
+}

@@ -1,0 +1,106 @@
+//! What the server says about itself: `INFO` and `COMMAND`.
+
+use cache::command::table::Spec;
+use cache::reply::{self, Counts, Sink};
+use cache::store::Limit;
+
+use crate::engine::Engine;
+use crate::server::Server;
+
+/// The version of Redis that clients are told. Some use client-side caching only from this one on.
+pub(super) const REDIS: &str = "7.4.0";
+
+pub(super) fn mode(server: &Server) -> &'static str {
+    match &server.engine {
+        Engine::Alone(_) => "standalone",
+        Engine::Cluster(_) => "cluster",
+    }
+}
+
+pub(super) fn commands<'a>(known: impl ExactSizeIterator<Item = Option<&'a Spec>>, out: &mut dyn Sink) {
+    reply::list(out.bytes(), known.len());
+    for known in known {
+        let Some(known) = known else {
+            out.nil();
+            continue;
+        };
+        reply::list(out.bytes(), 10);
+        reply::text(out.bytes(), known.name.as_bytes());
+        reply::integer(out.bytes(), known.arity);
+        out.set(known.flag_names().count());
+        known.flag_names().for_each(|flag| reply::status(out.bytes(), flag));
+        for key in known.positions {
+            reply::integer(out.bytes(), key);
+        }
+        // Categories of access rights, hints, another description of the keys, and subcommands: clients work without them.
+        out.set(0);
+        (0..3).for_each(|_| reply::list(out.bytes(), 0));
+    }
+}
+
+/// The reply to `INFO`, with the fields that Redis clients look for. Without names, it has all sections.
+pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
+    let (databases, process, enabled) = match &server.engine {
+        Engine::Alone(store) => (store.databases().collect(), String::new(), 0),
+        Engine::Cluster(cluster) => {
+            let node = &cluster.node;
+            let process =
+                format!("cache_node:{}\r\ncache_incarnation:{}\r\n", node.id().0, node.incarnation());
+            (vec![(node.keys(), 0)], process, 1)
+        }
+    };
+    let (used, evicted) = match &server.engine {
+        Engine::Alone(store) => (store.used_memory(), store.evicted()),
+        Engine::Cluster(cluster) => (cluster.node.used_memory(), cluster.node.evicted()),
+    };
+    let Limit { bytes, policy } = server.engine.limit();
+    let [tracking, tracked, pairs, prefixes] = server.tracking.counts();
+    let Counts { commands, hits, misses } = server.counts;
+    let in_use = (0..).zip(databases).filter(|(number, (keys, _))| *number == 0 || *keys > 0);
+    let keyspace: Vec<String> = in_use
+        .map(|(number, (keys, expiring))| format!("db{number}:keys={keys},expires={expiring},avg_ttl=0\r\n"))
+        .collect();
+    let scripts = server.scripts.as_ref().map_or(0, |scripts| scripts.count());
+    let sections = [
+        (
+            "Server",
+            format!(
+                "redis_version:{REDIS}\r\nredis_mode:{}\r\ncache_version:{}\r\nprocess_id:{}\r\n\
+                 uptime_in_seconds:{}\r\n{process}",
+                mode(server),
+                env!("CARGO_PKG_VERSION"),
+                std::process::id(),
+                server.started.elapsed().as_secs(),
+            ),
+        ),
+        ("Clients", format!("connected_clients:{}\r\ntracking_clients:{tracking}\r\n", server.places.len())),
+        (
+            "Memory",
+            format!(
+                "used_memory:{used}\r\nmaxmemory:{bytes}\r\nmaxmemory_policy:{policy}\r\n\
+                 number_of_cached_scripts:{scripts}\r\n"
+            ),
+        ),
+        (
+            "Stats",
+            format!(
+                "total_commands_processed:{commands}\r\nevicted_keys:{evicted}\r\nkeyspace_hits:{hits}\r\n\
+                 keyspace_misses:{misses}\r\ntracking_total_keys:{tracked}\r\n\
+                 tracking_total_items:{pairs}\r\ntracking_total_prefixes:{prefixes}\r\n"
+            ),
+        ),
+        ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),
+        ("Cluster", format!("cluster_enabled:{enabled}\r\n")),
+        ("Keyspace", keyspace.concat()),
+    ];
+    let is_asked = |section: &str| {
+        let has = |name: &bytes::Bytes| {
+            [section, "all", "default", "everything"]
+                .iter()
+                .any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+        };
+        names.is_empty() || names.iter().any(has)
+    };
+    let asked = sections.iter().filter(|(name, _)| is_asked(name));
+    asked.map(|(name, fields)| format!("# {name}\r\n{fields}")).collect::<Vec<_>>().join("\r\n")
+}

@@ -1,0 +1,250 @@
+//! What happens to a request. All take one way, whether a client, a transaction or a script sends them:
+//!
+//! ```text
+//! request ─ is it allowed now? ─ queued, after MULTI
+//!                              └ execute ─ what the table names: the store, `transaction`, `script`, or `session`
+//! ```
+//!
+//! A transaction or a script calls [`Turn::execute`] for each of its commands, and no other client's comes between them.
+
+mod info;
+mod operator;
+mod password;
+mod script;
+mod session;
+mod settings;
+mod slowlog;
+mod transaction;
+
+use std::time::{Duration, Instant};
+
+use cache::Millis;
+use cache::command::table::{self, Runner, Spec};
+use cache::effect::Changes;
+use cache::replication::{Refusal, Wait, common_slot};
+use cache::reply::{self, Counted};
+use cache::store::Context;
+
+use crate::connection::Connection;
+use crate::engine::Engine;
+use crate::server::Server;
+use crate::tracking;
+
+pub(crate) use password::Password;
+pub(crate) use script::Busy;
+pub(crate) use settings::Settings;
+pub(crate) use slowlog::Slowlog;
+pub(crate) use transaction::Transaction;
+
+/// Many clients send commands behind a `SELECT` without waiting for its answer. If it is refused, so are they: they must
+/// not be executed in another database. After this long, the connection is closed, too: it may be back in a pool.
+const TOGETHER: Duration = Duration::from_secs(1);
+
+/// A command has either written its reply, or is refused.
+type Done = Result<(), Refusal>;
+
+fn error(text: impl std::fmt::Display) -> Refusal {
+    Refusal::Error(format!("{text}"))
+}
+
+fn is(word: &[u8], name: &str) -> bool {
+    word.eq_ignore_ascii_case(name.as_bytes())
+}
+
+/// The turn of a connection.
+pub(crate) struct Turn<'a> {
+    pub(crate) server: &'a mut Server,
+    pub(crate) connection: &'a mut Connection,
+    pub(crate) place: usize,
+    /// The time stands still during a turn, so no key expires within a transaction or a script.
+    pub(crate) now: Millis,
+    /// What its replies so far wait for.
+    pub(crate) wait: Option<Wait>,
+    unit: Option<Unit>,
+}
+
+/// A transaction or a script that is being executed.
+#[derive(Clone, Copy)]
+struct Unit {
+    /// The slot of all its keys, in a cluster.
+    slot: Option<u16>,
+    /// Whether it may use more memory. That is decided once, so that it is not refused half-way.
+    has_room: Option<bool>,
+}
+
+impl<'a> Turn<'a> {
+    pub(crate) fn new(
+        server: &'a mut Server,
+        connection: &'a mut Connection,
+        place: usize,
+        now: Millis,
+    ) -> Turn<'a> {
+        Turn { server, connection, place, now, wait: None, unit: None }
+    }
+
+    /// Answers a request of the client. Returns false if it has to be tried again later, which it only does if it `may_wait`.
+    pub(crate) fn request(&mut self, words: &[&[u8]], may_wait: bool) -> bool {
+        let Some(name) = words.first() else { return true };
+        let done = match self.admit(words) {
+            Ok(spec) if self.connection.transaction.is_open() && !spec.has(table::AT_ONCE) => {
+                self.enqueue(spec, words)
+            }
+            Ok(spec) => self.execute_and_time(spec, words),
+            Err(refusal) => Err(self.spoil_transaction(name, refusal)),
+        };
+        match done {
+            Ok(()) => {}
+            Err(Refusal::Later) if may_wait => return false,
+            Err(Refusal::Later) => {
+                let refusal =
+                    self.spoil_transaction(name, error("CLUSTERDOWN No node could take over this slot"));
+                self.refuse(&refusal);
+            }
+            Err(refusal) => self.refuse(&refusal),
+        }
+        self.server.counts.commands += 1;
+        true
+    }
+
+    /// The command of a request, if this client may send it now.
+    fn admit(&mut self, words: &[&[u8]]) -> Result<&'static Spec, Refusal> {
+        let spec = table::find(words).map_err(error)?;
+        if self.connection.needs_password && !spec.has(table::NO_AUTH) {
+            return Err(error("NOAUTH Authentication required."));
+        }
+        if self.server.busy_script.is_some() && !script::is_allowed_meanwhile(spec, words) {
+            return Err(error("BUSY Redis is busy running a script. You can only call SCRIPT KILL."));
+        }
+        tracking::forbidden(self.connection, spec, words).map_or(Ok(spec), |why| Err(Refusal::Error(why)))
+    }
+
+    fn execute_and_time(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Done {
+        let began = self.server.settings.may_be_slow(spec).then(Instant::now);
+        let done = self.execute(spec, words);
+        if done != Err(Refusal::Later) {
+            if let Some(began) = began {
+                self.log_if_slow(spec, words, began.elapsed());
+            }
+            if self.server.tracking.is_on() && !matches!(spec.runner, Runner::Server) && spec.name != "multi"
+            {
+                self.server.tracking.ends_exception(self.connection.number);
+            }
+        }
+        done
+    }
+
+    /// Executes a command of the client, of its transaction, or of its script.
+    fn execute(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Done {
+        if let Some(since) = self.connection.refused_select
+            && (spec.has(table::READS) || spec.writes() || spec.has(table::COUNTED_KEYS))
+        {
+            if since.elapsed() > TOGETHER {
+                self.connection.quit();
+            }
+            return Err(error("ERR not executed, since SELECT was refused"));
+        }
+        match spec.runner {
+            Runner::Store(_) if self.connection.only_listens() && self.unit.is_none() => {
+                self.session_command(spec, words)
+            }
+            Runner::Store(_) => self.store_command(spec, words),
+            Runner::Transaction => self.transaction_command(spec, words),
+            Runner::Script => self.script_command(spec, words),
+            Runner::Server => self.session_command(spec, words),
+        }
+    }
+
+    /// Executes a command of a transaction or a script, and writes its reply in any case.
+    fn execute_within(&mut self, spec: &'static Spec, words: &[&[u8]]) {
+        let mut execute = || {
+            if let (Some(unit), Engine::Cluster(_)) = (&mut self.unit, &self.server.engine) {
+                unit.slot = common_slot(unit.slot, spec.keys(words))?;
+                if spec.writes() && spec.keys(words).next().is_none() {
+                    return Err(error(
+                        "ERR in a cluster, a transaction or a script can change only one slot",
+                    ));
+                }
+            }
+            self.execute(spec, words)
+        };
+        if let Err(refusal) = execute() {
+            self.refuse(&refusal);
+        }
+    }
+
+    fn store_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
+        let Turn { server, connection, .. } = self;
+        let (client, is_tracking) = (connection.number, server.tracking.is_on());
+        let context = &mut Context {
+            now: self.now,
+            database: connection.database,
+            out: Counted {
+                out: &mut connection.replies,
+                speaks_resp3: connection.speaks_resp3,
+                counts: &mut server.counts,
+            },
+            watches: &mut server.watches,
+            packing: server.settings.packing(),
+            has_room: self.unit.and_then(|unit| unit.has_room),
+        };
+        let changes = match &mut server.engine {
+            Engine::Alone(store) => {
+                let mut effects = is_tracking.then(Vec::new);
+                store.call(spec, words, context, effects.as_mut());
+                effects.map(|effects| Changes::of(&effects))
+            }
+            Engine::Cluster(cluster) if cluster.is_starting() => return Err(Refusal::Later),
+            Engine::Cluster(cluster) => {
+                cluster.node.watch(is_tracking);
+                let wait = cluster.node.call(spec, words, context)?;
+                if let Some(wait) = wait.as_ref().filter(|_| cluster.is_async()) {
+                    connection.asked.add(wait);
+                }
+                Wait::add(&mut self.wait, wait);
+                is_tracking.then(|| cluster.node.take_changes())
+            }
+        };
+        if let Some(changes) = changes {
+            server.tracking.changed_all(&changes, Some(client));
+            if spec.has(table::READS) {
+                server.tracking.reads(client, spec.keys(words));
+            }
+        }
+        Ok(())
+    }
+
+    /// A unit for these keys, if this process can execute all of it now.
+    fn unit_for<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>, writes: bool) -> Result<Unit, Refusal> {
+        match &mut self.server.engine {
+            Engine::Alone(store) => {
+                let mut changes = Changes::default();
+                let has_room = Some(store.make_room(self.now, &mut changes));
+                self.server.tracking.changed_all(&changes, None);
+                Ok(Unit { slot: None, has_room })
+            }
+            Engine::Cluster(cluster) if cluster.is_starting() => Err(Refusal::Later),
+            Engine::Cluster(cluster) => {
+                let slot = common_slot(None, keys)?;
+                slot.map_or(Ok(()), |slot| cluster.node.admit(slot, writes))?;
+                Ok(Unit { slot, has_room: slot.map(|slot| cluster.node.has_room(slot)) })
+            }
+        }
+    }
+
+    fn refuse(&mut self, refusal: &Refusal) {
+        let (from, out) = (self.connection.replies.len(), &mut self.connection.replies);
+        match refusal {
+            Refusal::Error(text) => reply::error(out, text),
+            Refusal::Later => reply::error(out, "ERR the slot is being handed over"),
+        }
+        if let Engine::Cluster(cluster) = &self.server.engine {
+            cluster.redirect(out, from);
+        }
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "it is the last step of a command")]
+    fn status(&mut self, text: &str) -> Done {
+        reply::status(&mut self.connection.replies, text);
+        Ok(())
+    }
+}

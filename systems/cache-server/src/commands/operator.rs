@@ -1,0 +1,63 @@
+//! `CLUSTER` and `CACHE`: commands about the cluster.
+
+use cache::command::Request;
+use cache::map::Proposal;
+use cache::replication::Refusal;
+use cache::{Command, reply};
+
+use super::{Done, Turn, error};
+use crate::cluster::Cluster;
+use crate::connection::Blocked;
+use crate::preview;
+use crate::topology::topology;
+
+impl Turn<'_> {
+    pub(super) fn cluster_command(&mut self, command: Command) -> Done {
+        let cluster = self
+            .server
+            .engine
+            .cluster()
+            .ok_or_else(|| error("ERR This instance has cluster support disabled"))?;
+        let (asker, connection) = ((self.place, self.connection.number), &mut *self.connection);
+        // The Raft thread answers these.
+        let wait = |is_asked: bool| {
+            if is_asked { Ok(Some(Blocked::Status)) } else { Err(error("CLUSTERDOWN too many requests")) }
+        };
+        match command {
+            Command::Cluster(_) if cluster.is_starting() => return Err(Refusal::Later),
+            Command::Cluster(asked) => connection.sink(|out| topology(&asked, cluster, out)),
+            Command::Preview(asked) => reply::text(
+                &mut connection.replies,
+                preview::describe(cluster.node.map(), &asked).map_err(error)?.as_bytes(),
+            ),
+            Command::Digest => digest(cluster, &mut connection.replies),
+            Command::Request(Request::TakeOver) => {
+                cluster.take_over();
+                reply::status(&mut connection.replies, "OK");
+            }
+            Command::Request(Request::PauseMoves(is_paused)) => {
+                connection.blocked = wait(cluster.ask_for(asker, Proposal::Pause(is_paused)))?;
+            }
+            Command::Request(Request::Forget(id)) => {
+                connection.blocked = wait(cluster.ask_to_forget(asker, &id))?;
+            }
+            Command::Status => connection.blocked = wait(cluster.ask_status(asker))?,
+            _ => return Err(error(cache::command::Refused::Syntax)),
+        }
+        Ok(())
+    }
+}
+
+/// Writes, for each shard of which this process has an in-sync copy, the number of its last record and the digest of its
+/// content. A copy that is on its way to another node is behind for as long as that takes.
+fn digest(cluster: &Cluster, out: &mut Vec<u8>) {
+    let shards = 0..cluster.node.map().shards.len();
+    let held: Vec<String> = shards
+        .filter_map(|shard| {
+            let is_member = cluster.node.map().shards[shard].members.contains(&cluster.node.id());
+            let (seq, digest) = cluster.node.digest(shard).filter(|_| is_member)?;
+            Some(format!("{shard} {seq} {digest:016x}"))
+        })
+        .collect();
+    reply::texts(out, &held);
+}

@@ -1,0 +1,225 @@
+//! `EVAL`, its relatives, and `SCRIPT`.
+//!
+//! A script runs on the thread of the server, and only on the primary: its commands have effects as any others. If it
+//! takes long, the other clients are answered meanwhile, but only with `BUSY`, unless they kill it.
+
+use std::mem;
+use std::time::{Duration, Instant};
+
+use cache::command::table::{self, Spec};
+use cache::command::{Refused, number, shown};
+use cache::reply;
+use cache::store::FULL;
+use cache_scripts::{Host, Script, Scripts};
+
+use super::{Done, Turn, Unit, error, is};
+use crate::engine::Engine;
+
+/// How often the other clients are answered while a script is busy.
+const ANSWER_EVERY: Duration = Duration::from_millis(10);
+
+/// What other clients know of a script that takes long.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Busy {
+    Reading,
+    /// To kill it would leave half of its changes.
+    HasWritten,
+    Killed,
+}
+
+/// Whether another client's command is executed while a script is busy. It must not touch any key.
+pub(super) fn is_allowed_meanwhile(spec: &Spec, words: &[&[u8]]) -> bool {
+    spec.has(table::NO_AUTH)
+        || matches!(spec.name, "multi" | "discard" | "unwatch")
+        || spec.name == "script" && is(words[1], "kill")
+}
+
+impl Turn<'_> {
+    pub(super) fn script_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
+        if spec.name == "script" && is(words[1], "kill") {
+            return self.kill_script();
+        }
+        // The server lends itself to the script, so it cannot keep the interpreter meanwhile.
+        let mut scripts =
+            self.server.scripts.take().unwrap_or_else(|| Box::new(Scripts::new(rand::random())));
+        let done = if spec.name == "script" {
+            self.manage(&mut scripts, words)
+        } else {
+            self.eval(&mut scripts, spec, words)
+        };
+        self.server.scripts = Some(scripts);
+        done
+    }
+
+    fn kill_script(&mut self) -> Done {
+        match &mut self.server.busy_script {
+            None => return Err(error("NOTBUSY No scripts in execution right now.")),
+            Some(Busy::HasWritten) => {
+                return Err(error("UNKILLABLE The script has written, and ends at its script-time-limit."));
+            }
+            Some(busy) => *busy = Busy::Killed,
+        }
+        self.status("OK")
+    }
+
+    fn manage(&mut self, scripts: &mut Scripts, words: &[&[u8]]) -> Done {
+        let out = &mut self.connection.replies;
+        match (&*shown(words[1]).to_ascii_lowercase(), &words[2..]) {
+            ("load", [text]) => reply::text(out, scripts.load(text, true).map_err(error)?.sha.as_bytes()),
+            ("exists", shas @ [_, ..]) => {
+                reply::list(out, shas.len());
+                for sha in shas {
+                    reply::integer(out, scripts.get(sha).is_some().into());
+                }
+            }
+            ("flush", how @ ([] | [_])) if how.iter().all(|how| is(how, "sync") || is(how, "async")) => {
+                *scripts = Scripts::new(rand::random());
+                reply::status(out, "OK");
+            }
+            ("flush", _) => return Err(error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
+            ("help", []) => table::help(b"script").into_iter().for_each(|help| help.write(out)),
+            (name @ ("load" | "exists"), _) => return Err(error(Refused::Count(format!("script|{name}")))),
+            _ => return Err(error(Refused::Subcommand(shown(words[1]), "SCRIPT"))),
+        }
+        Ok(())
+    }
+
+    fn eval(&mut self, scripts: &mut Scripts, spec: &Spec, words: &[&[u8]]) -> Done {
+        let count = usize::try_from(number(words[2]).map_err(error)?)
+            .map_err(|_| error("ERR Number of keys can't be negative"))?;
+        let split = words[3..].split_at_checked(count);
+        let (keys, arguments) =
+            split.ok_or_else(|| error("ERR Number of keys can't be greater than number of args"))?;
+        let outer = self.unit;
+        let mut unit =
+            outer.map_or_else(|| self.unit_for(keys.iter().copied(), !spec.has(table::READS)), Ok)?;
+        let script = if spec.name.starts_with("evalsha") {
+            scripts.get(words[1]).ok_or_else(|| error("NOSCRIPT No matching script. Please use EVAL."))?
+        } else {
+            scripts.load(words[1], false).map_err(error)?
+        };
+        let may_write = self.apply_flags(spec, &script, &mut unit)?;
+
+        let run = |turn: &mut Turn<'_>| {
+            let (mut out, speaks_resp3) =
+                (mem::take(&mut turn.connection.replies), turn.connection.speaks_resp3);
+            let selected = (turn.connection.database, turn.connection.refused_select);
+            let mut host = Running {
+                turn,
+                may_write,
+                busy: Busy::Reading,
+                began: Instant::now(),
+                answered: Duration::ZERO,
+            };
+            scripts.run(&script, [keys, arguments], &mut host, speaks_resp3, &mut out);
+            (turn.connection.replies, turn.connection.speaks_resp3) = (out, speaks_resp3);
+            (turn.connection.database, turn.connection.refused_select) = selected;
+        };
+        self.unit = Some(unit);
+        self.run_once(unit, run);
+        self.unit = outer.zip(self.unit).map(|(outer, own)| Unit { slot: own.slot, ..outer });
+        Ok(())
+    }
+
+    /// Returns whether the script may write.
+    fn apply_flags(
+        &self,
+        spec: &Spec,
+        script: &Script,
+        unit: &mut Unit,
+    ) -> Result<bool, cache::replication::Refusal> {
+        let Some(flags) = script.flags else { return Ok(!spec.has(table::READS)) };
+        if flags.refuses_clusters && matches!(self.server.engine, Engine::Cluster(_)) {
+            return Err(error("ERR Can not run script on cluster, 'no-cluster' flag is set."));
+        }
+        if !flags.never_writes && spec.has(table::READS) {
+            return Err(error("ERR Can not execute a script with write flag using *_ro command."));
+        }
+        if flags.ignores_memory_limit {
+            unit.has_room = Some(true);
+        }
+        if !flags.never_writes && unit.has_room == Some(false) {
+            Err(error(FULL))
+        } else {
+            Ok(!flags.never_writes)
+        }
+    }
+
+    /// With the bug `repeat-script`, the replicas get the effects of a second run, on a copy of the shard.
+    fn run_once(&mut self, unit: Unit, run: impl Fn(&mut Turn<'_>)) {
+        let before =
+            unit.slot.and_then(|slot| Some((slot, self.server.engine.cluster()?.node.before_script(slot)?)));
+        run(self);
+        let Some((slot, mut copy)) = before else { return };
+        let mut exchange = |turn: &mut Turn<'_>| {
+            turn.server.engine.cluster().map(|cluster| cluster.node.exchange(slot, &mut copy))
+        };
+        let end = self.connection.replies.len();
+        exchange(self);
+        run(self);
+        exchange(self);
+        self.connection.replies.truncate(end);
+    }
+}
+
+/// The server, for a script that runs.
+struct Running<'a, 'b> {
+    turn: &'a mut Turn<'b>,
+    may_write: bool,
+    busy: Busy,
+    began: Instant,
+    /// How long it had run when the other clients were last answered.
+    answered: Duration,
+}
+
+impl Host for Running<'_, '_> {
+    fn call(&mut self, words: &[&[u8]], speaks_resp3: bool, out: &mut Vec<u8>) {
+        let spec = match table::find(words) {
+            Ok(spec) if spec.has(table::NO_SCRIPT) => {
+                return reply::error(out, "ERR This Redis command is not allowed from script");
+            }
+            Ok(spec) if spec.writes() && !self.may_write => {
+                return reply::error(out, "ERR Write commands are not allowed from read-only scripts.");
+            }
+            Ok(spec) => spec,
+            Err(Refused::Count(_)) => {
+                return reply::error(out, "ERR Wrong number of args calling Redis command from script");
+            }
+            Err(Refused::Unknown { .. }) => {
+                return reply::error(out, "ERR Unknown Redis command called from script");
+            }
+            Err(other) => return reply::error(out, &other.to_string()),
+        };
+        let turn = &mut *self.turn;
+        turn.server.counts.commands += 1;
+        turn.connection.speaks_resp3 = speaks_resp3;
+        mem::swap(&mut turn.connection.replies, out);
+        turn.execute_within(spec, words);
+        mem::swap(&mut turn.connection.replies, out);
+        if spec.writes() && !out.starts_with(b"-") {
+            self.busy = Busy::HasWritten;
+            turn.unit = turn.unit.map(|unit| Unit { has_room: Some(true), ..unit });
+        }
+    }
+
+    fn may_go_on(&mut self) -> Result<(), &'static str> {
+        let (lasted, server) = (self.began.elapsed(), &mut *self.turn.server);
+        let is_over = |limit: i64| limit > 0 && lasted >= Duration::from_millis(limit.unsigned_abs());
+        if is_over(server.settings.script_time_limit) {
+            return Err("ERR Script ended at the script-time-limit; its writes so far stay.");
+        }
+        if is_over(server.settings.busy_reply_threshold) && lasted >= self.answered + ANSWER_EVERY {
+            server.busy_script = Some(self.busy);
+            server.serve_others(self.turn.now);
+            self.answered = self.began.elapsed();
+            if server.busy_script.take() == Some(Busy::Killed) {
+                return Err("ERR Script killed by user with SCRIPT KILL...");
+            }
+        }
+        Ok(())
+    }
+
+    fn log(&mut self, line: &str) {
+        tracing::info!(?line, "a script logs");
+    }
+}

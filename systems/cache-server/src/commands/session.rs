@@ -1,0 +1,153 @@
+//! Commands about the connection and the server.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use cache::Command;
+use cache::command::table::{self, Spec};
+use cache::command::{Client, Hello, number};
+use cache::reply::{self, Counts};
+
+use super::info::{REDIS, commands, info, mode};
+use super::{Done, Turn, error, is};
+use crate::connection::Connection;
+use crate::engine::Engine;
+use crate::replicas::Waiting;
+use crate::server::Server;
+use crate::tracking;
+
+impl Turn<'_> {
+    pub(super) fn session_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
+        let has = |place: usize, name| words.get(place).is_some_and(|word| is(word, name));
+        match spec.name {
+            "auth" => return self.log_in(&words[1..]).and_then(|()| self.status("OK")),
+            "select" => return self.select(words[1]),
+            "slowlog" if !has(1, "help") => return self.slowlog(words),
+            "command" if has(1, "getkeys") && words.len() > 2 => return self.keys_of(&words[2..]),
+            "config" if has(1, "set") => return self.config_set(&words[2..]),
+            "config" if has(1, "resetstat") => {
+                self.server.counts = Counts::default();
+                return self.status("OK");
+            }
+            // It is refused, and the client would take each reply for that of another command.
+            "client" if has(1, "reply") && !has(2, "on") => self.connection.quit(),
+            _ => {}
+        }
+        let owned: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
+        let command = Command::parse(&owned, self.now).map_err(error)?;
+        if let Command::Hello(_) = command {
+            self.log_in_by_hello(words.get(2..).unwrap_or_default())?;
+        }
+        self.answer(command)
+    }
+
+    fn select(&mut self, database: &[u8]) -> Done {
+        self.connection.refused_select = Some(Instant::now());
+        self.connection.database =
+            match (usize::try_from(number(database).map_err(error)?), &self.server.engine) {
+                (Ok(database), engine) if database < engine.databases() => database,
+                (_, Engine::Alone(_)) => return Err(error("ERR DB index is out of range")),
+                (_, Engine::Cluster(_)) => return Err(error("ERR SELECT is not allowed in cluster mode")),
+            };
+        self.connection.refused_select = None;
+        self.status("OK")
+    }
+
+    fn keys_of(&mut self, words: &[&[u8]]) -> Done {
+        let spec = table::find(words).map_err(|_| error("ERR Invalid command specified"))?;
+        let keys: Vec<&[u8]> = spec.keys(words).collect();
+        if keys.is_empty() && !spec.has(table::COUNTED_KEYS) {
+            return Err(error("ERR The command has no key arguments"));
+        }
+        reply::texts(&mut self.connection.replies, &keys);
+        Ok(())
+    }
+
+    fn answer(&mut self, command: Command) -> Done {
+        let (server, connection) = (&mut *self.server, &mut *self.connection);
+        let out = &mut connection.replies;
+        match command {
+            Command::Hello(hello) => greet(connection, hello, server),
+            Command::Reset => {
+                (connection.speaks_resp3, connection.is_subscribed, connection.name) =
+                    (false, false, Bytes::new());
+                (connection.database, connection.refused_select) = (0, None);
+                connection.needs_password = server.password.is_some();
+                server.tracking.remove(connection.number);
+                self.end_transaction();
+                return self.status("RESET");
+            }
+            Command::Client(Client::Id) => reply::integer(out, connection.number.cast_signed()),
+            Command::Client(Client::SetName(name)) => {
+                connection.name = name;
+                reply::status(out, "OK");
+            }
+            Command::Client(Client::GetName) if connection.name.is_empty() => {
+                connection.sink(|out| out.nil());
+            }
+            Command::Client(Client::GetName) => reply::text(out, &connection.name),
+            Command::Client(Client::SetInfo) | Command::Nothing => reply::status(out, "OK"),
+            Command::Client(asked) => {
+                tracking::answer(connection, asked, &mut server.tracking, &server.places);
+            }
+            Command::Subscribe { is_on, channels } => tracking::subscribe(connection, is_on, &channels),
+            Command::Ping(text) => reply::texts(out, &["pong".into(), text.unwrap_or_default()]),
+            Command::Quit => {
+                reply::status(out, "OK");
+                connection.quit();
+            }
+            Command::Info => reply::text(out, info(server, &[]).as_bytes()),
+            Command::InfoAbout(sections) => reply::text(out, info(server, &sections).as_bytes()),
+            Command::Config(patterns) => self.config_get(&patterns),
+            Command::Command => connection.sink(|out| commands(table::TABLE.iter().map(Some), out)),
+            Command::CommandCount => reply::integer(out, table::TABLE.len().try_into().unwrap_or(0)),
+            Command::CommandInfo(names) => {
+                connection.sink(|out| commands(names.iter().map(|name| table::named(name)), out));
+            }
+            Command::Help(help) => help.write(out),
+            Command::WaitFor { replicas, timeout } => match server.engine.cluster() {
+                Some(cluster) if cluster.is_async() => {
+                    // A transaction cannot wait.
+                    let replicas = if self.unit.is_some() { 0 } else { replicas };
+                    Waiting::new(replicas, timeout, cluster.now()).answer(connection, cluster);
+                }
+                cluster => reply::integer(
+                    out,
+                    cluster.map_or(0, |cluster| cluster.node.replicas().try_into().unwrap_or(0)),
+                ),
+            },
+            other => return self.cluster_command(other),
+        }
+        Ok(())
+    }
+}
+
+fn greet(connection: &mut Connection, hello: Hello, server: &Server) {
+    if let Some(version) = hello.version {
+        connection.speaks_resp3 = version == 3;
+    }
+    if let Some(name) = hello.name {
+        connection.name = name;
+    }
+    let number = i64::try_from(connection.number).unwrap_or(i64::MAX);
+    let version = if connection.speaks_resp3 { 3 } else { 2 };
+    let mode = mode(server);
+    connection.sink(|out| {
+        out.map(7);
+        let out = out.bytes();
+        for (name, value) in [("server", "redis"), ("version", REDIS)] {
+            reply::text(out, name.as_bytes());
+            reply::text(out, value.as_bytes());
+        }
+        for (name, value) in [("proto", version), ("id", number)] {
+            reply::text(out, name.as_bytes());
+            reply::integer(out, value);
+        }
+        for (name, value) in [("mode", mode), ("role", "master")] {
+            reply::text(out, name.as_bytes());
+            reply::text(out, value.as_bytes());
+        }
+        reply::text(out, b"modules");
+        reply::list(out, 0);
+    });
+}

@@ -1,0 +1,129 @@
+//! `CONFIG GET` and `CONFIG SET`. Settings have the names of Redis, and concern one process until it ends.
+
+use bytes::Bytes;
+use cache::command::table::{self, Spec};
+use cache::command::{Refused, integer, shown};
+use cache::store::{Limit, Packing};
+use cache::{pattern, reply};
+
+use super::{Done, Turn, error};
+
+/// The settings that are numbers. Times are in milliseconds, and 0 is no limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settings {
+    pub(super) busy_reply_threshold: i64,
+    pub(super) script_time_limit: i64,
+    /// In microseconds; with -1, no command is slow.
+    pub(super) slower_than: i64,
+    pub(super) slowlog_length: i64,
+    packed_fields: i64,
+    packed_length: i64,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            busy_reply_threshold: 5000,
+            script_time_limit: 10_000,
+            slower_than: 10_000,
+            slowlog_length: 128,
+            packed_fields: 128,
+            packed_length: 64,
+        }
+    }
+}
+
+impl Settings {
+    /// Each with its names and its least value.
+    fn all(&mut self) -> [(&'static [&'static str], i64, &mut i64); 6] {
+        [
+            (&["busy-reply-threshold", "lua-time-limit"], 0, &mut self.busy_reply_threshold),
+            (&["script-time-limit"], 0, &mut self.script_time_limit),
+            (&["slowlog-log-slower-than"], -1, &mut self.slower_than),
+            (&["slowlog-max-len"], 0, &mut self.slowlog_length),
+            (&["hash-max-listpack-entries", "hash-max-ziplist-entries"], 0, &mut self.packed_fields),
+            (&["hash-max-listpack-value", "hash-max-ziplist-value"], 0, &mut self.packed_length),
+        ]
+    }
+
+    pub(super) fn packing(&self) -> Packing {
+        Packing {
+            fields: self.packed_fields.try_into().unwrap_or(0),
+            length: self.packed_length.try_into().unwrap_or(0),
+        }
+    }
+
+    /// To read the clock twice takes as long as a fast command. So these are only timed for a limit below a millisecond.
+    pub(super) fn may_be_slow(&self, spec: &Spec) -> bool {
+        self.slower_than >= 0 && (self.slower_than < 1000 || !spec.has(table::FAST))
+    }
+}
+
+impl Turn<'_> {
+    /// What clients ask for, and cannot change.
+    fn fixed(&self) -> [(&'static str, String); 3] {
+        [
+            ("appendonly", "no".to_owned()),
+            ("databases", self.server.engine.databases().to_string()),
+            ("save", String::new()),
+        ]
+    }
+
+    pub(super) fn config_get(&mut self, patterns: &[Bytes]) {
+        let Limit { bytes, policy } = self.server.engine.limit();
+        let mut all = self.fixed().to_vec();
+        all.extend([("maxmemory", bytes.to_string()), ("maxmemory-policy", policy.to_string())]);
+        for (names, _, value) in self.server.settings.all() {
+            all.extend(names.iter().map(|name| (*name, value.to_string())));
+        }
+        all.retain(|(name, _)| {
+            patterns.iter().any(|pattern| pattern::matches(&pattern.to_ascii_lowercase(), name.as_bytes()))
+        });
+        self.connection.sink(|out| out.map(all.len()));
+        for text in all.iter().flat_map(|(name, value)| [*name, value]) {
+            reply::text(&mut self.connection.replies, text.as_bytes());
+        }
+    }
+
+    /// Changes all these settings, or none.
+    pub(super) fn config_set(&mut self, arguments: &[&[u8]]) -> Done {
+        let (pairs @ [_, ..], []) = arguments.as_chunks() else {
+            return Err(error(Refused::Count("config|set".to_owned())));
+        };
+        let (mut settings, mut limit) = (self.server.settings, self.server.engine.limit());
+        for pair in pairs {
+            let [name, value] = pair.map(|word| shown(word).to_ascii_lowercase());
+            let failed = |why: &dyn ToString| {
+                error(format_args!(
+                    "ERR CONFIG SET failed (possibly related to argument '{name}') - {}",
+                    why.to_string()
+                ))
+            };
+            if name == "maxmemory" {
+                limit.bytes =
+                    node::size(&value).map_err(|why| failed(&why))?.try_into().unwrap_or(usize::MAX);
+            } else if name == "maxmemory-policy" {
+                limit.policy = value.parse().map_err(|why| failed(&why))?;
+            } else if let Some((_, least, setting)) =
+                settings.all().into_iter().find(|(names, ..)| names.contains(&&*name))
+            {
+                let number = integer(value.as_bytes()).filter(|number| *number >= least);
+                *setting =
+                    number.ok_or_else(|| failed(&format!("expected an integer of at least {least}")))?;
+            } else {
+                match self.fixed().into_iter().find(|(known, _)| *known == name) {
+                    Some((_, fixed)) if fixed == value => {}
+                    Some(_) => return Err(failed(&"can't set immutable config")),
+                    None => {
+                        return Err(error(format_args!(
+                            "ERR Unknown option or number of arguments for CONFIG SET - '{name}'"
+                        )));
+                    }
+                }
+            }
+        }
+        self.server.settings = settings;
+        self.server.limit(limit);
+        self.status("OK")
+    }
+}

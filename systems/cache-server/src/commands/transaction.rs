@@ -1,0 +1,195 @@
+//! `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`.
+//!
+//! Only the primary of a key sees all changes to it. So a watch holds for one primary term, and `EXEC` reads the watched
+//! keys once more: its reply then waits for their shards, which shows that this process still led them.
+
+use std::mem;
+
+use cache::command::table::{self, Spec};
+use cache::replication::Refusal;
+use cache::reply;
+use cache::store::FULL;
+use cache::tracking::ClientId;
+use cache::watches::Watches;
+use raft::Index;
+
+use super::{Done, Turn, error, is};
+use crate::engine::Engine;
+
+/// What a queued word or a watched key takes beside its bytes.
+const OVERHEAD: usize = 64;
+
+/// A command with its words.
+type Queued = (&'static Spec, Vec<Vec<u8>>);
+
+/// The watched keys of a connection, and the commands since its `MULTI`.
+#[derive(Debug, Default)]
+pub(crate) struct Transaction {
+    queue: Option<Vec<Queued>>,
+    /// Whether a command was refused since `MULTI`.
+    is_spoiled: bool,
+    watched: Vec<Watched>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Watched {
+    database: usize,
+    key: Vec<u8>,
+    existed: bool,
+    /// The primary term of its shard, in a cluster.
+    term: Option<Index>,
+}
+
+impl Transaction {
+    pub(crate) fn is_open(&self) -> bool {
+        self.queue.is_some()
+    }
+
+    /// Forgets the commands and the watches. Returns whether a command has changed a watched key.
+    pub(crate) fn end(&mut self, client: ClientId, watches: &mut Watches) -> bool {
+        watches
+            .remove(client, mem::take(self).watched.iter().map(|watched| (watched.database, &*watched.key)))
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn transaction_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
+        match (spec.name, self.connection.transaction.is_open()) {
+            ("multi", false) => self.connection.transaction.queue = Some(Vec::new()),
+            ("multi", true) => return Err(error("ERR MULTI calls can not be nested")),
+            ("watch", false) => self.watch(&words[1..])?,
+            ("watch", true) => return Err(error("ERR WATCH inside MULTI is not allowed")),
+            ("exec", true) => return self.exec(),
+            (name @ ("exec" | "discard"), false) => {
+                return Err(error(format_args!("ERR {} without MULTI", name.to_uppercase())));
+            }
+            _ => _ = self.end_transaction(),
+        }
+        self.status("OK")
+    }
+
+    pub(super) fn end_transaction(&mut self) -> bool {
+        self.connection.transaction.end(self.connection.number, &mut self.server.watches)
+    }
+
+    /// A request with this name is refused before it is queued, so its transaction must not be executed.
+    pub(super) fn spoil_transaction(&mut self, name: &[u8], refusal: Refusal) -> Refusal {
+        self.connection.transaction.is_spoiled = self.connection.transaction.is_open();
+        match refusal {
+            Refusal::Error(why) if is(name, "exec") => {
+                self.end_transaction();
+                error(format_args!(
+                    "EXECABORT Transaction discarded because of: {}",
+                    why.trim_start_matches("ERR ")
+                ))
+            }
+            other => other,
+        }
+    }
+
+    pub(super) fn enqueue(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Done {
+        let admitted = match self.unit_for(spec.keys(words), spec.writes()) {
+            _ if spec.has(table::NO_MULTI) => Err(error("ERR Command not allowed inside a transaction")),
+            Ok(unit) if unit.has_room == Some(false) && spec.has(table::GROWS) => Err(error(FULL)),
+            Ok(_) | Err(Refusal::Later) => self.reserve(words),
+            Err(refusal) => Err(refusal),
+        };
+        admitted.map_err(|refusal| self.spoil_transaction(words[0], refusal))?;
+        self.connection
+            .transaction
+            .queue
+            .get_or_insert_default()
+            .push((spec, words.iter().map(|word| word.to_vec()).collect()));
+        self.status("QUEUED")
+    }
+
+    /// A transaction may be as long as one request.
+    fn reserve(&mut self, words: &[&[u8]]) -> Done {
+        let (most, bytes) = (2 * self.server.engine.longest(), &mut self.connection.transaction.bytes);
+        let after = *bytes + words.iter().map(|word| word.len() + OVERHEAD).sum::<usize>();
+        if after > most {
+            return Err(error(format_args!(
+                "ERR a transaction and its watched keys have {} MiB at most",
+                most >> 20
+            )));
+        }
+        *bytes = after;
+        Ok(())
+    }
+
+    fn watch(&mut self, keys: &[&[u8]]) -> Done {
+        self.unit_for(keys.iter().copied(), false)?;
+        let database = self.connection.database;
+        for key in keys {
+            self.reserve(&[key])?;
+            let (existed, term) = (self.exists(database, key)?, self.term(key));
+            if self.server.watches.add(self.connection.number, database, key) {
+                self.connection.transaction.watched.push(Watched {
+                    database,
+                    key: key.to_vec(),
+                    existed,
+                    term,
+                });
+            } else {
+                self.connection.transaction.bytes -= key.len() + OVERHEAD;
+            }
+        }
+        Ok(())
+    }
+
+    fn term(&self, key: &[u8]) -> Option<Index> {
+        let Engine::Cluster(cluster) = &self.server.engine else { return None };
+        cluster.node.term(cluster.node.shard_of(key))
+    }
+
+    fn exists(&mut self, database: usize, key: &[u8]) -> Result<bool, Refusal> {
+        let (from, selected) =
+            (self.connection.replies.len(), mem::replace(&mut self.connection.database, database));
+        let done = self.store_command(table::PEEK, &[b"exists", key]);
+        self.connection.database = selected;
+        done.map(|()| reply::header(self.connection.replies.drain(from..).as_slice()).0 == 1)
+    }
+
+    fn exec(&mut self) -> Done {
+        let mut transaction = mem::take(&mut self.connection.transaction);
+        let queue = transaction.queue.take().unwrap_or_default();
+        let commands: Vec<(&Spec, Vec<&[u8]>)> =
+            queue.iter().map(|(spec, words)| (*spec, words.iter().map(Vec::as_slice).collect())).collect();
+        let any = |flag| commands.iter().any(|(spec, _)| spec.has(flag));
+        // The changes of two shards are not lost together, so the watched keys must be in the same one.
+        let watched = transaction.watched.iter().map(|watched| &*watched.key);
+        let keys = commands.iter().flat_map(|(spec, words)| spec.keys(words)).chain(watched);
+        let unit = match self.unit_for(keys, any(table::WRITES) || any(table::COUNTED_KEYS)) {
+            _ if transaction.is_spoiled => {
+                Err(error("EXECABORT Transaction discarded because of previous errors."))
+            }
+            Ok(unit) if unit.has_room == Some(false) && any(table::GROWS) => {
+                Err(self.spoil_transaction(b"exec", error(FULL)))
+            }
+            Err(Refusal::Later) => {
+                self.connection.transaction = Transaction { queue: Some(queue), ..transaction };
+                return Err(Refusal::Later);
+            }
+            other => other,
+        };
+        self.unit = unit.as_ref().ok().copied();
+        let is_intact = transaction.watched.iter().all(|Watched { database, key, existed, term }| {
+            self.term(key) == *term && self.exists(*database, key) == Ok(*existed)
+        });
+        let is_changed = transaction.end(self.connection.number, &mut self.server.watches);
+        unit?;
+        if is_intact && !is_changed {
+            reply::list(&mut self.connection.replies, commands.len());
+            for (spec, words) in &commands {
+                self.execute_within(spec, words);
+            }
+        } else {
+            self.connection
+                .replies
+                .extend(if self.connection.speaks_resp3 { "_\r\n" } else { "*-1\r\n" }.bytes());
+        }
+        self.unit = None;
+        Ok(())
+    }
+}

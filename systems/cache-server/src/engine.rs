@@ -1,0 +1,45 @@
+//! Where the keys of a process are.
+
+use cache::store::{DATABASES, Limit};
+use cache::{Store, request};
+
+use crate::cluster::Cluster;
+
+/// What executes commands about keys.
+#[derive(Debug)]
+pub(crate) enum Engine {
+    /// A process without a cluster.
+    Alone(Box<Store>),
+    /// A process of a cluster.
+    Cluster(Box<Cluster>),
+}
+
+impl Engine {
+    pub(crate) fn cluster(&mut self) -> Option<&mut Cluster> {
+        if let Engine::Cluster(cluster) = self { Some(cluster) } else { None }
+    }
+
+    pub(crate) fn databases(&self) -> usize {
+        if let Engine::Alone(_) = self { DATABASES } else { 1 }
+    }
+
+    /// The longest key or value.
+    pub(crate) fn longest(&self) -> usize {
+        if let Engine::Alone(_) = self { request::LONGEST } else { request::LONGEST_IN_CLUSTER }
+    }
+
+    pub(crate) fn limit(&self) -> Limit {
+        match self {
+            Engine::Alone(store) => store.limit(),
+            Engine::Cluster(cluster) => cluster.node.limit(),
+        }
+    }
+
+    /// As [`cache::store::read_ahead`].
+    pub(crate) fn read_ahead(&self, database: usize, bytes: &[u8]) -> usize {
+        match self {
+            Engine::Alone(store) => store.read_ahead(database, bytes),
+            Engine::Cluster(cluster) => cluster.node.read_ahead(bytes),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The subcommands of commands, for `HELP`.
+
+use crate::reply;
+
+/// The subcommands of a command, each with a description.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Help {
+    /// The name of the command.
+    pub name: &'static str,
+    /// The subcommands.
+    pub subcommands: &'static [[&'static str; 2]],
+}
+
+impl Help {
+    /// Writes the reply to `HELP`.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        reply::list(out, 1 + 2 * self.subcommands.len());
+        reply::status(out, &format!("{} <subcommand>. Subcommands are:", self.name));
+        for [name, what] in self.subcommands {
+            reply::status(out, name);
+            reply::status(out, &format!("    {what}"));
+        }
+    }
+}
+
+const HELP: [Help; 9] = [
+    Help {
+        name: "CACHE",
+        subcommands: &[
+            ["STATUS", "What the nodes have agreed on: leader, processes, smallest set, losses."],
+            ["DIGEST", "The last record and a digest of each shard that this node holds."],
+            ["TAKEOVER", "Serve what only this node still holds, though its other copies may return."],
+            [
+                "PLAN [ADD <weight>[:<zone>]]... [REMOVE <id>]...",
+                "Which data would move if nodes came or left.",
+            ],
+            ["MOVES PAUSE|RESUME", "Let data stay where it is, or move to where it belongs."],
+        ],
+    },
+    Help {
+        name: "CLIENT",
+        subcommands: &[
+            ["ID", "The number of this connection."],
+            ["GETNAME", "Its name."],
+            ["SETNAME <name>", "Give it a name."],
+            ["SETINFO <option> <value>", "Accepted, and not kept."],
+            [
+                "TRACKING ON|OFF [REDIRECT <id>] [BCAST] [PREFIX <prefix>]... [OPTIN] [OPTOUT] [NOLOOP]",
+                "Whether the server says which keys change that this client has read.",
+            ],
+            ["CACHING YES|NO", "An exception from OPTIN or OPTOUT for the next command."],
+            ["GETREDIR", "The connection to which TRACKING redirects."],
+            ["TRACKINGINFO", "The options of TRACKING."],
+        ],
+    },
+    Help {
+        name: "CLUSTER",
+        subcommands: &[
+            ["SLOTS", "Which node serves which slots."],
+            ["SHARDS", "The same, by node."],
+            ["NODES", "The same, as text."],
+            ["INFO", "Whether all slots are served."],
+            ["MYID", "The id of this node."],
+            ["KEYSLOT <key>", "The slot of a key."],
+            ["FORGET <id>", "Remove a node, when others hold its data."],
+        ],
+    },
+    Help {
+        name: "COMMAND",
+        subcommands: &[
+            ["(no subcommand)", "All commands."],
+            ["COUNT", "How many there are."],
+            ["GETKEYS <command> <argument> ...", "The keys of a request."],
+            ["INFO <name> ...", "What is known of these."],
+        ],
+    },
+    Help {
+        name: "CONFIG",
+        subcommands: &[
+            ["GET <pattern> ...", "The settings whose names match."],
+            ["SET <name> <value> ...", "Change settings of this process."],
+            ["RESETSTAT", "Count commands, hits and misses from 0."],
+        ],
+    },
+    Help { name: "MEMORY", subcommands: &[["USAGE <key>", "The memory of a key, in bytes."]] },
+    Help {
+        name: "OBJECT",
+        subcommands: &[
+            ["ENCODING <key>", "The form of a value."],
+            ["FREQ <key>", "How often it is used, on a logarithmic scale."],
+            ["IDLETIME <key>", "The seconds since it was used."],
+            ["REFCOUNT <key>", "Always 1."],
+        ],
+    },
+    Help {
+        name: "SCRIPT",
+        subcommands: &[
+            ["EXISTS <sha1> ...", "Whether these scripts are known."],
+            ["FLUSH [ASYNC|SYNC]", "Forget all scripts."],
+            ["KILL", "End the running script, unless it has written."],
+            ["LOAD <script>", "Keep a script for EVALSHA."],
+        ],
+    },
+    Help {
+        name: "SLOWLOG",
+        subcommands: &[
+            ["GET [<count>]", "The latest slow commands."],
+            ["LEN", "How many are kept."],
+            ["RESET", "Forget them."],
+        ],
+    },
+];
+
+/// The subcommands of the command with this name, which is in lower case.
+pub fn help(name: &[u8]) -> Option<&'static Help> {
+    HELP.iter().find(|help| help.name.as_bytes().eq_ignore_ascii_case(name))
+}
+
+/// Whether the command `name` has this subcommand.
+pub(super) fn is_subcommand(name: &str, what: &[u8]) -> bool {
+    let words = HELP.iter().filter(|help| help.name == name).flat_map(|help| help.subcommands);
+    words
+        .filter_map(|[usage, _]| usage.split(' ').next())
+        .any(|word| word.as_bytes().eq_ignore_ascii_case(what))
+}

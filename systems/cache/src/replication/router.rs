@@ -1,0 +1,215 @@
+//! Leads each command to its shard, or to all that this process leads, or says why it cannot be executed here (D3).
+//!
+//! All changes of a shard in one pass are one record. So commands that are executed without a flush between them, as
+//! those of a transaction or a script, reach every copy together or not at all.
+
+use super::{Node, Outcome, Wait};
+use crate::bug::Bug;
+use crate::command::table::{Combine, Spec};
+use crate::command::{Command, options};
+use crate::effect::Effect;
+use crate::reply::{self, Sink};
+use crate::request::LONGEST_IN_CLUSTER;
+use crate::slots::{SLOTS, slot};
+use crate::store::{Context, Millis, Store};
+
+/// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB.
+const MOST_CHANGED: usize = 1 << 30;
+
+/// Why a command is not executed. It has changed nothing, and no reply is written.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Refusal {
+    /// The client gets this error.
+    Error(String),
+    /// Its shard is being handed over. Retry it when the map has changed.
+    Later,
+}
+
+/// The slot of all these keys, which must be the `known` one if there is one.
+pub fn common_slot<'a>(
+    known: Option<u16>,
+    mut keys: impl Iterator<Item = &'a [u8]>,
+) -> Result<Option<u16>, Refusal> {
+    keys.try_fold(known, |known, key| match (known, slot(key)) {
+        (Some(known), slot) if known != slot => {
+            Err(Refusal::Error("CROSSSLOT Keys in request don't hash to the same slot".to_owned()))
+        }
+        (_, slot) => Ok(Some(slot)),
+    })
+}
+
+impl Node {
+    /// Executes a command that [`find`](crate::command::table::find) has accepted. Its reply may be sent when the wait is over.
+    pub fn call(
+        &mut self,
+        spec: &Spec,
+        words: &[&[u8]],
+        context: &mut Context<'_>,
+    ) -> Result<Option<Wait>, Refusal> {
+        if let Some(slot) = common_slot(None, spec.keys(words))? {
+            self.admit(slot, spec.writes())?;
+            let shard = self.shard_of_slot(slot);
+            let has_changed = self.carry_out(shard, spec, words, context);
+            return Ok(self.wait(shard, spec.writes(), has_changed));
+        }
+        // An empty store finds what is wrong with the arguments, and answers commands that concern no shard.
+        let from = context.out.out.len();
+        Store::default().call_within(LONGEST_IN_CLUSTER, spec, words, context, None);
+        let Some(combine) = spec.combine.filter(|_| context.out.out[from] != b'-') else { return Ok(None) };
+        context.out.out.truncate(from);
+        self.call_all(combine, spec, words, context)
+    }
+
+    /// The same for a parsed command. An error is written as its reply.
+    pub fn execute(&mut self, command: Command, now: Millis, out: &mut impl Sink) -> Outcome {
+        match command.as_call(now, out, |spec, words, context| self.call(spec, words, context)) {
+            None => Outcome::Replied(None),
+            Some(Ok(wait)) => Outcome::Replied(wait),
+            Some(Err(Refusal::Later)) => Outcome::Later(command),
+            Some(Err(Refusal::Error(text))) => {
+                reply::error(out.bytes(), &text);
+                Outcome::Replied(None)
+            }
+        }
+    }
+
+    /// Whether commands for this slot are executed in this pass.
+    pub fn admit(&self, slot: u16, writes: bool) -> Result<(), Refusal> {
+        self.refusal(self.shard_of_slot(slot), slot, writes).map_or(Ok(()), Err)
+    }
+
+    /// Whether commands for this slot may use more memory.
+    pub fn has_room(&self, slot: u16) -> bool {
+        self.shards[self.shard_of_slot(slot)].data.as_ref().is_some_and(|data| !data.store.is_over())
+    }
+
+    /// With [`Bug::RepeatScript`]: the content of a slot's shard, before a script is run.
+    pub fn before_script(&self, slot: u16) -> Option<Store> {
+        let data =
+            self.shards[self.shard_of_slot(slot)].data.as_ref().filter(|_| self.has(Bug::RepeatScript))?;
+        Some(data.store.clone())
+    }
+
+    /// With [`Bug::RepeatScript`]: exchanges the content of a slot's shard, and tells no replica.
+    pub fn exchange(&mut self, slot: u16, store: &mut Store) {
+        let (shard, is_on) = (self.shard_of_slot(slot), self.has(Bug::RepeatScript));
+        if let Some(data) = self.shards[shard].data.as_mut().filter(|_| is_on) {
+            std::mem::swap(&mut data.store, store);
+        }
+    }
+
+    pub(super) fn shard_of_slot(&self, slot: u16) -> usize {
+        usize::from(slot) * self.shards.len() / usize::from(SLOTS)
+    }
+
+    /// Executes a command for one shard. Returns whether it changed something, apart from keys that had expired or were
+    /// evicted.
+    fn carry_out(&mut self, shard: usize, spec: &Spec, words: &[&[u8]], context: &mut Context<'_>) -> bool {
+        let holding = &mut self.shards[shard];
+        if let (Some(data), Some(lead)) = (&mut holding.data, &mut holding.lead) {
+            let before = lead.effects.len();
+            data.store.call_within(LONGEST_IN_CLUSTER, spec, words, context, Some(&mut lead.effects));
+            self.changed += lead.effects[before..].iter().map(Effect::size).sum::<usize>();
+            if let Some(changes) = &mut self.changes {
+                lead.effects[before..].iter().for_each(|effect| changes.add(effect));
+            }
+            self.touched.insert(shard);
+            let is_asked = |effect: &Effect| !matches!(effect, Effect::Expired(_) | Effect::Evicted(_));
+            return lead.effects[before..].iter().any(is_asked);
+        }
+        false
+    }
+
+    /// Executes a command for the shards that this process leads, and combines their replies. The cursor of `SCAN` is the
+    /// number of the next shard.
+    fn call_all(
+        &mut self,
+        combine: Combine,
+        spec: &Spec,
+        words: &[&[u8]],
+        context: &mut Context<'_>,
+    ) -> Result<Option<Wait>, Refusal> {
+        let size = |shard: usize| self.shards[shard].data.as_ref().map_or(0, |data| data.store.len());
+        let mut shards: Vec<usize> = (0..self.shards.len()).filter(|shard| self.leads(*shard)).collect();
+        let (mut words, mut cursor) = (words.to_vec(), 0);
+        if combine == Combine::Scan {
+            let first = options::cursor(words[1]).unwrap_or(0);
+            let (count, mut seen) = (options::of_scan(&words[2..], true).map_or(1, |scan| scan.count), 0);
+            shards.retain(|shard| *shard >= first);
+            let is_enough = |shard: &usize| {
+                seen += size(*shard);
+                seen >= count
+            };
+            let taken = shards.iter().position(is_enough).map_or(shards.len(), |last| last + 1);
+            cursor = shards.drain(taken..).next().unwrap_or(0);
+            words[1] = b"0";
+            words.extend([&b"COUNT"[..], b"9223372036854775807"]);
+        }
+        shards.iter().find_map(|shard| self.refusal(*shard, 0, spec.writes())).map_or(Ok(()), Err)?;
+        let (from, mut replies, mut all) = (context.out.out.len(), Vec::new(), None::<Wait>);
+        for shard in shards {
+            // A command that is lost counts once.
+            let has_changed = self.carry_out(shard, spec, &words, context) && all.is_none();
+            replies.push(context.out.out.split_off(from));
+            Wait::add(&mut all, self.wait(shard, spec.writes(), has_changed));
+        }
+        let out = &mut context.out;
+        match combine {
+            Combine::Status => reply::status(out.out, "OK"),
+            Combine::Sum => reply::integer(out.out, replies.iter().map(|one| reply::header(one).0).sum()),
+            Combine::Any => {
+                replies.retain(|one| !reply::header(one).1.is_empty());
+                let chosen = usize::try_from(self.number).unwrap_or(0).checked_rem(replies.len());
+                match chosen {
+                    Some(chosen) => out.out.append(&mut replies[chosen]),
+                    None => out.nil(),
+                }
+            }
+            Combine::List => concatenate(replies.iter().map(Vec::as_slice), out.out),
+            Combine::Scan => {
+                reply::cursor(out.out, cursor);
+                concatenate(replies.iter().map(|one| &one[b"*2\r\n$1\r\n0\r\n".len()..]), out.out);
+            }
+        }
+        Ok(all)
+    }
+
+    /// Whether this process would execute a command for that shard now.
+    pub fn serves(&self, shard: usize, writes: bool) -> bool {
+        self.refusal(shard, 0, writes).is_none()
+    }
+
+    /// Why this process does not execute a command for this shard now. `None` if it does.
+    fn refusal(&self, shard: usize, slot: u16, writes: bool) -> Option<Refusal> {
+        let known = &self.map.shards[shard];
+        let error = |text: &str| Some(Refusal::Error(text.to_owned()));
+        let Some(lead) = &self.shards[shard].lead else {
+            let primary = known.primary.filter(|primary| *primary != self.id && self.is_registered());
+            let address = primary.and_then(|primary| self.map.nodes.get(&primary)).map(|node| &node.address);
+            return match address {
+                Some(address) => error(&format!("MOVED {slot} {address}")),
+                None => error("CLUSTERDOWN Hash slot not served"),
+            };
+        };
+        if lead.is_stalled {
+            return error("CLUSTERDOWN The replicas of this slot do not answer");
+        }
+        if lead.is_paused() {
+            return Some(Refusal::Later);
+        }
+        if writes && known.members.len() < self.map.min_in_sync {
+            return error("NOREPLICAS Not enough good replicas to write.");
+        }
+        if writes && self.changed > MOST_CHANGED {
+            return error("OOM a transaction or script may change 1 GiB at most");
+        }
+        None
+    }
+}
+
+/// Writes one list with the elements of all these.
+fn concatenate<'a>(lists: impl Iterator<Item = &'a [u8]>, out: &mut Vec<u8>) {
+    let (counts, elements): (Vec<i64>, Vec<&[u8]>) = lists.map(reply::header).unzip();
+    reply::list(out, counts.iter().sum::<i64>().try_into().unwrap_or(0));
+    out.extend(elements.concat());
+}

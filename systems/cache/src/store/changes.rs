@@ -1,0 +1,103 @@
+//! How a table applies effects, and which effects make a copy of a key.
+
+use bytes::Bytes;
+
+use super::entries::{Entry, Kind};
+use super::fields::{Fields, Large, change_packed};
+use super::table::Table;
+use crate::command::Expires;
+use crate::effect::Effect;
+
+/// The copy of a hash has effects of about this many bytes, so that it can be sent in pieces.
+const PIECE: usize = 64 << 10;
+
+impl Table {
+    pub(super) fn apply(&mut self, effect: &Effect) {
+        match effect {
+            Effect::Put { key, value, expires } => {
+                _ = self.put(key, value, expires.map_or(Expires::Never, Expires::At));
+            }
+            Effect::Append { key, more } => _ = self.append(key, more),
+            Effect::Overwrite { key, offset, bytes } => self.overwrite(key, *offset, bytes),
+            Effect::Fields { key, fields, is_large } => {
+                self.change_fields(
+                    key,
+                    fields.iter().map(|(field, value)| (&**field, value.as_deref())),
+                    *is_large,
+                );
+            }
+            Effect::Expires { key, at } => self.set_expiry(key, *at),
+            Effect::Removed(key) | Effect::Expired(key) | Effect::Evicted(key) => self.remove_key(key),
+            Effect::Cleared => self.clear(),
+        }
+    }
+
+    fn remove_key(&mut self, key: &[u8]) {
+        if let Some(place) = self.find(key) {
+            self.remove(place);
+        }
+    }
+
+    /// The fields of an entry, if it is a hash.
+    pub(super) fn fields<'a>(&'a self, entry: Entry<'a>) -> Option<Fields<'a>> {
+        match entry.kind() {
+            Kind::String => None,
+            Kind::PackedHash => Some(Fields::Packed(entry.value())),
+            Kind::LargeHash => Some(Fields::Large(&self.large[entry.key()])),
+        }
+    }
+
+    /// Sets fields of a hash, and removes those without a value. Returns how many of them it had.
+    pub(super) fn change_fields<'a>(
+        &mut self,
+        key: &[u8],
+        changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+        is_large: bool,
+    ) -> usize {
+        match self.find(key).and_then(|place| self.fields(self.get(place))).unwrap_or(Fields::NONE) {
+            Fields::Packed(packed) if !is_large => {
+                let mut packed = packed.to_vec();
+                let had = changes.filter(|(field, value)| change_packed(&mut packed, field, *value)).count();
+                if packed.is_empty() {
+                    self.remove_key(key);
+                } else {
+                    self.put_as(Kind::PackedHash, key, &packed, Expires::Keep);
+                }
+                return had;
+            }
+            packed @ Fields::Packed(_) => {
+                let large = Large::new(key, packed, self.large.hasher().clone());
+                self.large_bytes += large.bytes;
+                self.large.insert(key.into(), large);
+                self.put_as(Kind::LargeHash, key, &[], Expires::Keep);
+            }
+            Fields::Large(_) => {}
+        }
+        let large = self.large.get_mut(key).expect("the hash is large by now");
+        self.large_bytes -= large.bytes;
+        let had = changes.filter(|(field, value)| large.change(field, *value)).count();
+        self.large_bytes += large.bytes;
+        if Fields::Large(large).len() == 0 {
+            self.remove_key(key);
+        }
+        had
+    }
+
+    /// Adds the effects that give a `key`, which does not exist, the content of this entry.
+    pub(super) fn copy(&self, entry: Entry<'_>, key: &[u8], out: &mut Vec<Effect>) {
+        let (key, expires) = (Bytes::copy_from_slice(key), entry.expires());
+        let Some(fields) = self.fields(entry) else {
+            return out.push(Effect::Put { key, value: Bytes::copy_from_slice(entry.value()), expires });
+        };
+        let mut left = fields.iter().peekable();
+        while left.peek().is_some() {
+            let (mut fields, mut size) = (Vec::new(), 0);
+            while let Some((field, value)) = left.next_if(|_| size < PIECE) {
+                size += field.len() + value.len();
+                fields.push((Bytes::copy_from_slice(field), Some(Bytes::copy_from_slice(value))));
+            }
+            out.push(Effect::Fields { key: key.clone(), fields, is_large: entry.kind() == Kind::LargeHash });
+        }
+        out.extend(expires.map(|at| Effect::Expires { key, at: Some(at) }));
+    }
+}

@@ -1,0 +1,197 @@
+//! Commands for hashes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::numbers::{Float, NO_FLOAT, OVERFLOW};
+use super::{Call, Done, WRONG_TYPE, copy, pairs};
+use crate::command::options::{self, Scan};
+use crate::command::{Refused, integer, number};
+use crate::effect::Effect;
+use crate::pattern;
+use crate::reply::{self, Counted, Sink as _};
+use crate::store::entries::Place;
+use crate::store::eviction::random;
+use crate::store::fields::Fields;
+
+impl<'b> Call<'_, 'b> {
+    /// The fields of a hash that this function finds, and the replies. A missing key has no fields.
+    fn hash(
+        &mut self,
+        find: impl FnOnce(&mut Self, &[u8]) -> Option<Place>,
+        key: &[u8],
+    ) -> Result<(Fields<'_>, &mut Counted<'b>), Refused> {
+        let (found, (table, out)) = (find(self, key), self.both());
+        Ok((found.map_or(Some(Fields::NONE), |place| table.fields(table.get(place))).ok_or(WRONG_TYPE)?, out))
+    }
+
+    /// Sets fields, and returns how many are new.
+    fn set_fields(&mut self, key: &[u8], pairs: &[[&[u8]; 2]]) -> Result<usize, Refused> {
+        let packing = self.context.packing;
+        let (old, _) = self.hash(Call::find, key)?;
+        let room = packing.fields.saturating_sub(old.len());
+        let new = || pairs.iter().map(|[field, _]| field).filter(|field| old.get(field).is_none());
+        let is_large = matches!(old, Fields::Large(_))
+            || pairs.as_flattened().iter().any(|text| text.len() > packing.length.min(u8::MAX.into()))
+            || pairs.len() > room && new().collect::<BTreeSet<_>>().len() > room;
+        Ok(pairs.len()
+            - self.change_fields(key, pairs.iter().map(|[field, value]| (*field, Some(*value))), is_large))
+    }
+
+    fn change_fields<'a>(
+        &mut self,
+        key: &[u8],
+        changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
+        is_large: bool,
+    ) -> usize {
+        let had = self.table().change_fields(key, changes.clone(), is_large);
+        let fields = changes.map(|(field, value)| (copy(field), value.map(copy)));
+        self.changed(key, || Effect::Fields { key: copy(key), fields: fields.collect(), is_large });
+        had
+    }
+}
+
+pub(crate) fn hset(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    call.set_fields(arguments[0], pairs("hset", &arguments[1..])?).and_then(|new| call.integer(new))
+}
+
+pub(crate) fn hmset(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    call.set_fields(arguments[0], pairs("hmset", &arguments[1..])?).and_then(|_| call.status("OK"))
+}
+
+pub(crate) fn hsetnx(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let is_free = call.hash(Call::find, arguments[0])?.0.get(arguments[1]).is_none();
+    if is_free { hset(call, arguments) } else { call.integer(0) }
+}
+
+pub(crate) fn hdel(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (fields, _) = call.hash(Call::find, arguments[0])?;
+    let changes = arguments[1..].iter().map(|field| (*field, None));
+    let has_any = arguments[1..].iter().any(|field| fields.get(field).is_some());
+    let removed = if has_any { call.change_fields(arguments[0], changes, false) } else { 0 };
+    call.integer(removed)
+}
+
+pub(crate) fn hincrby(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (key, field, by) = (arguments[0], arguments[1], number(arguments[2])?);
+    let old = call.hash(Call::find, key)?.0.get(field).map_or(Some(0), integer);
+    let sum =
+        old.ok_or(Refused::Other("ERR hash value is not an integer"))?.checked_add(by).ok_or(OVERFLOW)?;
+    call.set_fields(key, &[[field, sum.to_string().as_bytes()]])?;
+    call.integer(sum)
+}
+
+pub(crate) fn hincrbyfloat(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (key, field, by) = (arguments[0], arguments[1], Float::parse(arguments[2]).ok_or(NO_FLOAT)?);
+    if by.binary.is_infinite() {
+        return Err(Refused::Other("ERR value is NaN or Infinity"));
+    }
+    let old = Float::parse(call.hash(Call::find, key)?.0.get(field).unwrap_or(b"0"));
+    let sum = old.ok_or(Refused::Other("ERR hash value is not a float"))?.plus(by)?;
+    call.set_fields(key, &[[field, sum.as_bytes()]])?;
+    call.text(Some(sum.as_bytes()))
+}
+
+pub(crate) fn hget(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    call.hash(Call::read, arguments[0]).map(|(fields, out)| out.text_or_nil(fields.get(arguments[1])))
+}
+
+pub(crate) fn hmget(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (fields, out) = call.hash(Call::read, arguments[0])?;
+    reply::list(out.out, arguments.len() - 1);
+    arguments[1..].iter().for_each(|field| out.text_or_nil(fields.get(field)));
+    Ok(())
+}
+
+pub(crate) fn hlen(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let count = call.hash(Call::read, arguments[0])?.0.len();
+    call.integer(count)
+}
+
+pub(crate) fn hexists(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let exists = call.hash(Call::read, arguments[0])?.0.get(arguments[1]).is_some();
+    call.integer(exists)
+}
+
+pub(crate) fn hstrlen(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let length = call.hash(Call::read, arguments[0])?.0.get(arguments[1]).map_or(0, <[u8]>::len);
+    call.integer(length)
+}
+
+pub(crate) fn hgetall(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (fields, out) = call.hash(Call::read, arguments[0])?;
+    out.map(fields.len());
+    fields.iter().flat_map(<[_; 2]>::from).for_each(|text| reply::text(out.out, text));
+    Ok(())
+}
+
+pub(crate) fn hkeys(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (fields, out) = call.hash(Call::read, arguments[0])?;
+    reply::texts(out.out, &fields.iter().map(|(field, _)| field).collect::<Vec<_>>());
+    Ok(())
+}
+
+pub(crate) fn hvals(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (fields, out) = call.hash(Call::read, arguments[0])?;
+    reply::texts(out.out, &fields.iter().map(|(_, value)| value).collect::<Vec<_>>());
+    Ok(())
+}
+
+/// A large hash is scanned from its end: a field only ever moves towards the beginning, so none is missed.
+pub(crate) fn hscan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let cursor = options::cursor(arguments[1])?;
+    let (fields, out) = call.hash(Call::read, arguments[0])?;
+    let Scan { pattern, count, .. } =
+        options::of_scan(if fields.len() > 0 { &arguments[2..] } else { &[] }, false)?;
+    let end = if cursor == 0 { fields.len() } else { cursor.min(fields.len()) };
+    let range = if let Fields::Large(_) = fields { end.saturating_sub(count)..end } else { 0..fields.len() };
+    reply::cursor(out.out, range.start);
+    let found =
+        range.filter_map(|index| fields.at(index)).filter(|(field, _)| pattern::matches(pattern, field));
+    reply::texts(out.out, &found.flat_map(<[_; 2]>::from).collect::<Vec<_>>());
+    Ok(())
+}
+
+/// With a negative count, a field may be returned more than once.
+pub(crate) fn hrandfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    const TOO_MANY: Refused = Refused::Other("ERR value is out of range");
+    let (mut state, longest) = (call.store.eviction.number(), call.longest);
+    let mut below = |end: usize| usize::try_from(random(&mut state) % end.max(1) as u64).unwrap_or(0);
+    let Some(count) = arguments.get(1).map(|count| number(count)).transpose()? else {
+        let (fields, out) = call.hash(Call::read, arguments[0])?;
+        out.text_or_nil(fields.at(below(fields.len())).map(|(field, _)| field));
+        return Ok(());
+    };
+    let with_values = match &arguments[2..] {
+        [] => false,
+        [option] if option.eq_ignore_ascii_case(b"withvalues") => true,
+        _ => return Err(Refused::Syntax),
+    };
+    let wanted = usize::try_from(count.unsigned_abs())
+        .ok()
+        .filter(|wanted| count >= 0 || *wanted < longest)
+        .ok_or(TOO_MANY)?;
+    let (fields, out) = call.hash(Call::read, arguments[0])?;
+    let (all, from, is_nested) = (fields.len(), out.out.len(), with_values && out.speaks_resp3);
+    let wanted = if count < 0 && all > 0 { wanted } else { wanted.min(all) };
+    reply::list(out.out, if with_values && !is_nested { 2 * wanted } else { wanted });
+    // The shuffle of Fisher and Yates, on only the places that it has changed.
+    let mut swapped = BTreeMap::new();
+    for next in 0..wanted {
+        let index = if count < 0 {
+            below(all)
+        } else {
+            let place = next + below(all - next);
+            swapped.insert(place, swapped.get(&next).copied().unwrap_or(next)).unwrap_or(place)
+        };
+        if is_nested {
+            reply::list(out.out, 2);
+        }
+        let texts = fields.at(index).into_iter().flat_map(<[_; 2]>::from);
+        texts.take(1 + usize::from(with_values)).for_each(|text| reply::text(out.out, text));
+        if count < 0 && out.out.len() - from > longest {
+            out.out.truncate(from);
+            return Err(TOO_MANY);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! Commands for keys of any type.
+
+use super::databases::database;
+use super::{Call, Done};
+use crate::command::{Refused, integer, number, shown, table};
+use crate::reply::Sink as _;
+use crate::store::entries::{Kind, Use};
+
+const SAME: Refused = Refused::Other("ERR source and destination objects are the same");
+
+pub(crate) fn del(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let removed = arguments.iter().filter(|key| call.remove(key)).count();
+    call.integer(removed)
+}
+
+pub(crate) fn exists(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let found = arguments.iter().filter(|key| call.read(key).is_some()).count();
+    call.integer(found)
+}
+
+pub(crate) fn peek(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let exists = call.peek(arguments[0]).is_some();
+    call.integer(exists)
+}
+
+pub(crate) fn kind(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let name = call.read(arguments[0]).map_or("none", |place| call.entry(place).kind().name());
+    call.status(name)
+}
+
+/// Copies a key to a key in this or another database. Returns whether it did.
+fn copy_to(call: &mut Call<'_, '_>, from: &[u8], (database, to): (usize, &[u8]), replaces: bool) -> bool {
+    let Some(place) = call.find(from) else { return false };
+    let (own, mut effects) = (call.context.database, Vec::new());
+    let table = call.table();
+    table.copy(table.get(place), to, &mut effects);
+    call.select(database);
+    let may = replaces || call.find(to).is_none();
+    if may {
+        call.remove(to);
+        for effect in effects {
+            call.apply(to, effect);
+        }
+    }
+    call.select(own);
+    may
+}
+
+fn renamed(call: &mut Call<'_, '_>, from: &[u8], to: &[u8], replaces: bool) -> Result<bool, Refused> {
+    call.find(from).ok_or(Refused::Other("ERR no such key"))?;
+    Ok(from != to && copy_to(call, from, (call.context.database, to), replaces) && call.remove(from))
+}
+
+pub(crate) fn rename(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    renamed(call, arguments[0], arguments[1], true).and_then(|_| call.status("OK"))
+}
+
+pub(crate) fn renamenx(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    renamed(call, arguments[0], arguments[1], false).and_then(|done| call.integer(done))
+}
+
+pub(crate) fn move_key(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (key, to) = (arguments[0], database(call, number(arguments[1])?)?);
+    if to == call.context.database {
+        return Err(SAME);
+    }
+    let done = copy_to(call, key, (to, key), false) && call.remove(key);
+    call.integer(done)
+}
+
+pub(crate) fn copy(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (mut to, mut replaces, mut options) =
+        ((call.context.database, arguments[1]), false, arguments[2..].iter());
+    while let Some(option) = options.next() {
+        match &*option.to_ascii_lowercase() {
+            b"replace" => replaces = true,
+            b"db" => to.0 = database(call, number(options.next().ok_or(Refused::Syntax)?)?)?,
+            _ => return Err(Refused::Syntax),
+        }
+    }
+    if to == (call.context.database, arguments[0]) {
+        return Err(SAME);
+    }
+    let done = call.read(arguments[0]).is_some() && copy_to(call, arguments[0], to, replaces);
+    call.integer(done)
+}
+
+pub(crate) fn object(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let what = arguments[0].to_ascii_lowercase();
+    if !matches!(&*what, b"encoding" | b"refcount" | b"idletime" | b"freq") {
+        return help(call, "OBJECT", arguments[0]);
+    }
+    let [_, key] = arguments else { return Err(Refused::Count(format!("object|{}", shown(&what)))) };
+    let found = call.peek(key);
+    call.out().looked_up(found.is_some());
+    let Some(place) = found else { return call.text(None) };
+    let (now, entry) = (call.table().now, call.entry(place));
+    let idleness = u64::from(now.idleness(entry.accessed()));
+    // The names that Redis gives to values of this form.
+    let encoding = match entry.kind() {
+        Kind::PackedHash => "listpack",
+        Kind::LargeHash => "hashtable",
+        Kind::String if entry.value().len() > 44 => "raw",
+        Kind::String => integer(entry.value()).map_or("embstr", |_| "int"),
+    };
+    match (&*what, now) {
+        (b"encoding", _) => call.text(Some(encoding.as_bytes())),
+        (b"refcount", _) => call.integer(1),
+        (b"idletime", Use::At(_)) => call.integer(idleness * 256 / 1000),
+        (b"freq", Use::Counted { .. }) => call.integer(u64::from(u8::MAX) - idleness),
+        _ => Err(Refused::Other("ERR FREQ needs a maxmemory-policy with LFU, and IDLETIME one without")),
+    }
+}
+
+pub(crate) fn memory(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    match arguments {
+        [what, ..] if !what.eq_ignore_ascii_case(b"usage") => {
+            return help(call, "MEMORY", what);
+        }
+        [_] => return Err(Refused::Count("memory|usage".to_owned())),
+        [_, _] => {}
+        [_, _, option, samples] if option.eq_ignore_ascii_case(b"samples") => _ = number(samples)?,
+        _ => return Err(Refused::Syntax),
+    }
+    match call.peek(arguments[1]).map(|place| call.table().bytes_of(place)) {
+        Some(bytes) => call.integer(bytes),
+        None => call.text(None),
+    }
+}
+
+/// Answers any other subcommand.
+fn help(call: &mut Call<'_, '_>, name: &'static str, what: &[u8]) -> Done {
+    let help = table::help(name.as_bytes()).filter(|_| what.eq_ignore_ascii_case(b"help"));
+    help.map(|help| help.write(call.out().out)).ok_or_else(|| Refused::Subcommand(shown(what), name))
+}

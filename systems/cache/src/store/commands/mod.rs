@@ -1,0 +1,224 @@
+//! The functions that execute commands on a store. The [table](crate::command::table) says which belongs to a name.
+//!
+//! Each gets the arguments behind the name, as many as the table allows. It either returns an error, and has changed
+//! nothing, or writes one reply. It changes keys only through its [`Call`], which tells replicas and watchers.
+
+pub(crate) mod databases;
+pub(crate) mod expiry;
+pub(crate) mod hashes;
+pub(crate) mod keys;
+pub(crate) mod numbers;
+pub(crate) mod strings;
+pub(crate) mod subsequence;
+
+use bytes::Bytes;
+
+use super::entries::{Entry, Kind, Place};
+use super::fields::Packing;
+use super::table::Table;
+use super::{FULL, Millis, Store};
+use crate::command::table::{self, Runner, Spec};
+use crate::command::{Expires, Refused};
+use crate::effect::{Effect, Journal as _};
+use crate::reply::{self, Counted, Counts, Sink};
+use crate::watches::Watches;
+
+pub(crate) type Done = Result<(), Refused>;
+
+const WRONG_TYPE: Refused =
+    Refused::Other("WRONGTYPE Operation against a key holding the wrong kind of value");
+
+/// What a command needs beside the store.
+#[derive(Debug)]
+pub struct Context<'a> {
+    /// The time.
+    pub now: Millis,
+    /// The database that the client has selected.
+    pub database: usize,
+    /// Its replies.
+    pub out: Counted<'a>,
+    /// The keys that clients watch.
+    pub watches: &'a mut Watches,
+    /// Up to which size hashes are packed.
+    pub packing: Packing,
+    /// Whether the command may use more memory, if that was decided for its transaction or script as a whole.
+    pub has_room: Option<bool>,
+}
+
+impl Context<'_> {
+    /// Does some work in database 0, where no client watches a key.
+    pub(crate) fn plain<T>(now: Millis, sink: &mut impl Sink, work: impl FnOnce(&mut Context<'_>) -> T) -> T {
+        let (counts, watches) = (&mut Counts::default(), &mut Watches::default());
+        let out = Counted { speaks_resp3: sink.speaks_resp3(), out: sink.bytes(), counts };
+        let done = work(&mut Context {
+            now,
+            database: 0,
+            out,
+            watches,
+            packing: Packing::default(),
+            has_room: None,
+        });
+        (0..counts.hits + counts.misses).for_each(|number| sink.looked_up(number < counts.hits));
+        done
+    }
+}
+
+/// A command that is being executed.
+pub(crate) struct Call<'a, 'b> {
+    store: &'a mut Store,
+    context: &'a mut Context<'b>,
+    effects: Option<&'a mut Vec<Effect>>,
+    /// The longest value.
+    longest: usize,
+}
+
+impl Store {
+    /// Executes a command that [`table::find`] has accepted, and writes its reply. If `effects` are wanted, adds its own.
+    pub fn call(
+        &mut self,
+        spec: &Spec,
+        words: &[&[u8]],
+        context: &mut Context<'_>,
+        effects: Option<&mut Vec<Effect>>,
+    ) {
+        self.call_within(crate::request::LONGEST, spec, words, context, effects);
+    }
+
+    pub(crate) fn call_within(
+        &mut self,
+        longest: usize,
+        spec: &Spec,
+        words: &[&[u8]],
+        context: &mut Context<'_>,
+        mut effects: Option<&mut Vec<Effect>>,
+    ) {
+        let has_room = context.has_room.unwrap_or_else(|| self.make_room(context.now, &mut effects));
+        let mut call = Call { store: self, context, effects, longest };
+        call.select(call.context.database);
+        let done = match spec.runner {
+            _ if !has_room && spec.has(table::GROWS) => Err(Refused::Other(FULL)),
+            Runner::Store(function) => function.0(&mut call, &words[1..]),
+            _ => Err(Refused::Other("ERR this command needs a server")),
+        };
+        if let Err(refused) = done {
+            reply::error(context.out.out, &refused.to_string());
+        }
+    }
+}
+
+impl<'b> Call<'_, 'b> {
+    /// Continues in this database.
+    fn select(&mut self, database: usize) {
+        self.context.database = database;
+        self.store.table_mut(database).now = self.store.eviction.note(self.context.now);
+    }
+
+    fn table(&mut self) -> &mut Table {
+        self.store.table_mut(self.context.database)
+    }
+
+    /// The table and the replies, to copy from one to the other.
+    fn both(&mut self) -> (&Table, &mut Counted<'b>) {
+        (self.store.table_mut(self.context.database), &mut self.context.out)
+    }
+
+    fn out(&mut self) -> &mut Counted<'b> {
+        &mut self.context.out
+    }
+
+    fn entry(&mut self, place: Place) -> Entry<'_> {
+        self.table().get(place)
+    }
+
+    /// Where a key is, until the next change or search: an expired key is removed.
+    fn peek(&mut self, key: &[u8]) -> Option<Place> {
+        let (now, table) = (self.context.now, self.table());
+        let place = table.find(key)?;
+        if table.get(place).has_expired(now) {
+            table.remove(place);
+            self.effects.note(|| Effect::Expired(copy(key)));
+            return None;
+        }
+        Some(place)
+    }
+
+    /// The same, and the key counts as used.
+    fn find(&mut self, key: &[u8]) -> Option<Place> {
+        self.peek(key).inspect(|place| self.table().touch(*place))
+    }
+
+    /// The same, and it counts as a hit or a miss.
+    fn read(&mut self, key: &[u8]) -> Option<Place> {
+        let found = self.find(key);
+        self.out().looked_up(found.is_some());
+        found
+    }
+
+    /// The value of a string that this function finds, and the replies.
+    fn string(
+        &mut self,
+        find: impl FnOnce(&mut Self, &[u8]) -> Option<Place>,
+        key: &[u8],
+    ) -> Result<(Option<&[u8]>, &mut Counted<'b>), Refused> {
+        let (found, (table, out)) = (find(self, key), self.both());
+        match found.map(|place| table.get(place)) {
+            Some(entry) if entry.kind() != Kind::String => Err(WRONG_TYPE),
+            entry => Ok((entry.map(Entry::value), out)),
+        }
+    }
+
+    /// Notes a change that was made to the table.
+    fn changed(&mut self, key: &[u8], effect: impl FnOnce() -> Effect) {
+        self.context.watches.touch(self.context.database, key);
+        self.effects.note(effect);
+    }
+
+    /// Makes a change, as a replica will.
+    fn apply(&mut self, key: &[u8], effect: Effect) {
+        self.table().apply(&effect);
+        self.changed(key, || effect);
+    }
+
+    fn put(&mut self, key: &[u8], value: &[u8], expires: Expires) {
+        let expires = self.table().put(key, value, expires);
+        self.changed(key, || Effect::Put { key: copy(key), value: copy(value), expires });
+    }
+
+    /// Removes a key. Returns whether it existed.
+    fn remove(&mut self, key: &[u8]) -> bool {
+        let Some(place) = self.peek(key) else { return false };
+        self.table().remove(place);
+        self.changed(key, || Effect::Removed(copy(key)));
+        true
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "it is the last step of a command")]
+    fn status(&mut self, text: &str) -> Done {
+        reply::status(self.out().out, text);
+        Ok(())
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "it is the last step of a command")]
+    fn integer(&mut self, number: impl TryInto<i64>) -> Done {
+        reply::integer(self.out().out, number.try_into().unwrap_or(i64::MAX));
+        Ok(())
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "it is the last step of a command")]
+    fn text(&mut self, text: Option<&[u8]>) -> Done {
+        self.out().text_or_nil(text);
+        Ok(())
+    }
+}
+
+fn copy(bytes: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(bytes)
+}
+
+/// The arguments as pairs, for the command with this name.
+fn pairs<'a, 'b>(name: &str, arguments: &'a [&'b [u8]]) -> Result<&'a [[&'b [u8]; 2]], Refused> {
+    match arguments.as_chunks() {
+        (pairs, []) => Ok(pairs),
+        _ => Err(Refused::Count(name.to_owned())),
+    }
+}

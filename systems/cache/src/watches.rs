@@ -1,0 +1,51 @@
+//! The keys that clients `WATCH`, and which of these clients have had one changed by a command.
+//!
+//! Keys also disappear when they expire, are evicted or flushed. That is not noted here: at `EXEC`, the server looks
+//! whether those that existed still do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::tracking::ClientId;
+
+/// All watched keys of a process.
+#[derive(Debug, Default)]
+pub struct Watches {
+    /// For each key, the databases in which it is watched, and by which clients.
+    keys: BTreeMap<Box<[u8]>, BTreeSet<(usize, ClientId)>>,
+    changed: BTreeSet<ClientId>,
+}
+
+impl Watches {
+    /// Adds a key of a client. Returns whether it is new.
+    pub fn add(&mut self, client: ClientId, database: usize, key: &[u8]) -> bool {
+        self.keys.entry(key.into()).or_default().insert((database, client))
+    }
+
+    /// Removes a client with all its keys. Returns whether a command has changed one of them.
+    pub fn remove<'a>(&mut self, client: ClientId, keys: impl Iterator<Item = (usize, &'a [u8])>) -> bool {
+        for (database, key) in keys {
+            if let Some(clients) = self.keys.get_mut(key)
+                && clients.remove(&(database, client))
+                && clients.is_empty()
+            {
+                self.keys.remove(key);
+            }
+        }
+        self.changed.remove(&client)
+    }
+
+    pub(crate) fn touch(&mut self, database: usize, key: &[u8]) {
+        if let Some(clients) = self.keys.get(key) {
+            self.changed
+                .extend(clients.iter().filter(|(other, _)| *other == database).map(|(_, client)| client));
+        }
+    }
+
+    pub(crate) fn touch_where(&mut self, is_changed: impl Fn(usize, &[u8]) -> bool) {
+        for (key, clients) in &self.keys {
+            self.changed.extend(
+                clients.iter().filter(|(database, _)| is_changed(*database, key)).map(|(_, client)| client),
+            );
+        }
+    }
+}
