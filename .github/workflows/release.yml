@@ -16,6 +16,8 @@ jobs:
       - uses: actions/checkout@v4
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: .ci/package
+      - name: the tag is the version
+        run: ls target/packages/harness-"${GITHUB_REF_NAME#v}"-*
       - run: .ci/try-packages target/packages
       - uses: actions/upload-artifact@v4
         with:

@@ -32,6 +32,9 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>) -> Result<Exit, Refusal> {
     let build_server = args.build_server.clone();
     build_server.check()?;
     let seeds = args.seeds.as_deref().map(seeds).transpose()?;
+    if seeds.is_none() && args.part.is_given() {
+        return Err(Refusal::wrong("--part needs --seeds, such as 0..100"));
+    }
     let part = seeds.as_ref().map(|seeds| args.part.part(seeds)).transpose()?.flatten();
     let check = args.check;
     let (mut plan, left_out) = plan(args, argv)?;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -47,7 +47,11 @@ pub struct MergeArgs {
 
 /// Runs `harness merge`.
 pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
-    let MergeArgs { folders, html, mut build_server, json } = args;
+    let MergeArgs { mut folders, html, mut build_server, json } = args;
+    // `results/*` also names the files of an earlier merge.
+    if folders.iter().any(|folder| folder.is_dir()) {
+        folders.retain(|folder| !folder.is_file());
+    }
     let (mut summary, mut records) = (Summary::default(), Vec::new());
     for folder in &folders {
         fs::read_dir(folder)
@@ -58,15 +62,27 @@ pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
         let folders = folders.iter().map(|folder| folder.display()).join(", ");
         summary.doubts.push(format!("no part has results in {folders}"));
     } else {
-        let records = of_one_search(records, &mut summary.doubts);
+        let records = of_one_search(records, &mut summary);
         add_each_once(records, &mut summary);
     }
-    let html = html.unwrap_or_else(|| folders[0].join("report.html"));
-    let junit = build_server.junit.get_or_insert_with(|| folders[0].join("junit.xml")).clone();
-    writable_file("--html", &html)?;
+    html.iter().try_for_each(|html| writable_file("--html", html))?;
     build_server.check()?;
-    summary.conclude(json, &build_server, &[("page", &html), ("junit", &junit)], |summary| {
-        fs::write(&html, page(summary, &html))
+    // Results that are only readable have a verdict, too.
+    let by_default = |flag, name| {
+        let file = folders[0].join(name);
+        let note = |_| {
+            writeln!(io::stderr(), "note: {} cannot be written; {flag} names another file", file.display())
+        };
+        writable_file(flag, &file).map_err(note).is_ok().then_some(file)
+    };
+    let html = html.or_else(|| by_default("--html", "report.html"));
+    build_server.junit = build_server.junit.or_else(|| by_default("--junit", "junit.xml"));
+    let files = [("page", &html), ("junit", &build_server.junit)];
+    let files: Vec<_> = files.into_iter().filter_map(|(name, file)| Some((name, file.as_deref()?))).collect();
+    summary.doubt_coverage();
+    summary.conclude(json, &build_server, &files, |summary| {
+        let Some(html) = &html else { return Ok(()) };
+        fs::write(html, page(summary, html))
             .map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", html.display())))
     })
 }
@@ -90,8 +106,9 @@ fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, doubt
     }
 }
 
-/// Keeps the search and the version that most parts have; of equally many, that of this program.
-fn of_one_search(mut records: Vec<(Record, PathBuf)>, doubts: &mut Vec<String>) -> Vec<(Record, PathBuf)> {
+/// Keeps the search and the version that most parts have; of equally many, that of this program. A failure
+/// that another version has found in the same search counts all the same.
+fn of_one_search(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> Vec<(Record, PathBuf)> {
     fn identity(record: &Record) -> (&str, &Search, u32) {
         (&record.version, &record.search, record.part.count)
     }
@@ -106,16 +123,19 @@ fn of_one_search(mut records: Vec<(Record, PathBuf)>, doubts: &mut Vec<String>) 
         numbers.extend((record.part.count == kept[0].0.part.count).then_some(record.part.number));
         if let Some(other) = record.mismatch(&kept[0].0) {
             let (runs, invalid) = (count(record.results.runs, "run"), record.results.invalid());
-            doubts.push(format!(
-                "part {} in {} is of {other}, so it is left out with its {runs}, {invalid} invalid",
+            summary.doubts.push(format!(
+                "part {} in {} is of {other}, with {runs}, {invalid} invalid",
                 record.part,
                 folder.display()
             ));
+            if record.search == kept[0].0.search {
+                summary.add_failures(record, &folder);
+            }
         } else {
             kept.push((record, folder));
         }
     }
-    doubts.extend(missing(numbers, kept[0].0.part.count));
+    summary.doubts.extend(missing(numbers, kept[0].0.part.count));
     kept
 }
 
@@ -146,10 +166,7 @@ fn add_each_once(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) {
                 counted.display(),
                 folder.display()
             ));
-            summary.add_results(
-                crate::Results { failures: copy.results.failures, ..Default::default() },
-                &folder,
-            );
+            summary.add_failures(copy, &folder);
         }
     }
 }

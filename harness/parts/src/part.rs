@@ -74,11 +74,16 @@ pub struct PartArgs {
     /// Run only this share of --seeds, such as 3/64, and save the results in --out for `harness merge`. A part goes on
     /// after failures, and continues where it was stopped [default: the task of a Slurm array or of an indexed job of
     /// Kubernetes; else none]
-    #[arg(long, value_name = "N/COUNT|none", requires = "seeds", allow_hyphen_values = true)]
+    #[arg(long, value_name = "N/COUNT|none", allow_hyphen_values = true)]
     part: Option<String>,
 }
 
 impl PartArgs {
+    /// Whether the flag names a part.
+    pub fn is_given(&self) -> bool {
+        self.part.as_deref().is_some_and(|text| text != "none")
+    }
+
     /// The part that the flag or the scheduler names. A scheduler does not divide a single seed.
     pub fn part(&self, seeds: &Range<u64>) -> Result<Option<Part>, Refusal> {
         match self.part.as_deref() {
@@ -112,7 +117,7 @@ fn of_scheduler(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Part
                     Part::new(number, count)
                 }
                 _ => Err(format!(
-                    "the tasks of this Slurm array are not one range: set {COUNT} to the number of all parts, or give --part"
+                    "the tasks of this Slurm array are not one range, or not known: set {COUNT} to the number of all parts, or give --part"
                 )),
             }
         }
@@ -127,7 +132,10 @@ fn of_scheduler(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Part
         }
         (None, None, _) => return Ok(None),
     };
-    part.map(Some)
+    let part = part?;
+    let _ =
+        writeln!(std::io::stderr(), "note: the scheduler makes this part {part}; --part none runs all seeds");
+    Ok(Some(part))
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ pub struct Progress {
 impl Progress {
     /// Opens the part's folder in `out`, with the results that an earlier process has left there.
     pub fn open(out: &Path, search: Search, part: Part) -> Result<Progress, Refusal> {
+        refuse_other_division(out, part)?;
         let folder = out.join(format!("part-{}-of-{}", part.number, part.count));
         let failed = |error: io::Error| Refusal::wrong(format_args!("--out: {}: {error}", folder.display()));
         let folder = fs::create_dir_all(&folder).and_then(|()| folder.canonicalize()).map_err(failed)?;
@@ -90,7 +91,26 @@ impl Progress {
     /// Prints the results of this part, and returns its verdict.
     pub fn conclude(self, json: bool, build_server: &BuildServer) -> Result<Exit, Refusal> {
         let mut summary = Summary::default();
+        let is_whole = self.record.part.count == 1;
         summary.add(self.record, &self.folder);
+        if is_whole {
+            summary.doubt_coverage();
+        }
         summary.conclude(json, build_server, &[("results", &self.folder)], |_| Ok(()))
     }
+}
+
+/// An array that repeats some tasks is smaller than the first one, and would divide the seeds anew.
+fn refuse_other_division(out: &Path, part: Part) -> Result<(), Refusal> {
+    let count = |entry: io::Result<fs::DirEntry>| {
+        entry.ok()?.file_name().to_str()?.strip_prefix("part-")?.split_once("-of-")?.1.parse::<u32>().ok()
+    };
+    let other = fs::read_dir(out).into_iter().flatten().filter_map(count).find(|count| *count != part.count);
+    other.map_or(Ok(()), |count| {
+        Err(Refusal::wrong(format_args!(
+            "this is part {part}, but {} has parts of {count}: continue them with --part N/{count} or \
+             HARNESS_PARTS={count}, or choose another --out",
+            out.display()
+        )))
+    })
 }

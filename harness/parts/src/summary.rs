@@ -41,8 +41,13 @@ impl Summary {
         self.add_results(record.results, folder);
     }
 
+    /// Adds only the failures of a part.
+    pub(crate) fn add_failures(&mut self, record: Record, folder: &Path) {
+        self.add_results(Results { failures: record.results.failures, ..Results::default() }, folder);
+    }
+
     /// Adds results whose files are in this folder now: they may come from another machine.
-    pub(crate) fn add_results(&mut self, mut results: Results, folder: &Path) {
+    fn add_results(&mut self, mut results: Results, folder: &Path) {
         for Finding { smallest, .. } in results.failures.values_mut().chain(results.unknown.values_mut()) {
             smallest.folder = smallest.folder.take().map(|own| folder.join(own));
             if let Some(replay) = smallest.file("replay.json") {
@@ -54,13 +59,12 @@ impl Summary {
 
     /// Writes the files, and prints the results with their paths. The verdict is printed even if a file is not written.
     pub(crate) fn conclude(
-        mut self,
+        self,
         json: bool,
         build_server: &BuildServer,
         files: &[(&str, &Path)],
         write_more: impl FnOnce(&Summary) -> Result<(), Refusal>,
     ) -> Result<Exit, Refusal> {
-        self.doubt_coverage();
         let written = write_more(&self).and(build_server.write(&self.title(), &self.cases()));
         let files = if written.is_ok() { files } else { &[] };
         if json {
@@ -71,7 +75,8 @@ impl Summary {
         Ok(written.err().map_or(Exit::of_verdict(self.verdict()), Refusal::tell))
     }
 
-    fn doubt_coverage(&mut self) {
+    /// Only for a whole search: what one part has not tested, another one may have.
+    pub(crate) fn doubt_coverage(&mut self) {
         let Results { runs, conclusive, faults, .. } = &self.results;
         if self.origin.as_ref().is_some_and(|(search, _)| *runs >= search.enough_runs) {
             let untested = faults.iter().filter(|(_, tally)| tally.runs == 0);
@@ -120,7 +125,7 @@ impl Summary {
         let seconds = ends.map(|took| format!("{:.1}", took.as_secs_f64())).dedup().join(" to ");
         let Results { ops, checksum, .. } = self.results;
         let checksum = if checksum == 0 { String::new() } else { format!("; checksum {checksum:08x}") };
-        format!("{parts} of {seconds} s; {}; version {version}{checksum}", count(ops, "op"))
+        format!("{parts} took {seconds} s; {}; version {version}{checksum}", count(ops, "op"))
     }
 
     /// The tables of coverage, each with its heading as the first row.
@@ -186,7 +191,7 @@ impl Summary {
         let outcome =
             if self.doubts.is_empty() { Outcome::Valid } else { Outcome::Unknown(self.doubts.join("; ")) };
         let whole = build_server::Case {
-            name: "the search is complete".to_owned(),
+            name: "all seeds have run".to_owned(),
             took: self.durations.iter().sum(),
             outcome,
             page: None,

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use parts::{Case, Part, Progress, Results, Search, Tally};
 use rayon::prelude::*;
+use serde_json::json;
 use sim::{RunOutcome, RunResult};
 use suite::simulated::{flags, only};
 use terminal::build_server::BuildServer;
@@ -106,6 +107,12 @@ fn minimize(arguments: &Arguments, progress: &mut Progress) -> Result<(), Refusa
         }
         let run = arguments.plan.run_until(case.seed, stop_on_signal());
         let failure = investigate(arguments, progress.folder(), case.seed, &run, &Board::new())?;
+        failure.save(&json!({
+            "workload": arguments.plan.workload.to_string(),
+            "bad": failure.object,
+            "reason": failure.reason(),
+            "verdict": "invalid",
+        }))?;
         if let Some(minimized) = failure.minimized {
             *case = minimized;
         }

@@ -12,7 +12,7 @@ use super::{refused, words};
 
 const VALID: &str = "sim --time-limit 2 --threads 1";
 const INVALID: &str =
-    "sim --time-limit 3 --threads 1 --nemesis partition --bug skip-read-quorum --seeds 0..24";
+    "sim --time-limit 3 --threads 1 --nemesis partition --bug skip-read-quorum --seeds 0..8";
 
 fn command(folder: &Path, line: &str) -> Command {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
@@ -46,12 +46,15 @@ fn merged_parts_have_the_failures_of_one_run() {
     fs::rename(folder.join("parts"), folder.join("<moved>")).unwrap();
     let merged = json(folder, "merge <moved>");
     assert_same_runs(&merged, &whole);
-    let [finding, expected] = [&merged, &whole].map(|results| &results["failures"]["invariant: stale read"]);
+    let [finding, expected] =
+        [&merged, &whole].map(|results| &results["failures"]["invariant: reads are current"]);
     assert!(finding["seeds"][1].is_u64() && finding["seeds"] == expected["seeds"], "{merged:#}");
     assert_eq!(finding["seeds"][0], json(folder, INVALID)["bad"]["seed"]);
 
     let replay = finding["smallest"]["repeat"].as_str().unwrap().split_once("harness ").unwrap().1;
     assert_eq!(json(folder, &replay.replace('\'', ""))["verdict"], "invalid");
+    let saved = finding["smallest"]["folder"].as_str().unwrap();
+    assert_eq!(json(folder, &format!("check {saved}"))["verdict"], "invalid");
     for (name, content) in [("report.html", "<a href=\"part-"), ("junit.xml", "failures=\"1\" errors=\"0\"")]
     {
         let text = fs::read_to_string(folder.join("<moved>").join(name)).unwrap();
@@ -101,6 +104,10 @@ fn parts_that_do_not_fit_make_the_verdict_unknown() {
         run(flags);
     }
     assert_eq!(json(folder, "merge a b")["verdict"], "valid");
+    fs::write(folder.join("a/report.html"), "not ours").unwrap();
+    assert_eq!(json(folder, "merge a a/report.html b")["verdict"], "valid");
+    assert_eq!(fs::read(folder.join("a/report.html")).unwrap(), b"not ours");
+    assert!(run("1/3 --out a")["error"].as_str().unwrap().contains("HARNESS_PARTS=4"));
     doubt("a", 6, "part 1/4 has no results");
     doubt("a b b", 8, "part 1/4 is given twice");
     doubt("c a", 6, "part 1/4 in c/part-1-of-4 is of another search (with `--nodes 5");

@@ -82,6 +82,18 @@ fn postgres_replicas_catch_up_with_their_isolated_primary() {
     assert_eq!(results["faults"][0]["blocks"][0][0], "n1", "{results:#}");
 }
 
+/// At this level, no anomaly need follow from it.
+#[test]
+fn commit_that_was_not_written_is_lost() {
+    let flags = "--set synchronous_commit=off --set wal_writer_delay=10s --nemesis kill --interval 1,2 --time-limit 7";
+    let Some(results) = run(&format!("--system postgres --isolation read-committed {flags} --rate 200"))
+    else {
+        return;
+    };
+    assert!(results["checks"].to_string().contains("lost commit: "), "{results:#}");
+    assert_eq!(results["verdict"], "invalid");
+}
+
 #[test]
 fn other_workloads_work_with_sql() {
     for system in ["postgres", "mariadb"] {

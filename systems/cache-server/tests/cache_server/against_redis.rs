@@ -207,13 +207,13 @@ const TRACKING: [&str; 44] = [
     "FLUSHALL",
 ];
 
-struct Server {
-    stream: TcpStream,
+pub(crate) struct Server {
+    pub(crate) stream: TcpStream,
     _process: Process,
     _port: Port,
 }
 
-fn start(program: &str, folder: &Path, more: &[&str]) -> Option<Server> {
+pub(crate) fn start(program: &str, folder: &Path, more: &[&str]) -> Option<Server> {
     let port = Port::reserve().unwrap();
     let flags = ["--port".to_owned(), port.address().port().to_string()];
     let launch = Launch {
@@ -362,10 +362,10 @@ fn invalidations_match_redis() {
     }
 }
 
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    fn below(&mut self, most: usize) -> usize {
+    pub(crate) fn below(&mut self, most: usize) -> usize {
         // Knuth's constants; the upper bits are random enough for this test.
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(self.0 >> 33).unwrap() % most

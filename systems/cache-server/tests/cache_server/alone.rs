@@ -24,18 +24,13 @@ fn invalid_request_ends_the_connection_after_earlier_replies() {
     assert!(server.ask(b"INFO\r\n").contains("\r\nrole:master\r\n"));
 }
 
-/// Clients send whole transactions at once, and go on after a refused SELECT.
+/// Clients go on after a refused SELECT.
 #[test]
 fn commands_that_depend_on_a_refused_one_are_refused() {
     let server = Running::start();
-    let replies = server
-        .ask(b"MULTI\r\nSET a 1\r\nEXEC\r\nGET a\r\nselect 1\r\nSET a 2\r\nGET a\r\nSELECT 0\r\nGET a\r\n");
+    let replies = server.ask(b"select 16\r\nSET a 2\r\nGET a\r\nSELECT 0\r\nGET a\r\n");
     let kinds: Vec<&str> = replies.lines().map(|line| line.split(' ').next().unwrap()).collect();
-    assert_eq!(
-        kinds,
-        ["-ERR", "-ERR", "-EXECABORT", "$-1", "-ERR", "-ERR", "-ERR", "+OK", "$-1"],
-        "{replies}"
-    );
+    assert_eq!(kinds, ["-ERR", "-ERR", "-ERR", "+OK", "$-1"], "{replies}");
     let replies = server.ask(b"SELECT x\r\nSET a 3\r\nRESET\r\nGET a\r\n");
     assert!(replies.ends_with("+RESET\r\n$-1\r\n"), "{replies}");
 }

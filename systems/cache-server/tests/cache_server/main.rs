@@ -4,6 +4,9 @@
 mod against_redis;
 mod alone;
 mod async_mode;
+mod client;
 mod cluster;
 mod peer_password;
+mod random_commands;
 mod running;
+mod transactions;
