@@ -220,8 +220,7 @@ impl Server {
             is_left = self.hear(&mut turns)?;
             turns.sort_unstable();
             turns.dedup();
-            let now = Millis(self.clock.now().wall.0 / 1_000_000);
-            // Commands use it to decide which keys have expired.
+            // Commands use the clock to decide which keys have expired.
             self.clock.used(turns.len() as u64, 0);
             if let Engine::Cluster(cluster) = &self.engine
                 && cluster.is_behind()
@@ -235,7 +234,7 @@ impl Server {
                 if self.is_full() {
                     self.busy.push(*place);
                 }
-                !self.is_full() && self.turn(*place, now)
+                !self.is_full() && self.turn(*place, self.now())
             });
             if self.tracking.is_on() {
                 turns.append(&mut self.invalidate());
@@ -255,12 +254,16 @@ impl Server {
             if self.waiting {
                 self.accept();
             }
-            self.finish(now)?;
+            self.finish(self.now())?;
             // Keys may have expired.
             for place in self.invalidate() {
                 self.write(place);
             }
         }
+    }
+
+    pub(crate) fn now(&self) -> Millis {
+        Millis(self.clock.now().wall.0 / 1_000_000)
     }
 
     /// Tells clients which of the values that they keep are outdated. Returns the connections that have something to send.

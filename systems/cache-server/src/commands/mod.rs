@@ -56,7 +56,7 @@ pub(crate) struct Turn<'a> {
     pub(crate) server: &'a mut Server,
     pub(crate) connection: &'a mut Connection,
     pub(crate) place: usize,
-    /// The time stands still during a turn, so no key expires within a transaction or a script.
+    /// The time stands still during a request, so no key expires within a transaction or a script.
     pub(crate) now: Millis,
     /// What its replies so far wait for.
     pub(crate) wait: Option<Wait>,
@@ -85,6 +85,7 @@ impl<'a> Turn<'a> {
     /// Answers a request of the client. Returns false if it has to be tried again later, which it only does if it `may_wait`.
     pub(crate) fn request(&mut self, words: &[&[u8]], may_wait: bool) -> bool {
         let Some(name) = words.first() else { return true };
+        self.server.counts.commands += 1;
         let done = match self.admit(words) {
             Ok(spec) if self.connection.transaction.is_open() && !spec.has(table::AT_ONCE) => {
                 self.enqueue(spec, words)
@@ -94,7 +95,10 @@ impl<'a> Turn<'a> {
         };
         match done {
             Ok(()) => {}
-            Err(Refusal::Later) if may_wait => return false,
+            Err(Refusal::Later) if may_wait => {
+                self.server.counts.commands -= 1;
+                return false;
+            }
             Err(Refusal::Later) => {
                 let refusal =
                     self.spoil_transaction(name, error("CLUSTERDOWN No node could take over this slot"));
@@ -102,7 +106,6 @@ impl<'a> Turn<'a> {
             }
             Err(refusal) => self.refuse(&refusal),
         }
-        self.server.counts.commands += 1;
         true
     }
 
@@ -121,6 +124,9 @@ impl<'a> Turn<'a> {
     fn execute_and_time(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Done {
         let began = self.server.settings.may_be_slow(spec).then(Instant::now);
         let done = self.execute(spec, words);
+        if !spec.has(table::FAST) {
+            self.now = self.server.now();
+        }
         if done != Err(Refusal::Later) {
             if let Some(began) = began {
                 self.log_if_slow(spec, words, began.elapsed());
@@ -216,6 +222,8 @@ impl<'a> Turn<'a> {
     /// A unit for these keys, if this process can execute all of it now.
     fn unit_for<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>, writes: bool) -> Result<Unit, Refusal> {
         match &mut self.server.engine {
+            // Another client must not evict keys in the middle of a script.
+            _ if self.server.busy_script.is_some() => Ok(Unit { slot: None, has_room: None }),
             Engine::Alone(store) => {
                 let mut changes = Changes::default();
                 let has_room = Some(store.make_room(self.now, &mut changes));

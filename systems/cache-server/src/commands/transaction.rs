@@ -89,8 +89,12 @@ impl Turn<'_> {
     }
 
     pub(super) fn enqueue(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Done {
+        let changes_all_slots =
+            spec.writes() && spec.keys(words).next().is_none() && self.server.engine.cluster().is_some();
         let admitted = match self.unit_for(spec.keys(words), spec.writes()) {
-            _ if spec.has(table::NO_MULTI) => Err(error("ERR Command not allowed inside a transaction")),
+            _ if spec.has(table::NO_MULTI) || changes_all_slots => {
+                Err(error("ERR Command not allowed inside a transaction"))
+            }
             Ok(unit) if unit.has_room == Some(false) && spec.has(table::GROWS) => Err(error(FULL)),
             Ok(_) | Err(Refusal::Later) => self.reserve(words),
             Err(refusal) => Err(refusal),

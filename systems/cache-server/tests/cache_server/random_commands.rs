@@ -110,6 +110,6 @@ fn random_commands_get_the_replies_of_redis() {
     };
     let mut random = Random(1);
     let sequences = (0..1000).map(|_| (0..100).map(|_| step(&mut random)).collect::<Vec<_>>());
-    let differences: Vec<String> = sequences.filter(|steps| differ(steps)).take(30).map(minimize).collect();
+    let differences: Vec<String> = sequences.filter(|steps| differ(steps)).take(3).map(minimize).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

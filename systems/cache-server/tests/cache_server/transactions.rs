@@ -32,6 +32,7 @@ fn cluster_refuses_two_slots_and_other_databases() {
     let mut client = Client::of(cluster.nodes[node].address);
     assert!(client.ask(&format!("MULTI; SET k 1; SET {other} 1; EXEC")).starts_with("-CROSSSLOT"));
     assert!(client.ask(&format!(r#"EVAL 'redis.call("set", {other}, 1)' 1 k"#)).starts_with('-'));
+    assert!(client.ask("MULTI; FLUSHDB; SET k 1; EXEC").starts_with("-EXECABORT"));
     assert_eq!(client.ask("DBSIZE"), ":0");
     assert_eq!(client.ask("SELECT 1"), "-ERR SELECT is not allowed in cluster mode");
 }
@@ -77,6 +78,17 @@ fn endless_script_is_killed_or_reaches_its_limit() {
     assert!(client.receive().line().contains("killed by user"));
     assert!(client.ask(&format!("CONFIG SET script-time-limit 50; {endless}")).contains("script-time-limit"));
     assert_eq!(other.ask("EVAL 'return 1' 0"), ":1");
+}
+
+/// Else a lock that is taken behind the script expires early.
+#[test]
+fn time_goes_on_after_a_slow_script() {
+    let server = Running::start();
+    let mut client = Client::of(server.address);
+    client.ask("CONFIG SET script-time-limit 200");
+    client.send("SET k 1 PX 100\r\nEVAL 'while true do end' 0\r\nEXISTS k");
+    let [.., exists] = [(); 3].map(|()| client.receive().line());
+    assert_eq!(exists, ":0");
 }
 
 #[test]
