@@ -19,7 +19,7 @@ pub fn meant_by<'a>(unknown: &str, missing: &[&'a str]) -> Option<&'a str> {
         let most = if field.len() < 3 { 0 } else { field.len().div_ceil(3).min(2) };
         distance(&unknown, field) <= most || other == Some(**field)
     };
-    missing.iter().find(alike).copied()
+    missing.iter().filter(alike).min_by_key(|field| distance(&unknown, field)).copied()
 }
 
 /// The edit distance: insertions, deletions, replacements, and swaps of neighbouring letters.
