@@ -28,11 +28,11 @@ impl<'b> Call<'_, 'b> {
     fn set_fields(&mut self, key: &[u8], pairs: &[[&[u8]; 2]]) -> Result<usize, Refused> {
         let packing = self.context.packing;
         let (old, _) = self.hash(Call::find, key)?;
-        let room = packing.fields.saturating_sub(old.len());
+        let free = packing.fields.saturating_sub(old.len());
         let new = || pairs.iter().map(|[field, _]| field).filter(|field| old.get(field).is_none());
         let is_large = matches!(old, Fields::Large(_))
             || pairs.as_flattened().iter().any(|text| text.len() > packing.length.min(u8::MAX.into()))
-            || pairs.len() > room && new().collect::<BTreeSet<_>>().len() > room;
+            || pairs.len() > free && new().collect::<BTreeSet<_>>().len() > free;
         Ok(pairs.len()
             - self.change_fields(key, pairs.iter().map(|[field, value]| (*field, Some(*value))), is_large))
     }
