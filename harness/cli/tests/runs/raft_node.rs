@@ -106,12 +106,12 @@ const MANY: [&str; 6] = ["--concurrency", "96", "--rate", "400", "--time-limit",
 /// Fewer clients, for workloads in which unanswered ops make the check slow.
 #[rustfmt::skip]
 const SOME: [&str; 6] = ["--concurrency", "24", "--rate", "400", "--time-limit", "4"];
-/// Very few clients, for workloads in which an unanswered op could explain the violation; and frequent
-/// snapshots, so that every restart begins with one. On a busy machine, it takes several kills.
+/// An unanswered op could explain the violation, so there is at most one for each kill: one client, and no election in
+/// which requests time out. Snapshots are frequent, so that even a slow node restarts from a new one each time.
 #[rustfmt::skip]
-const FEW: [&str; 10] = [
-    "--concurrency", "6", "--rate", "200", "--time-limit", "15",
-    "--set", "snapshot-count=20", "--set", "snapshot-catchup-entries=5",
+const FEW: [&str; 12] = [
+    "--nodes", "1", "--concurrency", "1", "--rate", "200", "--time-limit", "10",
+    "--set", "snapshot-count=5", "--set", "snapshot-catchup-entries=2",
 ];
 
 /// With this fault, the workload detects this bug, and without the bug the run is valid. Checking the folder
