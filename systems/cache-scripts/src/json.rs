@@ -8,6 +8,8 @@ use crate::values::{DEEPEST, number, with_digits};
 
 /// The longest text that is decoded. Meanwhile its values take many times as much, outside of the interpreter.
 const LONGEST: usize = MEMORY / 16;
+/// The character that stands for the byte 0 in a text that is not UTF-8.
+const ESCAPED: u32 = 0x10_fe00;
 
 pub(crate) fn functions(lua: &Lua) -> Result<Table> {
     let encode = lua.create_function(|lua, value: Value| {
@@ -16,7 +18,10 @@ pub(crate) fn functions(lua: &Lua) -> Result<Table> {
     })?;
     let decode = lua.create_function(|lua, text: LuaString| match &*text.as_bytes() {
         text if text.len() > LONGEST => Err(Error::runtime("cjson.decode takes 16 MiB at most")),
-        text => decoded(lua, serde_json::from_slice(text).map_err(Error::runtime)?),
+        text => match str::from_utf8(text) {
+            Ok(text) => decoded(lua, serde_json::from_str(text).map_err(Error::runtime)?, false),
+            Err(_) => decoded(lua, serde_json::from_str(&escaped(text)).map_err(Error::runtime)?, true),
+        },
     })?;
     lua.create_table_from([
         ("encode", Value::Function(encode)),
@@ -25,11 +30,28 @@ pub(crate) fn functions(lua: &Lua) -> Result<Table> {
     ])
 }
 
-fn decoded(lua: &Lua, json: Json) -> Result<Value> {
+/// Strings of Lua may hold any bytes, and the parser takes only UTF-8. So a byte above ASCII becomes a character for private use.
+fn escaped(text: &[u8]) -> String {
+    let code = |byte: u8| u32::from(byte) + if byte.is_ascii() { 0 } else { ESCAPED };
+    text.iter().filter_map(|byte| char::from_u32(code(*byte))).collect()
+}
+
+fn unescaped(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(text.len());
+    for character in text.chars() {
+        match u8::try_from(u32::from(character).wrapping_sub(ESCAPED)) {
+            Ok(byte) => bytes.push(byte),
+            Err(_) => bytes.extend(character.encode_utf8(&mut [0; 4]).bytes()),
+        }
+    }
+    bytes
+}
+
+fn decoded(lua: &Lua, json: Json, is_escaped: bool) -> Result<Value> {
     let table = |pairs: &mut dyn Iterator<Item = (Json, Json)>| {
         let table = lua.create_table()?;
         for (key, value) in pairs {
-            table.raw_set(decoded(lua, key)?, decoded(lua, value)?)?;
+            table.raw_set(decoded(lua, key, is_escaped)?, decoded(lua, value, is_escaped)?)?;
         }
         Ok(Value::Table(table))
     };
@@ -37,6 +59,7 @@ fn decoded(lua: &Lua, json: Json) -> Result<Value> {
         Json::Null => Ok(Value::NULL),
         Json::Bool(truth) => Ok(Value::Boolean(truth)),
         Json::Number(number) => Ok(Value::Number(number.as_f64().unwrap_or(f64::NAN))),
+        Json::String(text) if is_escaped => lua.create_string(unescaped(&text)).map(Value::String),
         Json::String(text) => lua.create_string(text).map(Value::String),
         Json::Array(elements) => table(&mut (1..).map(Json::from).zip(elements)),
         Json::Object(fields) => table(&mut fields.into_iter().map(|(name, value)| (name.into(), value))),

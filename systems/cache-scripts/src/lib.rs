@@ -1,11 +1,12 @@
 //! Runs the Lua scripts of Redis in a sandbox. It knows no key and no connection: commands go to a [`Host`].
 //!
 //! `sandbox.lua` builds all that a script can reach: no files, no system, and nothing that it could change for the next
-//! script. `library` has the functions of `redis` that are written in Rust, `json` those of `cjson`, and `values` converts
+//! script. `library` has the functions of `redis` that are written in Rust, `json` those of `cjson`, `bits` those of `bit`, and `values` converts
 //! between Lua and replies.
 //!
-//! Left out: the libraries `cmsgpack`, `struct` and `bit`, and the debugger.
+//! Left out: the libraries `cmsgpack` and `struct`, and the debugger.
 
+mod bits;
 mod json;
 mod library;
 mod values;
@@ -15,7 +16,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use cache::reply;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use mlua::chunk::ChunkMode;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, Value, VmState};
 use sha1::{Digest as _, Sha1};
@@ -24,8 +25,7 @@ use library::{RUNNING, Running};
 
 /// The memory of the interpreter, with all compiled scripts; and the longest reply of a script.
 const MEMORY: usize = 256 << 20;
-/// How many scripts are kept that were only sent with `EVAL`, and how many bytes of them. Some clients send a new one
-/// each time.
+/// How many texts are kept, and how many bytes of them. Some clients send a new script with each `EVAL`.
 const MOST_KEPT: (usize, usize) = (500, 16 << 20);
 /// The host is asked after this many instructions whether the script may go on.
 const INSTRUCTIONS: u32 = 10_000;
@@ -74,8 +74,10 @@ pub struct Scripts {
     by_sha: HashMap<Box<[u8]>, Arc<Script>>,
     /// To hash a text for this map is much faster than its SHA-1.
     by_text: HashMap<Arc<[u8]>, Arc<Script>>,
-    /// The texts that may be forgotten, the oldest first.
-    evictable: VecDeque<Arc<[u8]>>,
+    /// The keys of `by_text`, the oldest first.
+    texts: VecDeque<Arc<[u8]>>,
+    /// The SHA-1 of the scripts that stay when their text is forgotten.
+    loaded: HashSet<String>,
 }
 
 impl Scripts {
@@ -84,8 +86,12 @@ impl Scripts {
         let build = || {
             let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
             let sandbox = lua.load(include_str!("sandbox.lua")).set_name("=sandbox");
-            let (globals, enter) =
-                sandbox.call((library::functions(&lua)?, json::functions(&lua)?, seed >> 1))?;
+            let (globals, enter) = sandbox.call((
+                library::functions(&lua)?,
+                json::functions(&lua)?,
+                bits::functions(&lua)?,
+                seed >> 1,
+            ))?;
             lua.set_memory_limit(MEMORY)?;
             let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS);
             lua.set_global_hook(triggers, |_, _| library::may_go_on().map(|()| VmState::Continue))?;
@@ -95,7 +101,8 @@ impl Scripts {
                 enter,
                 by_sha: HashMap::new(),
                 by_text: HashMap::new(),
-                evictable: VecDeque::new(),
+                texts: VecDeque::new(),
+                loaded: HashSet::new(),
             })
         };
         build().expect("the sandbox does not depend on any input")
@@ -116,13 +123,26 @@ impl Scripts {
     /// # Errors
     /// The reply for a text that is no script.
     pub fn load(&mut self, text: &[u8], stays: bool) -> Result<Arc<Script>, String> {
-        if stays {
-            self.evictable.retain(|known| **known != *text);
-        }
-        if let Some(known) = self.by_text.get(text) {
-            return Ok(Arc::clone(known));
-        }
+        let script = match self.by_text.get(text) {
+            Some(known) => Arc::clone(known),
+            None => self.add(text)?,
+        };
+        self.loaded.extend(stays.then(|| script.sha.clone()));
+        Ok(script)
+    }
+
+    fn add(&mut self, text: &[u8]) -> Result<Arc<Script>, String> {
         self.evict();
+        let sha = sha1(text);
+        let script = self.get(sha.as_bytes()).map_or_else(|| self.compile(text, sha).map(Arc::new), Ok)?;
+        let text = Arc::from(text);
+        self.texts.push_back(Arc::clone(&text));
+        self.by_sha.insert(script.sha.as_bytes().into(), Arc::clone(&script));
+        self.by_text.insert(text, Arc::clone(&script));
+        Ok(script)
+    }
+
+    fn compile(&self, text: &[u8], sha: String) -> Result<Script, String> {
         let (flags, code) = flags(text)?;
         let chunk = self
             .lua
@@ -134,18 +154,15 @@ impl Scripts {
         let function = function.map_err(|error| {
             format!("ERR Error compiling script (new function): {}", library::message(&error))
         })?;
-        let (script, text) = (Arc::new(Script { sha: sha1(text), flags, function }), Arc::from(text));
-        self.evictable.extend((!stays).then(|| Arc::clone(&text)));
-        self.by_sha.insert(script.sha.as_bytes().into(), Arc::clone(&script));
-        self.by_text.insert(text, Arc::clone(&script));
-        Ok(script)
+        Ok(Script { sha, flags, function })
     }
 
     fn evict(&mut self) {
-        while self.evictable.len() >= MOST_KEPT.0
-            || self.evictable.iter().map(|text| text.len()).sum::<usize>() > MOST_KEPT.1
+        while self.texts.len() >= MOST_KEPT.0
+            || self.texts.iter().map(|text| text.len()).sum::<usize>() > MOST_KEPT.1
         {
-            if let Some(script) = self.evictable.pop_front().and_then(|text| self.by_text.remove(&text)) {
+            let script = self.texts.pop_front().and_then(|text| self.by_text.remove(&text));
+            if let Some(script) = script.filter(|script| !self.loaded.contains(&script.sha)) {
                 self.by_sha.remove(script.sha.as_bytes());
             }
         }
@@ -163,9 +180,12 @@ impl Scripts {
     ) {
         let (from, mut running) = (out.len(), Running::new(host));
         let returned = RUNNING.set(&mut running as &mut dyn library::Current, || {
-            let [keys, arguments] =
-                words.map(|words| self.lua.create_sequence_from(words.iter().map(mlua::LuaString::wrap)));
-            self.enter.call::<(bool, Value)>((&script.function, keys?, arguments?))
+            let bytes = words.iter().copied().flatten().map(|word| word.len() + 1).sum();
+            let list =
+                |words: &[&[u8]]| self.lua.create_sequence_from(words.iter().map(mlua::LuaString::wrap));
+            let (keys, arguments) =
+                library::create(&self.lua, bytes, || Ok((list(words[0])?, list(words[1])?)))?;
+            self.enter.call::<(bool, Value)>((&script.function, keys, arguments))
         });
         let mut writer = values::Writer {
             out,

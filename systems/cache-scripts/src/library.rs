@@ -7,7 +7,10 @@ use std::{fmt, mem};
 use mlua::{BorrowedBytes, Error, Lua, LuaString, MultiValue, Result, Table, Value};
 use smallvec::SmallVec;
 
-use crate::{CHUNK, Host, sha1, values};
+use crate::{CHUNK, Host, MEMORY, sha1, values};
+
+/// A value of Lua takes less than this many times the bytes that it has in the protocol.
+const GROWTH: usize = 64;
 
 scoped_tls_hkt::scoped_thread_local!(pub(crate) static mut RUNNING: for<'a> &'a mut (dyn Current + 'a));
 
@@ -131,10 +134,21 @@ fn call(lua: &Lua, words: &MultiValue, raises: bool) -> Result<Value> {
     if let ([b'-', text @ .., _, _], true) = (&*reply, raises) {
         return Err(Error::external(Reply(String::from_utf8_lossy(text).into_owned())));
     }
-    let value = values::read(lua, &mut &*reply);
+    let value = create(lua, reply.len(), || values::read(lua, &mut &*reply));
     reply.clear();
     with(|_, state| state.buffer = reply);
     value
+}
+
+/// Creates values from so many `bytes` of a request or a reply. If they certainly fit, the memory limit is off meanwhile:
+/// with it, `mlua` guards each step by a call of its own, which took half the time of a short script.
+pub(crate) fn create<T>(lua: &Lua, bytes: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    if lua.used_memory() + bytes * GROWTH > MEMORY {
+        return work();
+    }
+    lua.set_memory_limit(0)?;
+    let created = work();
+    lua.set_memory_limit(MEMORY).and(created)
 }
 
 /// What a script sees of an error that it has caught. One that the host has ended must not go on.

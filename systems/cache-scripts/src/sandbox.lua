@@ -1,5 +1,5 @@
 -- Builds the globals of scripts. Returns them, and the function that runs a script.
-local host, cjson, seed = ...
+local host, cjson, bit, seed = ...
 math.randomseed(seed)
 
 local visible, is_readonly = {}, {}
@@ -8,9 +8,13 @@ local function refuse_change()
     error("Attempt to modify a readonly table", 2)
 end
 
+-- What scripts get when they ask for the metatable of a library.
+local locked = setmetatable({}, {__newindex = refuse_change, __metatable = false})
+is_readonly[locked] = true
+
 -- An empty table that shows another one.
 local function readonly(shown)
-    local view = setmetatable({}, {__index = shown, __newindex = refuse_change, __metatable = false})
+    local view = setmetatable({}, {__index = shown, __newindex = refuse_change, __metatable = locked})
     is_readonly[view] = true
     return view
 end
@@ -39,6 +43,11 @@ visible.setmetatable = unless_readonly(setmetatable)
 table.insert = unless_readonly(table.insert)
 getmetatable("").__metatable = false
 
+-- Options that would change the collector for later scripts do nothing.
+function visible.collectgarbage(option)
+    return (option == nil or option == "collect" or option == "count") and collectgarbage(option or "collect") or 0
+end
+
 function visible.pcall(...)
     return after_catch(pcall(...))
 end
@@ -58,7 +67,6 @@ function coroutine.resume(...)
 end
 
 -- Lua 5.1 trusts bytecode, the range of `unpack`, and that a pattern fits the stack of C.
-string.dump = nil
 function visible.loadstring(text, name)
     if string.byte(text) == 27 then return nil, "attempt to load a binary chunk" end
     local loaded, why = loadstring(text, name)
@@ -104,7 +112,7 @@ function redis.replicate_commands()
     return true
 end
 
-for name, library in pairs({cjson = cjson, coroutine = coroutine, math = math, redis = redis, string = string, table = table}) do
+for name, library in pairs({bit = bit, cjson = cjson, coroutine = coroutine, math = math, redis = redis, string = string, table = table}) do
     visible[name] = readonly(library)
 end
 setmetatable(visible, {__index = function(_, name)

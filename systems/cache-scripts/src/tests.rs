@@ -44,6 +44,8 @@ fn script_harms_neither_the_server_nor_the_next_script() {
         (&format!("while true do coroutine.resume(coroutine.create({endless})) end"), "ended"),
         (&format!("error(setmetatable({{}}, {{__tostring = {endless}}}))"), "unknown error"),
         ("local s = 'x' while true do s = s .. s end", "not enough memory"),
+        ("getmetatable(_G).__index = {}", "readonly"),
+        ("redis.call('a') local s = 'x' while true do s = s .. s end", "not enough memory"),
         ("local function f() return 1 + f() end return f()", "stack overflow"),
         ("local t = {} t[1] = t return t", "nested too deeply"),
         ("local t = {} t.a = t return cjson.encode(t)", "excessive nesting"),
@@ -60,6 +62,12 @@ fn script_harms_neither_the_server_nor_the_next_script() {
 }
 
 #[test]
+fn json_keeps_bytes_that_are_not_utf8() {
+    let script = r#"local text = '\255\195\169' return cjson.decode(cjson.encode({a = text})).a == text"#;
+    assert_eq!(run(&mut Scripts::new(1), script), ":1\r\n");
+}
+
+#[test]
 fn only_loaded_scripts_stay_for_ever() {
     let mut scripts = Scripts::new(1);
     let shas: Vec<String> = (0..1000)
@@ -67,4 +75,5 @@ fn only_loaded_scripts_stay_for_ever() {
         .collect();
     assert_eq!([0, 1, 999].map(|n| scripts.get(shas[n].as_bytes()).is_some()), [true, false, true]);
     assert_eq!(scripts.count(), 1 + MOST_KEPT.0);
+    assert_eq!(scripts.by_text.len(), MOST_KEPT.0, "their texts do not stay");
 }

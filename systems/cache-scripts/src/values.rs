@@ -54,7 +54,9 @@ pub(crate) struct Writer<'a> {
 impl Writer<'_> {
     pub(crate) fn write(&mut self, value: &Value, depth: usize) -> Result<()> {
         if depth > DEEPEST || self.out.len() > self.most {
-            return Err(Error::runtime("the reply of the script is too long, or nested too deeply"));
+            return Err(Error::runtime(
+                "reached lua stack limit: the reply is too long, or nested too deeply",
+            ));
         }
         match value {
             Value::String(text) => reply::text(self.out, &text.as_bytes()),

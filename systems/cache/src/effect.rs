@@ -61,6 +61,16 @@ pub enum Effect {
         /// Whether the hash gets a table of its own, unless it has one.
         is_large: bool,
     },
+    /// A key that does not exist gets the content and the expiry time of another one. The content is not sent, so no
+    /// effect is much longer than its command.
+    Copied {
+        /// The new key.
+        key: Bytes,
+        /// The existing key.
+        from: Bytes,
+        /// Whether that one is removed.
+        moves: bool,
+    },
 }
 
 impl Effect {
@@ -71,6 +81,7 @@ impl Effect {
             | Effect::Append { key, .. }
             | Effect::Overwrite { key, .. }
             | Effect::Fields { key, .. }
+            | Effect::Copied { key, .. }
             | Effect::Expires { key, .. }
             | Effect::Removed(key)
             | Effect::Expired(key)
@@ -83,9 +94,9 @@ impl Effect {
     pub fn size(&self) -> usize {
         match self {
             Effect::Put { key, value, .. } => key.len() + value.len(),
-            Effect::Append { key, more } | Effect::Overwrite { key, bytes: more, .. } => {
-                key.len() + more.len()
-            }
+            Effect::Append { key, more }
+            | Effect::Overwrite { key, bytes: more, .. }
+            | Effect::Copied { key, from: more, .. } => key.len() + more.len(),
             Effect::Fields { key, fields, .. } => {
                 key.len()
                     + fields
@@ -143,6 +154,7 @@ impl Changes {
     pub fn add(&mut self, effect: &Effect) {
         match effect {
             Effect::Expired(key) | Effect::Evicted(key) => self.gone.push(key.clone()),
+            Effect::Copied { key, from, moves: true } => self.keys.extend([from.clone(), key.clone()]),
             _ => match effect.key() {
                 Some(key) => self.keys.push(key.clone()),
                 None => self.is_all = true,

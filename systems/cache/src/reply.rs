@@ -26,11 +26,6 @@ pub trait Sink {
         }
     }
 
-    /// Whether it is version 3.
-    fn speaks_resp3(&self) -> bool {
-        false
-    }
-
     /// Notes that a command has read a key, and whether the key exists.
     fn looked_up(&mut self, _exists: bool) {}
 }
@@ -58,10 +53,6 @@ pub struct Counted<'a> {
 }
 
 impl Sink for Counted<'_> {
-    fn speaks_resp3(&self) -> bool {
-        self.speaks_resp3
-    }
-
     fn bytes(&mut self) -> &mut Vec<u8> {
         self.out
     }
@@ -104,10 +95,6 @@ impl Sink for Vec<u8> {
 pub struct Resp3<'a>(pub &'a mut Vec<u8>);
 
 impl Sink for Resp3<'_> {
-    fn speaks_resp3(&self) -> bool {
-        true
-    }
-
     fn bytes(&mut self) -> &mut Vec<u8> {
         self.0
     }

@@ -152,7 +152,7 @@ impl Store {
     /// All keys and values of database 0, as the effects that make an empty store equal to this one.
     pub fn effects(&self) -> impl Iterator<Item = Effect> {
         let mut effects = Vec::with_capacity(self.keys.len());
-        self.keys.iter().for_each(|entry| self.keys.copy(entry, entry.key(), &mut effects));
+        self.keys.iter().for_each(|entry| self.keys.copy(entry, &mut effects));
         effects.into_iter()
     }
 

@@ -61,12 +61,13 @@ pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
         .map(|(number, (keys, expiring))| format!("db{number}:keys={keys},expires={expiring},avg_ttl=0\r\n"))
         .collect();
     let scripts = server.scripts.as_ref().map_or(0, |scripts| scripts.count());
+    let bits = usize::BITS;
     let sections = [
         (
             "Server",
             format!(
                 "redis_version:{REDIS}\r\nredis_mode:{}\r\ncache_version:{}\r\nprocess_id:{}\r\n\
-                 uptime_in_seconds:{}\r\n{process}",
+                 uptime_in_seconds:{}\r\narch_bits:{bits}\r\n{process}",
                 mode(server),
                 env!("CARGO_PKG_VERSION"),
                 std::process::id(),

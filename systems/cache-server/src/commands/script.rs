@@ -174,6 +174,10 @@ struct Running<'a, 'b> {
 
 impl Host for Running<'_, '_> {
     fn call(&mut self, words: &[&[u8]], speaks_resp3: bool, out: &mut Vec<u8>) {
+        let longest = self.turn.server.engine.longest();
+        if words.iter().any(|word| word.len() > longest) {
+            return reply::error(out, &format!("ERR an argument has {} MiB at most", longest >> 20));
+        }
         let spec = match table::find(words) {
             Ok(spec) if spec.has(table::NO_SCRIPT) => {
                 return reply::error(out, "ERR This Redis command is not allowed from script");

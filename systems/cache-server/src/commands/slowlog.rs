@@ -7,7 +7,7 @@ use cache::command::table::{self, Spec};
 use cache::command::{Refused, integer, shown};
 use cache::reply;
 
-use super::{Done, Turn, error};
+use super::{Done, Turn, error, is};
 
 /// How many words of a request are kept, and how many bytes of each.
 const WORDS: usize = 32;
@@ -31,7 +31,8 @@ impl Turn<'_> {
             return;
         }
         // The arguments of such a command may be a password.
-        let most = if spec.has(table::NO_AUTH) { 1 } else { WORDS - usize::from(words.len() > WORDS) };
+        let is_secret = spec.has(table::NO_AUTH) || words.iter().any(|word| is(word, "requirepass"));
+        let most = if is_secret { 1 } else { WORDS - usize::from(words.len() > WORDS) };
         let more =
             |count: usize, what: &str| (count > 0).then(|| format!("... ({count} more {what})").into_bytes());
         let short = |word: &&[u8]| {

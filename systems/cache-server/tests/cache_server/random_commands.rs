@@ -6,6 +6,7 @@ use crate::client::{Client, Reply};
 
 /// Commands for keys, which a script can call, too. A word in lower case stands for one of its [`CHOICES`].
 const OF_KEYS: &str = "GET key, SET key value, SET key value how, SET key value PXAT time, APPEND key value, \
+    BITFIELD key OVERFLOW overflow INCRBY type offset number SET type offset number GET type offset, \
     GETBIT key number, SETBIT key number bit, GETDEL key, GETEX key PERSIST, GETRANGE key number number, \
     SETRANGE key number value, GETSET key value, LCS key key lcs, MGET key key, MSET key value key value, \
     MSETNX key value key value, SETNX key value, STRLEN key, INCR key, DECRBY key number, INCRBYFLOAT key float, \
@@ -21,7 +22,10 @@ const OTHERS: &str = "MULTI, MULTI, MULTI, EXEC, EXEC, EXEC, EXEC, EXEC, DISCARD
     SWAPDB database database, FLUSHDB, HELLO protocol, EVAL script 1 key value, EVAL script 1 key value, \
     EVAL_RO script 1 key value, EVAL script number key";
 
-const CHOICES: [(&str, &str); 14] = [
+const CHOICES: [(&str, &str); 17] = [
+    ("overflow", "WRAP|SAT|FAIL"),
+    ("type", "u1|u4|i3|i8|u9|u50|i51|i13|u64"),
+    ("offset", "0|3|7|#1|9"),
     ("key", "a|b|c|ab"),
     ("field", "a|b|ab|''"),
     ("value", "1|-7|2.5|x|xyx|''"),
@@ -40,6 +44,7 @@ const CHOICES: [(&str, &str); 14] = [
         "'return {KEYS[1], tonumber(ARGV[1]), true, false, {3.9}}'|'return {ok = ARGV[1]}'|'return nothing'|\
          'return redis.error_reply(\"NO way\")'|'return cjson.encode({ARGV, {a = 0.5}})'|'return ('|\
          'return cjson.decode(\"[1, [null, true]]\")'|'return redis.sha1hex(KEYS[1] or 1)'|\
+         'return {bit.bxor(5, -3, 9), bit.rshift(-1, 4), bit.arshift(-99, 2), bit.tohex(bit.ror(255, 4), -3)}'|\
          'redis.call(\"set\", \"a\", 1.5) return redis.call(\"hlen\", \"b\")'",
     ),
 ];

@@ -4,7 +4,9 @@
 
 pub use super::help::{Help, help};
 use super::{Refused, integer, shown};
-use crate::store::commands::{Call, Done, databases, expiry, hashes, keys, numbers, strings, subsequence};
+use crate::store::commands::{
+    Call, Done, bits, databases, expiry, hashes, keys, numbers, strings, subsequence,
+};
 
 /// It reads keys, and never changes one.
 pub const READS: u16 = 1;
@@ -39,7 +41,7 @@ pub const TABLE: &[Spec] = &[
     store("get", 2, ONE_KEY, READS | FAST, strings::get),
     store("set", -3, ONE_KEY, ADDS | FAST, strings::set),
     store("append", 3, ONE_KEY, ADDS | FAST, strings::append),
-    store("getbit", 3, ONE_KEY, READS | FAST, strings::getbit),
+    store("getbit", 3, ONE_KEY, READS | FAST, bits::getbit),
     store("getdel", 2, ONE_KEY, WRITES | FAST, strings::getdel),
     store("getex", -2, ONE_KEY, WRITES | FAST, strings::getex),
     store("getrange", 4, ONE_KEY, READS, strings::getrange),
@@ -49,7 +51,8 @@ pub const TABLE: &[Spec] = &[
     store("mset", -3, PAIRS, ADDS, strings::mset),
     store("msetnx", -3, PAIRS, ADDS, strings::msetnx),
     store("psetex", 4, ONE_KEY, ADDS | FAST, strings::psetex),
-    store("setbit", 4, ONE_KEY, ADDS, strings::setbit),
+    store("setbit", 4, ONE_KEY, ADDS, bits::setbit),
+    store("bitfield", -2, ONE_KEY, ADDS, bits::bitfield),
     store("setex", 4, ONE_KEY, ADDS | FAST, strings::setex),
     store("setnx", 3, ONE_KEY, ADDS | FAST, strings::msetnx),
     store("setrange", 4, ONE_KEY, ADDS, strings::setrange),

@@ -13,7 +13,8 @@ use crate::request::LONGEST_IN_CLUSTER;
 use crate::slots::{SLOTS, slot};
 use crate::store::{Context, Millis, Store};
 
-/// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB.
+/// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB. Only a script gets
+/// that far, since a transaction has a limit of its own, and effects are about as long as their commands.
 const MOST_CHANGED: usize = 1 << 30;
 
 /// Why a command is not executed. It has changed nothing, and no reply is written.
@@ -201,7 +202,7 @@ impl Node {
             return error("NOREPLICAS Not enough good replicas to write.");
         }
         if writes && self.changed > MOST_CHANGED {
-            return error("OOM a transaction or script may change 1 GiB at most");
+            return error("OOM a script may change 1 GiB at most");
         }
         None
     }

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use super::entries::{Entry, Kind};
+use super::Millis;
+use super::entries::{Entry, Kind, Place};
 use super::fields::{Fields, Large, change_packed};
 use super::table::Table;
 use crate::command::Expires;
@@ -10,6 +11,14 @@ use crate::effect::Effect;
 
 /// The copy of a hash has effects of about this many bytes, so that it can be sent in pieces.
 const PIECE: usize = 64 << 10;
+
+/// All that a key holds, on its way to another key.
+pub(super) struct Content {
+    kind: Kind,
+    value: Vec<u8>,
+    expires: Option<Millis>,
+    large: Option<Large>,
+}
 
 impl Table {
     pub(super) fn apply(&mut self, effect: &Effect) {
@@ -26,6 +35,12 @@ impl Table {
                     *is_large,
                 );
             }
+            Effect::Copied { key, from, moves } => {
+                if let Some(place) = self.find(from) {
+                    let content = self.content(place, *moves);
+                    self.insert(key, content);
+                }
+            }
             Effect::Expires { key, at } => self.set_expiry(key, *at),
             Effect::Removed(key) | Effect::Expired(key) | Effect::Evicted(key) => self.remove_key(key),
             Effect::Cleared => self.clear(),
@@ -36,6 +51,30 @@ impl Table {
         if let Some(place) = self.find(key) {
             self.remove(place);
         }
+    }
+
+    /// The content of an entry. If it `moves`, the entry is removed, and a large hash is not copied.
+    pub(super) fn content(&mut self, place: Place, moves: bool) -> Content {
+        let entry = self.get(place);
+        let (key, kind, value, expires) =
+            (entry.key().to_vec(), entry.kind(), entry.value().to_vec(), entry.expires());
+        let mut large = if moves { self.large.remove(&*key) } else { self.large.get(&*key).cloned() };
+        if moves {
+            self.large_bytes -= large.as_ref().map_or(0, |large| large.bytes);
+            self.remove(place);
+        }
+        large.iter_mut().for_each(|large| large.bytes -= key.len());
+        Content { kind, value, expires, large }
+    }
+
+    /// Creates a key, which does not exist.
+    pub(super) fn insert(&mut self, key: &[u8], Content { kind, value, expires, large }: Content) {
+        if let Some(mut large) = large {
+            large.bytes += key.len();
+            self.large_bytes += large.bytes;
+            self.large.insert(key.into(), large);
+        }
+        self.put_as(kind, key, &value, expires.map_or(Expires::Never, Expires::At));
     }
 
     /// The fields of an entry, if it is a hash.
@@ -83,9 +122,9 @@ impl Table {
         had
     }
 
-    /// Adds the effects that give a `key`, which does not exist, the content of this entry.
-    pub(super) fn copy(&self, entry: Entry<'_>, key: &[u8], out: &mut Vec<Effect>) {
-        let (key, expires) = (Bytes::copy_from_slice(key), entry.expires());
+    /// Adds the effects that create this entry in another table.
+    pub(super) fn copy(&self, entry: Entry<'_>, out: &mut Vec<Effect>) {
+        let (key, expires) = (Bytes::copy_from_slice(entry.key()), entry.expires());
         let Some(fields) = self.fields(entry) else {
             return out.push(Effect::Put { key, value: Bytes::copy_from_slice(entry.value()), expires });
         };

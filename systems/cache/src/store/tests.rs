@@ -298,3 +298,23 @@ fn eviction_is_the_same_each_time() {
     };
     assert_eq!(fill(), fill());
 }
+
+#[test]
+fn renamed_hash_is_not_sent_again() {
+    let (mut store, mut copy, mut journal) = (Store::default(), Store::default(), Vec::new());
+    let long = [b'x'; 1000];
+    let mut execute = |words: &[&[u8]]| run(&mut store, &mut journal, NOW, words);
+    execute(&[b"HSET", b"a", b"field", &long]);
+    execute(&[b"EXPIRE", b"a", b"100"]);
+    execute(&[b"RENAME", b"a", b"renamed"]);
+    execute(&[b"COPY", b"renamed", b"copied"]);
+    assert_eq!(
+        execute(&[b"HSTRLEN", b"copied", b"field"]) + &execute(&[b"TTL", b"renamed"]),
+        ":1000\r\n:100\r\n"
+    );
+    assert!(journal.iter().map(Effect::size).sum::<usize>() < 2 * long.len());
+    journal.into_iter().for_each(|effect| copy.apply(effect));
+    assert_eq!(store, copy);
+    assert_eq!(run(&mut store, &mut Vec::new(), NOW, &[b"DEL", b"a", b"renamed", b"copied"]), ":2\r\n");
+    assert_eq!(store.keys.bytes(), store.keys.index_bytes(), "removed entries take no memory");
+}

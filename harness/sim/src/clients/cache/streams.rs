@@ -63,6 +63,7 @@ fn effect_of(effect: &Effect, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             write!(f, " {} removed", text(key))
         }
         Effect::Overwrite { key, .. } | Effect::Fields { key, .. } => write!(f, " {} changed", text(key)),
+        Effect::Copied { key, from, .. } => write!(f, " {} copied to {}", text(from), text(key)),
         Effect::Cleared => f.write_str(" all removed"),
     }
 }

@@ -13,6 +13,9 @@ use crate::store::entries::Place;
 use crate::store::eviction::random;
 use crate::store::fields::Fields;
 
+/// How many fields `HRANDFIELD` returns at most if they may repeat. No other client is served meanwhile.
+const MOST_REPEATED: usize = 1 << 20;
+
 impl<'b> Call<'_, 'b> {
     /// The fields of a hash that this function finds, and the replies. A missing key has no fields.
     fn hash(
@@ -168,7 +171,7 @@ pub(crate) fn hrandfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     };
     let wanted = usize::try_from(count.unsigned_abs())
         .ok()
-        .filter(|wanted| count >= 0 || *wanted < longest)
+        .filter(|wanted| count >= 0 || *wanted <= MOST_REPEATED)
         .ok_or(TOO_MANY)?;
     let (fields, out) = call.hash(Call::read, arguments[0])?;
     let (all, from, is_nested) = (fields.len(), out.out.len(), with_values && out.speaks_resp3);

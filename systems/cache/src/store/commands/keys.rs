@@ -3,6 +3,7 @@
 use super::databases::database;
 use super::{Call, Done};
 use crate::command::{Refused, integer, number, shown, table};
+use crate::effect::Effect;
 use crate::reply::Sink as _;
 use crate::store::entries::{Kind, Use};
 
@@ -28,19 +29,31 @@ pub(crate) fn kind(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     call.status(name)
 }
 
-/// Copies a key to a key in this or another database. Returns whether it did.
-fn copy_to(call: &mut Call<'_, '_>, from: &[u8], (database, to): (usize, &[u8]), replaces: bool) -> bool {
-    let Some(place) = call.find(from) else { return false };
-    let (own, mut effects) = (call.context.database, Vec::new());
-    let table = call.table();
-    table.copy(table.get(place), to, &mut effects);
+/// Copies or moves a key to a key in this or another database. Returns whether it did.
+fn copy_to(
+    call: &mut Call<'_, '_>,
+    from: &[u8],
+    (database, to): (usize, &[u8]),
+    replaces: bool,
+    moves: bool,
+) -> bool {
+    if call.find(from).is_none() {
+        return false;
+    }
+    let own = call.context.database;
     call.select(database);
     let may = replaces || call.find(to).is_none();
     if may {
         call.remove(to);
-        for effect in effects {
-            call.apply(to, effect);
+        call.select(own);
+        let place = call.peek(from).expect("it is not the key that was removed");
+        let content = call.table().content(place, moves);
+        if moves {
+            call.context.watches.touch(own, from);
         }
+        call.select(database);
+        call.table().insert(to, content);
+        call.changed(to, || Effect::Copied { key: super::copy(to), from: super::copy(from), moves });
     }
     call.select(own);
     may
@@ -48,7 +61,7 @@ fn copy_to(call: &mut Call<'_, '_>, from: &[u8], (database, to): (usize, &[u8]),
 
 fn renamed(call: &mut Call<'_, '_>, from: &[u8], to: &[u8], replaces: bool) -> Result<bool, Refused> {
     call.find(from).ok_or(Refused::Other("ERR no such key"))?;
-    Ok(from != to && copy_to(call, from, (call.context.database, to), replaces) && call.remove(from))
+    Ok(from != to && copy_to(call, from, (call.context.database, to), replaces, true))
 }
 
 pub(crate) fn rename(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
@@ -64,7 +77,7 @@ pub(crate) fn move_key(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     if to == call.context.database {
         return Err(SAME);
     }
-    let done = copy_to(call, key, (to, key), false) && call.remove(key);
+    let done = copy_to(call, key, (to, key), false, true);
     call.integer(done)
 }
 
@@ -81,7 +94,7 @@ pub(crate) fn copy(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     if to == (call.context.database, arguments[0]) {
         return Err(SAME);
     }
-    let done = call.read(arguments[0]).is_some() && copy_to(call, arguments[0], to, replaces);
+    let done = call.read(arguments[0]).is_some() && copy_to(call, arguments[0], to, replaces, false);
     call.integer(done)
 }
 

@@ -3,6 +3,7 @@
 //! Each gets the arguments behind the name, as many as the table allows. It either returns an error, and has changed
 //! nothing, or writes one reply. It changes keys only through its [`Call`], which tells replicas and watchers.
 
+pub(crate) mod bits;
 pub(crate) mod databases;
 pub(crate) mod expiry;
 pub(crate) mod hashes;
@@ -49,7 +50,11 @@ impl Context<'_> {
     /// Does some work in database 0, where no client watches a key.
     pub(crate) fn plain<T>(now: Millis, sink: &mut impl Sink, work: impl FnOnce(&mut Context<'_>) -> T) -> T {
         let (counts, watches) = (&mut Counts::default(), &mut Watches::default());
-        let out = Counted { speaks_resp3: sink.speaks_resp3(), out: sink.bytes(), counts };
+        // The null value shows which version of the protocol a sink speaks.
+        let end = sink.bytes().len();
+        sink.nil();
+        let speaks_resp3 = sink.bytes().drain(end..).as_slice() == b"_\r\n";
+        let out = Counted { speaks_resp3, out: sink.bytes(), counts };
         let done = work(&mut Context {
             now,
             database: 0,

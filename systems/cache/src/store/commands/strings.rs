@@ -2,7 +2,7 @@
 
 use super::{Call, Done, copy, expiry, pairs};
 use crate::command::options::{self, Clock};
-use crate::command::{Condition, Expires, Refused, Unit, integer, number};
+use crate::command::{Condition, Expires, Refused, Unit, number};
 use crate::effect::Effect;
 use crate::reply::{self, Sink as _};
 
@@ -135,32 +135,4 @@ pub(crate) fn setrange(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let end = offset.checked_add(bytes.len()).filter(|end| *end <= call.longest).ok_or(TOO_LONG)?;
     call.apply(key, Effect::Overwrite { key: copy(key), offset, bytes: copy(bytes) });
     call.integer(length.max(end))
-}
-
-/// The byte that has the bit with this number, and a mask for the bit.
-fn bit(call: &Call<'_, '_>, text: &[u8]) -> Result<(usize, u8), Refused> {
-    let bit = integer(text).and_then(|bit| usize::try_from(bit).ok()).filter(|bit| bit / 8 < call.longest);
-    bit.map(|bit| (bit / 8, 0x80 >> (bit % 8)))
-        .ok_or(Refused::Other("ERR bit offset is not an integer or out of range"))
-}
-
-pub(crate) fn getbit(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let (offset, mask) = bit(call, arguments[1])?;
-    let byte = call.string(Call::read, arguments[0])?.0.and_then(|value| value.get(offset).copied());
-    call.integer(byte.unwrap_or(0) & mask != 0)
-}
-
-pub(crate) fn setbit(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let (key, (offset, mask)) = (arguments[0], bit(call, arguments[1])?);
-    let wanted = match arguments[2] {
-        b"0" => 0,
-        b"1" => mask,
-        _ => return Err(Refused::Other("ERR bit is not an integer or out of range")),
-    };
-    let old = call.string(Call::find, key)?.0.and_then(|value| value.get(offset).copied());
-    let new = old.unwrap_or(0) & !mask | wanted;
-    if old != Some(new) {
-        call.apply(key, Effect::Overwrite { key: copy(key), offset, bytes: copy(&[new]) });
-    }
-    call.integer(old.unwrap_or(0) & mask != 0)
 }

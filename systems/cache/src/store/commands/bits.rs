@@ -1,0 +1,171 @@
+//! Commands for the bits of a string. Bit 0 is the highest of the first byte, and a string continues with zeros.
+
+use super::{Call, Done, copy};
+use crate::command::{Refused, integer, number};
+use crate::effect::Effect;
+use crate::reply::{self, Sink as _};
+
+const OFFSET: Refused = Refused::Other("ERR bit offset is not an integer or out of range");
+const TYPE: Refused = Refused::Other(
+    "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
+);
+
+/// An integer within a string.
+#[derive(Clone, Copy)]
+struct Field {
+    first: usize,
+    bits: usize,
+    is_signed: bool,
+}
+
+/// What becomes of a number that does not fit into its field.
+#[derive(Clone, Copy)]
+enum Overflow {
+    Wrap,
+    Saturate,
+    Fail,
+}
+
+#[derive(Clone, Copy)]
+enum Action {
+    Get,
+    Set(i64),
+    Add(i64),
+}
+
+impl Field {
+    fn bit(call: &Call<'_, '_>, offset: &[u8]) -> Result<Field, Refused> {
+        Field { first: 0, bits: 1, is_signed: false }.at(call, offset, 1)
+    }
+
+    /// A type such as `i16`, at an offset in bits or, behind `#`, in fields.
+    fn parse(call: &Call<'_, '_>, kind: &[u8], offset: &[u8]) -> Result<Field, Refused> {
+        let (is_signed, bits) = match kind.split_first().and_then(|(sign, bits)| Some((sign, integer(bits)?)))
+        {
+            Some((b'i', bits @ 1..=64)) => (true, bits),
+            Some((b'u', bits @ 1..=63)) => (false, bits),
+            _ => return Err(TYPE),
+        };
+        let field = Field { first: 0, bits: bits.try_into().or(Err(TYPE))?, is_signed };
+        offset
+            .strip_prefix(b"#")
+            .map_or_else(|| field.at(call, offset, 1), |count| field.at(call, count, field.bits))
+    }
+
+    fn at(self, call: &Call<'_, '_>, count: &[u8], unit: usize) -> Result<Field, Refused> {
+        let first = integer(count).and_then(|count| usize::try_from(count).ok()?.checked_mul(unit));
+        let first = first.filter(|first| first.saturating_add(self.bits - 1) / 8 < call.longest);
+        Ok(Field { first: first.ok_or(OFFSET)?, ..self })
+    }
+
+    /// The length of a string that contains it.
+    fn end(self) -> usize {
+        (self.first + self.bits).div_ceil(8)
+    }
+
+    /// The bytes that contain it as one number, and how many bits of that lie behind it.
+    fn around(self, string: &[u8]) -> (i128, usize) {
+        let bytes = (self.first / 8..self.end()).map(|place| string.get(place).copied().unwrap_or(0));
+        (bytes.fold(0, |all, byte| all << 8 | i128::from(byte)), 8 * self.end() - self.first - self.bits)
+    }
+
+    fn fit(self, number: i128, overflow: Overflow) -> Option<i128> {
+        let least = if self.is_signed { -(1 << (self.bits - 1)) } else { 0 };
+        let wrapped = (number - least).rem_euclid(1 << self.bits) + least;
+        match overflow {
+            Overflow::Wrap => Some(wrapped),
+            Overflow::Saturate => Some(number.clamp(least, least + (1 << self.bits) - 1)),
+            Overflow::Fail => (wrapped == number).then_some(number),
+        }
+    }
+
+    fn read(self, string: Option<&[u8]>) -> i128 {
+        let (around, behind) = self.around(string.unwrap_or_default());
+        self.fit(around >> behind, Overflow::Wrap).unwrap_or(0)
+    }
+
+    /// Changes nothing if the string has that number there already.
+    fn write(self, call: &mut Call<'_, '_>, key: &[u8], number: i128) -> Done {
+        let string = call.string(Call::find, key)?.0.unwrap_or_default();
+        let (old, behind) = self.around(string);
+        let mask = ((1 << self.bits) - 1) << behind;
+        let (new, offset) = (old & !mask | number << behind & mask, self.first / 8);
+        if new != old || string.len() < self.end() {
+            let bytes = copy(&new.to_be_bytes()[16 - (self.end() - offset)..]);
+            call.apply(key, Effect::Overwrite { key: copy(key), offset, bytes });
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn getbit(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let bit = Field::bit(call, arguments[1])?.read(call.string(Call::read, arguments[0])?.0);
+    call.integer(bit)
+}
+
+pub(crate) fn setbit(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (key, field) = (arguments[0], Field::bit(call, arguments[1])?);
+    let [digit @ (b'0' | b'1')] = arguments[2] else {
+        return Err(Refused::Other("ERR bit is not an integer or out of range"));
+    };
+    let old = field.read(call.string(Call::find, key)?.0);
+    field.write(call, key, (digit - b'0').into())?;
+    call.integer(old)
+}
+
+fn actions(call: &Call<'_, '_>, mut words: &[&[u8]]) -> Result<Vec<(Field, Action, Overflow)>, Refused> {
+    let (mut actions, mut overflow) = (Vec::new(), Overflow::Wrap);
+    while let Some(name) = words.split_off_first() {
+        let mut take = |count| words.split_off(..count).ok_or(Refused::Syntax);
+        let name = name.to_ascii_lowercase();
+        if name == b"overflow" {
+            overflow = match &*take(1)?[0].to_ascii_lowercase() {
+                b"wrap" => Overflow::Wrap,
+                b"sat" => Overflow::Saturate,
+                b"fail" => Overflow::Fail,
+                _ => return Err(Refused::Other("ERR Invalid OVERFLOW type specified")),
+            };
+            continue;
+        }
+        let (own, action): (_, Option<fn(i64) -> Action>) = match &*name {
+            b"get" => (take(2)?, None),
+            b"set" => (take(3)?, Some(Action::Set)),
+            b"incrby" => (take(3)?, Some(Action::Add)),
+            _ => return Err(Refused::Syntax),
+        };
+        let field = Field::parse(call, own[0], own[1])?;
+        actions.push((field, action.map_or(Ok(Action::Get), |action| number(own[2]).map(action))?, overflow));
+    }
+    Ok(actions)
+}
+
+pub(crate) fn bitfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let (key, actions) = (arguments[0], actions(call, &arguments[1..])?);
+    call.string(Call::find, key)?;
+    reply::list(call.out().out, actions.len());
+    for (field, action, overflow) in actions {
+        let old = field.read(call.string(Call::find, key)?.0);
+        let (new, answer) = match action {
+            Action::Get => {
+                call.integer(old)?;
+                continue;
+            }
+            // Redis takes a negative number for an unsigned field as a very large one.
+            Action::Set(new) => {
+                let new = field
+                    .fit(if field.is_signed { new.into() } else { new.cast_unsigned().into() }, overflow);
+                (new, new.map(|_| old))
+            }
+            Action::Add(more) => {
+                let new = field.fit(old + i128::from(more), overflow);
+                (new, new)
+            }
+        };
+        field.write(call, key, new.unwrap_or(old))?;
+        match answer {
+            Some(answer) => call.integer(answer)?,
+            None => call.out().nil(),
+        }
+    }
+    Ok(())
+}
