@@ -63,7 +63,7 @@ fn script_harms_neither_the_server_nor_the_next_script() {
 
 #[test]
 fn json_keeps_bytes_that_are_not_utf8() {
-    let script = r#"local text = '\255\195\169' return cjson.decode(cjson.encode({a = text})).a == text"#;
+    let script = r"local text = '\255\195\169' return cjson.decode(cjson.encode({a = text})).a == text";
     assert_eq!(run(&mut Scripts::new(1), script), ":1\r\n");
 }
 

@@ -173,8 +173,13 @@ impl<'a> Turn<'a> {
             }
             self.execute(spec, words)
         };
-        if let Err(refusal) = execute() {
-            self.refuse(&refusal);
+        match execute() {
+            Ok(()) => {}
+            // Clients would follow it, and repeat what the script has done so far.
+            Err(Refusal::Error(text)) if text.starts_with("MOVED") => {
+                self.refuse(&error("ERR Script attempted to access a non local key in a cluster node"));
+            }
+            Err(refusal) => self.refuse(&refusal),
         }
     }
 

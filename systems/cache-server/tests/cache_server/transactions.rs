@@ -32,6 +32,9 @@ fn cluster_refuses_two_slots_and_other_databases() {
     let mut client = Client::of(cluster.nodes[node].address);
     assert!(client.ask(&format!("MULTI; SET k 1; SET {other} 1; EXEC")).starts_with("-CROSSSLOT"));
     assert!(client.ask(&format!(r#"EVAL 'redis.call("set", {other}, 1)' 1 k"#)).starts_with('-'));
+    let foreign = (0..100).find(|key| cluster.primary(&key.to_string()) != node).unwrap();
+    let said = client.ask(&format!(r#"EVAL 'redis.call("get", {foreign})' 0"#));
+    assert!(said.starts_with("-ERR Script attempted to access a non local key"), "{said}");
     assert!(client.ask("MULTI; FLUSHDB; SET k 1; EXEC").starts_with("-EXECABORT"));
     assert_eq!(client.ask("DBSIZE"), ":0");
     assert_eq!(client.ask("SELECT 1"), "-ERR SELECT is not allowed in cluster mode");

@@ -63,7 +63,9 @@ impl Table {
             self.large_bytes -= large.as_ref().map_or(0, |large| large.bytes);
             self.remove(place);
         }
-        large.iter_mut().for_each(|large| large.bytes -= key.len());
+        if let Some(large) = &mut large {
+            large.bytes -= key.len();
+        }
         Content { kind, value, expires, large }
     }
 

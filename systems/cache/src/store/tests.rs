@@ -313,7 +313,9 @@ fn renamed_hash_is_not_sent_again() {
         ":1000\r\n:100\r\n"
     );
     assert!(journal.iter().map(Effect::size).sum::<usize>() < 2 * long.len());
-    journal.into_iter().for_each(|effect| copy.apply(effect));
+    for effect in journal {
+        copy.apply(effect);
+    }
     assert_eq!(store, copy);
     assert_eq!(run(&mut store, &mut Vec::new(), NOW, &[b"DEL", b"a", b"renamed", b"copied"]), ":2\r\n");
     assert_eq!(store.keys.bytes(), store.keys.index_bytes(), "removed entries take no memory");

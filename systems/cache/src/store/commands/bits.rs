@@ -127,14 +127,18 @@ fn actions(call: &Call<'_, '_>, mut words: &[&[u8]]) -> Result<Vec<(Field, Actio
             };
             continue;
         }
-        let (own, action): (_, Option<fn(i64) -> Action>) = match &*name {
-            b"get" => (take(2)?, None),
-            b"set" => (take(3)?, Some(Action::Set)),
-            b"incrby" => (take(3)?, Some(Action::Add)),
+        let own = match &*name {
+            b"get" => take(2)?,
+            b"set" | b"incrby" => take(3)?,
             _ => return Err(Refused::Syntax),
         };
         let field = Field::parse(call, own[0], own[1])?;
-        actions.push((field, action.map_or(Ok(Action::Get), |action| number(own[2]).map(action))?, overflow));
+        let action = match &*name {
+            b"get" => Action::Get,
+            b"set" => Action::Set(number(own[2])?),
+            _ => Action::Add(number(own[2])?),
+        };
+        actions.push((field, action, overflow));
     }
     Ok(actions)
 }
