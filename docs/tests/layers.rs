@@ -46,6 +46,7 @@ const WITHIN_LAYER: &[(&str, &str)] = &[
     ("raft", "known-bugs"),
     ("cache", "known-bugs"),
     ("events", "known-bugs"),
+    ("kv", "known-bugs"),
     ("kv", "raft"),
     ("wal", "raft"),
     ("wal", "machine"),

@@ -6,6 +6,7 @@
 
 pub mod cache;
 pub mod event_store;
+pub mod kv;
 pub mod raft;
 
 /// What is known of a bug.

@@ -3,9 +3,11 @@
 //!
 //! The difficult rule is that a transaction must not write a key twice. Two steps collide if one puts a key
 //! that the other puts or deletes, and both can be executed: steps in the two branches of one transaction
-//! cannot. (Two deletes never collide; the second finds nothing.) With nested transactions, there may be tens
-//! of thousands of steps, so they are not compared pairwise: [`Writes`] keeps the writes so far in order, and
-//! each step costs a lookup.
+//! cannot. Two deletes never collide; the second finds nothing. As in etcd, a nested transaction may delete what an
+//! earlier one of the same branch has put.
+//!
+//! With nested transactions, there may be tens of thousands of steps, so they are not compared pairwise: [`Writes`]
+//! keeps the writes so far in order, and each step costs a lookup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +24,7 @@ pub fn command(command: &Command) -> Result<(), Refusal> {
         Command::Put(put) => self::put(put),
         Command::DeleteRange(delete) => self::delete(delete),
         Command::Txn(txn) => self::txn(txn),
-        Command::Compact(_) => Ok(()),
+        Command::Compact(_) | Command::Lease(_) | Command::Alarm { .. } => Ok(()),
     }
 }
 
@@ -31,7 +33,7 @@ pub fn query(query: &Query) -> Result<(), Refusal> {
     match query {
         Query::Range(range) => self::range(range),
         Query::Txn(txn) => self::txn(txn.txn()),
-        Query::Size | Query::Image => Ok(()),
+        Query::Size | Query::Image | Query::Lease { .. } | Query::Leases | Query::Alarms => Ok(()),
     }
 }
 
@@ -74,7 +76,7 @@ fn keys_and_size(txn: &Txn, left: usize) -> Result<(), Refusal> {
 
 /// The writes that a branch may execute, including those of nested transactions.
 fn writes_of(branch: &[Step]) -> Result<Writes<'_>, Refusal> {
-    let mut all = Writes::default();
+    let (mut all, mut nested) = (Writes::default(), Writes::default());
     for step in branch {
         match step {
             Step::Range(_) => {}
@@ -83,10 +85,14 @@ fn writes_of(branch: &[Step]) -> Result<Writes<'_>, Refusal> {
             Step::Txn(inner) => {
                 let mut alternatives = writes_of(&inner.success)?;
                 alternatives.add(writes_of(&inner.failure)?);
-                all.join(alternatives)?;
+                if alternatives.puts.iter().any(|key| nested.writes(key)) {
+                    return Err(Refusal::DuplicateKey);
+                }
+                nested.add(alternatives);
             }
         }
     }
+    all.join(nested)?;
     Ok(all)
 }
 

@@ -5,11 +5,14 @@
 //! data, and nesting is limited. Decoded keys and values share the buffer they came in.
 
 use bytes::{Buf, BufMut, Bytes};
+use raft::Term;
 
+use crate::alarm::{Alarm, Trouble};
 use crate::command::{
     Command, Comparison, Condition, DeleteRange, Keys, LeaseId, Operand, Order, Put, Range, Revision, Sort,
     SortBy, Step, Txn,
 };
+use crate::lease::{LeaseCommand, Renewal};
 
 /// The version that this build writes.
 pub const VERSION: u8 = 1;
@@ -63,6 +66,12 @@ pub fn encode(command: &Command) -> Bytes {
             out.put_u8(COMPACT);
             out.put_i64_le(revision.0);
         }
+        Command::Lease(command) => put_lease_command(command, &mut out),
+        Command::Alarm { alarm, is_on } => {
+            out.put_u8(ALARM);
+            put_alarm(alarm, &mut out);
+            put_bool(*is_on, &mut out);
+        }
     }
     Bytes::from(out)
 }
@@ -78,6 +87,14 @@ pub fn decode(mut from: Bytes) -> Result<Command, Malformed> {
         DELETE_RANGE => Command::DeleteRange(get_delete(&mut from)?),
         TXN => Command::Txn(get_txn(&mut from, MAX_DEPTH)?),
         COMPACT => Command::Compact(get_revision(&mut from)?),
+        GRANT => Command::Lease(LeaseCommand::Grant(get_lease_id(&mut from)?, get_u64(&mut from)?)),
+        RENEW => Command::Lease(LeaseCommand::Renew(get_lease_id(&mut from)?)),
+        REVOKE => Command::Lease(LeaseCommand::Revoke(get_lease_id(&mut from)?)),
+        EXPIRE => Command::Lease(LeaseCommand::Expire(
+            Term(get_u64(&mut from)?),
+            get_list(&mut from, |from| Ok((get_lease_id(from)?, Renewal(get_u64(from)?))))?,
+        )),
+        ALARM => Command::Alarm { alarm: get_alarm(&mut from)?, is_on: get_bool(&mut from)? },
         kind => return Err(Malformed::Kind { what: "command", kind }),
     };
     if from.has_remaining() { Err(Malformed::Trailing(from.remaining())) } else { Ok(command) }
@@ -90,13 +107,50 @@ const PUT: u8 = 2;
 const DELETE_RANGE: u8 = 3;
 const TXN: u8 = 4;
 const COMPACT: u8 = 5;
+const GRANT: u8 = 6;
+const RENEW: u8 = 7;
+const REVOKE: u8 = 8;
+const EXPIRE: u8 = 9;
+const ALARM: u8 = 10;
 
 /// The size of a put's key and value, so that the most frequent command needs one allocation.
 fn size_hint(command: &Command) -> usize {
     match command {
         Command::Put(put) => put.key.len() + put.value.as_ref().map_or(0, Bytes::len),
-        Command::DeleteRange(_) | Command::Txn(_) | Command::Compact(_) => 0,
+        _ => 0,
     }
+}
+
+fn put_lease_command(command: &LeaseCommand, out: &mut Vec<u8>) {
+    match command {
+        LeaseCommand::Grant(id, seconds) => {
+            out.put_u8(GRANT);
+            out.put_i64_le(id.0);
+            out.put_u64_le(*seconds);
+        }
+        LeaseCommand::Renew(id) | LeaseCommand::Revoke(id) => {
+            out.put_u8(if matches!(command, LeaseCommand::Renew(_)) { RENEW } else { REVOKE });
+            out.put_i64_le(id.0);
+        }
+        LeaseCommand::Expire(term, leases) => {
+            out.put_u8(EXPIRE);
+            out.put_u64_le(term.0);
+            put_list(leases, out, |(id, renewal), out| {
+                out.put_i64_le(id.0);
+                out.put_u64_le(renewal.0);
+            });
+        }
+    }
+}
+
+pub(crate) fn put_alarm(alarm: &Alarm, out: &mut Vec<u8>) {
+    out.put_u64_le(alarm.member);
+    put_bool(alarm.trouble == Trouble::Corrupt, out);
+}
+
+pub(crate) fn get_alarm(from: &mut Bytes) -> Result<Alarm, Malformed> {
+    let member = get_u64(from)?;
+    Ok(Alarm { member, trouble: if get_bool(from)? { Trouble::Corrupt } else { Trouble::NoSpace } })
 }
 
 fn put_put(put: &Put, out: &mut Vec<u8>) {
@@ -110,7 +164,7 @@ fn get_put(from: &mut Bytes) -> Result<Put, Malformed> {
     Ok(Put {
         key: get_bytes(from)?,
         value: get_option(from, get_bytes)?,
-        lease: get_option(from, |from| Ok(LeaseId(get_i64(from)?)))?,
+        lease: get_option(from, get_lease_id)?,
         previous: get_bool(from)?,
     })
 }
@@ -350,6 +404,14 @@ pub(crate) fn get_bool(from: &mut Bytes) -> Result<bool, Malformed> {
 
 fn get_revision(from: &mut Bytes) -> Result<Revision, Malformed> {
     Ok(Revision(get_i64(from)?))
+}
+
+pub(crate) fn get_lease_id(from: &mut Bytes) -> Result<LeaseId, Malformed> {
+    Ok(LeaseId(get_i64(from)?))
+}
+
+pub(crate) fn get_u64(from: &mut Bytes) -> Result<u64, Malformed> {
+    Ok(get_i64(from)?.cast_unsigned())
 }
 
 fn need(from: &Bytes, bytes: usize) -> Result<(), Malformed> {

@@ -6,6 +6,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use crate::alarm::Alarm;
+use crate::lease::LeaseCommand;
+
 /// A number that counts the store's changes. A new store has revision 1; 0 or less in a request means the
 /// latest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -65,6 +68,26 @@ impl Keys {
         }
     }
 
+    /// All keys that begin with this prefix.
+    pub fn with_prefix(prefix: Bytes) -> Keys {
+        match prefix.iter().rposition(|byte| *byte < u8::MAX) {
+            Some(last) => {
+                let end = [&prefix[..last], &[prefix[last] + 1]].concat();
+                Keys::Between(prefix, end.into())
+            }
+            None => Keys::From(prefix),
+        }
+    }
+
+    /// Whether this key is one of them.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        match self {
+            Keys::One(one) => **one == *key,
+            Keys::Between(from, to) => **from <= *key && *key < **to,
+            Keys::From(from) => **from <= *key,
+        }
+    }
+
     /// Bounds for an ordered map. `None` for a range that ends before it begins, which the map would not
     /// accept.
     pub(crate) fn bounds(&self) -> Option<Bounds<'_>> {
@@ -88,6 +111,28 @@ pub enum Command {
     Txn(Txn),
     /// Remove the history before this revision.
     Compact(Revision),
+    /// Change leases.
+    Lease(LeaseCommand),
+    /// Raise or remove an alarm.
+    Alarm {
+        /// The alarm.
+        alarm: Alarm,
+        /// Whether it is raised.
+        is_on: bool,
+    },
+}
+
+impl Command {
+    /// Whether it may add a value or a lease.
+    pub fn grows(&self) -> bool {
+        match self {
+            Command::Put(_) | Command::Lease(LeaseCommand::Grant(..)) => true,
+            Command::Txn(txn) => txn.puts(),
+            Command::DeleteRange(_) | Command::Compact(_) | Command::Lease(_) | Command::Alarm { .. } => {
+                false
+            }
+        }
+    }
 }
 
 /// A request that only reads.
@@ -101,6 +146,17 @@ pub enum Query {
     Size,
     /// Return the whole store as it is now.
     Image,
+    /// Return a lease.
+    Lease {
+        /// Its id.
+        id: LeaseId,
+        /// Whether to return its keys, too.
+        with_keys: bool,
+    },
+    /// Return the ids of all leases.
+    Leases,
+    /// Return the alarms.
+    Alarms,
 }
 
 /// Write one key.
@@ -215,6 +271,12 @@ pub struct Txn {
 }
 
 impl Txn {
+    fn puts(&self) -> bool {
+        let puts =
+            |step: &Step| matches!(step, Step::Put(_)) || matches!(step, Step::Txn(inner) if inner.puts());
+        self.success.iter().chain(&self.failure).any(puts)
+    }
+
     /// Whether no step of any branch writes.
     pub fn is_read_only(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|step| match step {

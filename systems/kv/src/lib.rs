@@ -1,4 +1,4 @@
-//! A replicated key-value map with etcd's semantics: revisions, ranges and transactions. It does no I/O.
+//! A replicated key-value map with etcd's semantics: revisions, ranges, transactions, watches and leases. It does no I/O.
 //!
 //! **Problem.** Clients coordinate through this map: they take locks, elect leaders, watch keys. The current
 //! value of a key is not enough for that. They must be able to write *only if the key has not changed since
@@ -22,29 +22,36 @@
 //! they enter the log. Others are refused in [`apply`](raft::StateMachine::apply), on each replica alike, and
 //! change nothing. Replicas can be compared by [`Store::digest`].
 //!
-//! **Left out.** Leases cannot be granted yet. A put that names one is refused, because a key that should
-//! expire and never does would be worse. As in etcd, the history stays in memory until it is compacted, so
-//! memory grows with the number of changes. In two cases the store follows etcd's documentation where etcd
-//! itself does not: within one transaction, a put collides with *every* delete of its key, also with one that
-//! has no end or belongs to a later nested transaction; and a sort target without an order is applied before
-//! the limit.
+//! **Beside the keys.** A [`watch`] reads the history as events. A [`Lease`] deletes its keys when it is not renewed. An
+//! [`Alarm`] stops writes. The history stays in memory until it is compacted, by a client or by a [`Compactor`].
+//!
+//! In two cases the store follows etcd's documentation where etcd itself does not: within one transaction, a put collides
+//! also with a delete that has no end; and a sort target without an order is applied before the limit.
 #![forbid(unsafe_code)]
 
+mod alarm;
+pub mod bug;
 pub mod check;
 pub mod codec;
 mod command;
 mod history;
+mod lease;
 mod range;
 mod reply;
+mod retention;
 mod snapshot;
 mod store;
 mod txn;
+pub mod watch;
 
+pub use alarm::{Alarm, Trouble};
 pub use command::{
     Command, Comparison, Condition, DeleteRange, Keys, LeaseId, Operand, Order, Put, Query, Range, ReadOnly,
     Revision, Sort, SortBy, Step, Txn,
 };
 pub use history::KeyHistory;
+pub use lease::{LONGEST_LEASE, Leadership, Lease, LeaseCommand, LeaseTimers, Renewal};
 pub use reply::{Answer, Deleted, Image, KeyValue, Kvs, Refusal, Replaced, Reply, TxnAnswer};
+pub use retention::{Compactor, Retention};
 pub use snapshot::Frozen;
 pub use store::{Change, Store};

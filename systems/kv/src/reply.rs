@@ -6,8 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft::Membership;
 
+use crate::alarm::Alarm;
 use crate::codec::Malformed;
 use crate::command::{LeaseId, Revision};
+use crate::lease::Lease;
 use crate::store::Store;
 
 /// A key at one revision.
@@ -55,6 +57,12 @@ pub enum Answer {
     Size(usize),
     /// The whole store.
     Image(Image),
+    /// To a grant, a renewal or a query of a lease: the lease, and its keys if they were requested.
+    Lease(Lease, Vec<Bytes>),
+    /// To a query: all leases. To a revocation: those that have ended.
+    Leases(Vec<LeaseId>),
+    /// To a query: all alarms. To a command: the one that was raised or removed.
+    Alarms(Vec<Alarm>),
 }
 
 /// A copy of a store that does not change. It shares its data with the original, so it costs little memory.
@@ -138,6 +146,18 @@ pub enum Refusal {
     /// The lease does not exist.
     #[error("etcdserver: requested lease not found")]
     LeaseNotFound,
+    /// A lease with this id exists.
+    #[error("etcdserver: lease already exists")]
+    LeaseExists,
+    /// The time of a lease is above [`LONGEST_LEASE`](crate::LONGEST_LEASE).
+    #[error("etcdserver: too large lease TTL")]
+    LeaseTooLong,
+    /// There is an alarm for [`NoSpace`](crate::Trouble::NoSpace).
+    #[error("etcdserver: mvcc: database space exceeded")]
+    NoSpace,
+    /// There is an alarm for [`Corrupt`](crate::Trouble::Corrupt).
+    #[error("etcdserver: corrupt cluster")]
+    Corrupt,
     /// An entry of the log is not a valid command. All replicas skip it.
     #[error("etcdserver: the command {0}")]
     Malformed(#[from] Malformed),

@@ -1,7 +1,8 @@
 //! The binary format of the store and its replies in snapshots.
 //!
-//! The store is encoded in pieces. The first holds the revisions. The following ones hold versions of keys,
-//! in order, and then the changes. A piece ends when it has reached [`PIECE`] bytes, so that bound and the
+//! The store is encoded in pieces. The first holds the revisions. Only if there have been leases or alarms, these
+//! follow. The next pieces hold versions of keys, in order, and then the changes.
+//! A piece ends when it has reached [`PIECE`] bytes, so that bound and the
 //! largest value limit its size.
 
 use std::collections::VecDeque;
@@ -12,11 +13,12 @@ use chunks::Chunk;
 use raft::machine::Unreadable;
 
 use crate::codec::{
-    self, Malformed, get_bool, get_bytes, get_i64, get_list, get_option, get_u8, get_u32, put_bool,
-    put_bytes, put_list, put_option,
+    self, Malformed, get_alarm, get_bool, get_bytes, get_i64, get_lease_id, get_list, get_option, get_u8,
+    get_u32, get_u64, put_alarm, put_bool, put_bytes, put_list, put_option,
 };
 use crate::command::{LeaseId, Revision};
 use crate::history::{KeyHistory, Live, Version};
+use crate::lease::{Lease, Renewal};
 use crate::reply::{Answer, Deleted, KeyValue, Kvs, Refusal, Replaced, Reply, TxnAnswer};
 use crate::store::{Change, Store};
 
@@ -27,11 +29,16 @@ const VERSION: u8 = 1;
 const HEAD: u8 = 0;
 const KEYS: u8 = 1;
 const CHANGES: u8 = 2;
+/// The number of the last renewal, and the alarms.
+const MARKS: u8 = 3;
+const LEASES: u8 = 4;
 
 /// An unchanging copy of a store that encodes itself piece by piece.
 #[derive(Debug)]
 pub struct Frozen {
-    head: Option<Bytes>,
+    /// The pieces that are encoded already.
+    first_pieces: VecDeque<Bytes>,
+    leases: VecDeque<Arc<Chunk<Lease>>>,
     keys: VecDeque<Arc<Chunk<KeyHistory>>>,
     /// How many versions of the first chunk have been encoded.
     encoded: usize,
@@ -46,7 +53,21 @@ impl Frozen {
         head.put_i64_le(store.revision().0);
         head.put_i64_le(store.compacted().0);
         let (changes, first) = store.changes.chunks();
-        Frozen { head: Some(Bytes::from(head)), keys: store.keys.chunks(), encoded: 0, changes, first }
+        let mut first_pieces = VecDeque::from([Bytes::from(head)]);
+        if store.leases.last != Renewal(0) || !store.alarms.is_empty() {
+            let mut marks = vec![MARKS];
+            marks.put_u64_le(store.leases.last.0);
+            put_list(&Vec::from_iter(store.alarms.clone()), &mut marks, put_alarm);
+            first_pieces.push_back(marks.into());
+        }
+        Frozen {
+            first_pieces,
+            leases: store.leases.by_id.chunks(),
+            keys: store.keys.chunks(),
+            encoded: 0,
+            changes,
+            first,
+        }
     }
 
     fn keys(&mut self, out: &mut Vec<u8>) {
@@ -88,11 +109,17 @@ impl Iterator for Frozen {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
-        if let Some(head) = self.head.take() {
-            return Some(head);
+        if let Some(piece) = self.first_pieces.pop_front() {
+            return Some(piece);
         }
-        let mut out = vec![KEYS];
-        self.keys(&mut out);
+        let mut out = vec![LEASES];
+        while let Some(chunk) = self.leases.pop_front_if(|_| out.len() < PIECE) {
+            chunk.iter().for_each(|(_, lease)| put_lease(lease, &mut out));
+        }
+        if out.len() == 1 {
+            out[0] = KEYS;
+            self.keys(&mut out);
+        }
         if out.len() == 1 {
             out[0] = CHANGES;
             self.changes(&mut out);
@@ -122,6 +149,17 @@ fn add(store: &mut Option<Store>, mut piece: Bytes) -> Result<(), Malformed> {
             *empty = Some(Store::at(Revision(revision), Revision(compacted)));
             Ok(())
         }
+        (MARKS, Some(store)) => {
+            store.leases.last = Renewal(get_u64(&mut piece)?);
+            store.alarms.extend(get_list(&mut piece, get_alarm)?);
+            Ok(())
+        }
+        (LEASES, Some(store)) => {
+            while !piece.is_empty() {
+                store.leases.insert(get_lease(&mut piece)?);
+            }
+            Ok(())
+        }
         (KEYS, Some(store)) => {
             while !piece.is_empty() {
                 let key = get_bytes(&mut piece)?;
@@ -138,6 +176,16 @@ fn add(store: &mut Option<Store>, mut piece: Bytes) -> Result<(), Malformed> {
         }
         (kind, _) => Err(Malformed::Kind { what: "piece", kind }),
     }
+}
+
+fn put_lease(lease: &Lease, out: &mut Vec<u8>) {
+    out.put_i64_le(lease.id.0);
+    out.put_u64_le(lease.seconds);
+    out.put_u64_le(lease.renewal.0);
+}
+
+fn get_lease(from: &mut Bytes) -> Result<Lease, Malformed> {
+    Ok(Lease { id: get_lease_id(from)?, seconds: get_u64(from)?, renewal: Renewal(get_u64(from)?) })
 }
 
 fn put_version(version: &Version, out: &mut Vec<u8>) {
@@ -170,6 +218,9 @@ const TXN: u8 = 3;
 const COMPACTED: u8 = 4;
 const MEMBERS: u8 = 5;
 const SIZE: u8 = 6;
+const LEASE: u8 = 7;
+const LEASE_IDS: u8 = 8;
+const ALARMS: u8 = 9;
 
 /// The largest depth of nested answers: that of nested transactions.
 const MAX_DEPTH: usize = crate::check::MAX_OPS + 1;
@@ -228,6 +279,19 @@ fn put_answer(answer: &Answer, out: &mut Vec<u8>) {
             out.put_u8(SIZE);
             out.put_u64_le(*bytes as u64);
         }
+        Answer::Lease(lease, keys) => {
+            out.put_u8(LEASE);
+            put_lease(lease, out);
+            put_list(keys, out, put_bytes);
+        }
+        Answer::Leases(ids) => {
+            out.put_u8(LEASE_IDS);
+            put_list(ids, out, |id, out| out.put_i64_le(id.0));
+        }
+        Answer::Alarms(alarms) => {
+            out.put_u8(ALARMS);
+            put_list(alarms, out, put_alarm);
+        }
         Answer::Image(_) => {
             unreachable!("only replies to commands are encoded, and no command is answered with an image")
         }
@@ -258,6 +322,9 @@ fn get_answer(from: &mut Bytes, depth: usize) -> Result<Answer, Malformed> {
             Answer::Members(Arc::new(membership.map_err(unknown)?))
         }
         SIZE => Answer::Size(usize::try_from(get_i64(from)?).map_err(|_| Malformed::Short)?),
+        LEASE => Answer::Lease(get_lease(from)?, get_list(from, get_bytes)?),
+        LEASE_IDS => Answer::Leases(get_list(from, get_lease_id)?),
+        ALARMS => Answer::Alarms(get_list(from, get_alarm)?),
         kind => return Err(Malformed::Kind { what: "answer", kind }),
     })
 }
@@ -280,7 +347,7 @@ fn get_kv(from: &mut Bytes) -> Result<KeyValue, Malformed> {
 }
 
 /// Refusals without further data. Encoded refusals hold an index into this table.
-const REFUSALS: [Refusal; 7] = [
+const REFUSALS: [Refusal; 11] = [
     Refusal::EmptyKey,
     Refusal::KeyNotFound,
     Refusal::TooManyOps,
@@ -288,6 +355,10 @@ const REFUSALS: [Refusal; 7] = [
     Refusal::Compacted,
     Refusal::FutureRevision,
     Refusal::LeaseNotFound,
+    Refusal::LeaseExists,
+    Refusal::LeaseTooLong,
+    Refusal::NoSpace,
+    Refusal::Corrupt,
 ];
 const MALFORMED: u8 = 255;
 

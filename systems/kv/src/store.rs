@@ -1,17 +1,25 @@
 //! The state: all keys with their versions, and the list of changes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chunks::{List, Map};
 use raft::machine::Unreadable;
-use raft::{Entry, Membership, StateMachine};
+use raft::{Bugs, Entry, Membership, StateMachine, Term};
 
+use crate::alarm::Alarm;
+use crate::bug::{self, Bug};
 use crate::codec;
 use crate::command::{Command, DeleteRange, Keys, LeaseId, Put, Query, Revision};
 use crate::history::{KeyHistory, Live, Version};
+use crate::lease::{LeaseCommand, Leases};
 use crate::reply::{Answer, Deleted, Image, KeyValue, Refusal, Replaced, Reply};
 use crate::snapshot::{self, Frozen};
+use crate::watch::Event;
+
+/// The approximate size of a lease in bytes.
+const LEASE: usize = 128;
 
 /// One change of one key. The list of changes tells compaction which keys to look at.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,7 +42,28 @@ pub struct Store {
     revision: Revision,
     compacted: Revision,
     bytes: usize,
+    pub(crate) leases: Leases,
+    pub(crate) alarms: BTreeSet<Alarm>,
+    pub(crate) local: Local,
 }
+
+/// What a store has beside the replicated state. No reply to a command depends on it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Local {
+    /// The last events that were compacted, for watches.
+    pub(crate) spared: Arc<[Event]>,
+    /// The term of the last command.
+    pub(crate) term: Term,
+    bugs: Bugs,
+}
+
+impl PartialEq for Local {
+    fn eq(&self, _: &Local) -> bool {
+        true
+    }
+}
+
+impl Eq for Local {}
 
 impl Default for Store {
     fn default() -> Store {
@@ -50,7 +79,19 @@ impl Store {
 
     /// An empty store at a given revision.
     pub(crate) fn at(revision: Revision, compacted: Revision) -> Store {
-        Store { keys: Map::default(), changes: List::default(), revision, compacted, bytes: 0 }
+        let (keys, changes, leases, alarms, local) = Default::default();
+        Store { keys, changes, revision, compacted, bytes: 0, leases, alarms, local }
+    }
+
+    /// The same store with [these bugs](crate::bug) switched on.
+    #[must_use]
+    pub fn with_bugs(mut self, bugs: Bugs) -> Store {
+        self.local.bugs = bugs;
+        self
+    }
+
+    pub(crate) fn has(&self, bug: Bug) -> bool {
+        bug::has(self.local.bugs, bug)
     }
 
     /// Adds a version of a key from a snapshot. Versions come in order.
@@ -83,9 +124,9 @@ impl Store {
         self.compacted
     }
 
-    /// The approximate size in bytes of keys, values and their history.
+    /// The approximate size in bytes of keys, values, their history, and leases.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + LEASE * self.leases.by_id.len()
     }
 
     /// The changes after `revision` that are not compacted, oldest first.
@@ -107,6 +148,15 @@ impl Store {
             digest.number(change.revision.0.cast_unsigned());
             digest.number(u64::from(change.sub));
             digest.bytes(&change.key);
+        }
+        for (id, lease) in self.leases.by_id.iter() {
+            digest.bytes(id);
+            digest.number(lease.seconds);
+            digest.number(lease.renewal.0);
+        }
+        for alarm in &self.alarms {
+            digest.number(alarm.member);
+            digest.number(alarm.trouble as u64);
         }
         digest.0
     }
@@ -136,12 +186,14 @@ impl Store {
 
     /// Executes a command. A command that is refused changes nothing.
     pub fn execute(&mut self, command: &Command) -> Reply {
-        let result = match command {
+        let result = self.check_alarms(Some(command)).and_then(|()| match command {
             Command::Put(put) => self.put(put).map(Answer::Put),
             Command::DeleteRange(delete) => Ok(Answer::DeleteRange(self.delete(delete))),
             Command::Txn(txn) => self.txn(txn).map(Answer::Txn),
             Command::Compact(revision) => self.compact(*revision).map(|()| Answer::Compacted),
-        };
+            Command::Lease(command) => self.change_leases(command),
+            Command::Alarm { alarm, is_on } => Ok(self.set_alarm(*alarm, *is_on)),
+        });
         Reply { revision: self.revision, result }
     }
 
@@ -163,8 +215,8 @@ impl Store {
     /// Checks that a put can be executed: its lease must exist, and so must the key if the put keeps its
     /// value or lease.
     pub(crate) fn check_put(&self, put: &Put) -> Result<(), Refusal> {
-        if put.lease.is_some_and(|lease| lease != LeaseId::NONE) {
-            return Err(Refusal::LeaseNotFound); // none was ever granted
+        if let Some(lease) = put.lease.filter(|lease| *lease != LeaseId::NONE) {
+            self.leases.get(lease)?;
         }
         let keeps = put.value.is_none() || put.lease.is_none();
         if keeps && self.get(&put.key).is_none() {
@@ -180,6 +232,7 @@ impl Store {
         if revision > self.revision {
             return Err(Refusal::FutureRevision);
         }
+        self.spare_events(revision);
         self.compacted = revision;
         while self.changes.first().is_some_and(|change| change.revision <= revision) {
             let change = self.changes.pop_first().expect("the loop has just seen it");
@@ -245,10 +298,11 @@ impl Write<'_> {
             (None, Some((_, live))) => live.value.clone(),
             (None, None) => Bytes::new(),
         };
-        let kept = || before.map_or(LeaseId::NONE, |(_, live)| live.lease);
-        let lease = put.lease.unwrap_or_else(kept);
+        let kept = before.map_or(LeaseId::NONE, |(_, live)| live.lease);
+        let lease = put.lease.unwrap_or(kept);
         let shown = before.filter(|_| put.previous).map(|(modified, live)| live.show(&put.key, modified));
         self.change(&put.key, |history, at| history.put(at, value, lease));
+        self.store.leases.attach(&put.key, kept, lease);
         Replaced { previous: shown }
     }
 
@@ -257,6 +311,7 @@ impl Write<'_> {
         let deleted: Vec<KeyValue> = self.store.existing(&delete.keys).collect();
         for kv in &deleted {
             self.change(&kv.key, KeyHistory::delete);
+            self.store.leases.attach(&kv.key, kv.lease, LeaseId::NONE);
         }
         let count = i64::try_from(deleted.len()).expect("memory holds fewer keys than that");
         Deleted { count, previous: if delete.previous { deleted } else { Vec::new() } }
@@ -300,8 +355,12 @@ impl StateMachine for Store {
     type Reply = Reply;
     type Frozen = Frozen;
 
-    fn apply(&mut self, _entry: &Entry, command: &Bytes) -> Reply {
+    fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {
+        self.local.term = entry.id.term;
         match codec::decode(command.clone()) {
+            Ok(Command::Lease(LeaseCommand::Expire(term, _))) if term != entry.id.term => {
+                Reply { revision: self.revision, result: Ok(Answer::Leases(Vec::new())) }
+            }
             Ok(command) => self.execute(&command),
             Err(malformed) => Reply { revision: self.revision, result: Err(malformed.into()) },
         }
@@ -313,9 +372,18 @@ impl StateMachine for Store {
 
     fn query(&self, query: &Query) -> Reply {
         let result = match query {
+            Query::Range(_) | Query::Txn(_) if let Err(alarm) = self.check_alarms(None) => Err(alarm),
             Query::Range(range) => self.range(range, self.revision).map(Answer::Range),
             Query::Txn(txn) => self.read_txn(txn).map(Answer::Txn),
-            Query::Size => Ok(Answer::Size(self.bytes)),
+            Query::Lease { id, with_keys } => {
+                let keys = if *with_keys { self.leases.keys_of(*id) } else { Vec::new() };
+                self.leases.get(*id).map(|lease| Answer::Lease(lease, keys))
+            }
+            Query::Leases => {
+                Ok(Answer::Leases(self.leases.by_id.iter().map(|(_, lease)| lease.id).collect()))
+            }
+            Query::Alarms => Ok(Answer::Alarms(self.alarms.iter().copied().collect())),
+            Query::Size => Ok(Answer::Size(self.bytes())),
             Query::Image => Ok(Answer::Image(Image::of(self))),
         };
         Reply { revision: self.revision, result }
@@ -326,7 +394,10 @@ impl StateMachine for Store {
     }
 
     fn restore(&mut self, pieces: &mut dyn Iterator<Item = Bytes>) -> Result<(), Unreadable> {
-        *self = snapshot::thaw(pieces)?;
+        *self = snapshot::thaw(pieces)?.with_bugs(self.local.bugs);
+        if !self.leases.by_id.is_empty() && !self.has(Bug::ForgetLeasedKeys) {
+            self.attach_keys();
+        }
         Ok(())
     }
 

@@ -25,6 +25,16 @@ enum Planned<'a> {
     Txn(Plan<'a>),
 }
 
+impl Plan<'_> {
+    fn reads_before(&self, revision: Revision) -> bool {
+        self.steps.iter().any(|step| match step {
+            Planned::Range(range) => range.revision < revision,
+            Planned::Txn(inner) => inner.reads_before(revision),
+            Planned::Put(_) | Planned::Delete(_) => false,
+        })
+    }
+}
+
 impl Store {
     pub(crate) fn txn(&mut self, txn: &Txn) -> Result<TxnAnswer, Refusal> {
         let plan = self.plan(txn);
@@ -38,6 +48,10 @@ impl Store {
     pub(crate) fn read_txn(&self, txn: &ReadOnly) -> Result<TxnAnswer, Refusal> {
         let plan = self.plan(txn.txn());
         self.check_plan(&plan)?;
+        // As in etcd. A transaction that writes takes such a revision for the latest, or old logs would have another meaning.
+        if plan.reads_before(self.compacted().min(Revision(0))) {
+            return Err(Refusal::Compacted);
+        }
         Ok(self.answer(&plan))
     }
 

@@ -76,21 +76,25 @@ fn illness(status: &Status) -> Option<String> {
     }
 }
 
+/// Whether the node is healthy, and the text that says so. `more` is what is wrong with its server.
+pub(crate) fn health_of(shared: &Shared, more: Option<String>) -> (bool, String) {
+    match illness(&shared.status()).or(more) {
+        None => (true, serde_json::json!({ "health": "true" }).to_string()),
+        Some(reason) => (false, serde_json::json!({ "health": "false", "reason": reason }).to_string()),
+    }
+}
+
 async fn health(State((shared, owner)): State<(Arc<Shared>, MoreFn)>) -> impl IntoResponse {
-    let (code, body) = match illness(&shared.status()).or_else(|| owner().illness) {
-        None => (StatusCode::OK, serde_json::json!({ "health": "true" })),
-        Some(reason) => {
-            (StatusCode::SERVICE_UNAVAILABLE, serde_json::json!({ "health": "false", "reason": reason }))
-        }
-    };
-    (code, [(header::CONTENT_TYPE, "application/json")], body.to_string())
+    let (is_healthy, body) = health_of(&shared, owner().illness);
+    let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (code, [(header::CONTENT_TYPE, "application/json")], body)
 }
 
 async fn metrics(State((shared, owner)): State<(Arc<Shared>, MoreFn)>) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], render(&shared, &owner().figures))
 }
 
-fn render(shared: &Shared, more: &[Figure]) -> String {
+pub(crate) fn render(shared: &Shared, more: &[Figure]) -> String {
     let status = shared.status();
     let counters = &shared.counters;
     let mut page = Page::default();

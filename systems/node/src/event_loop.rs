@@ -27,7 +27,7 @@ pub(crate) type Report = (Ticket, io::Result<()>);
 /// A replica and everything that it is connected to.
 pub(crate) struct EventLoop<M: StateMachine> {
     pub(crate) replica: Replica<M, Box<dyn Disk + Send>>,
-    pub(crate) queue: mpsc::Receiver<Request<M::Query, M::Reply>>,
+    pub(crate) queue: mpsc::Receiver<Request<M>>,
     /// Not bounded itself: there is one report for each operation that the log has under way, a handful.
     pub(crate) reports: mpsc::UnboundedReceiver<Report>,
     pub(crate) timers: Timers,
@@ -71,8 +71,8 @@ impl<R> Callers<R> {
 }
 
 /// The input of one turn.
-struct Turn<Q, R> {
-    requests: Vec<Request<Q, R>>,
+struct Turn<M: StateMachine> {
+    requests: Vec<Request<M>>,
     reports: Vec<Report>,
     /// A peer says that this node was removed.
     removed: bool,
@@ -107,7 +107,7 @@ impl<M: Machine> EventLoop<M> {
     }
 
     /// Takes the events that are ready; waits if there are none.
-    async fn wait(&mut self, turn: &mut Turn<M::Query, M::Reply>) -> Result<(), Stop> {
+    async fn wait(&mut self, turn: &mut Turn<M>) -> Result<(), Stop> {
         let (clock, deadline) = (&self.clock, self.timers.next());
         let timer = async {
             match deadline {
@@ -138,7 +138,7 @@ impl<M: Machine> EventLoop<M> {
         Ok(())
     }
 
-    fn step(&mut self, now: Now, turn: &mut Turn<M::Query, M::Reply>, effects: &mut Effects<M::Reply>) {
+    fn step(&mut self, now: Now, turn: &mut Turn<M>, effects: &mut Effects<M::Reply>) {
         self.shared.counters.turns.add(1);
         self.shared.counters.events.add(turn.requests.len() + turn.reports.len());
         if turn.removed {
@@ -151,6 +151,10 @@ impl<M: Machine> EventLoop<M> {
             let event = match request {
                 Request::Peer(envelope) => Event::Peer(envelope),
                 Request::Call(call, caller) => Event::Call(self.callers.add(caller), call),
+                Request::Inspect(look) => {
+                    look(self.replica.machine());
+                    continue;
+                }
                 Request::WriteIfOpen(id, command, caller) => {
                     let request = self.replica.sessions().knows(id.session).then_some(id);
                     Event::Call(self.callers.add(caller), Call::Write { request, command })

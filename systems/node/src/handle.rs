@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::peer::About;
 
+use crate::admin::{self, Figure};
 use crate::clock::Clock;
 use crate::shared::{Shared, Status};
 use crate::shutdown::End;
@@ -25,16 +26,17 @@ pub trait Machine: StateMachine<Query: Send + 'static, Reply: Send + 'static> + 
 impl<M> Machine for M where M: StateMachine<Query: Send + 'static, Reply: Send + 'static> + Send + 'static {}
 
 /// An item in the queue of a replica.
-pub(crate) enum Request<Q, R> {
+pub(crate) enum Request<M: StateMachine> {
     Peer(Envelope),
-    Call(Call<Q>, oneshot::Sender<Outcome<R>>),
+    Call(Call<M::Query>, oneshot::Sender<Outcome<M::Reply>>),
     /// A write whose id is ignored unless its session is open, according to the part of the log that this
     /// node has executed.
-    WriteIfOpen(RequestId, Command, oneshot::Sender<Outcome<R>>),
+    WriteIfOpen(RequestId, Command, oneshot::Sender<Outcome<M::Reply>>),
+    Inspect(Box<dyn FnOnce(&M) + Send>),
 }
 
 /// The sending side of a replica's queue.
-pub(crate) type Queue<M> = mpsc::Sender<Request<<M as StateMachine>::Query, <M as StateMachine>::Reply>>;
+pub(crate) type Queue<M> = mpsc::Sender<Request<M>>;
 
 /// How long a membership change is retried when it comes too soon.
 const RETRY_FOR: Duration = Duration::from_secs(5);
@@ -106,6 +108,24 @@ impl<M: StateMachine> Handle<M> {
     pub async fn stale(&self, query: M::Query) -> Outcome<M::Reply> {
         self.shared.counters.stale_reads.add(1);
         self.call(Call::Stale(query), Outcome::Failed(Failed::Halted)).await
+    }
+
+    /// Shows this node's own state to a function, which must not block. Waits while the queue is full. `None` if the node
+    /// has ended.
+    pub async fn inspect<T: Send + 'static>(&self, look: impl FnOnce(&M) -> T + Send + 'static) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        self.queue.send(Request::Inspect(Box::new(|machine| drop(reply.send(look(machine)))))).await.ok()?;
+        answer.await.ok()
+    }
+
+    /// Whether the node is healthy, and the text of `/health`.
+    pub fn health(&self) -> (bool, String) {
+        admin::health_of(&self.shared, None)
+    }
+
+    /// The text of `/metrics`, with these further figures.
+    pub fn metrics(&self, more: &[Figure]) -> String {
+        admin::render(&self.shared, more)
     }
 
     /// The node's clocks, for all times that users or other nodes rely on.
@@ -192,7 +212,7 @@ impl<M: StateMachine> Handle<M> {
     /// Fails at once if the queue is full. `gone` is the outcome if the node ends without an answer.
     async fn ask(
         &self,
-        request: impl FnOnce(oneshot::Sender<Outcome<M::Reply>>) -> Request<M::Query, M::Reply>,
+        request: impl FnOnce(oneshot::Sender<Outcome<M::Reply>>) -> Request<M>,
         gone: Outcome<M::Reply>,
     ) -> Outcome<M::Reply> {
         let (reply, answer) = oneshot::channel();

@@ -5,8 +5,10 @@
 //! node's own state, which may be old (`serializable`). Every other request becomes one command. Nothing is
 //! retried here: only the client knows whether that is safe.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use kv::{Answer, Command, Query, ReadOnly, Reply, Revision, Store, check, codec};
+use kv::{Alarm, Answer, Command, Query, ReadOnly, Reply, Revision, Store, Trouble, check, codec};
 use node::operators::Operators;
 use raft::NodeId;
 use replica::Outcome;
@@ -16,10 +18,11 @@ use wire::etcdserverpb as pb;
 use wire::etcdserverpb::kv_server::Kv;
 
 use crate::ids::Ids;
-use crate::maintenance::VERSION;
+use crate::metrics::Latest;
 use crate::outgoing::{Budget, Unsent};
 use crate::refusal::{self, MAX_REQUEST, Rejected};
 use crate::request_id::Given;
+use crate::services::VERSION;
 use crate::{mapping, request_id};
 
 /// The state that all services of a node share.
@@ -31,6 +34,9 @@ pub struct EtcdApi {
     cluster_id: u64,
     member_id: u64,
     outgoing: Budget,
+    latest: Arc<Latest>,
+    /// The size of the store at which writes are refused; 0 for none.
+    quota: u64,
 }
 
 impl EtcdApi {
@@ -38,7 +44,34 @@ impl EtcdApi {
     pub fn new(handle: node::Handle<Store>, node: NodeId, ids: Ids) -> EtcdApi {
         let (cluster_id, member_id) = (ids.cluster(), ids.member(node));
         let operators = Operators::new(handle.clone(), node, ids, VERSION);
-        EtcdApi { handle, operators, cluster_id, member_id, outgoing: Budget::new() }
+        EtcdApi {
+            handle,
+            operators,
+            cluster_id,
+            member_id,
+            outgoing: Budget::new(),
+            latest: Arc::default(),
+            quota: 0,
+        }
+    }
+
+    /// The same for a node that notes the size of its store in `latest`, and has this quota.
+    pub(crate) fn with_quota(self, latest: Arc<Latest>, quota: u64) -> EtcdApi {
+        EtcdApi { latest, quota, ..self }
+    }
+
+    /// The size of the store, and its quota.
+    pub(crate) fn space(&self) -> (&Latest, u64) {
+        (&self.latest, self.quota)
+    }
+
+    /// The revision of this node's store.
+    pub(crate) fn revision(&self) -> Revision {
+        self.latest.revision()
+    }
+
+    pub(crate) fn handle(&self) -> &node::Handle<Store> {
+        &self.handle
     }
 
     /// The services for cluster administration.
@@ -61,15 +94,32 @@ impl EtcdApi {
         }
     }
 
-    async fn write(&self, metadata: &MetadataMap, command: Command) -> Result<Done, Status> {
+    pub(crate) async fn write(&self, metadata: &MetadataMap, command: Command) -> Result<Done, Status> {
         let request = request_id::read(metadata)?;
         check::command(&command).map_err(|why| refusal::refused(&why))?;
-        let command = bounded(codec::encode(&command))?;
+        let (grows, command) = (self.quota > 0 && command.grows(), bounded(codec::encode(&command))?);
+        if grows && self.latest.bytes() + command.len() as u64 > self.quota {
+            return Err(Box::pin(self.out_of_space()).await);
+        }
         self.done(match request {
             Given::Nothing => self.handle.write(command, None).await,
             Given::Id(id) => self.handle.write(command, Some(id)).await,
             Given::IdIfOpen(id) => self.handle.write_if_open(command, id).await,
         })
+    }
+
+    /// Raises the alarm, so that all nodes refuse to grow.
+    async fn out_of_space(&self) -> Status {
+        let alarm = Alarm { member: self.member_id, trouble: Trouble::NoSpace };
+        let known = self.read(Query::Alarms, true).await;
+        if !matches!(known, Ok(Done { answer: Answer::Alarms(alarms), .. }) if alarms.contains(&alarm)) {
+            tracing::warn!(
+                quota = self.quota,
+                "the store has reached its quota; compact it, then disarm the alarm"
+            );
+            self.handle.write(codec::encode(&Command::Alarm { alarm, is_on: true }), None).await;
+        }
+        refusal::refused(&kv::Refusal::NoSpace)
     }
 
     pub(crate) async fn read(&self, query: Query, stale_allowed: bool) -> Result<Done, Status> {

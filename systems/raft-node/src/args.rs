@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use kv::Retention;
 use node::urls;
 use raft::{Bugs, Lease, NodeId};
 use tonic::transport::Uri;
@@ -130,6 +131,23 @@ pub struct Args {
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
     pub snapshot_piece: u32,
 
+    /// Size of the store at which writes are refused and the alarm NOSPACE is raised, in bytes; 0 for no limit
+    #[arg(long, value_name = "BYTES", default_value_t = 0)]
+    pub quota_backend_bytes: u64,
+
+    /// Whether --auto-compaction-retention is a time or a number of revisions
+    #[arg(long, value_name = "MODE", default_value = "periodic")]
+    pub auto_compaction_mode: CompactionMode,
+
+    /// How much history is kept: a time such as 30m (a bare number is hours), or a number of revisions; 0 keeps all
+    #[arg(long, value_name = "AMOUNT", default_value = "0")]
+    pub auto_compaction_retention: String,
+
+    /// Time between two progress notes for a watch that wants them
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration)]
+    #[arg(alias = "experimental-watch-progress-notify-interval")]
+    pub watch_progress_notify_interval: Duration,
+
     /// Address to dial for another node, instead of the one in --initial-cluster (repeatable)
     #[arg(long, value_name = "NAME=URL")]
     pub peer_dial: Vec<String>,
@@ -169,6 +187,15 @@ pub enum ClusterState {
     New,
     /// The cluster is running, and has added this node as a member.
     Existing,
+}
+
+/// What the amount of history that is kept means.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum CompactionMode {
+    /// A time.
+    Periodic,
+    /// A number of revisions.
+    Revision,
 }
 
 /// What a kill does to unsynced writes.
@@ -232,6 +259,12 @@ pub struct Plan {
     pub tail: u64,
     /// The size of a snapshot's pieces in bytes.
     pub snapshot_piece: usize,
+    /// The size of the store at which writes are refused, in bytes; 0 for none.
+    pub quota: u64,
+    /// How much history is kept, if not all.
+    pub retention: Option<Retention>,
+    /// The time between two progress notes of a watch.
+    pub progress_every: Duration,
     /// The bugs to enable.
     pub bugs: Bugs,
 }
@@ -309,6 +342,9 @@ pub enum BadArgs {
         /// The invalid part of it.
         word: String,
     },
+    /// The amount of history is invalid.
+    #[error("--auto-compaction-retention {0}: {1}")]
+    Retention(String, &'static str),
     /// There is no such bug.
     #[error("--bug: {0}")]
     Bug(String),
@@ -371,9 +407,24 @@ impl Args {
             snapshot_every: self.snapshot_count,
             tail: self.snapshot_catchup_entries,
             snapshot_piece: self.snapshot_piece as usize,
+            quota: self.quota_backend_bytes,
+            retention: self.retention()?,
+            progress_every: self.watch_progress_notify_interval,
             bugs: bugs(&self.bug)?,
             members,
         })
+    }
+
+    fn retention(&self) -> Result<Option<Retention>, BadArgs> {
+        let given = &self.auto_compaction_retention;
+        let retention = match (given.parse::<u32>(), self.auto_compaction_mode) {
+            (Ok(0), _) => return Ok(None),
+            (Ok(count), CompactionMode::Revision) => Ok(Retention::Revisions(count.into())),
+            (Err(_), CompactionMode::Revision) => Err("must be a number of revisions"),
+            (Ok(hours), CompactionMode::Periodic) => Ok(Retention::Time(Duration::from_hours(hours.into()))),
+            (Err(_), CompactionMode::Periodic) => duration(given).map(Retention::Time),
+        };
+        retention.map(Some).map_err(|why| BadArgs::Retention(given.clone(), why))
     }
 
     fn members(&self) -> Result<Members, BadArgs> {
@@ -429,6 +480,20 @@ impl Args {
     }
 }
 
+/// A time as etcd writes it, such as `1h30m`.
+fn duration(mut text: &str) -> Result<Duration, &'static str> {
+    const WRONG: &str = "must be a time above 0 with its unit (ms, s, m or h), such as 30m";
+    let (is_digit, mut seconds) = (|letter: char| letter.is_ascii_digit() || letter == '.', 0.0);
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(|letter| !is_digit(letter)).ok_or(WRONG)?);
+        let (unit, rest) = rest.split_at(rest.find(is_digit).unwrap_or(rest.len()));
+        let units = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
+        let (_, unit) = units.into_iter().find(|(name, _)| *name == unit).ok_or(WRONG)?;
+        (seconds, text) = (seconds + number.parse::<f64>().or(Err(WRONG))? * unit, rest);
+    }
+    (0.001..1e10).contains(&seconds).then(|| Duration::from_secs_f64(seconds)).ok_or(WRONG)
+}
+
 fn bad_url(flag: &'static str, url: &str) -> impl FnOnce(String) -> BadArgs {
     let url = url.to_owned();
     move |why| BadArgs::Url { flag, url, why }
@@ -446,9 +511,7 @@ fn listen(flag: &'static str, url: &str) -> Result<Listen, BadArgs> {
 
 #[cfg(feature = "bugs")]
 fn bugs(names: &[String]) -> Result<Bugs, BadArgs> {
-    let parse =
-        |name: &String| name.parse().map_err(|why: raft::bug::UnknownBug| BadArgs::Bug(why.to_string()));
-    Ok(Bugs::of(names.iter().map(parse).collect::<Result<Vec<raft::Bug>, _>>()?))
+    kv::bug::named(names.iter().map(String::as_str)).map_err(|why| BadArgs::Bug(why.to_string()))
 }
 
 #[cfg(not(feature = "bugs"))]
@@ -465,6 +528,22 @@ mod tests {
 
     fn plan(flags: &[&str]) -> Result<Plan, BadArgs> {
         Args::try_parse_from(std::iter::once(&"raft-node").chain(flags)).unwrap().plan()
+    }
+
+    #[test]
+    fn retention_is_read_as_in_etcd() {
+        let of =
+            |mode, amount| plan(&["--auto-compaction-mode", mode, "--auto-compaction-retention", amount]);
+        let minutes = |minutes| Some(Retention::Time(Duration::from_mins(minutes)));
+        assert_eq!(of("periodic", "2").unwrap().retention, minutes(120));
+        assert_eq!(of("periodic", "1h30m").unwrap().retention, minutes(90));
+        assert_eq!(of("revision", "1000").unwrap().retention, Some(Retention::Revisions(1000)));
+        assert_eq!(of("revision", "0").unwrap().retention, None);
+        for (mode, wrong) in
+            [("periodic", "5 min"), ("periodic", "h"), ("periodic", "0s"), ("revision", "1h")]
+        {
+            assert!(of(mode, wrong).is_err(), "{wrong}");
+        }
     }
 
     fn error(flags: &[&str]) -> String {

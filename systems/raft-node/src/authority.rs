@@ -20,8 +20,9 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-/// The length of the preface with which every connection begins.
-const PREFACE: usize = 24;
+/// The preface with which every connection of HTTP/2 begins, and its length.
+const PREFACE_TEXT: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const PREFACE: usize = PREFACE_TEXT.len();
 /// Length, type, flags and stream.
 const FRAME_HEAD: usize = 9;
 /// The type of the frame that begins a request.
@@ -53,13 +54,21 @@ pub(crate) struct Rewriter {
     pass: usize,
     /// Whether an authority was invalid; then later ones may be, too.
     found_invalid: bool,
+    has_preface: bool,
     done: bool,
 }
 
 impl Rewriter {
     /// For a connection of which nothing has been read.
     pub(crate) fn new() -> Rewriter {
-        Rewriter { bytes: BytesMut::new(), seen: 0, pass: PREFACE, found_invalid: false, done: false }
+        Rewriter {
+            bytes: BytesMut::new(),
+            seen: 0,
+            pass: PREFACE,
+            found_invalid: false,
+            has_preface: false,
+            done: false,
+        }
     }
 
     /// Whether the rest of the connection needs no rewriting, and all processed bytes have been passed on.
@@ -70,6 +79,11 @@ impl Rewriter {
     /// Adds bytes from the socket. An empty slice means its end.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
+        if let Some(read) = PREFACE.checked_sub(self.pass).filter(|_| !self.has_preface) {
+            // Anything else is HTTP/1.
+            self.done |= !PREFACE_TEXT[read..].starts_with(&bytes[..bytes.len().min(self.pass)]);
+            self.has_preface = bytes.len() >= self.pass;
+        }
         while !self.done && self.process_frame() {}
         if bytes.is_empty() {
             self.done = true;

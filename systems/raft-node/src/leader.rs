@@ -1,12 +1,14 @@
 //! The metadata `hasleader: true`: a node that knows no leader refuses the request.
 //!
 //! Clients of etcd set it to notice that their node is cut off (`clientv3.WithRequireLeader`). It counts for every call,
-//! also for reads that the node could answer from its own state.
+//! also for reads that the node could answer from its own state. Streams end when their node has lost its leader.
 
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::future::{self, Either, Ready};
 use replica::Failed;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tower::Layer;
@@ -16,6 +18,21 @@ use crate::refusal;
 
 /// The metadata key.
 const KEY: &str = "hasleader";
+
+/// Whether a request with these headers needs a leader.
+pub(crate) fn is_required(headers: &http::HeaderMap) -> bool {
+    headers.get(KEY).is_some_and(|value| value == "true")
+}
+
+/// Waits until the node has had no leader for longer than an `election` takes, and returns the error for that.
+pub(crate) async fn lost(api: &EtcdApi, election: Duration) -> Status {
+    let mut misses = 0;
+    while misses < 3 {
+        tokio::time::sleep(election).await;
+        misses = if api.has_leader() { 0 } else { misses + 1 };
+    }
+    refusal::failed(Failed::NoLeader)
+}
 
 /// Wraps the services of a listener in [`Led`].
 #[derive(Clone)]
@@ -46,7 +63,7 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        if request.headers().get(KEY).is_some_and(|value| value == "true") && !self.1.has_leader() {
+        if is_required(request.headers()) && !self.1.has_leader() {
             return Either::Right(future::ready(Ok(refusal::failed(Failed::NoLeader).into_http())));
         }
         Either::Left(self.0.call(request))

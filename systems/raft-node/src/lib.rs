@@ -5,13 +5,13 @@
 //! ([`refusal`]) and services ([`api`]). So `etcdctl` and other clients of etcd work unmodified, and the
 //! harness tests this server and etcd with the same adapter.
 //!
-//! Served are all of `KV` and `Cluster`, all of `Maintenance` but `Defragment` and `Downgrade`, and gRPC
-//! health. `Auth.Authenticate` answers that authentication is not enabled. Other methods are answered with
-//! the code `Unimplemented` and their name.
+//! Served are `KV`, `Watch`, `Lease`, `Lock`, `Election`, `Cluster`, all of `Maintenance` but `Downgrade`, and gRPC
+//! health; also as JSON over HTTP (`gateway`). `Auth.Authenticate` answers that authentication is not enabled. Other
+//! methods are answered with the code `Unimplemented` and their name.
 //!
 //! [`recover`] works offline, on the data folder of a node that does not run.
 //!
-//! Left out: TLS.
+//! Left out: users, roles and TLS.
 #![forbid(unsafe_code)]
 
 use std::ffi::OsString;
@@ -29,17 +29,17 @@ use crate::serve::ServeError;
 
 pub mod api;
 pub mod args;
-mod auth;
 mod authority;
 mod connection;
+mod gateway;
 /// The ids of clusters and members in etcd's protocol.
 pub mod ids {
     pub use node::operators::Ids;
 }
 mod leader;
-mod maintenance;
 pub mod mapping;
 pub mod members;
+mod metrics;
 mod outgoing;
 pub mod place;
 pub mod recover;
@@ -47,8 +47,11 @@ pub mod refusal;
 pub mod request_id;
 pub mod saved;
 pub mod serve;
+mod services;
+mod upkeep;
+mod watches;
 
-pub use maintenance::VERSION;
+pub use services::VERSION;
 
 /// The exit code for wrong flags, a port in use, or another node's folder.
 const USAGE: u8 = 254;
@@ -109,6 +112,10 @@ fn run(args: &Args) -> u8 {
         }
         Ok(End::Halted(Halt::Disk(why)) | End::Untidy(why)) if why.is_for_lack_of_room() => {
             end_with_full_disk(&why)
+        }
+        Ok(end @ End::Halted(Halt::Removed)) => {
+            let advice = "it can only return as a new member, with an empty --data-dir";
+            end_with(&format!("{end}; {advice}"), end.exit_code())
         }
         Ok(end) => end_with(&end, end.exit_code()),
         Err(why) if is_disk_full(&why) => end_with_full_disk(&why),

@@ -6,6 +6,7 @@
 //! ops) are in [`kv::check`].
 
 use bytes::Bytes;
+use kv::watch::Event;
 use kv::{
     Answer, Comparison, Condition, DeleteRange, Deleted, KeyValue, Keys, Kvs, LeaseId, Operand, Order, Put,
     Range, Replaced, Revision, Sort, SortBy, Step, Txn, TxnAnswer,
@@ -172,7 +173,7 @@ pub fn txn_response(header: pb::ResponseHeader, answer: TxnAnswer) -> pb::TxnRes
     }
 }
 
-/// The header of a step has only the revision; the rest is in the header of the whole response.
+/// The header of a step has only the revision, and that of a nested transaction is empty, as in etcd.
 fn step_response(revision: Revision, answer: Answer) -> pb::ResponseOp {
     use pb::response_op::Response;
     let header = pb::ResponseHeader { revision: revision.0, ..pb::ResponseHeader::default() };
@@ -182,13 +183,23 @@ fn step_response(revision: Revision, answer: Answer) -> pb::ResponseOp {
         Answer::DeleteRange(deleted) => {
             Some(Response::ResponseDeleteRange(delete_range_response(header, deleted)))
         }
-        Answer::Txn(inner) => Some(Response::ResponseTxn(txn_response(header, inner))),
-        Answer::Compacted | Answer::Size(_) | Answer::Members(_) | Answer::Image(_) => None, // no step asks for these
+        Answer::Txn(inner) => Some(Response::ResponseTxn(txn_response(pb::ResponseHeader::default(), inner))),
+        _ => None, // no step asks for anything else
     };
     pb::ResponseOp { response }
 }
 
-fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
+pub(crate) fn event(event: Event) -> mvccpb::Event {
+    let kind =
+        if event.is_deletion() { mvccpb::event::EventType::Delete } else { mvccpb::event::EventType::Put };
+    mvccpb::Event {
+        r#type: kind.into(),
+        kv: Some(key_value(event.kv)),
+        prev_kv: event.previous.map(key_value),
+    }
+}
+
+pub(crate) fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
     mvccpb::KeyValue {
         key: kv.key,
         create_revision: kv.create.0,

@@ -10,7 +10,7 @@
 //! | `etcdserver: too many requests` | `ResourceExhausted` | had no effect: too many requests are waiting |
 //! | `grpc: received message larger than max …`, `grpc: trying to send message larger than max …` | `ResourceExhausted` | had no effect: it, or the answer to a read, is too long |
 //! | `etcdserver: re-configuration failed …`, `… can only promote a learner member …` and the other texts of [`raft::Unchanged`] | `FailedPrecondition`, `Unavailable` | had no effect: the leader refused the change |
-//! | every text of [`Rejected`], of [`node::operators::refusal::Rejected`] and of [`kv::Refusal`] | `InvalidArgument`, `OutOfRange`, `NotFound`, `FailedPrecondition` | had no effect: it is invalid |
+//! | every text of [`Rejected`], of [`node::operators::refusal::Rejected`] and of [`kv::Refusal`] | `InvalidArgument`, `OutOfRange`, `NotFound`, `FailedPrecondition`, `ResourceExhausted`, `DataLoss` | had no effect: it is invalid, or an alarm stops it |
 //! | `etcdserver: leader changed` | `Unavailable` | may have been executed, or may still be: it was sent to a leader that was replaced |
 //! | `etcdserver: request timed out` | `Unavailable` | may have been executed, or may still be (a read has no effect in any case) |
 //! | `etcdserver: server stopped` | `Unavailable` | may have been executed, or may still be: this node stopped while the request was waiting |
@@ -72,7 +72,10 @@ pub fn refused(why: &kv::Refusal) -> Status {
     use kv::Refusal as R;
     let code = match why {
         R::EmptyKey | R::KeyNotFound | R::TooManyOps | R::DuplicateKey => Code::InvalidArgument,
-        R::Compacted | R::FutureRevision => Code::OutOfRange,
+        R::Compacted | R::FutureRevision | R::LeaseTooLong => Code::OutOfRange,
+        R::LeaseExists => Code::FailedPrecondition,
+        R::NoSpace => Code::ResourceExhausted,
+        R::Corrupt => Code::DataLoss,
         R::LeaseNotFound => Code::NotFound,
         R::Malformed(_) => Code::Internal,
     };

@@ -3,11 +3,12 @@
 
 use std::io;
 use std::net::TcpListener;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use kv::Store;
-use node::{About, Accept, DiskKind, End, Listeners, Names, Share, StartError};
+use node::{About, Accept, DiskKind, End, Hooks, Listeners, More, Names, Share, StartError};
 use raft::SessionId;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -15,22 +16,34 @@ use tonic::transport::Server;
 use wire::etcdserverpb::auth_server::AuthServer;
 use wire::etcdserverpb::cluster_server::ClusterServer;
 use wire::etcdserverpb::kv_server::KvServer;
+use wire::etcdserverpb::lease_server::LeaseServer;
 use wire::etcdserverpb::maintenance_server::MaintenanceServer;
+use wire::etcdserverpb::watch_server::WatchServer;
+use wire::v3electionpb::election_server::ElectionServer;
+use wire::v3lockpb::lock_server::LockServer;
 
 use crate::api::EtcdApi;
 use crate::args::{Disk, Listen, Plan};
 use crate::connection::Connection;
+use crate::gateway::WithGateway;
 use crate::ids::Ids;
 use crate::leader::RequireLeader;
+use crate::metrics::{self, Latest};
 use crate::outgoing::{self, MAX_ANSWER};
 use crate::place::{self, Misplaced, Place};
 use crate::refusal::{self, MAX_REQUEST};
+use crate::services::Services;
+use crate::upkeep;
+use crate::watches::Watches;
 
 /// The largest message that is read. As in etcd, it is half a MiB more than a command may have, so that most
 /// requests that are too large get etcd's error and not the library's.
 const MAX_MESSAGE: usize = MAX_REQUEST + 512 * 1024;
 /// How many requests of one connection are processed at the same time; the others wait in the client.
 const MAX_STREAMS: u32 = 1024;
+/// How many requests of one connection may be cancelled before this node has looked at them, as during a pause. With
+/// more, the connection ends, and all its other calls with it.
+const MAX_CANCELLED: usize = 16 * MAX_STREAMS as usize;
 /// A client that sends nothing for this long is pinged, and must answer within the same time.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// How long requests may take to finish after the node was asked to stop.
@@ -79,16 +92,33 @@ pub async fn serve(plan: Plan) -> Result<End, ServeError> {
     // quick refusal while it is not listening.
     let listeners = Listeners { peers: bind(&plan.peer_listen)?, admin };
     let (own, ids) = (place.identity.node, Ids::of(&place.identity.cluster[..]));
-    let started = node::start(config(&plan, place), listeners, Store::new()).await;
+    let (watches, latest, served) = Default::default();
+    let (store, hooks) = (Store::new().with_bugs(plan.bugs), hooks(&watches, &latest, &served));
+    let started = node::start_with(config(&plan, place), listeners, store, hooks).await;
     let handle = started.map_err(|why| match why {
         StartError::Folder(why) => ServeError::Folder(why),
         source => ServeError::Start { folder, source },
     })?;
     tracing::info!(node = %own, name = plan.name, clients = ?plan.client_urls, "ready");
+    let all = plan.client_listen.iter().chain([&plan.peer_listen]);
+    for Listen { url, .. } in all.filter(|listen| !listen.address.ip().is_loopback()) {
+        tracing::warn!(
+            url,
+            "there are no users and no TLS: every host that reaches this address can read and change all data"
+        );
+    }
 
-    let api = EtcdApi::new(handle.clone(), own, ids);
     let closing = CancellationToken::new();
-    let mut open = open(clients, &api, &closing)?;
+    let services = served.get_or_init(|| Services {
+        api: EtcdApi::new(handle.clone(), own, ids).with_quota(latest, plan.quota),
+        watches,
+        timers: Arc::default(),
+        election: plan.election.1,
+        progress_every: plan.progress_every,
+        closing: closing.clone(),
+    });
+    tokio::spawn(upkeep::run(handle.clone(), Arc::clone(&services.timers), plan.retention));
+    let mut open = open(clients, services)?;
     let end = tokio::select! {
         asked = node::asked_to_stop() => asked.map(|()| None)?,
         end = handle.ended() => Some(end),
@@ -104,6 +134,20 @@ pub async fn serve(plan: Plan) -> Result<End, ServeError> {
         Some(end) => end,
         None => handle.stop().await,
     })
+}
+
+/// Tells the watches and the metrics what the node has applied. The services exist only once it runs.
+fn hooks(watches: &Arc<Watches>, latest: &Arc<Latest>, services: &Arc<OnceLock<Services>>) -> Hooks<Store> {
+    let (watches, latest, services) = (Arc::clone(watches), Arc::clone(latest), Arc::downgrade(services));
+    let figures = move || Some(metrics::figures(services.upgrade()?.get()?));
+    Hooks {
+        applied: Box::new(move |store| {
+            latest.note(store);
+            watches.applied(store);
+        }),
+        more: Arc::new(move || More { illness: None, figures: figures().unwrap_or_default() }),
+        ..Hooks::default()
+    }
 }
 
 fn bind(listen: &Listen) -> Result<TcpListener, ServeError> {
@@ -142,27 +186,35 @@ fn config(plan: &Plan, place: Place) -> node::Config {
 type Open = JoinSet<Result<(), tonic::transport::Error>>;
 
 /// Starts an API server on each of these listeners.
-fn open(clients: Vec<TcpListener>, api: &EtcdApi, closing: &CancellationToken) -> Result<Open, ServeError> {
+fn open(clients: Vec<TcpListener>, services: &Services) -> Result<Open, ServeError> {
+    let Services { api, closing, .. } = services;
     let mut open = JoinSet::new();
     let share = Share::of_clients(node::raise_descriptor_limit());
     for listener in clients {
         let (_, health) = tonic_health::server::health_reporter();
-        let services = Server::builder()
+        let server = Server::builder()
+            .accept_http1(true)
+            .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED))
             .max_concurrent_streams(MAX_STREAMS)
             .concurrency_limit_per_connection(MAX_STREAMS as usize)
             .http2_keepalive_interval(Some(KEEPALIVE))
             .http2_keepalive_timeout(Some(KEEPALIVE))
             .layer(tower::util::MapResponseLayer::new(outgoing::hold))
+            .layer(WithGateway(services.clone()))
             .layer(tower::util::MapResponseLayer::new(refusal::too_long))
             .layer(Names("raft-node"))
             .layer(RequireLeader(api.clone()))
             .add_service(health)
             .add_service(bounded_kv(api))
+            .add_service(WatchServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
+            .add_service(LeaseServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
+            .add_service(LockServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
+            .add_service(ElectionServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
             .add_service(ClusterServer::new(api.operators().clone()).max_decoding_message_size(MAX_MESSAGE))
             .add_service(MaintenanceServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE))
             .add_service(AuthServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE));
         let incoming = Accept::new(listener, share.clone())?.into_stream().map_ok(Connection::new);
-        open.spawn(services.serve_with_incoming_shutdown(incoming, closing.clone().cancelled_owned()));
+        open.spawn(server.serve_with_incoming_shutdown(incoming, closing.clone().cancelled_owned()));
     }
     Ok(open)
 }

@@ -12,11 +12,27 @@
 //! from the socket into the store without being copied on the way.
 #![forbid(unsafe_code)]
 
-/// The etcd v3 API: `KV`, `Cluster`, `Maintenance` and one call of `Auth`, clients and servers.
+pub mod schema;
+
+/// The etcd v3 API: `KV`, `Watch`, `Lease`, `Cluster`, `Maintenance` and one call of `Auth`, clients and servers.
 pub mod etcdserverpb {
     #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
     #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
     include!("generated/etcdserverpb.rs");
+}
+
+/// The locks of the etcd v3 API.
+pub mod v3lockpb {
+    #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
+    #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
+    include!("generated/v3lockpb.rs");
+}
+
+/// The elections of the etcd v3 API.
+pub mod v3electionpb {
+    #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
+    #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
+    include!("generated/v3electionpb.rs");
 }
 
 /// What a key holds in the etcd v3 API.

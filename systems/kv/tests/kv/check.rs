@@ -42,14 +42,22 @@ fn collide(one: &Step, other: &Step) -> bool {
     }
 }
 
+/// Whether two steps of the branch, or of one within it, can write the same key.
+fn writes_twice(branch: &[Step]) -> bool {
+    let writes = |step| executions(std::slice::from_ref(step)).concat();
+    branch.iter().enumerate().any(|(place, later)| {
+        let collides = |earlier| {
+            let are_nested = matches!((earlier, later), (&Step::Txn(_), Step::Txn(_)));
+            let mut own =
+                writes(later).into_iter().filter(|step| !are_nested || matches!(step, Step::Put(_)));
+            own.any(|one| writes(earlier).iter().any(|other| collide(one, other)))
+        };
+        matches!(later, Step::Txn(inner) if expected(inner).is_err()) || branch[..place].iter().any(collides)
+    })
+}
+
 fn expected(txn: &Txn) -> Result<(), Refusal> {
-    let twice = executions(&txn.success).into_iter().chain(executions(&txn.failure)).any(|execution| {
-        execution
-            .iter()
-            .enumerate()
-            .any(|(place, one)| execution[..place].iter().any(|other| collide(one, other)))
-    });
-    if twice { Err(Refusal::DuplicateKey) } else { Ok(()) }
+    if writes_twice(&txn.success) || writes_twice(&txn.failure) { Err(Refusal::DuplicateKey) } else { Ok(()) }
 }
 
 /// Mostly deletes of ranges that nest, touch and overlap, and a few puts.

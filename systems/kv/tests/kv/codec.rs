@@ -1,6 +1,6 @@
 //! Encoding and decoding of commands. Invalid bytes yield an error.
 
-use crate::strategies::command;
+use crate::strategies::any_command;
 use ::kv::codec::{Malformed, decode, encode};
 use bytes::Bytes;
 use kv::{Command, Revision, Step, Txn};
@@ -8,12 +8,12 @@ use proptest::prelude::*;
 
 proptest! {
     #[test]
-    fn encoded_command_is_decoded(command in command()) {
+    fn encoded_command_is_decoded(command in any_command()) {
         prop_assert_eq!(decode(encode(&command)), Ok(command));
     }
 
     #[test]
-    fn truncated_command_is_refused(command in command(), at in any::<prop::sample::Index>()) {
+    fn truncated_command_is_refused(command in any_command(), at in any::<prop::sample::Index>()) {
         let bytes = encode(&command);
         let at = at.index(bytes.len());
         prop_assert_eq!(decode(bytes.slice(..at)), Err(Malformed::Short));
@@ -21,7 +21,7 @@ proptest! {
 
     #[test]
     fn changed_byte_does_not_panic(
-        command in command(), at in any::<prop::sample::Index>(), byte in any::<u8>()
+        command in any_command(), at in any::<prop::sample::Index>(), byte in any::<u8>()
     ) {
         let mut bytes = encode(&command).to_vec();
         let at = at.index(bytes.len());

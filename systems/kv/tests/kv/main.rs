@@ -2,7 +2,9 @@
 
 mod check;
 mod codec;
+mod leases;
 mod reference;
 mod semantics;
 mod snapshots;
 mod strategies;
+mod watches;

@@ -99,10 +99,23 @@ impl Reference {
             Ask::Do(Command::DeleteRange(delete)) => self.run(&Step::DeleteRange(delete.clone())),
             Ask::Do(Command::Txn(txn)) => self.run(&Step::Txn(txn.clone())),
             Ask::Look(Query::Range(range)) => self.run(&Step::Range(range.clone())),
-            Ask::Look(Query::Txn(txn)) => self.run(&Step::Txn(txn.txn().clone())),
-            Ask::Look(Query::Size | Query::Image) => unreachable!("the generator does not create these"),
+            Ask::Look(Query::Txn(txn)) => self.read(txn.txn()),
+            _ => unreachable!("the generator does not create these"),
         };
         Reply { revision: Revision(self.revision()), result }
+    }
+
+    fn read(&mut self, txn: &Txn) -> Result<Answer, Refusal> {
+        let answer = self.run(&Step::Txn(txn.clone()))?;
+        if self.compacted >= 0 && self.reads_below_zero(txn) { Err(Refusal::Compacted) } else { Ok(answer) }
+    }
+
+    fn reads_below_zero(&self, txn: &Txn) -> bool {
+        let succeeded = txn.conditions.iter().all(|condition| holds(&self.draft().before, condition));
+        if succeeded { &txn.success } else { &txn.failure }.iter().any(|step| match step {
+            Step::Txn(inner) => self.reads_below_zero(inner),
+            step => matches!(step, Step::Range(range) if range.revision.0 < 0),
+        })
     }
 
     fn run(&mut self, step: &Step) -> Result<Answer, Refusal> {

@@ -6,7 +6,7 @@ use kv::{Command, LeaseId, Put, Reply, Store};
 use proptest::prelude::*;
 use raft::StateMachine;
 
-use crate::strategies::command;
+use crate::strategies::any_command;
 
 fn restored(pieces: impl IntoIterator<Item = Bytes>) -> Store {
     let mut store = Store::new();
@@ -23,8 +23,8 @@ fn put(key: &[u8], size: usize) -> Command {
 proptest! {
     #[test]
     fn restored_store_equals_the_original(
-        before in proptest::collection::vec(command(), 0..60),
-        after in proptest::collection::vec(command(), 0..30),
+        before in proptest::collection::vec(any_command(), 0..60),
+        after in proptest::collection::vec(any_command(), 0..30),
     ) {
         let mut store = Store::new();
         for command in &before {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kv::{
-    Command, Comparison, Condition, DeleteRange, Keys, LeaseId, Operand, Order, Put, Query, Range, ReadOnly,
-    Revision, Sort, SortBy, Step, Txn, check,
+    Alarm, Command, Comparison, Condition, DeleteRange, Keys, LeaseCommand, LeaseId, Operand, Order, Put,
+    Query, Range, ReadOnly, Revision, Sort, SortBy, Step, Trouble, Txn, check,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -128,6 +128,24 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
         4 => delete().prop_map(Command::DeleteRange),
         6 => txn().prop_map(Command::Txn),
         1 => (0..20_i64).prop_map(|revision| Command::Compact(Revision(revision))),
+    ]
+}
+
+/// The same, with leases and alarms.
+pub(crate) fn any_command() -> impl Strategy<Value = Command> {
+    let id = || (7..9_i64).prop_map(LeaseId);
+    let of_lease = prop_oneof![
+        3 => (id(), 1..9_u64).prop_map(|(id, seconds)| LeaseCommand::Grant(id, seconds)),
+        1 => id().prop_map(LeaseCommand::Renew),
+        1 => id().prop_map(LeaseCommand::Revoke),
+        1 => (id(), 0..5_u64).prop_map(|(id, last)| LeaseCommand::Expire(raft::Term(1), vec![(id, kv::Renewal(last))])),
+    ];
+    let alarm = Alarm { member: 1, trouble: Trouble::NoSpace };
+    prop_oneof![
+        20 => command(),
+        5 => of_lease.prop_map(Command::Lease),
+        5 => (put(), id()).prop_map(|(put, id)| Command::Put(Put { lease: Some(id), ..put })),
+        1 => prop::bool::weighted(0.2).prop_map(move |is_on| Command::Alarm { alarm, is_on }),
     ]
 }
 

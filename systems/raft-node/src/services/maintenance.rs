@@ -1,15 +1,15 @@
-//! etcd's `Maintenance` service: status, hashes, snapshots and the transfer of leadership.
+//! etcd's `Maintenance` service: status, alarms, hashes, snapshots and the transfer of leadership.
 
 use std::pin::Pin;
 
 use futures_util::{Stream, StreamExt as _};
-use kv::{Answer, Image, Query, Revision};
+use kv::{Alarm, Answer, Command, Image, Query, Revision, Trouble};
 use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::alarm_request::AlarmAction;
 use wire::etcdserverpb::maintenance_server::Maintenance;
 
-use crate::api::EtcdApi;
+use crate::api::{Done, EtcdApi};
 use crate::refusal;
 use crate::saved;
 
@@ -35,6 +35,16 @@ async fn hashed(image: &Image, at: Revision) -> Result<u32, Status> {
     hash.map_err(|_| refusal::stopped())?.map_err(|why| refusal::refused(&why))
 }
 
+fn alarms(done: &Done) -> Result<Vec<pb::AlarmMember>, Status> {
+    let Answer::Alarms(alarms) = &done.answer else { return Err(done.mismatch()) };
+    let kind =
+        |trouble| if trouble == Trouble::NoSpace { pb::AlarmType::Nospace } else { pb::AlarmType::Corrupt };
+    Ok(alarms
+        .iter()
+        .map(|one| pb::AlarmMember { member_id: one.member, alarm: kind(one.trouble).into() })
+        .collect())
+}
+
 #[tonic::async_trait]
 impl Maintenance for EtcdApi {
     async fn status(
@@ -44,17 +54,46 @@ impl Maintenance for EtcdApi {
         let done = self.read(Query::Size, true).await?;
         let Answer::Size(bytes) = done.answer else { return Err(done.mismatch()) };
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        Ok(Response::new(self.operators().standing(done.header, bytes)))
+        let alarms = alarms(&self.read(Query::Alarms, true).await?)?;
+        let text = |one: &pb::AlarmMember| {
+            format!("memberID:{} alarm:{} ", one.member_id, one.alarm().as_str_name())
+        };
+        let (errors, db_size_quota) = (alarms.iter().map(text).collect(), self.space().1.cast_signed());
+        Ok(Response::new(pb::StatusResponse {
+            errors,
+            db_size_quota,
+            ..self.operators().standing(done.header, bytes)
+        }))
     }
 
-    /// There are never any alarms. Like etcd, a node answers only when it reaches a quorum: `etcdctl endpoint
-    /// health` relies on that.
+    /// Like etcd, a node answers only when it reaches a quorum: `etcdctl endpoint health` relies on that.
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
-        if request.into_inner().action() == AlarmAction::Activate {
-            return Err(Status::unimplemented("raft-node does not let clients raise an alarm"));
-        }
-        let done = self.read(Query::Size, false).await?;
-        Ok(Response::new(pb::AlarmResponse { header: Some(done.header), alarms: Vec::new() }))
+        let (metadata, _, request) = request.into_parts();
+        let trouble = match request.alarm() {
+            pb::AlarmType::None => None,
+            pb::AlarmType::Nospace => Some(Trouble::NoSpace),
+            pb::AlarmType::Corrupt => Some(Trouble::Corrupt),
+        };
+        let done = match (request.action(), trouble) {
+            (AlarmAction::Get, _) | (_, None) => self.read(Query::Alarms, false).await?,
+            (action, Some(trouble)) => {
+                let (alarm, is_on) =
+                    (Alarm { member: request.member_id, trouble }, action == AlarmAction::Activate);
+                self.write(&metadata, Command::Alarm { alarm, is_on }).await?
+            }
+        };
+        let (mut alarms, wants_all) =
+            (alarms(&done)?, trouble.is_none() && request.action() == AlarmAction::Get);
+        alarms.retain(|one| wants_all || one.alarm == request.alarm);
+        Ok(Response::new(pb::AlarmResponse { header: Some(done.header), alarms }))
+    }
+
+    async fn defragment(
+        &self,
+        _request: Request<pb::DefragmentRequest>,
+    ) -> Result<Response<pb::DefragmentResponse>, Status> {
+        tracing::info!("nothing to defragment: a compaction frees its space at once");
+        Ok(Response::new(pb::DefragmentResponse { header: Some(self.header(self.revision())) }))
     }
 
     async fn hash(&self, _request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {

@@ -13,7 +13,7 @@ use wire::etcdserverpb::request_op::Request as Op;
 use crate::cluster::{Cluster, Node, eventually};
 use crate::raw;
 
-fn put(key: &'static str, value: &'static str) -> pb::PutRequest {
+pub(crate) fn put(key: &'static str, value: &'static str) -> pb::PutRequest {
     pb::PutRequest { key: key.into(), value: value.into(), ..pb::PutRequest::default() }
 }
 
@@ -39,7 +39,7 @@ fn compare_and_set(key: &'static str, from: &'static str, to: &'static str) -> p
     }
 }
 
-async fn read(node: &Node, key: &'static str) -> Option<String> {
+pub(crate) async fn read(node: &Node, key: &'static str) -> Option<String> {
     let mut found = node.kv().range(range(key)).await.expect("a healthy cluster answers").into_inner().kvs;
     found.pop().map(|kv| String::from_utf8(kv.value.to_vec()).expect("values here are text"))
 }
@@ -253,8 +253,6 @@ async fn alarms_are_none_while_there_is_a_quorum() {
             assert_eq!((answer.alarms.len(), revision(answer.header)), (0, 2));
         }
     }
-    let raised = cluster.nodes[0].maintenance().alarm(ask(AlarmAction::Activate)).await;
-    assert_eq!(error(raised).0, Code::Unimplemented);
     cluster.nodes[1].kill().await;
     cluster.nodes[2].kill().await;
     let alone = cluster.nodes[0].maintenance().alarm(ask(AlarmAction::Get)).await;
@@ -346,11 +344,55 @@ async fn follower_without_quorum_serves_only_stale_reads() {
 }
 
 #[tokio::test]
+async fn quota_stops_writes_until_compaction_and_disarming() {
+    let mut cluster = Cluster::new(1);
+    let node = &mut cluster.nodes[0];
+    node.give("--quota-backend-bytes", "250000");
+    node.start();
+    node.leader().await;
+    let long = pb::PutRequest { value: vec![0; 100_000].into(), ..put("a", "") };
+    for _ in 0..2 {
+        node.kv().put(long.clone()).await.unwrap();
+    }
+    let full = (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded".to_owned());
+    assert_eq!(error(node.kv().put(long.clone()).await), full);
+    node.kv().compact(pb::CompactionRequest { revision: 3, physical: true }).await.unwrap();
+    assert_eq!(error(node.kv().put(put("b", "1")).await), full);
+    let pb::AlarmMember { member_id, alarm } =
+        node.maintenance().alarm(pb::AlarmRequest::default()).await.unwrap().into_inner().alarms[0];
+    node.maintenance()
+        .alarm(pb::AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm })
+        .await
+        .unwrap();
+    node.kv().put(long).await.unwrap();
+}
+
+#[tokio::test]
+async fn history_is_compacted_automatically() {
+    let mut cluster = Cluster::new(1);
+    let node = &mut cluster.nodes[0];
+    node.give("--auto-compaction-mode", "revision");
+    node.give("--auto-compaction-retention", "2");
+    node.start();
+    node.leader().await;
+    for _ in 0..6 {
+        node.kv().put(put("a", "1")).await.unwrap();
+    }
+    let compacted =
+        || async { node.metric("etcd_debugging_mvcc_compact_revision").await.filter(|at| at == "5") };
+    eventually("two revisions are kept", compacted).await;
+}
+
+#[tokio::test]
+async fn cancelled_requests_do_not_end_their_connection() {
+    let cluster = Cluster::start(1).await;
+    assert_eq!(raw::answer_after_cancelling(&cluster.nodes[0].client_url, 100).await, "200");
+}
+
+#[tokio::test]
 async fn unknown_methods_are_unimplemented_by_name() {
     let cluster = Cluster::start(1).await;
-    for method in
-        ["etcdserverpb.Lease/LeaseGrant", "etcdserverpb.Maintenance/Defragment", "nothing", "%20/%20"]
-    {
+    for method in ["etcdserverpb.Auth/UserList", "etcdserverpb.Maintenance/Downgrade", "nothing", "%20/%20"] {
         let mut raw = tonic::client::Grpc::new(cluster.nodes[0].channel());
         raw.ready().await.unwrap();
         let codec = tonic_prost::ProstCodec::<pb::StatusRequest, pb::StatusResponse>::default();

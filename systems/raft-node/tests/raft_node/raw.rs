@@ -12,6 +12,15 @@ const SETTINGS: u8 = 4;
 
 /// Requests the status with this `:authority`, and returns how the response begins.
 pub(crate) async fn first_answer(url: &str, authority: &str) -> String {
+    answer(url, authority, 0).await
+}
+
+/// The same behind so many requests that are cancelled at once.
+pub(crate) async fn answer_after_cancelling(url: &str, cancelled: u8) -> String {
+    answer(url, "node", cancelled).await
+}
+
+async fn answer(url: &str, authority: &str, cancelled: u8) -> String {
     let headers = [
         vec![0x83, 0x86], // POST, http
         text(&[0x44], PATH),
@@ -19,11 +28,16 @@ pub(crate) async fn first_answer(url: &str, authority: &str) -> String {
         text(&[0x5f], "application/grpc"),
         text(&[0x40, 2, b't', b'e'], "trailers"),
     ];
+    let cancel = |number| {
+        [frame(HEADERS, 4, 2 * number + 1, &headers.concat()), frame(RESET, 0, 2 * number + 1, &[0, 0, 0, 8])]
+    };
+    let stream = 2 * cancelled + 1;
     let said = [
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
         frame(SETTINGS, 0, 0, &[]),
-        frame(HEADERS, 4, 1, &headers.concat()),
-        frame(DATA, 1, 1, &[0; 5]),
+        (0..cancelled).flat_map(cancel).flatten().collect(),
+        frame(HEADERS, 4, stream, &headers.concat()),
+        frame(DATA, 1, stream, &[0; 5]),
     ];
     let address = url.trim_start_matches("http://");
     let mut socket = TcpStream::connect(address).await.expect("the node listens");
@@ -34,6 +48,7 @@ pub(crate) async fn first_answer(url: &str, authority: &str) -> String {
         let mut payload = vec![0; usize::from(head[1]) << 8 | usize::from(head[2])];
         socket.read_exact(&mut payload).await.expect("the node answers in whole frames");
         match (head[3], payload.first()) {
+            _ if head[8] != stream => {}
             (HEADERS, Some(0x88)) => return "200".to_owned(), // the known header `:status: 200`
             (HEADERS, _) => return "another status".to_owned(),
             (RESET, _) => return format!("reset because of {payload:?}"),

@@ -10,7 +10,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 
-const SOURCES: [&str; 8] = [
+mod schema;
+
+const SOURCES: [&str; 10] = [
+    "election.proto",
+    "lock.proto",
     "events.proto",
     "kv.proto",
     "rpc.proto",
@@ -38,7 +42,25 @@ fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
     let descriptors = protox::compile(SOURCES, [proto]).context("the .proto files do not compile")?;
     let scratch = tempfile::tempdir()?;
     tonic_prost_build::configure().bytes(".").out_dir(scratch.path()).compile_fds(descriptors)?;
-    read(scratch.path())
+    fs::write(scratch.path().join("schema.rs"), schema::of(proto)?)?;
+    let mut files = read(scratch.path())?;
+    let etcd = files.get_mut("etcdserverpb.rs").context("rpc.proto has that package")?;
+    add_default(etcd, "DefragmentRequest")?;
+    Ok(files)
+}
+
+/// Lets the server's method with this request answer "unimplemented" by default, so that servers which were written
+/// before it existed still compile.
+fn add_default(code: &mut String, request: &str) -> Result<()> {
+    let method = code
+        .find(&format!(" request: tonic::Request<super::{request}>,"))
+        .context("there is no such method")?;
+    let end = method + code[method..].find(';').context("the method has no end")?;
+    code.replace_range(
+        end..=end,
+        " {\n            let _ = request;\n            Err(tonic::Status::unimplemented(\"\"))\n        }",
+    );
+    Ok(())
 }
 
 fn read(folder: &Path) -> Result<BTreeMap<String, String>> {

@@ -1,0 +1,158 @@
+//! Leases: keys that are deleted when their client stops renewing them.
+//!
+//! The store has no clock. It numbers all grants and renewals, which are entries of the log. Each node notes when it
+//! first sees a number ([`LeaseTimers`]), and when the lease's time has passed, the leader proposes to end the lease *if
+//! that is still its last renewal*. So a lease lasts at least its time, by the leader's clock, from the moment when the
+//! client sent the last renewal that was acknowledged. A renewal that overtakes the proposal makes it void.
+//!
+//! A client cannot renew while there is no leader. So each new leader starts all times anew, and the proposal of an
+//! earlier leader does not count.
+//!
+//! etcd keeps renewals in the leader's memory. That is cheaper, but a deposed leader can acknowledge them.
+
+mod timers;
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use chunks::Map;
+use raft::Term;
+
+use crate::command::{DeleteRange, Keys, LeaseId};
+use crate::reply::{Answer, Refusal};
+use crate::store::Store;
+pub use timers::{Leadership, LeaseTimers};
+
+/// The longest time of a lease in seconds, as in etcd.
+pub const LONGEST_LEASE: u64 = 9_000_000_000;
+
+/// The number of a grant or a renewal. All leases of a store share one count.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Renewal(pub u64);
+
+/// A lease.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Lease {
+    /// Its id.
+    pub id: LeaseId,
+    /// How long it lasts after each renewal.
+    pub seconds: u64,
+    /// Its last renewal.
+    pub renewal: Renewal,
+}
+
+/// A change of leases.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum LeaseCommand {
+    /// Create a lease that lasts so many seconds.
+    Grant(LeaseId, u64),
+    /// Start its time anew.
+    Renew(LeaseId),
+    /// End it, and delete its keys in one revision.
+    Revoke(LeaseId),
+    /// Revoke those of these leases that have had no later renewal. Void if it enters the log in another term.
+    Expire(Term, Vec<(LeaseId, Renewal)>),
+}
+
+/// The leases of a store. Numbers in keys are big-endian.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Leases {
+    pub(crate) by_id: Map<Lease>,
+    by_renewal: Map<Lease>,
+    /// An id, followed by a key of that lease.
+    keys: Map<()>,
+    pub(crate) last: Renewal,
+}
+
+impl Leases {
+    pub(crate) fn get(&self, id: LeaseId) -> Result<Lease, Refusal> {
+        self.by_id.get(&id.0.to_be_bytes()).copied().ok_or(Refusal::LeaseNotFound)
+    }
+
+    pub(crate) fn insert(&mut self, lease: Lease) {
+        self.by_id.insert(Bytes::copy_from_slice(&lease.id.0.to_be_bytes()), lease);
+        self.by_renewal.insert(Bytes::copy_from_slice(&lease.renewal.0.to_be_bytes()), lease);
+    }
+
+    fn remove(&mut self, lease: Lease) {
+        self.by_id.remove(&lease.id.0.to_be_bytes());
+        self.by_renewal.remove(&lease.renewal.0.to_be_bytes());
+    }
+
+    fn start(&mut self, id: LeaseId, seconds: u64) -> Answer {
+        self.last.0 += 1;
+        let lease = Lease { id, seconds, renewal: self.last };
+        self.insert(lease);
+        Answer::Lease(lease, Vec::new())
+    }
+
+    /// The leases whose last renewal came after this one.
+    fn renewed_after(&self, renewal: Renewal) -> Vec<Lease> {
+        let after = renewal.0.to_be_bytes();
+        self.by_renewal.range((Bound::Excluded(&after), Bound::Unbounded)).map(|(_, lease)| *lease).collect()
+    }
+
+    /// The keys of a lease, in order.
+    pub(crate) fn keys_of(&self, id: LeaseId) -> Vec<Bytes> {
+        let id = id.0.to_be_bytes();
+        let from = self.keys.range((Bound::Included(&id), Bound::Unbounded));
+        from.map_while(|(entry, ())| entry.starts_with(&id).then(|| entry.slice(id.len()..))).collect()
+    }
+
+    /// Moves a key from one lease to another. Each may be none.
+    pub(crate) fn attach(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
+        let entry = |lease: LeaseId| [&lease.0.to_be_bytes(), key].concat();
+        if from != to && from != LeaseId::NONE {
+            self.keys.remove(&entry(from));
+        }
+        if from != to && to != LeaseId::NONE {
+            self.keys.insert(entry(to).into(), ());
+        }
+    }
+}
+
+impl Store {
+    pub(crate) fn change_leases(&mut self, command: &LeaseCommand) -> Result<Answer, Refusal> {
+        match *command {
+            LeaseCommand::Grant(LeaseId::NONE, _) => Err(Refusal::LeaseNotFound),
+            LeaseCommand::Grant(_, seconds) if seconds > LONGEST_LEASE => Err(Refusal::LeaseTooLong),
+            LeaseCommand::Grant(id, _) if self.leases.get(id).is_ok() => Err(Refusal::LeaseExists),
+            LeaseCommand::Grant(id, seconds) => Ok(self.leases.start(id, seconds)),
+            LeaseCommand::Renew(id) => {
+                let lease = self.leases.get(id)?;
+                self.leases.remove(lease);
+                Ok(self.leases.start(id, lease.seconds))
+            }
+            LeaseCommand::Revoke(id) => Ok(Answer::Leases(vec![self.revoke(self.leases.get(id)?)])),
+            LeaseCommand::Expire(_, ref leases) => {
+                let expire = |(id, renewal): &(LeaseId, Renewal)| {
+                    let lease = self.leases.get(*id).ok().filter(|lease| lease.renewal == *renewal)?;
+                    Some(self.revoke(lease))
+                };
+                Ok(Answer::Leases(leases.iter().filter_map(expire).collect()))
+            }
+        }
+    }
+
+    fn revoke(&mut self, lease: Lease) -> LeaseId {
+        let keys = self.leases.keys_of(lease.id);
+        let mut write = self.write();
+        for key in keys {
+            write.delete(&DeleteRange { keys: Keys::One(key), previous: false });
+        }
+        write.finish();
+        self.leases.remove(lease);
+        lease.id
+    }
+
+    /// Finds the keys of all leases. A snapshot only has the lease of each key.
+    pub(crate) fn attach_keys(&mut self) {
+        for (key, history) in self.keys.iter() {
+            self.leases.attach(
+                key,
+                LeaseId::NONE,
+                history.now().map_or(LeaseId::NONE, |(_, live)| live.lease),
+            );
+        }
+    }
+}

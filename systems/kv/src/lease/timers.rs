@@ -1,0 +1,91 @@
+//! The time of each lease, by the clock of one node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft::{Mono, NodeId, Term};
+
+use super::{Lease, LeaseCommand, Renewal};
+use crate::bug::Bug;
+use crate::command::{Command, LeaseId};
+use crate::store::Store;
+
+/// The end of a lease is proposed again after this time. Less than a second, so that it has no whole second left.
+const AGAIN: Duration = Duration::from_millis(500);
+/// How many leases one command ends at most.
+const BATCH: usize = 1000;
+
+/// What a node knows of the leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Leadership {
+    /// The node itself.
+    pub node: NodeId,
+    /// Its term.
+    pub term: Term,
+    /// The leader of that term, if it knows one.
+    pub leader: Option<NodeId>,
+}
+
+/// When leases end. Followers count, too, so that they can tell clients.
+#[derive(Clone, Debug, Default)]
+pub struct LeaseTimers {
+    leadership: Option<Leadership>,
+    /// The last renewal that has a timer.
+    seen: Renewal,
+    timers: BTreeMap<LeaseId, (Renewal, Mono)>,
+    by_end: BTreeSet<(Mono, LeaseId)>,
+}
+
+impl LeaseTimers {
+    /// Starts the time of new renewals. On the leader, returns the command that ends the leases whose time is over.
+    /// `now` must have been read after the store had this state.
+    pub fn tick(&mut self, store: &Store, leadership: Leadership, now: Mono) -> Option<Command> {
+        let is_new = self.leadership != Some(leadership);
+        if is_new {
+            *self = LeaseTimers { leadership: Some(leadership), ..LeaseTimers::default() };
+        }
+        let gives_time = !(is_new && store.has(Bug::ExpireAtFailover));
+        for Lease { id, seconds, renewal } in store.leases.renewed_after(self.seen) {
+            self.set(id, renewal, now.after(Duration::from_secs(if gives_time { seconds } else { 0 })));
+        }
+        self.seen = store.leases.last;
+        self.forget_revoked(store);
+        if leadership.leader != Some(leadership.node) {
+            return None;
+        }
+        let mut expired = Vec::new();
+        while expired.len() < BATCH
+            && let Some(&(end, id)) = self.by_end.first().filter(|(end, _)| *end <= now)
+        {
+            if let Ok(lease) = store.leases.get(id) {
+                self.set(id, lease.renewal, now.after(AGAIN));
+                expired.push((id, lease.renewal));
+            } else {
+                self.timers.remove(&id);
+                self.by_end.remove(&(end, id));
+            }
+        }
+        (!expired.is_empty()).then_some(Command::Lease(LeaseCommand::Expire(leadership.term, expired)))
+    }
+
+    /// How many whole seconds a lease has left.
+    pub fn seconds_left(&self, lease: Lease, now: Mono) -> u64 {
+        let timer = self.timers.get(&lease.id).filter(|(renewal, _)| *renewal == lease.renewal);
+        timer.map_or(lease.seconds.saturating_sub(1), |(_, end)| end.since(now).as_secs())
+    }
+
+    fn set(&mut self, id: LeaseId, renewal: Renewal, end: Mono) {
+        if let Some((_, earlier)) = self.timers.insert(id, (renewal, end)) {
+            self.by_end.remove(&(earlier, id));
+        }
+        self.by_end.insert((end, id));
+    }
+
+    /// Removes the timers of leases that have ended, once they are the majority.
+    fn forget_revoked(&mut self, store: &Store) {
+        if self.timers.len() > 2 * store.leases.by_id.len() {
+            self.timers.retain(|id, _| store.leases.get(*id).is_ok());
+            self.by_end.retain(|(_, id)| self.timers.contains_key(id));
+        }
+    }
+}

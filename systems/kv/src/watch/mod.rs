@@ -1,0 +1,310 @@
+//! Watches: each change of some keys, once and in the order of revisions.
+//!
+//! A watch is a cursor into the store's history, which is the same on all nodes. So a client that continues on another
+//! node, behind the last revision that it has seen, misses nothing and sees nothing twice. No event is queued: a slow client
+//! only has an old cursor, and is told if the history before it is compacted.
+//!
+//! A watch is *idle* or *due*. An idle one has no event up to the revision that [`Watchers::advance`] has last seen, and
+//! costs nothing. A change of its keys makes it due, until [`Watchers::take`] has brought its cursor to the present. A
+//! progress note says that all events up to a revision were sent, so only idle watches get one.
+
+mod events;
+mod index;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::mem;
+
+use raft::Term;
+
+use crate::bug::Bug;
+use crate::command::{Keys, Revision};
+use crate::store::Store;
+pub use events::Event;
+use index::Index;
+
+/// How much one call of [`Watchers::take`] returns, in bytes. It can be more, since a revision is never split.
+const PAGE: usize = 256 << 10;
+/// What it counts as to look at a change, in bytes.
+const LOOK: usize = 32;
+
+/// A connection of a client, which carries any number of watches.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct StreamId(pub u64);
+
+/// The number of a watch in its stream.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct WatchId(pub i64);
+
+/// What a client wants to be told.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
+pub struct Watch {
+    /// The keys.
+    pub keys: Keys,
+    /// The first revision; 0 or less for the next one.
+    pub start: Revision,
+    /// Whether puts are sent.
+    pub puts: bool,
+    /// Whether deletions are sent.
+    pub deletions: bool,
+    /// Whether events have the previous value.
+    pub previous: bool,
+    /// Whether it gets [progress notes](Watchers::progress_notes) without asking each time.
+    pub progress: bool,
+}
+
+impl Watch {
+    /// All changes of these keys from a revision on.
+    pub fn of(keys: Keys, start: Revision) -> Watch {
+        Watch { keys, start, puts: true, deletions: true, previous: false, progress: false }
+    }
+}
+
+/// A message for a client.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Notice {
+    /// The next events of a watch. With them, it has all up to the revision.
+    Events(WatchId, Vec<Event>, Revision),
+    /// A watch, or each of the stream, has all events up to the revision.
+    Progress(Option<WatchId>, Revision),
+    /// A watch has ended, since its next events are compacted. Another one can begin at the revision.
+    Compacted(WatchId, Revision),
+}
+
+/// Why a watch is not created. The texts are etcd's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum BadWatch {
+    /// Its range ends before it begins.
+    #[error("mvcc: watcher range is empty")]
+    EmptyRange,
+    /// The stream has a watch with this id.
+    #[error("mvcc: duplicate watch ID provided on the WatchStream")]
+    DuplicateId,
+}
+
+#[derive(Clone, Debug)]
+struct Cursor {
+    watch: Watch,
+    /// No event before this revision is left to send. `None` if the watch began in the compacted past.
+    next: Option<Revision>,
+    is_due: bool,
+    /// Whether it has had events since the last round of progress notes.
+    was_active: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Stream {
+    cursors: BTreeMap<WatchId, Cursor>,
+    /// The watches that are due, in turn.
+    due: VecDeque<WatchId>,
+    free_id: WatchId,
+    wants_progress: bool,
+}
+
+/// All watches of a node.
+#[derive(Clone, Debug, Default)]
+pub struct Watchers {
+    streams: BTreeMap<StreamId, Stream>,
+    index: Index,
+    /// Idle watches have no event up to this revision.
+    seen: Revision,
+    term: Term,
+    /// The streams that got something to take.
+    woken: Vec<StreamId>,
+}
+
+impl Watchers {
+    /// Makes the watches due that the store's latest changes concern.
+    pub fn advance(&mut self, store: &Store) {
+        let from = mem::replace(&mut self.seen, store.revision()).next();
+        if from > self.seen {
+            return;
+        }
+        let is_new_term = mem::replace(&mut self.term, store.local.term) != self.term;
+        if self.index.is_empty() || is_new_term && store.has(Bug::SkipEventsAtFailover) {
+            return;
+        }
+        if !store.has_events_from(from) {
+            for (id, stream) in &mut self.streams {
+                for watch in stream.cursors.keys().copied().collect::<Vec<_>>() {
+                    self.woken.extend(stream.make_due(watch, from, None).then_some(*id));
+                }
+            }
+        }
+        for (revision, key) in store.events_from(from).map(events::Stored::place) {
+            for (id, watch) in self.index.candidates(key) {
+                let stream = self.streams.get_mut(&id).expect("the index has only open streams");
+                self.woken.extend(stream.make_due(watch, revision, Some(key)).then_some(id));
+            }
+        }
+    }
+
+    /// The streams that have got something to [take](Watchers::take) since the last call, because of changes.
+    pub fn woken(&mut self) -> impl Iterator<Item = StreamId> {
+        self.woken.drain(..)
+    }
+
+    /// Adds a watch to a stream, which begins with its first watch. Without an `id`, it gets a free one.
+    pub fn create(
+        &mut self,
+        store: &Store,
+        stream_id: StreamId,
+        id: Option<WatchId>,
+        watch: Watch,
+    ) -> Result<WatchId, BadWatch> {
+        self.advance(store);
+        watch.keys.bounds().ok_or(BadWatch::EmptyRange)?;
+        let stream = self.streams.entry(stream_id).or_default();
+        let id = id.unwrap_or_else(|| stream.choose_id());
+        if stream.cursors.contains_key(&id) {
+            return Err(BadWatch::DuplicateId);
+        }
+        let start = first_revision(store, watch.start);
+        let (next, is_due) = ((start >= store.compacted()).then_some(start), start <= self.seen);
+        self.index.insert(&watch.keys, (stream_id, id));
+        stream.cursors.insert(id, Cursor { watch, next, is_due, was_active: false });
+        stream.due.extend(is_due.then_some(id));
+        Ok(id)
+    }
+
+    /// Ends a watch. Returns whether it existed.
+    pub fn cancel(&mut self, stream_id: StreamId, id: WatchId) -> bool {
+        let Some(stream) = self.streams.get_mut(&stream_id) else { return false };
+        let Some(cursor) = stream.cursors.remove(&id) else { return false };
+        if cursor.is_due {
+            stream.due.retain(|due| *due != id);
+        }
+        self.index.remove(&cursor.watch.keys, (stream_id, id));
+        true
+    }
+
+    /// Ends a stream and its watches.
+    pub fn close(&mut self, stream_id: StreamId) {
+        for (id, cursor) in self.streams.remove(&stream_id).unwrap_or_default().cursors {
+            self.index.remove(&cursor.watch.keys, (stream_id, id));
+        }
+    }
+
+    /// Asks for one progress note for the whole stream. It follows the events that are due.
+    pub fn request_progress(&mut self, stream: StreamId) {
+        self.streams.entry(stream).or_default().wants_progress = true;
+    }
+
+    /// Whether [`take`](Watchers::take) has work to do.
+    pub fn is_due(&self, stream: StreamId) -> bool {
+        self.streams
+            .get(&stream)
+            .is_some_and(|stream| !stream.due.is_empty() || stream.owes_progress(self.seen))
+    }
+
+    /// The next messages of a stream. There may be none although it is still due.
+    pub fn take(&mut self, store: &Store, stream_id: StreamId) -> Vec<Notice> {
+        self.advance(store);
+        let (mut notices, mut left) = (Vec::new(), PAGE);
+        while let Some(stream) = self.streams.get_mut(&stream_id).filter(|_| left > 0) {
+            let Some(id) = stream.due.pop_front() else {
+                if stream.owes_progress(self.seen) {
+                    stream.wants_progress = false;
+                    notices.push(Notice::Progress(None, self.seen));
+                }
+                break;
+            };
+            let cursor = stream.cursors.get_mut(&id).expect("a watch that ends is not due");
+            if let Some((events, upto)) = cursor.read(store, &mut left) {
+                stream.due.extend(cursor.is_due.then_some(id));
+                notices.extend((!events.is_empty()).then_some(Notice::Events(id, events, upto)));
+            } else {
+                notices.push(Notice::Compacted(id, store.oldest_start()));
+                self.cancel(stream_id, id);
+            }
+            left = left.saturating_sub(LOOK);
+        }
+        notices
+    }
+
+    /// A note for each watch of the stream that wants them, and has had no event since the last call.
+    pub fn progress_notes(&mut self, stream: StreamId) -> Vec<Notice> {
+        let cursors = self.streams.get_mut(&stream).into_iter().flat_map(|stream| &mut stream.cursors);
+        let note = |(id, cursor): (&WatchId, &mut Cursor)| {
+            let is_wanted = !mem::take(&mut cursor.was_active) && cursor.watch.progress;
+            (is_wanted && cursor.is_at(self.seen)).then_some(Notice::Progress(Some(*id), self.seen))
+        };
+        cursors.filter_map(note).collect()
+    }
+
+    /// How many watches there are.
+    pub fn count(&self) -> usize {
+        self.streams.values().map(|stream| stream.cursors.len()).sum()
+    }
+}
+
+/// The revision at which a watch begins.
+fn first_revision(store: &Store, asked: Revision) -> Revision {
+    match asked {
+        Revision(..=0) => store.revision().next(),
+        _ if store.has(Bug::StartWatchLate) => Revision(asked.0.saturating_add(1)),
+        _ if store.has(Bug::IgnoreFutureStart) => asked.min(store.revision().next()),
+        _ => asked,
+    }
+}
+
+impl Stream {
+    fn choose_id(&mut self) -> WatchId {
+        while self.cursors.contains_key(&self.free_id) {
+            self.free_id.0 += 1;
+        }
+        self.free_id.0 += 1;
+        WatchId(self.free_id.0 - 1)
+    }
+
+    /// Notes a change of a key, or of unknown keys from that revision on. Returns whether the stream was idle before, and
+    /// is not any more.
+    fn make_due(&mut self, id: WatchId, revision: Revision, key: Option<&[u8]>) -> bool {
+        let cursor = self.cursors.get_mut(&id).expect("the index has only existing watches");
+        let concerns = |key| cursor.next <= Some(revision) && cursor.watch.keys.contains(key);
+        if cursor.is_due || !key.is_none_or(concerns) {
+            return false;
+        }
+        (cursor.is_due, cursor.next) = (true, cursor.next.max(Some(revision)));
+        self.due.push_back(id);
+        self.due.len() == 1
+    }
+
+    fn owes_progress(&self, revision: Revision) -> bool {
+        self.wants_progress && self.cursors.values().all(|cursor| cursor.is_at(revision))
+    }
+}
+
+impl Cursor {
+    /// Whether a progress note may name this revision, the latest. Clients go on behind that of a note, so it must not be
+    /// before the start of the watch.
+    fn is_at(&self, revision: Revision) -> bool {
+        !self.is_due && self.next <= Some(revision.next())
+    }
+
+    /// Reads whole revisions until `left` is used up. Returns their events and the last of them; `None` if they are
+    /// compacted.
+    fn read(&mut self, store: &Store, left: &mut usize) -> Option<(Vec<Event>, Revision)> {
+        self.is_due = false;
+        let (watch, next) = (&self.watch, self.next.filter(|next| store.has_events_from(*next))?);
+        let from = if let Keys::One(key) = &watch.keys { store.next_change(key, next) } else { next };
+        let (mut events, mut last) = (Vec::new(), from);
+        for stored in store.events_from(from) {
+            let (revision, key) = stored.place();
+            self.is_due = *left == 0 && revision > last;
+            if self.is_due {
+                break;
+            }
+            let event = watch.keys.contains(key).then(|| store.event(stored));
+            let event = event.filter(|event| if event.is_deletion() { watch.deletions } else { watch.puts });
+            let event = event
+                .map(|Event { kv, previous }| Event { kv, previous: previous.filter(|_| watch.previous) });
+            (*left, last) = (left.saturating_sub(event.as_ref().map_or(LOOK, Event::size)), revision);
+            events.extend(event);
+        }
+        let upto = if self.is_due { last } else { store.revision() };
+        self.next = Some(next.max(upto.next()));
+        self.was_active |= !events.is_empty();
+        Some((events, upto))
+    }
+}

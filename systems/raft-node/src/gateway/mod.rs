@@ -1,0 +1,276 @@
+//! HTTP on the client port: etcd's JSON gateway at `/v3/…`, and `/version`, `/health` and `/metrics`.
+//!
+//! A request in JSON is translated into a call of the gRPC service behind this layer, and the response back. So both
+//! protocols have the same behaviour and limits. A stream has one JSON object a line.
+//!
+//! Browsers let any page send a POST to this machine, and always name its origin. Such requests are refused.
+//!
+//! Left out: a request is read to its end before it is executed, so all requests of a stream must be sent at once.
+
+mod json;
+
+use std::convert::Infallible;
+use std::task::{Context, Poll};
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use futures_util::future::{BoxFuture, Either};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN};
+use http::{Method, StatusCode};
+use http_body::Frame;
+use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
+use serde_json::{Value, json};
+use tonic::body::Body;
+use tonic::{Code, Status};
+use tower::{Layer, Service, ServiceExt as _};
+use wire::schema::{self, METHODS};
+
+use crate::metrics;
+use crate::services::{Services, VERSION};
+
+type Request = http::Request<Body>;
+type Response = http::Response<Body>;
+
+/// The longest request in JSON, in bytes: the longest message, in base64 and with names.
+const LONGEST: usize = 4 << 20;
+/// A gRPC message follows a flag and its length.
+const HEAD: usize = 5;
+
+/// The paths behind `/v3/`, and the ends of those of their methods.
+const ROUTES: [(&str, &str); 34] = [
+    ("kv/range", "KV/Range"),
+    ("kv/put", "KV/Put"),
+    ("kv/deleterange", "KV/DeleteRange"),
+    ("kv/txn", "KV/Txn"),
+    ("kv/compaction", "KV/Compact"),
+    ("watch", "Watch/Watch"),
+    ("lease/grant", "LeaseGrant"),
+    ("lease/keepalive", "LeaseKeepAlive"),
+    ("lease/revoke", "LeaseRevoke"),
+    ("lease/timetolive", "LeaseTimeToLive"),
+    ("lease/leases", "LeaseLeases"),
+    ("kv/lease/revoke", "LeaseRevoke"),
+    ("kv/lease/timetolive", "LeaseTimeToLive"),
+    ("kv/lease/leases", "LeaseLeases"),
+    ("lock/lock", "Lock/Lock"),
+    ("lock/unlock", "Lock/Unlock"),
+    ("election/campaign", "Campaign"),
+    ("election/proclaim", "Proclaim"),
+    ("election/leader", "Election/Leader"),
+    ("election/observe", "Observe"),
+    ("election/resign", "Resign"),
+    ("cluster/member/list", "MemberList"),
+    ("cluster/member/add", "MemberAdd"),
+    ("cluster/member/remove", "MemberRemove"),
+    ("cluster/member/update", "MemberUpdate"),
+    ("cluster/member/promote", "MemberPromote"),
+    ("maintenance/alarm", "Alarm"),
+    ("maintenance/status", "Status"),
+    ("maintenance/defragment", "Defragment"),
+    ("maintenance/hash", "Hash"),
+    ("maintenance/hashkv", "HashKV"),
+    ("maintenance/snapshot", "Snapshot"),
+    ("maintenance/transfer-leadership", "MoveLeader"),
+    ("auth/authenticate", "Authenticate"),
+];
+
+/// Wraps the services of a listener in a [`Gateway`].
+#[derive(Clone)]
+pub(crate) struct WithGateway(pub(crate) Services);
+
+impl<S> Layer<S> for WithGateway {
+    type Service = Gateway<S>;
+
+    fn layer(&self, grpc: S) -> Gateway<S> {
+        Gateway(grpc, self.0.clone())
+    }
+}
+
+/// gRPC services that also answer plain HTTP.
+#[derive(Clone)]
+pub(crate) struct Gateway<S>(S, Services);
+
+impl<S> Service<Request> for Gateway<S>
+where
+    S: Service<Request, Response = Response, Error = Infallible, Future: Send> + Clone + Send + 'static,
+{
+    type Response = Response;
+    type Error = Infallible;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response, Infallible>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request) -> Self::Future {
+        let is_grpc = |kind: &HeaderValue| kind.as_bytes().starts_with(b"application/grpc");
+        if request.headers().get(CONTENT_TYPE).is_some_and(is_grpc) {
+            return Either::Left(self.0.call(request));
+        }
+        let (grpc, page) = (self.0.clone(), page(&self.1, &request));
+        let answer = async {
+            match page {
+                Some(page) => page,
+                None => translate(grpc, request).await.unwrap_or_else(|error| failure(&error)),
+            }
+        };
+        Either::Right(answer.map(Ok).boxed())
+    }
+}
+
+fn respond(code: StatusCode, kind: &'static str, body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = code;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
+}
+
+fn with_json(code: StatusCode, text: String) -> Response {
+    respond(code, "application/json", Body::new(text))
+}
+
+/// The response to a request that is no call.
+fn page(services: &Services, request: &Request) -> Option<Response> {
+    let node = services.api.handle();
+    Some(match request.uri().path() {
+        _ if request.headers().contains_key(ORIGIN) => {
+            failure(&Status::permission_denied("web pages may not call this port"))
+        }
+        "/version" => {
+            with_json(StatusCode::OK, json!({ "etcdserver": VERSION, "etcdcluster": VERSION }).to_string())
+        }
+        "/health" => {
+            let (is_healthy, text) = node.health();
+            with_json(if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
+        }
+        "/metrics" => {
+            let text = node.metrics(&metrics::figures(services));
+            respond(StatusCode::OK, "text/plain; version=0.0.4", Body::new(text))
+        }
+        _ => return None,
+    })
+}
+
+/// The response for an error, with the HTTP status that etcd gives it.
+fn failure(error: &Status) -> Response {
+    let text = json!({ "error": error.message(), "message": error.message(), "code": error.code() as i32 });
+    with_json(http_status(error.code()), text.to_string())
+}
+
+fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::FailedPrecondition => StatusCode::PRECONDITION_FAILED,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+fn method_at(path: &str) -> Option<&'static schema::Method> {
+    let path = ["/v3/", "/v3beta/", "/v3alpha/"].iter().find_map(|version| path.strip_prefix(version))?;
+    let (_, end) = ROUTES.iter().find(|(route, _)| *route == path)?;
+    METHODS.iter().find(|method| method.path.ends_with(end))
+}
+
+async fn translate(
+    grpc: impl Service<Request, Response = Response, Error = Infallible>,
+    request: Request,
+) -> Result<Response, Status> {
+    let (head, body) = request.into_parts();
+    let method = method_at(head.uri.path()).filter(|_| head.method == Method::POST).ok_or_else(|| {
+        Status::not_found(format!(
+            "raft-node does not serve {} {}; calls are POST /v3/…",
+            head.method,
+            head.uri.path()
+        ))
+    })?;
+    let body = Limited::new(body, LONGEST).collect().await.map_err(|_| crate::refusal::Rejected::TooLarge)?;
+    let mut call = Request::new(Body::new(Full::new(messages(method.request, &body.to_bytes())?)));
+    (*call.method_mut(), *call.uri_mut()) = (Method::POST, http::Uri::from_static(method.path));
+    *call.extensions_mut() = head.extensions;
+    for (name, value) in &head.headers {
+        let metadata =
+            name.as_str().strip_prefix("grpc-metadata-").and_then(|name| name.parse::<HeaderName>().ok());
+        call.headers_mut().extend(metadata.map(|name| (name, value.clone())));
+    }
+    call.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+
+    let Ok(response) = grpc.oneshot(call).await;
+    let (head, body) = response.into_parts();
+    error_in(&head.headers)?;
+    let mut results = Results { kind: method.response, body, bytes: BytesMut::new() };
+    let body = if method.streams {
+        let lines = stream::unfold(results, |mut results| async {
+            let line = match results.next().await.transpose()? {
+                Ok(result) => json!({ "result": result }),
+                Err(error) => {
+                    let (code, status) = (error.code() as i32, http_status(error.code()));
+                    json!({ "error": { "grpc_code": code, "http_code": status.as_u16(), "message": error.message() } })
+                }
+            };
+            Some((Frame::data(Bytes::from(format!("{line}\n"))), results))
+        });
+        Body::new(StreamBody::new(lines.map(Ok::<_, Infallible>)))
+    } else {
+        Body::new(results.next().await?.unwrap_or_default().to_string())
+    };
+    let mut response = respond(StatusCode::OK, "application/json", body);
+    // With them, the response keeps its part of the memory for responses.
+    *response.extensions_mut() = head.extensions;
+    Ok(response)
+}
+
+/// The JSON objects in a text as gRPC messages of this kind. An empty text is an empty message.
+fn messages(kind: usize, text: &[u8]) -> Result<Bytes, Status> {
+    let (text, mut out) = (if text.trim_ascii().is_empty() { b"{}" } else { text }, Vec::new());
+    for object in serde_json::Deserializer::from_slice(text).into_iter::<Value>() {
+        let object =
+            object.map_err(|why| Status::invalid_argument(format!("the request is not JSON: {why}")))?;
+        let message = json::encode(kind, &object).map_err(Status::invalid_argument)?;
+        out.put_u8(0);
+        out.put_uint(message.len() as u64, HEAD - 1);
+        out.extend(message);
+    }
+    Ok(out.into())
+}
+
+fn error_in(headers: &http::HeaderMap) -> Result<(), Status> {
+    Status::from_header_map(headers).filter(|status| status.code() != Code::Ok).map_or(Ok(()), Err)
+}
+
+/// Reads the messages of a gRPC response as JSON.
+struct Results {
+    kind: usize,
+    body: Body,
+    bytes: BytesMut,
+}
+
+impl Results {
+    async fn next(&mut self) -> Result<Option<Value>, Status> {
+        loop {
+            let length = self.bytes.get(1..HEAD).map(|mut length| HEAD + length.get_u32() as usize);
+            if let Some(length) = length.filter(|length| *length <= self.bytes.len()) {
+                let message = json::decode(self.kind, &self.bytes.split_to(length)[HEAD..]);
+                return message
+                    .map(Some)
+                    .ok_or_else(|| Status::internal("a response does not fit its schema"));
+            }
+            match self.body.frame().await.transpose()?.map(Frame::into_data) {
+                Some(Ok(data)) => self.bytes.extend_from_slice(&data),
+                Some(Err(end)) => end.trailers_ref().map_or(Ok(()), error_in)?,
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn each_method_has_a_route() {
+    let routed: Vec<_> = ROUTES.map(|(route, _)| method_at(&format!("/v3/{route}")).unwrap().path).into();
+    assert!(METHODS.iter().all(|method| routed.contains(&method.path)), "{routed:?}");
+}

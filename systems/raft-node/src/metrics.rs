@@ -1,0 +1,55 @@
+//! The figures of the store and of the node, under the names of etcd's metrics.
+
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
+
+use kv::{Revision, Store};
+use node::Figure;
+
+use crate::services::Services;
+
+/// What the store had when entries were last applied.
+#[derive(Debug, Default)]
+pub(crate) struct Latest {
+    revision: AtomicI64,
+    compacted: AtomicI64,
+    bytes: AtomicUsize,
+}
+
+impl Latest {
+    pub(crate) fn note(&self, store: &Store) {
+        self.revision.store(store.revision().0, Relaxed);
+        self.compacted.store(store.compacted().0, Relaxed);
+        self.bytes.store(store.bytes(), Relaxed);
+    }
+
+    pub(crate) fn revision(&self) -> Revision {
+        Revision(self.revision.load(Relaxed))
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed) as u64
+    }
+}
+
+pub(crate) fn figures(Services { api, watches, .. }: &Services) -> Vec<Figure> {
+    let (status, (latest, quota), (streams, watches)) =
+        (api.handle().status().replica, api.space(), watches.counts());
+    let [revision, compacted] =
+        [&latest.revision, &latest.compacted].map(|one| one.load(Relaxed).max(0).unsigned_abs());
+    let figures = [
+        ("etcd_server_has_leader", "Whether this node knows a leader", status.leader.is_some().into()),
+        ("etcd_server_is_leader", "Whether it leads", (status.leader == Some(status.id)).into()),
+        ("etcd_server_leader_changes_seen_total", "Its term, which rises with each election", status.term.0),
+        ("etcd_server_proposals_committed_total", "Entries that it knows to be committed", status.commit.0),
+        ("etcd_server_proposals_applied_total", "Entries that it has executed", status.applied.0),
+        ("etcd_server_proposals_pending", "Calls without an answer", status.waiting as u64),
+        ("etcd_server_quota_backend_bytes", "The quota of the store; 0 for none", quota),
+        ("etcd_mvcc_db_total_size_in_bytes", "The size of the store", latest.bytes()),
+        ("etcd_mvcc_db_total_size_in_use_in_bytes", "The same: no space is unused", latest.bytes()),
+        ("etcd_debugging_mvcc_current_revision", "The revision of the store", revision),
+        ("etcd_debugging_mvcc_compact_revision", "The revision of its last compaction", compacted),
+        ("etcd_debugging_mvcc_watch_stream_total", "Open streams of watches", streams as u64),
+        ("etcd_debugging_mvcc_watcher_total", "Watches", watches as u64),
+    ];
+    figures.map(|(name, help, value)| Figure { name, help, value }).into()
+}

@@ -1,0 +1,250 @@
+//! etcd's `Lock` and `Election` services. A lock is an election without a value.
+//!
+//! Each candidate puts the key `NAME/LEASE`, which belongs to its lease. The one whose key was created first leads. Each
+//! other one watches the key before its own, so a change of leader wakes one candidate. etcd's client libraries do the same
+//! with the same keys, so they can compete with clients of these services.
+
+use bytes::Bytes;
+use futures_util::{TryStreamExt as _, stream};
+use kv::watch::{Notice, Watch};
+use kv::{
+    Answer, Command, Comparison, Condition, DeleteRange, KeyValue, Keys, LeaseId, Operand, Order, Put, Query,
+    Range, Revision, Sort, SortBy, Step, Txn,
+};
+use tonic::metadata::MetadataMap;
+use tonic::{Request, Response, Status};
+use wire::etcdserverpb::ResponseHeader;
+use wire::v3electionpb::{self as pb, LeaderKey, election_server::Election};
+use wire::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock};
+
+use super::{Responses, Services};
+use crate::api::EtcdApi;
+use crate::mapping;
+
+/// How long the lease of a candidate without one lasts, in seconds.
+const OWN_LEASE: i64 = 60;
+
+/// A revision, and the key of the leader at that time.
+type State = (Revision, Option<KeyValue>);
+
+fn candidates(name: &[u8]) -> Keys {
+    Keys::with_prefix([name, b"/"].concat().into())
+}
+
+/// The first of the candidates in this order of their age.
+fn first(name: &[u8], order: Order) -> Range {
+    Range { sort: Some(Sort { by: SortBy::Create, order }), limit: 1, ..Range::of(candidates(name)) }
+}
+
+/// A step, if the candidate's key is still the one that it has created.
+fn if_candidate(candidate: &LeaderKey, step: Step) -> Txn {
+    let (keys, operand) = (Keys::One(candidate.key.clone()), Operand::Create(Revision(candidate.rev)));
+    let conditions = vec![Condition { keys, comparison: Comparison::Equal, operand }];
+    Txn { conditions, success: vec![step], failure: Vec::new() }
+}
+
+fn put(candidate: &LeaderKey, value: Bytes) -> Step {
+    Step::Put(Put {
+        key: candidate.key.clone(),
+        value: Some(value),
+        lease: Some(LeaseId(candidate.lease)),
+        previous: false,
+    })
+}
+
+fn delete(key: Bytes) -> DeleteRange {
+    DeleteRange { keys: Keys::One(key), previous: false }
+}
+
+fn given(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
+    leader.ok_or_else(|| Status::unknown(r#""leader" field must be provided"#))
+}
+
+impl EtcdApi {
+    /// Executes a transaction. Returns whether its condition held, and the first key that it has read.
+    async fn decide(&self, txn: Txn) -> Result<(ResponseHeader, bool, Option<KeyValue>), Status> {
+        let done = self.write(&MetadataMap::new(), Command::Txn(txn)).await?;
+        let Answer::Txn(txn) = &done.answer else { return Err(done.mismatch()) };
+        let read = |(_, answer): &(_, Answer)| {
+            if let Answer::Range(read) = answer { read.kvs.first().cloned() } else { None }
+        };
+        Ok((done.header, txn.succeeded, txn.answers.iter().find_map(read)))
+    }
+
+    async fn one(&self, range: Range) -> Result<(ResponseHeader, Option<KeyValue>), Status> {
+        let done = self.read(Query::Range(range), false).await?;
+        let Answer::Range(found) = &done.answer else { return Err(done.mismatch()) };
+        Ok((done.header, found.kvs.first().cloned()))
+    }
+
+    async fn resign(&self, candidate: &LeaderKey) -> Result<ResponseHeader, Status> {
+        Ok(self.decide(if_candidate(candidate, Step::DeleteRange(delete(candidate.key.clone())))).await?.0)
+    }
+}
+
+/// A candidate that waits. If its call ends before it leads, it leaves the line.
+struct Waiting(Option<(EtcdApi, LeaderKey)>);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        if let Some((api, candidate)) = self.0.take() {
+            // If this fails, the key goes with its lease.
+            tokio::spawn(async move { api.resign(&candidate).await });
+        }
+    }
+}
+
+impl Services {
+    /// Waits until the lease leads.
+    async fn lead(
+        &self,
+        metadata: &MetadataMap,
+        request: pb::CampaignRequest,
+    ) -> Result<(ResponseHeader, LeaderKey), Status> {
+        // In a task of its own, so that a key is not left behind if the client goes while it is being put.
+        let entering = tokio::spawn(self.clone().enter(request));
+        let (candidate, mut waiting) = entering.await.map_err(|_| crate::refusal::stopped())??;
+        let header = tokio::select! {
+            header = self.wait_for_turn(&candidate) => header?,
+            error = self.interrupted(metadata) => return Err(error),
+        };
+        waiting.0 = None;
+        Ok((header, candidate))
+    }
+
+    /// Puts the candidate's key. If it has one, it keeps its place.
+    async fn enter(self, request: pb::CampaignRequest) -> Result<(LeaderKey, Waiting), Status> {
+        let pb::CampaignRequest { name, mut lease, value } = request;
+        if lease == 0 {
+            lease = self.grant(&MetadataMap::new(), 0, OWN_LEASE).await?.1.map_or(0, |(lease, _)| lease.id.0);
+        }
+        let sign = if lease < 0 { "-" } else { "" };
+        let key = Bytes::from([&name[..], format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat());
+        let mut candidate = LeaderKey { name, key: key.clone(), rev: 0, lease };
+        let failure = vec![Step::Range(Range::of(Keys::One(key)))];
+        let (header, _, known) = self
+            .api
+            .decide(Txn { failure, ..if_candidate(&candidate, put(&candidate, value.clone())) })
+            .await?;
+        candidate.rev = known.as_ref().map_or(header.revision, |known| known.create.0);
+        if known.is_some_and(|known| known.value != value) {
+            self.api.decide(if_candidate(&candidate, put(&candidate, value))).await?;
+        }
+        Ok((candidate.clone(), Waiting(Some((self.api, candidate)))))
+    }
+
+    async fn wait_for_turn(&self, candidate: &LeaderKey) -> Result<ResponseHeader, Status> {
+        let (own, created) = (Keys::One(candidate.key.clone()), Revision(candidate.rev));
+        loop {
+            let before =
+                Range { max_create: Revision(created.0 - 1), ..first(&candidate.name, Order::Descending) };
+            let (header, before) = self.api.one(before).await?;
+            // Read second: if the key exists now, it did when there was none before it.
+            if self.api.one(Range::of(own.clone())).await?.1.is_none_or(|known| known.create != created) {
+                return Err(Status::unknown("mutex: session is expired"));
+            }
+            let Some(before) = before else { return Ok(header) };
+            let watches = self.watch_stream();
+            for keys in [Keys::One(before.key), own.clone()] {
+                let deletion = Watch { puts: false, ..Watch::of(keys, Revision(header.revision).next()) };
+                let _ = watches.create(None, deletion).await?;
+            }
+            watches.next().await?;
+        }
+    }
+
+    /// Waits for the next revision that may have changed the leader or its value. If that is compacted, or no state is
+    /// `known`, returns the present one.
+    async fn state_after(&self, name: &[u8], known: Option<&State>) -> Result<State, Status> {
+        let read = |revision| self.api.one(Range { revision, ..first(name, Order::Ascending) });
+        if let Some((revision, leader)) = known {
+            let keys =
+                leader.as_ref().map_or_else(|| candidates(name), |leader| Keys::One(leader.key.clone()));
+            let watches = self.watch_stream();
+            let _ = watches.create(None, Watch::of(keys, revision.next())).await?;
+            if let Some(Notice::Events(_, events, _)) = watches.next().await?.first()
+                && let Ok((_, leader)) = read(events[0].kv.modified).await
+            {
+                return Ok((events[0].kv.modified, leader));
+            }
+        }
+        read(Revision(0)).await.map(|(header, leader)| (Revision(header.revision), leader))
+    }
+}
+
+#[tonic::async_trait]
+impl Lock for Services {
+    async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
+        let (metadata, _, LockRequest { name, lease }) = request.into_parts();
+        let (header, holder) =
+            self.lead(&metadata, pb::CampaignRequest { name, lease, value: Bytes::new() }).await?;
+        Ok(Response::new(LockResponse { header: Some(header), key: holder.key }))
+    }
+
+    async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
+        let (metadata, _, request) = request.into_parts();
+        let done = self.api.write(&metadata, Command::DeleteRange(delete(request.key))).await?;
+        Ok(Response::new(UnlockResponse { header: Some(done.header) }))
+    }
+}
+
+#[tonic::async_trait]
+impl Election for Services {
+    async fn campaign(
+        &self,
+        request: Request<pb::CampaignRequest>,
+    ) -> Result<Response<pb::CampaignResponse>, Status> {
+        let (metadata, _, request) = request.into_parts();
+        let (header, leader) = self.lead(&metadata, request).await?;
+        Ok(Response::new(pb::CampaignResponse { header: Some(header), leader: Some(leader) }))
+    }
+
+    async fn proclaim(
+        &self,
+        request: Request<pb::ProclaimRequest>,
+    ) -> Result<Response<pb::ProclaimResponse>, Status> {
+        let pb::ProclaimRequest { leader, value } = request.into_inner();
+        let (leader, not_leader) = (given(leader)?, || Status::unknown("election: not leader"));
+        // Revision 0 would match a key that does not exist.
+        if leader.rev <= 0 {
+            return Err(not_leader());
+        }
+        let (header, leads, _) = self.api.decide(if_candidate(&leader, put(&leader, value))).await?;
+        leads.then(|| Response::new(pb::ProclaimResponse { header: Some(header) })).ok_or_else(not_leader)
+    }
+
+    async fn leader(
+        &self,
+        request: Request<pb::LeaderRequest>,
+    ) -> Result<Response<pb::LeaderResponse>, Status> {
+        let (header, leader) = self.api.one(first(&request.get_ref().name, Order::Ascending)).await?;
+        let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
+        Ok(Response::new(pb::LeaderResponse { header: Some(header), kv: Some(mapping::key_value(leader)) }))
+    }
+
+    type ObserveStream = Responses<pb::LeaderResponse>;
+
+    async fn observe(
+        &self,
+        request: Request<pb::LeaderRequest>,
+    ) -> Result<Response<Self::ObserveStream>, Status> {
+        let (metadata, _, pb::LeaderRequest { name }) = request.into_parts();
+        let states = stream::try_unfold((self.clone(), name, None), |(services, name, known)| async move {
+            let (revision, leader) = services.state_after(&name, known.as_ref()).await?;
+            let new = leader.clone().filter(|_| known.is_none_or(|(_, known)| known != leader));
+            let header = Some(services.api.header(revision));
+            let response =
+                new.map(|leader| pb::LeaderResponse { header, kv: Some(mapping::key_value(leader)) });
+            Ok(Some((response, (services, name, Some((revision, leader))))))
+        });
+        Ok(self.respond(&metadata, states.try_filter_map(|response| async { Ok(response) })))
+    }
+
+    async fn resign(
+        &self,
+        request: Request<pb::ResignRequest>,
+    ) -> Result<Response<pb::ResignResponse>, Status> {
+        let header = self.api.resign(&given(request.into_inner().leader)?).await?;
+        Ok(Response::new(pb::ResignResponse { header: Some(header) }))
+    }
+}

@@ -1,0 +1,69 @@
+//! The services of etcd beside `KV`, which is in [`api`](crate::api), and `Cluster`, which all our servers share.
+
+mod auth;
+mod election;
+mod lease;
+mod maintenance;
+mod watch;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt as _};
+use kv::LeaseTimers;
+use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataMap;
+use tonic::{Response, Status};
+
+use crate::api::EtcdApi;
+use crate::watches::{WatchStream, Watches};
+use crate::{leader, refusal};
+pub use maintenance::VERSION;
+
+/// The responses of a stream.
+type Responses<T> = BoxStream<'static, Result<T, Status>>;
+
+/// What the services for watches, leases and locks share.
+#[derive(Clone)]
+pub(crate) struct Services {
+    pub(crate) api: EtcdApi,
+    pub(crate) watches: Arc<Watches>,
+    pub(crate) timers: Arc<Mutex<LeaseTimers>>,
+    /// The longest time between two elections.
+    pub(crate) election: Duration,
+    /// The time between two progress notes.
+    pub(crate) progress_every: Duration,
+    /// Cancelled when the server stops.
+    pub(crate) closing: CancellationToken,
+}
+
+impl Services {
+    fn watch_stream(&self) -> WatchStream {
+        self.watches.open(self.api.handle().clone())
+    }
+
+    /// Waits until a long call with this metadata has to end, and returns its error.
+    fn interrupted(&self, metadata: &MetadataMap) -> impl Future<Output = Status> + use<> {
+        let (services, needs_leader) = (self.clone(), leader::is_required(metadata.as_ref()));
+        async move {
+            tokio::select! {
+                () = services.closing.cancelled() => refusal::stopped(),
+                error = leader::lost(&services.api, services.election), if needs_leader => error,
+            }
+        }
+    }
+
+    /// These responses, until they are [interrupted](Services::interrupted).
+    fn respond<T: Send + 'static>(
+        &self,
+        metadata: &MetadataMap,
+        responses: impl Stream<Item = Result<T, Status>> + Send + 'static,
+    ) -> Response<Responses<T>> {
+        let mut responses = responses.boxed().take_until(Box::pin(self.interrupted(metadata)));
+        let next = move |context: &mut std::task::Context<'_>| {
+            responses.poll_next_unpin(context).map(|next| next.or_else(|| responses.take_result().map(Err)))
+        };
+        Response::new(futures_util::stream::poll_fn(next).boxed())
+    }
+}

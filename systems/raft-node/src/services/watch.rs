@@ -1,0 +1,160 @@
+//! etcd's `Watch` service: the messages of a stream of [watches](kv::watch).
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use futures_util::stream;
+use kv::watch::{Event, Notice, Watch, WatchId, Watchers};
+use kv::{Keys, Revision};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tonic::{Request, Response, Status, Streaming};
+use wire::etcdserverpb as pb;
+use wire::etcdserverpb::watch_create_request::FilterType;
+use wire::etcdserverpb::watch_request::RequestUnion;
+use wire::etcdserverpb::watch_server;
+
+use super::{Responses, Services};
+use crate::api::EtcdApi;
+use crate::mapping;
+use crate::refusal::MAX_REQUEST;
+use crate::watches::WatchStream;
+
+/// The id in a response that is for no single watch.
+const WHOLE_STREAM: WatchId = WatchId(-1);
+
+#[tonic::async_trait]
+impl watch_server::Watch for Services {
+    type WatchStream = Responses<pb::WatchResponse>;
+
+    async fn watch(
+        &self,
+        request: Request<Streaming<pb::WatchRequest>>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let (metadata, _, requests) = request.into_parts();
+        let mut progress = interval_at(Instant::now() + self.progress_every, self.progress_every);
+        progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let session = Session {
+            api: self.api.clone(),
+            watches: self.watch_stream(),
+            requests,
+            has_requests: true,
+            progress,
+            fragmented: BTreeSet::new(),
+            responses: VecDeque::new(),
+        };
+        let next = |mut session: Session| async { Ok(Some((session.next().await?, session))) };
+        Ok(self.respond(&metadata, stream::try_unfold(session, next)))
+    }
+}
+
+/// One call of `Watch`. It goes on when the client has sent its last request.
+struct Session {
+    api: EtcdApi,
+    watches: WatchStream,
+    requests: Streaming<pb::WatchRequest>,
+    has_requests: bool,
+    progress: Interval,
+    /// The watches whose responses may be sent in parts.
+    fragmented: BTreeSet<WatchId>,
+    /// What is left of one page.
+    responses: VecDeque<pb::WatchResponse>,
+}
+
+impl Session {
+    async fn next(&mut self) -> Result<pb::WatchResponse, Status> {
+        loop {
+            if let Some(response) = self.responses.pop_front() {
+                return Ok(response);
+            }
+            tokio::select! {
+                request = self.requests.message(), if self.has_requests => match request? {
+                    Some(request) => self.on_request(request).await?,
+                    None => self.has_requests = false,
+                },
+                () = self.watches.due() => {
+                    let notices = self.watches.take().await?;
+                    self.send(notices);
+                }
+                _ = self.progress.tick() => self.send(self.watches.with(Watchers::progress_notes)),
+            }
+        }
+    }
+
+    async fn on_request(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
+        match request.request_union {
+            Some(RequestUnion::CreateRequest(request)) => self.create(request).await?,
+            Some(RequestUnion::CancelRequest(request)) => {
+                let id = WatchId(request.watch_id);
+                if self.watches.with(|watchers, stream| watchers.cancel(stream, id)) {
+                    self.ended(id, Revision(0));
+                }
+            }
+            Some(RequestUnion::ProgressRequest(_)) => self.watches.with(Watchers::request_progress),
+            None => {}
+        }
+        Ok(())
+    }
+
+    async fn create(&mut self, request: pb::WatchCreateRequest) -> Result<(), Status> {
+        let wants = |filter| !request.filters().any(|other| other == filter);
+        // Copied, because a slice would keep the whole received message in memory. No key is less than one zero byte.
+        let key = if request.key.is_empty() { &[0][..] } else { &request.key };
+        let watch = Watch {
+            keys: Keys::new(Bytes::copy_from_slice(key), Bytes::copy_from_slice(&request.range_end)),
+            start: Revision(request.start_revision),
+            puts: wants(FilterType::Noput),
+            deletions: wants(FilterType::Nodelete),
+            previous: request.prev_kv,
+            progress: request.progress_notify,
+        };
+        let id = (request.watch_id != 0).then_some(WatchId(request.watch_id));
+        let (created, revision) = self.watches.create(id, watch).await?;
+        self.fragmented.extend(created.ok().filter(|_| request.fragment));
+        self.responses.push_back(pb::WatchResponse {
+            created: true,
+            canceled: created.is_err(),
+            cancel_reason: created.err().map(|why| why.to_string()).unwrap_or_default(),
+            ..self.response(created.unwrap_or(WHOLE_STREAM), revision)
+        });
+        Ok(())
+    }
+
+    fn send(&mut self, notices: Vec<Notice>) {
+        for notice in notices {
+            match notice {
+                Notice::Events(id, events, revision) => self.send_events(id, events, revision),
+                Notice::Progress(id, revision) => {
+                    self.responses.push_back(self.response(id.unwrap_or(WHOLE_STREAM), revision));
+                }
+                Notice::Compacted(id, oldest) => self.ended(id, oldest),
+            }
+        }
+    }
+
+    fn send_events(&mut self, id: WatchId, events: Vec<Event>, revision: Revision) {
+        let most = if self.fragmented.contains(&id) { MAX_REQUEST } else { usize::MAX };
+        let mut events = events.into_iter().peekable();
+        while events.peek().is_some() {
+            let (mut response, mut size) = (self.response(id, revision), 0);
+            while let Some(event) = events.next_if(|event| size == 0 || size + event.size() <= most) {
+                size += event.size();
+                response.events.push(mapping::event(event));
+            }
+            self.responses.push_back(pb::WatchResponse { fragment: events.peek().is_some(), ..response });
+        }
+    }
+
+    fn ended(&mut self, id: WatchId, compacted: Revision) {
+        self.fragmented.remove(&id);
+        let response = self.response(id, self.api.revision());
+        self.responses.push_back(pb::WatchResponse {
+            canceled: true,
+            compact_revision: compacted.0,
+            ..response
+        });
+    }
+
+    fn response(&self, id: WatchId, revision: Revision) -> pb::WatchResponse {
+        pb::WatchResponse { header: Some(self.api.header(revision)), watch_id: id.0, ..Default::default() }
+    }
+}

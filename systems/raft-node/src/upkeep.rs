@@ -1,0 +1,32 @@
+//! What the leader does as time passes: it ends leases, and compacts the history.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use kv::{Command, Compactor, Leadership, LeaseTimers, Retention, Store};
+use node::Handle;
+
+/// A lease ends at most twice this time late.
+const TICK: Duration = Duration::from_millis(100);
+
+/// Runs until the node ends.
+pub(crate) async fn run(node: Handle<Store>, timers: Arc<Mutex<LeaseTimers>>, retention: Option<Retention>) {
+    let mut compactor = retention.map(Compactor::new);
+    loop {
+        tokio::time::sleep(TICK).await;
+        let (own, timers) = (node.clone(), Arc::clone(&timers));
+        let tick = move |store: &Store| {
+            let (status, now) = (own.status().replica, own.clock().now().mono);
+            let leadership = Leadership { node: status.id, term: status.term, leader: status.leader };
+            let expiry = timers.lock().unwrap_or_else(PoisonError::into_inner).tick(store, leadership, now);
+            let old = compactor.as_mut().and_then(|compactor| compactor.tick(store, now));
+            ([expiry, old.filter(|_| status.leader == Some(status.id)).map(Command::Compact)], compactor)
+        };
+        let Some((commands, after)) = node.inspect(tick).await else { return };
+        compactor = after;
+        for command in commands.iter().flatten() {
+            // If it is lost, a later tick has one like it.
+            node.write(kv::codec::encode(command), None).await;
+        }
+    }
+}

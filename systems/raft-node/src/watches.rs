@@ -1,0 +1,121 @@
+//! Connects the tasks of clients to the [watches](kv::watch) of this node.
+//!
+//! The event loop wakes a task when its stream has events. The task asks for them only when its client has taken the
+//! previous ones, so a slow client holds one page.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use kv::watch::{BadWatch, Notice, StreamId, Watch, WatchId, Watchers};
+use kv::{Revision, Store};
+use node::Handle;
+use tokio::sync::Notify;
+use tonic::Status;
+
+use crate::refusal;
+
+/// All watches of a node.
+#[derive(Default)]
+pub(crate) struct Watches(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    watchers: Watchers,
+    open: BTreeMap<StreamId, Arc<Notify>>,
+    opened: u64,
+}
+
+impl Watches {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// To be called when entries were applied.
+    pub(crate) fn applied(&self, store: &Store) {
+        let State { watchers, open, .. } = &mut *self.state();
+        watchers.advance(store);
+        watchers.woken().filter_map(|stream| open.get(&stream)).for_each(|task| task.notify_one());
+    }
+
+    /// How many streams and watches there are.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        let state = self.state();
+        (state.open.len(), state.watchers.count())
+    }
+
+    pub(crate) fn open(self: &Arc<Watches>, node: Handle<Store>) -> WatchStream {
+        let (mut state, woken) = (self.state(), Arc::new(Notify::new()));
+        state.opened += 1;
+        let id = StreamId(state.opened);
+        state.open.insert(id, Arc::clone(&woken));
+        WatchStream { watches: Arc::clone(self), node, id, woken }
+    }
+}
+
+/// The watches of one client. They end when this is dropped.
+pub(crate) struct WatchStream {
+    watches: Arc<Watches>,
+    node: Handle<Store>,
+    id: StreamId,
+    woken: Arc<Notify>,
+}
+
+impl WatchStream {
+    /// Does something that needs no store.
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Watchers, StreamId) -> T) -> T {
+        work(&mut self.watches.state().watchers, self.id)
+    }
+
+    /// Does something in the event loop. Returns the store's revision, too.
+    async fn with_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Watchers, &Store, StreamId) -> T + Send + 'static,
+    ) -> Result<(T, Revision), Status> {
+        let (watches, id) = (Arc::clone(&self.watches), self.id);
+        let work = move |store: &Store| {
+            let mut state = watches.state();
+            // The client may have gone meanwhile.
+            state.open.contains_key(&id).then(|| (work(&mut state.watchers, store, id), store.revision()))
+        };
+        self.node.inspect(work).await.flatten().ok_or_else(refusal::stopped)
+    }
+
+    pub(crate) async fn create(
+        &self,
+        id: Option<WatchId>,
+        watch: Watch,
+    ) -> Result<(Result<WatchId, BadWatch>, Revision), Status> {
+        self.with_store(move |watchers, store, stream| watchers.create(store, stream, id, watch)).await
+    }
+
+    /// Waits until there is something to take. Nothing is lost if this is cancelled.
+    pub(crate) async fn due(&self) {
+        while !self.with(|watchers, stream| watchers.is_due(stream)) {
+            self.woken.notified().await;
+        }
+    }
+
+    /// The next messages; possibly none. They are lost if this is cancelled.
+    pub(crate) async fn take(&self) -> Result<Vec<Notice>, Status> {
+        Ok(self.with_store(Watchers::take).await?.0)
+    }
+
+    /// Waits for the next messages.
+    pub(crate) async fn next(&self) -> Result<Vec<Notice>, Status> {
+        loop {
+            self.due().await;
+            let notices = self.take().await?;
+            if !notices.is_empty() {
+                return Ok(notices);
+            }
+        }
+    }
+}
+
+impl Drop for WatchStream {
+    fn drop(&mut self) {
+        let mut state = self.watches.state();
+        state.open.remove(&self.id);
+        state.watchers.close(self.id);
+    }
+}

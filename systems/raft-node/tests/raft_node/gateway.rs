@@ -1,0 +1,67 @@
+//! HTTP on the client port.
+#![expect(clippy::unwrap_used, reason = "a test may panic")]
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::cluster::{Cluster, Node};
+
+/// Sends a request, and reads the response until it has the expected text.
+async fn ask(node: &Node, line: &str, header: &str, body: &str, expected: &str) {
+    let mut socket = TcpStream::connect(node.client_url.trim_start_matches("http://")).await.unwrap();
+    let request = format!(
+        "{line} HTTP/1.1\r\nhost: n\r\nconnection: close\r\n{header}content-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    socket.write_all(request.as_bytes()).await.unwrap();
+    let mut response = Vec::new();
+    while !String::from_utf8_lossy(&response).contains(expected) {
+        assert!(
+            socket.read_buf(&mut response).await.unwrap() > 0,
+            "{line}: {}",
+            String::from_utf8_lossy(&response)
+        );
+    }
+}
+
+#[tokio::test]
+async fn json_is_served_as_by_etcd() {
+    let cluster = Cluster::start(1).await;
+    let kv =
+        r#"{"key":"YQ==","create_revision":"2","mod_revision":"2","version":"1","value":"MQ==","lease":"7"}"#;
+    let txn = r#"{"compare":[{"key":"YQ==","target":"MOD","modRevision":2}],"success":[{"requestDeleteRange":{"key":"YQ=="}}]}"#;
+    for (line, body, expected) in [
+        ("GET /version", "", r#""etcdcluster":"3.4.0""#),
+        ("GET /health", "", r#"{"health":"true"}"#),
+        ("GET /metrics", "", "etcd_server_has_leader 1"),
+        ("POST /v3/cluster/member/list", "", r#""name":"n1","peerURLs":["#),
+        ("POST /v3/lease/grant", r#"{"ID":"7","TTL":600}"#, r#""ID":"7","TTL":"600"}"#),
+        ("POST /v3/lease/keepalive", r#"{"ID":7}"#, r#""ID":"7","TTL":"600"}}"#),
+        ("POST /v3/kv/put", r#"{"key":"YQ==","value":"MQ","lease":7,"unknown":1}"#, r#""revision":"2""#),
+        ("POST /v3beta/kv/range", r#"{"key":"YQ=="}"#, kv),
+        ("POST /v3/kv/txn", txn, r#""deleted":"1""#),
+        (
+            "POST /v3/watch",
+            r#"{"create_request":{"key":"YQ==","start_revision":2,"filters":["NOPUT"]}}"#,
+            r#""events":[{"type":"DELETE""#,
+        ),
+        (
+            "POST /v3/kv/lease/revoke",
+            r#"{"ID":8}"#,
+            r#""message":"etcdserver: requested lease not found","code":5}"#,
+        ),
+        ("POST /v3/kv/put", r#"{"key":"a b"}"#, "key: must be a string in base64"),
+        ("POST /v3/kv/put", "key=a", "the request is not JSON"),
+        ("GET /v2/keys", "", "404 Not Found"),
+    ] {
+        ask(&cluster.nodes[0], line, "", body, expected).await;
+    }
+}
+
+#[tokio::test]
+async fn web_page_changes_nothing() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    ask(node, "POST /v3/kv/put", "origin: null\r\n", r#"{"key":"YQ=="}"#, "403 Forbidden").await;
+    assert_eq!(crate::api::read(node, "a").await, None);
+}

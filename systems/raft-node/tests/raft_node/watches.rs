@@ -1,0 +1,113 @@
+//! The service `Watch`.
+#![expect(clippy::unwrap_used, reason = "a test may panic")]
+
+use futures_util::stream;
+use tonic::{Request, Streaming};
+use wire::etcdserverpb as pb;
+use wire::etcdserverpb::watch_client::WatchClient;
+use wire::etcdserverpb::watch_request::RequestUnion;
+
+use crate::api::put;
+use crate::cluster::{Cluster, Node, eventually};
+
+fn of(key: &'static str, start_revision: i64) -> pb::WatchCreateRequest {
+    pb::WatchCreateRequest { key: key.into(), start_revision, ..Default::default() }
+}
+
+/// A stream with this watch, once it is created. It needs a leader.
+async fn watch(node: &Node, watch: pb::WatchCreateRequest) -> Streaming<pb::WatchResponse> {
+    let mut request = Request::new(stream::iter([pb::WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(watch)),
+    }]));
+    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    let mut stream = WatchClient::new(node.channel()).watch(request).await.unwrap().into_inner();
+    assert!(next(&mut stream).await.created);
+    stream
+}
+
+async fn next(stream: &mut Streaming<pb::WatchResponse>) -> pb::WatchResponse {
+    stream.message().await.unwrap().unwrap()
+}
+
+/// The revisions of the next events, up to the one with this value.
+async fn until(stream: &mut Streaming<pb::WatchResponse>, value: &str) -> Vec<i64> {
+    let mut kvs: Vec<wire::mvccpb::KeyValue> = Vec::new();
+    while kvs.last().is_none_or(|last| last.value != value) {
+        kvs.extend(next(stream).await.events.into_iter().filter_map(|event| event.kv));
+    }
+    kvs.iter().map(|kv| kv.mod_revision).collect()
+}
+
+#[tokio::test]
+async fn watch_survives_a_failover_and_ends_without_a_leader() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let mut leader = cluster.nodes.remove(leader);
+    let mut stream = watch(&cluster.nodes[0], of("a", 0)).await;
+    leader.kv().put(put("a", "before")).await.unwrap();
+    leader.kill().await;
+    let written = || async { cluster.nodes[1].kv().put(put("b", "")).await.ok() };
+    eventually("there is a new leader", written).await;
+    let last =
+        cluster.nodes[1].kv().put(put("a", "after")).await.unwrap().into_inner().header.unwrap().revision;
+    assert_eq!(until(&mut stream, "after").await, [2, last]);
+    assert_eq!(until(&mut watch(&cluster.nodes[1], of("a", 3)).await, "after").await, [last]);
+
+    cluster.nodes[1].kill().await;
+    assert_eq!(stream.message().await.unwrap_err().message(), "etcdserver: no leader");
+}
+
+#[tokio::test]
+async fn client_that_does_not_read_is_told_of_the_compaction() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let mut stream = watch(node, of("a", 0)).await;
+    for _ in 0..40 {
+        node.kv().put(pb::PutRequest { value: vec![0; 500_000].into(), ..put("a", "") }).await.unwrap();
+    }
+    node.kv().compact(pb::CompactionRequest { revision: 41, physical: true }).await.unwrap();
+    let (mut response, mut revision) = (next(&mut stream).await, 1);
+    while !response.canceled {
+        for event in response.events {
+            revision += 1;
+            assert_eq!(event.kv.unwrap().mod_revision, revision);
+        }
+        response = next(&mut stream).await;
+    }
+    assert!(revision < 20 && response.compact_revision == 41, "{revision} {response:?}");
+}
+
+#[tokio::test]
+async fn long_revision_comes_in_fragments_if_allowed() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    for key in ["a", "b", "c"] {
+        node.kv().put(pb::PutRequest { value: vec![0; 1 << 20].into(), ..put(key, "") }).await.unwrap();
+    }
+    let all = pb::WatchCreateRequest { range_end: "z".into(), prev_kv: true, fragment: true, ..of("a", 0) };
+    let mut stream = watch(node, all).await;
+    node.kv()
+        .delete_range(pb::DeleteRangeRequest { key: "a".into(), range_end: "z".into(), prev_kv: false })
+        .await
+        .unwrap();
+    for is_fragment in [true, true, false] {
+        let response = next(&mut stream).await;
+        assert_eq!((response.events.len(), response.fragment), (1, is_fragment));
+    }
+}
+
+#[tokio::test]
+async fn idle_watch_gets_progress_notes_if_it_wants_them() {
+    let mut cluster = Cluster::new(1);
+    let node = &mut cluster.nodes[0];
+    node.give("--watch-progress-notify-interval", "50ms");
+    node.start();
+    node.leader().await;
+    node.kv().put(put("b", "")).await.unwrap();
+    let note =
+        next(&mut watch(node, pb::WatchCreateRequest { progress_notify: true, ..of("a", 0) }).await).await;
+    assert_eq!((note.header.unwrap().revision, note.watch_id, note.events.len()), (2, 0, 0));
+    let none =
+        || async { node.metric("etcd_debugging_mvcc_watcher_total").await.filter(|count| count == "0") };
+    eventually("the watch ends with its client", none).await;
+}
