@@ -8,7 +8,7 @@
 //! Here:
 //! - [`interface`](Model): what a data type defines (its *model*), and the trait of all checkers.
 //! - `models`: the data types [`register`], [`mutex`], [`kv`], [`log`], [`set`], [`counter`], [`bank`],
-//!   [`unique_ids`]; and [`async_set`], [`cached`], [`events`] and [`projection`], which have checkers of their own and
+//!   [`unique_ids`]; and [`async_set`], [`cached`], [`events`], [`projection`] and [`watch`], which have checkers of their own and
 //!   no model.
 //! - `span`: ops as intervals, and what each outcome (`ok`, `fail`, `info`) means for a checker.
 //! - `linearizable`: the checker for everything that has a model.
@@ -38,6 +38,7 @@ pub use interface::{Budget, Checker, Interval, Model, RetOf};
 pub use linearizable::Linearizable;
 pub use models::{
     async_set, bank, cached, counter, events, kv, lock, log, mutex, projection, register, set, unique_ids,
+    watch,
 };
 pub use span::Span;
 pub use testing::generate;

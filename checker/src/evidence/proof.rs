@@ -101,7 +101,7 @@ fn acknowledged<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<(u64, bool
 
 /// Every op not called a read may change the state.
 fn is_write<O: Operation>(op: &O) -> bool {
-    !matches!(op.ask().f.as_str(), "read" | "get" | "query" | "losses")
+    !matches!(op.ask().f.as_str(), "read" | "get" | "query" | "losses" | "watch")
 }
 
 /// A fault that took effect on line `from`, and whose end was requested on line `to`.

@@ -15,6 +15,7 @@ pub mod projection;
 pub mod register;
 pub mod set;
 pub mod unique_ids;
+pub mod watch;
 
 use history::Unreadable;
 use serde_json::Value;

@@ -132,6 +132,7 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
         Model::AsyncSet => context.check(&*initial.none(Box::new(async_set::AsyncSet))?, source, |_| true),
         Model::Kv => context.check(&*initial.none(Box::new(kv::kv()))?, source, |_| true),
         Model::Lock => context.check(&*initial.none(Box::new(lock::Lock))?, source, |_| true),
+        Model::Watch => context.check(&*initial.none(Box::new(checker::watch::Watch))?, source, |_| true),
         Model::Mutex => context.check(&*initial.none(mutex::mutex().into())?, source, |_| true),
         Model::Log => context.check(&*initial.none(log::log().into())?, source, |_| true),
         Model::UniqueIds => {

@@ -226,6 +226,7 @@ fn plan(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Kinds), Refusal> 
         },
         reads: args.reads.into(),
         fencing: args.fencing,
+        requests_progress: !args.no_progress_requests,
         isolation: args.isolation.unwrap_or(Isolation::Serializable),
         expect,
         stay_open: args.stay_open,

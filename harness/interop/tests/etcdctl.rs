@@ -262,10 +262,8 @@ fn unsupported_calls_are_named() {
     let ours = Cluster::raft_node(1);
     await_ready(&ours);
     for (command, method) in [
-        ("defrag", "Maintenance/Defragment"),
-        ("lease grant 60", "Lease/LeaseGrant"),
         ("user list", "Auth/UserList"),
-        ("watch a", "Watch/Watch"),
+        ("role list", "Auth/RoleList"),
     ] {
         for endpoint in [ours.endpoints(), ours.urls()] {
             let text = run(&step(command, String::new()), &endpoint);

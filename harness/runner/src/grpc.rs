@@ -25,6 +25,9 @@ methods! {
     RANGE: etcd::RangeRequest => etcd::RangeResponse, "/etcdserverpb.KV/Range";
     PUT: etcd::PutRequest => etcd::PutResponse, "/etcdserverpb.KV/Put";
     TXN: etcd::TxnRequest => etcd::TxnResponse, "/etcdserverpb.KV/Txn";
+    COMPACT: etcd::CompactionRequest => etcd::CompactionResponse, "/etcdserverpb.KV/Compact";
+    LEASE_GRANT: etcd::LeaseGrantRequest => etcd::LeaseGrantResponse, "/etcdserverpb.Lease/LeaseGrant";
+    LEASE_REVOKE: etcd::LeaseRevokeRequest => etcd::LeaseRevokeResponse, "/etcdserverpb.Lease/LeaseRevoke";
     STATUS: etcd::StatusRequest => etcd::StatusResponse, "/etcdserverpb.Maintenance/Status";
     HASH_KV: etcd::HashKvRequest => etcd::HashKvResponse, "/etcdserverpb.Maintenance/HashKV";
     MEMBER_LIST: etcd::MemberListRequest => etcd::MemberListResponse, "/etcdserverpb.Cluster/MemberList";

@@ -50,6 +50,8 @@ pub struct Plan {
     pub stay_open: u32,
     /// Whether the holders of locks write with rising numbers, and only these writes are checked.
     pub fencing: bool,
+    /// Whether watchers ask for progress notes, in the workload `watch`.
+    pub requests_progress: bool,
     /// Another build of the system than the one in this program.
     pub bin: Option<PathBuf>,
     /// Flags for the system.
@@ -174,6 +176,7 @@ impl Default for Plan {
             expect: None,
             stay_open: 3000,
             fencing: false,
+            requests_progress: true,
             bin: None,
             settings: BTreeMap::new(),
             link_delay: Duration::ZERO,

@@ -17,12 +17,13 @@ use rand::Rng as _;
 use replica::{Call, Replica, Sessions};
 use workload::store::InvalidResponse;
 use workload::{
-    AsyncSets, Banks, Counters, Events, Generator, ListAppend, Locks, Name, Registers, Sets, Transfers,
-    UniqueIds, Workload, stagger, until,
+    AsyncSets, Banks, Counters, Events, Generator, ListAppend, Name, Registers, Sets, Transfers, UniqueIds,
+    Watches, Workload, stagger, until,
 };
 
 use crate::checks::digest::Digest;
 use crate::clients::cache::CacheWorkload;
+use crate::clients::key_value::served::{self, LeasedLocks};
 use crate::clients::key_value::{self, Asking};
 use crate::clients::ops::OpsOf;
 use crate::cluster::disk::SimDisk;
@@ -33,7 +34,6 @@ use crate::run::plan::Plan;
 use crate::run::settings::Settings;
 use crate::run::{ObservedRun, RunConfig, run};
 use crate::shrink::recorded_ops::{RecordedOps, ReplayOp};
-use crate::shrink::replay_file::bugs_of;
 
 /// A state machine that the simulated nodes replicate.
 pub(crate) trait Machine:
@@ -222,7 +222,7 @@ impl System {
     /// The workloads that it can be tested with.
     pub fn workloads(self) -> &'static [Name] {
         match self {
-            System::Raft => &Name::ALL,
+            System::Raft => &Name::ETCD,
             System::EventStore => &[Name::Events, Name::Subscription, Name::Projection],
             System::Cache => &[
                 Name::Register,
@@ -246,9 +246,7 @@ impl System {
     /// It has no bug of that name.
     pub fn bugs(self, names: &[String]) -> Result<Bugs, UnknownBug> {
         match self {
-            System::Raft => {
-                Ok(bugs_of(&names.iter().map(|name| name.parse()).collect::<Result<Vec<_>, _>>()?))
-            }
+            System::Raft => kv::bug::named(names.iter().map(String::as_str)),
             System::EventStore => Ok(events::Bugs::named(names.iter().map(String::as_str))?.0),
             System::Cache => {
                 let bit = |name: &String| {
@@ -264,7 +262,8 @@ impl System {
     /// The names of these bugs.
     pub fn names_of(self, bugs: Bugs) -> Vec<&'static str> {
         match self {
-            System::Raft | System::EventStore => events::Bugs(bugs).names().collect(),
+            System::Raft => kv::bug::names(bugs).collect(),
+            System::EventStore => events::Bugs(bugs).names().collect(),
             System::Cache => known_cache_bugs(bugs).map(cache::Bug::name).collect(),
         }
     }
@@ -329,7 +328,8 @@ pub(crate) fn simulate(
         (_, Name::UniqueIds) => run.of(StoreWorkload(UniqueIds)),
         (_, Name::Bank | Name::CacheTransactions) => run.of(StoreWorkload(Banks::default())),
         (_, Name::ListAppend) => run.of(StoreWorkload(ListAppend::default())),
-        (_, Name::Lock) => run.of(StoreWorkload(Locks::default())),
+        (_, Name::Lock) => run.of(LeasedLocks::default()),
+        (_, Name::Watch) => run.of(Watches::default()),
         (_, Name::Events) => run.of(Events { deletes, ..Events::default() }),
         (_, Name::Subscription) => run.of(Events { deletes, ..Events::subscription() }),
         (_, Name::Projection) => run.of(Transfers::default()),
@@ -384,11 +384,11 @@ pub fn names_of(bugs: Bugs) -> Vec<&'static str> {
 
 impl Machine for kv::Store {
     const HAS_PUBLISHED_SEEDS: bool = true;
-    type Background = ();
+    type Background = key_value::server::Server;
     type Second = ();
 
-    fn initial(_: &Settings, _: Bugs) -> kv::Store {
-        kv::Store::new()
+    fn initial(_: &Settings, bugs: Bugs) -> kv::Store {
+        kv::Store::new().with_bugs(bugs)
     }
 
     fn state(&self, sessions: &Sessions<kv::Reply>) -> u64 {
@@ -438,10 +438,6 @@ impl<W: Asking> Simulated for StoreWorkload<W> {
         outcome: replica::Outcome<kv::Reply>,
         _: Option<Responder<'_, kv::Store>>,
     ) -> Result<Next<Self>, InvalidResponse> {
-        use workload::store::Asked;
-        Ok(match key_value::answered(&self.0, op, key, open, changes, outcome)? {
-            Asked::Over(outcome) => Next::Over(outcome),
-            Asked::Again(request, open) => Next::Again(key_value::call(request), open),
-        })
+        key_value::answered(&self.0, op, key, open, changes, outcome).map(served::next)
     }
 }

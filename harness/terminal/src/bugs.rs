@@ -3,7 +3,7 @@
 //! `run` passes their names to the system's program. The simulator and the model checker enable them in the linked code,
 //! and so need the type: [`of_raft`].
 
-use known_bugs::{cache, event_store, raft};
+use known_bugs::{cache, event_store, kv, raft};
 
 use crate::exit::Refusal;
 use crate::flags::unknown;
@@ -35,12 +35,17 @@ pub const SUITES: [(&str, &str); 3] = [
 pub fn of(system: &str) -> Vec<KnownBug> {
     match system {
         _ if !cfg!(feature = "bugs") => Vec::new(),
-        "raft" => raft::Bug::ALL.map(|bug| *bug.known()).into(),
+        "raft" => of_protocol().into_iter().chain(kv::Bug::ALL.map(|bug| *bug.known())).collect(),
         // The event store uses the same Raft.
-        "event-store" => of_events().chain(of("raft")).collect(),
+        "event-store" => of_events().chain(of_protocol()).collect(),
         "cache" => cache::Bug::ALL.map(|bug| *bug.known()).into(),
         _ => Vec::new(),
     }
+}
+
+/// The bugs of Raft itself.
+fn of_protocol() -> Vec<KnownBug> {
+    raft::Bug::ALL.map(|bug| *bug.known()).into()
 }
 
 /// The bugs of the event store without those of Raft.
@@ -87,7 +92,12 @@ pub fn among(flag: &str, known: &[KnownBug], asked: &[String]) -> Result<Vec<&'s
 /// The bugs of Raft with these names or numbers.
 pub fn of_raft(flag: &str, asked: &[String]) -> Result<Vec<raft::Bug>, Refusal> {
     let names = named(flag, "raft", asked)?;
-    Ok(names.iter().map(|name| name.parse().expect("a known bug has a valid name")).collect())
+    let of_store = |name| {
+        Refusal::wrong(format_args!(
+            "{flag} {name}: only `run` and `sim` have this bug, with the workloads watch and lock"
+        ))
+    };
+    names.iter().map(|name| name.parse().map_err(|_| of_store(name))).collect()
 }
 
 #[cfg(all(test, feature = "bugs"))]

@@ -258,6 +258,7 @@ fn model_of(workload: Name) -> Option<Model> {
         Name::CasRegister => Some(Model::CasRegister),
         Name::ListAppend => None,
         Name::Lock => Some(Model::Lock),
+        Name::Watch => Some(Model::Watch),
     }
 }
 

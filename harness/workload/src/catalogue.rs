@@ -7,7 +7,7 @@ use strum::{Display, IntoStaticStr, VariantArray};
 use crate::sql::Table;
 use crate::{
     AsyncSets, Banks, CachedReads, Counters, Events, ListAppend, Locks, Registers, Sets, Transfers,
-    UniqueIds, redis, store,
+    UniqueIds, Watches, redis, store,
 };
 
 /// A workload, by name.
@@ -28,7 +28,7 @@ pub enum Name {
     Bank,
     /// [`ListAppend`].
     ListAppend,
-    /// [`Locks`]. For all stores but the simulated ones.
+    /// [`Locks`]. For all stores but the simulated cache.
     Lock,
     /// [`Events`]. Only for event stores.
     Events,
@@ -42,6 +42,8 @@ pub enum Name {
     AsyncSet,
     /// [`Banks`] with a key for each account. Only for the protocol of Redis.
     CacheTransactions,
+    /// [`Watches`]. Only for the protocol of etcd.
+    Watch,
 }
 
 /// A workload with an implementation for every protocol.
@@ -66,8 +68,14 @@ impl Name {
     /// The workloads for all real stores.
     pub const STORED: [Name; 8] = *Name::VARIANTS.first_chunk().unwrap();
 
+    /// The workloads for the protocol of etcd.
+    pub const ETCD: [Name; 9] = {
+        let [a, b, c, d, e, f, g, h] = Name::STORED;
+        [a, b, c, d, e, f, g, h, Name::Watch]
+    };
+
     /// All workloads.
-    pub const EVERY: [Name; 14] = *Name::VARIANTS.as_array().unwrap();
+    pub const EVERY: [Name; 15] = *Name::VARIANTS.as_array().unwrap();
 
     /// The name used on command lines.
     pub fn as_str(self) -> &'static str {
@@ -117,6 +125,9 @@ impl Name {
             Name::CacheTransactions => {
                 "as bank, with a key for each account, by WATCH and MULTI or by a script; checked: linearizability per bank"
             }
+            Name::Watch => {
+                "puts and deletions, and watches that go on at other nodes; checked: each gets every change once and in order, and no progress note runs ahead"
+            }
         }
     }
 
@@ -135,7 +146,8 @@ impl Name {
             | Name::Projection
             | Name::CachedReads
             | Name::AsyncSet
-            | Name::CacheTransactions => {
+            | Name::CacheTransactions
+            | Name::Watch => {
                 return None;
             }
         })
@@ -159,6 +171,7 @@ impl Name {
             Name::CachedReads => visitor.visit(CachedReads::default()),
             Name::AsyncSet => visitor.visit(AsyncSets::default()),
             Name::CacheTransactions => visitor.visit(Banks { as_strings: true, ..Banks::default() }),
+            Name::Watch => visitor.visit(Watches::default()),
         }
     }
 }

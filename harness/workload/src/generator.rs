@@ -167,6 +167,15 @@ pub trait Workload: Send + Sync + 'static {
         self
     }
 
+    /// The same with clients that do not ask for progress notes, in a workload of watches.
+    #[must_use]
+    fn without_progress_requests(self) -> Self
+    where
+        Self: Sized,
+    {
+        self
+    }
+
     /// The same with transactions that should have this isolation level. Some of them stay open until others have committed,
     /// at most `stay_open`.
     #[must_use]

@@ -21,7 +21,6 @@ mod cached_reads;
 mod catalogue;
 mod combine;
 mod counters;
-mod event_store_only;
 mod events;
 mod final_reads;
 mod generator;
@@ -39,6 +38,8 @@ pub mod sql;
 pub mod store;
 mod transfers;
 mod unique_ids;
+mod unsupported;
+mod watches;
 
 pub use async_sets::AsyncSets;
 pub use banks::Banks;
@@ -60,6 +61,7 @@ pub use slots::{ClientSlots, FIRST_REST, LONGEST_REST, PATIENCE, Slots, Turn};
 pub use transactions::Isolation;
 pub use transfers::Transfers;
 pub use unique_ids::UniqueIds;
+pub use watches::Watches;
 
 /// The name of earlier releases.
 #[doc(hidden)]

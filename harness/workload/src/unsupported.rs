@@ -1,16 +1,16 @@
-//! Workloads that only event stores support. Stores of keys and values have no streams, and a protocol lists the
-//! workloads that it supports, so none of this is ever called.
+//! Workloads that the protocols of etcd or Redis cannot carry out. A protocol lists the workloads that it supports,
+//! so none of this is ever called.
 
 use history::Key;
 
 use crate::generator::Workload;
 use crate::redis::{Command, Commands, Dialect, Reply as RedisReply};
 use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
-use crate::{Events, Transfers};
+use crate::{Events, Transfers, Watches};
 
-const WHY: &str = "this workload is only for event stores";
+const WHY: &str = "this workload is not for this protocol";
 
-macro_rules! only_for_event_stores {
+macro_rules! not_for_etcd {
     ($workload:ty) => {
         impl Asking for $workload {
             type Open = ();
@@ -29,7 +29,11 @@ macro_rules! only_for_event_stores {
                 unreachable!("{WHY}")
             }
         }
+    };
+}
 
+macro_rules! not_for_redis {
+    ($workload:ty) => {
         impl Commands for $workload {
             fn command(&self, _: &<Self as Workload>::Op, _: Option<&Key>, _: Dialect) -> Command {
                 unreachable!("{WHY}")
@@ -46,5 +50,8 @@ macro_rules! only_for_event_stores {
     };
 }
 
-only_for_event_stores!(Events);
-only_for_event_stores!(Transfers);
+not_for_etcd!(Events);
+not_for_etcd!(Transfers);
+not_for_redis!(Events);
+not_for_redis!(Transfers);
+not_for_redis!(Watches);

@@ -288,7 +288,7 @@ fn unknown_name_is_refused_with_the_known_ones() {
     assert_eq!(error, UnknownWorkload { asked: "banks".into() });
     assert_eq!(
         error.to_string(),
-        "unknown workload `banks`; known: register, cas-register, set, counter, unique-ids, bank, list-append, lock, events, subscription, projection, cached-reads, async-set, cache-transactions"
+        "unknown workload `banks`; known: register, cas-register, set, counter, unique-ids, bank, list-append, lock, events, subscription, projection, cached-reads, async-set, cache-transactions, watch"
     );
 }
 

@@ -22,6 +22,7 @@
 mod fencing;
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use fencing::Fencing;
 use history::{Answered, Asked, Attempt, History, Key, Operation, Unreadable};
@@ -129,7 +130,7 @@ impl Checker<Op, Ret> for Lock {
         let written = keys_of(|one| matches!(one.op, Op::Write(_)) && !one.failed());
         let numbered = keys_of(|one| matches!(one.ret(), Some(Ret::Token(_))));
         let fenced: HashSet<Option<&Key>> = written.intersection(&numbered).copied().collect();
-        let held_twice = |spans: &[Span<'_, Op>]| held_twice(spans, &fenced);
+        let held_twice = |spans: &[Span<'_, Op>]| held_twice(spans, &fenced, Duration::MAX);
         let holders = ordered::check(history, "a lock has one holder", held_twice);
         if fenced.is_empty() || matches!(holders, Verdict::Invalid { .. }) {
             return holders;
@@ -148,6 +149,20 @@ impl Checker<Op, Ret> for Lock {
     }
 }
 
+/// The same for clients that use a lock at most for this time from when they asked for it, since its lease may end then.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Leased(pub Duration);
+
+impl Checker<Op, Ret> for Leased {
+    fn name(&self) -> &'static str {
+        "lock"
+    }
+
+    fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
+        ordered::check(history, "a lock has one holder", |spans| held_twice(spans, &HashSet::new(), self.0))
+    }
+}
+
 /// What a line does to the holds of its client.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Turn {
@@ -157,8 +172,8 @@ enum Turn {
     Left,
 }
 
-/// The first time that a client gets a lock which another one holds, except locks with fencing.
-fn held_twice(spans: &[Span<'_, Op>], fenced: &HashSet<Option<&Key>>) -> Option<Clash> {
+/// The first time that a client gets a lock which another one holds, except locks with fencing. No hold is longer than `most`.
+fn held_twice(spans: &[Span<'_, Op>], fenced: &HashSet<Option<&Key>>, most: Duration) -> Option<Clash> {
     let mut turns: Vec<(u64, Turn, usize)> = Vec::new();
     for (number, span) in spans.iter().enumerate() {
         let attempt = span.attempt;
@@ -178,7 +193,12 @@ fn held_twice(spans: &[Span<'_, Op>], fenced: &HashSet<Option<&Key>>) -> Option<
         let span = &spans[number];
         let (key, process) = (span.attempt.key.as_ref(), span.attempt.process);
         let is_own = |holder: usize| spans[holder].attempt.process == process;
-        match (turn, held.get(&key).copied()) {
+        let lasts = |holder: &usize| {
+            let now = span.attempt.completed.map_or(0, |end| end.time);
+            turn != Turn::Acquired
+                || Duration::from_nanos(now.saturating_sub(spans[*holder].attempt.invoked.time)) < most
+        };
+        match (turn, held.get(&key).copied().filter(lasts)) {
             (Turn::Acquired, Some(holder)) if !is_own(holder) && !fenced.contains(&key) => {
                 let since = &spans[holder];
                 let name = key.map_or_else(|| "the lock".to_owned(), |key| format!("lock `{key}`"));

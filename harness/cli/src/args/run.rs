@@ -71,6 +71,10 @@ pub(crate) struct RunArgs {
     #[arg(long)]
     pub(crate) fencing: bool,
 
+    /// With the workload watch: watchers do not ask for progress notes, which older versions of etcd send too early
+    #[arg(long)]
+    pub(crate) no_progress_requests: bool,
+
     /// Delay each message between nodes by this many milliseconds, in each direction. Stay well below a third
     /// of the election timeout, or no leader is elected
     #[arg(long, value_name = "MS", default_value_t = 0, allow_negative_numbers = true,

@@ -156,6 +156,11 @@ fn repeated_execution_is_detected_in_a_counter() {
 }
 
 #[test]
+fn skipped_event_is_detected_by_a_watch() {
+    is_detected_by("watch", "start-watch-late", ISOLATED_LEADER, &SOME);
+}
+
+#[test]
 fn revision_of_two_leaders_is_detected_as_a_repeated_id() {
     is_detected_by("unique-ids", "ack-before-quorum", ISOLATED_LEADER, &MANY);
 }

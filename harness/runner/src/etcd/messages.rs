@@ -8,8 +8,8 @@ use wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use wire::etcdserverpb::request_op::Request as Ask;
 use wire::etcdserverpb::response_op::Response as Said;
 use wire::etcdserverpb::{
-    Compare, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp,
-    TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
+    ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 use wire::mvccpb;
 use workload::store::{
@@ -32,6 +32,10 @@ pub(super) fn txn_request(Txn { conditions, steps }: Txn) -> TxnRequest {
     let step = |step| match step {
         Step::Range(keys) => Ask::RequestRange(range_request(keys)),
         Step::Put(put) => Ask::RequestPut(put_request(put)),
+        Step::PutWith(put, lease) => Ask::RequestPut(PutRequest { lease: lease.0, ..put_request(put) }),
+        Step::Delete(key) => {
+            Ask::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() })
+        }
     };
     TxnRequest {
         compare: conditions.into_iter().map(compare).collect(),
@@ -72,6 +76,7 @@ fn answer(step: ResponseOp) -> Result<Answer, InvalidResponse> {
     match step.response {
         Some(Said::ResponseRange(response)) => Ok(found(response)),
         Some(Said::ResponsePut(_)) => Ok(Answer::Put),
+        Some(Said::ResponseDeleteRange(response)) => Ok(Answer::Deleted(response.deleted)),
         other => Err(InvalidResponse(format!("a response to a step that was not requested: {other:?}"))),
     }
 }
@@ -80,19 +85,17 @@ fn found(response: RangeResponse) -> Answer {
     Answer::Range(response.kvs.into_iter().map(key_value).collect())
 }
 
-fn key_value(found: mvccpb::KeyValue) -> KeyValue {
+pub(super) fn key_value(found: mvccpb::KeyValue) -> KeyValue {
     let mvccpb::KeyValue { key, value, mod_revision, version, .. } = found;
     KeyValue { key, value, modified: Revision(mod_revision), version }
 }
 
-fn revision(header: Option<&ResponseHeader>) -> Revision {
+pub(super) fn revision(header: Option<&ResponseHeader>) -> Revision {
     Revision(header.map_or(0, |header| header.revision))
 }
 
 #[cfg(test)]
 mod tests {
-    use wire::etcdserverpb::DeleteRangeResponse;
-
     use super::*;
 
     fn bytes(text: &'static str) -> Bytes {
@@ -149,7 +152,7 @@ mod tests {
         let answers = vec![Answer::Range(vec![kv])];
         let answer = Answer::Txn(TxnAnswer { succeeded: true, answers });
         assert_eq!(txn_reply(txn(Said::ResponseRange(found))), Ok(Reply { revision: Revision(9), answer }));
-        let strange = txn(Said::ResponseDeleteRange(DeleteRangeResponse::default()));
+        let strange = txn(Said::ResponseTxn(TxnResponse::default()));
         assert!(txn_reply(strange).is_err());
         assert_eq!(put_reply(&PutResponse::default()).revision, Revision(0));
     }

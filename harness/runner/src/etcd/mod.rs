@@ -1,6 +1,6 @@
 //! A client for the etcd v3 API, and a table of the errors that mean `fail`.
 //!
-//! The workload [says](workload::store) which calls an op takes: one or two, to the same node. Each call is
+//! The workload [says](workload::store) which calls an op takes: up to three, to the same node. Each call is
 //! made once. A retry would turn a definite answer into a guess: the first attempt may take effect although the
 //! second was refused. So neither this code nor its library retries, and every error means one of two outcomes:
 //!
@@ -19,6 +19,7 @@ mod messages;
 mod probe;
 mod stores;
 pub mod systems;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -31,11 +32,11 @@ use nemesis::NodeId;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, ConnectError, Status};
-use wire::etcdserverpb::RangeRequest;
+use wire::etcdserverpb::{CompactionRequest, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
 use workload::PATIENCE;
-use workload::store::{InvalidResponse, Reply, Request};
+use workload::store::{Answer, InvalidResponse, Reply, Request, Revision, Watch};
 
-use crate::grpc::{PUT, RANGE, TXN};
+use crate::grpc::{COMPACT, LEASE_GRANT, LEASE_REVOKE, PUT, RANGE, TXN};
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
 use crate::system::addresses::{Endpoints, Ports};
@@ -71,7 +72,11 @@ pub struct Etcd;
 
 impl Protocol for Etcd {
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
-        Box::new(Client { node: channel(endpoints.client), reads })
+        Box::new(Client { node: channel(endpoints.client), reads, watches: Vec::new() })
+    }
+
+    fn workloads(&self) -> &'static [workload::Name] {
+        &workload::Name::ETCD
     }
 
     fn ports(&self) -> Ports {
@@ -91,10 +96,12 @@ impl Protocol for Etcd {
 }
 
 /// A client of one node, with a connection of its own.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Client {
     node: Channel,
     reads: Reads,
+    /// At most one for each group of keys.
+    watches: Vec<watch::Stream>,
 }
 
 /// A channel that connects when it is first used, and again after the connection was lost.
@@ -121,7 +128,10 @@ impl Client {
             let changes = request.changes();
             match timeout_at(deadline, self.call(request, serializable)).await {
                 Ok(Ok(reply)) => next = pending.replied(reply?)?,
-                Ok(Err(status)) => classify(pending, changes, &status),
+                Ok(Err(status)) => match answer_in(&status) {
+                    Some(answer) => next = pending.replied(Reply { revision: Revision(0), answer })?,
+                    None => classify(pending, changes, &status),
+                },
                 Err(_elapsed) => pending.unanswered(changes, format!("no answer within {PATIENCE:?}")),
             }
         }
@@ -148,7 +158,45 @@ impl Client {
                 let response = TXN.call(&self.node, messages::txn_request(txn)).await?;
                 Ok(messages::txn_reply(response))
             }
+            Request::Grant(lease, seconds) => {
+                let request = LeaseGrantRequest { id: lease.0, ttl: seconds.cast_signed() };
+                Ok(Ok(done(LEASE_GRANT.call(&self.node, request).await?.header)))
+            }
+            Request::Revoke(lease) => {
+                Ok(Ok(done(LEASE_REVOKE.call(&self.node, LeaseRevokeRequest { id: lease.0 }).await?.header)))
+            }
+            Request::Compact(Revision(revision)) => Ok(Ok(done(
+                COMPACT.call(&self.node, CompactionRequest { revision, physical: false }).await?.header,
+            ))),
+            Request::Watch(watch) => self.watch(&watch).await.map(Ok),
         }
+    }
+
+    /// The stream is kept only if the call succeeds.
+    async fn watch(&mut self, watch: &Watch) -> Result<Reply, Status> {
+        let known = self.watches.extract_if(.., |stream| stream.keys == watch.keys).next();
+        let stream = match known.filter(|stream| Some(stream.next) == watch.from) {
+            Some(stream) => stream,
+            None => watch::Stream::open(self.node.clone(), watch).await?,
+        };
+        let (reply, stream) = stream.receive(watch.requests_progress).await?;
+        self.watches.extend(stream);
+        Ok(reply)
+    }
+}
+
+fn done(header: Option<wire::etcdserverpb::ResponseHeader>) -> Reply {
+    Reply { revision: messages::revision(header.as_ref()), answer: Answer::Done }
+}
+
+/// The errors that workloads take as answers.
+fn answer_in(status: &Status) -> Option<Answer> {
+    match (status.code(), status.message()) {
+        (Code::NotFound, "etcdserver: requested lease not found") => Some(Answer::NoLease),
+        (Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted") => {
+            Some(Answer::Compacted)
+        }
+        _ => None,
     }
 }
 

@@ -104,6 +104,8 @@ impl Visitor for Start<'_> {
         let pauses = self.plan.faults().as_slice().contains(&nemesis::Kind::Pause);
         let workload = if pauses { workload.with_pauses() } else { workload };
         let workload = if self.plan.fencing { workload.with_fencing() } else { workload };
+        let workload =
+            if self.plan.requests_progress { workload } else { workload.without_progress_requests() };
         let workload = match self.plan.expect {
             Some(level) => workload.with_isolation(level, self.plan.stay_open),
             None => workload,

@@ -50,6 +50,7 @@ impl RunRecord {
             "disk": plan.disk.as_str(),
             "reads": plan.reads.as_str(),
             "fencing": plan.fencing,
+            "requests_progress": plan.requests_progress,
             "isolation": plan.isolation.name(),
             "expect": plan.expect.map(Isolation::name),
             "settings": plan.settings,

@@ -98,6 +98,9 @@ pub fn flags(plan: &Plan) -> String {
     if plan.stay_open != usual.stay_open {
         let _ = write!(flags, " --stay-open {}", plan.stay_open);
     }
+    if !plan.requests_progress {
+        flags.push_str(" --no-progress-requests");
+    }
     if plan.fencing {
         flags.push_str(" --fencing");
     }

@@ -128,6 +128,8 @@ impl Plan {
             format!("{} does not support the workload {}; it supports {known}", self.system, self.workload)
         } else if self.fencing && self.workload != workload::Name::Lock {
             format!("--fencing belongs to the workload lock, not to {}", self.workload)
+        } else if !self.requests_progress && self.workload != workload::Name::Watch {
+            format!("--no-progress-requests belongs to the workload watch, not to {}", self.workload)
         } else if self.expect.is_some() && self.workload != workload::Name::ListAppend {
             format!("only the workload list-append has an isolation level, and not {}", self.workload)
         } else if self.reads == Reads::Local && !system.protocol().reads_locally() {

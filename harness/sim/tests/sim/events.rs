@@ -9,7 +9,7 @@ use sim::bug_search::{self, Visibility};
 use sim::{Plan, SweepResult, sweep};
 use workload::Name;
 
-fn swept(workload: Name, bugs: Bugs, seeds: std::ops::Range<u64>) -> SweepResult {
+pub(crate) fn swept(workload: Name, bugs: Bugs, seeds: std::ops::Range<u64>) -> SweepResult {
     let plan = Plan {
         workload,
         nodes: 3,
@@ -31,7 +31,7 @@ fn event_store_is_valid_under_all_faults() {
     }
 }
 
-fn is_valid(swept: &SweepResult, seeds: u64) {
+pub(crate) fn is_valid(swept: &SweepResult, seeds: u64) {
     if let Some((seed, run)) = &swept.failed {
         panic!("seed {seed}: {}", run.outcome);
     }

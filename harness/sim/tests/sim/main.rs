@@ -14,3 +14,4 @@ mod shrinking;
 mod slow;
 mod snapshots;
 mod stop;
+mod watches;

@@ -68,6 +68,7 @@ impl Inference {
             "get" | "put" | "append" => of(Model::Kv),
             "acquire" | "release" if line.value == "anyone" => of(Model::Mutex),
             "acquire" | "release" => of(Model::Lock),
+            "change" | "watch" | "compact" => of(Model::Watch),
             "generate" => of(Model::UniqueIds),
             "transfer" if line.value.get("event").is_some() => of(Model::Projection),
             "transfer" => of(Model::Bank),

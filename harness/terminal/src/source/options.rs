@@ -62,11 +62,13 @@ pub enum Model {
     AsyncSet,
     /// Transactions, which should have the level of --isolation
     Transactions,
+    /// Changes of keys with revisions, and watches of them
+    Watch,
 }
 
 impl Model {
     /// All data types, without `Auto`, which is the first.
-    pub const ALL: [Model; 15] = *Model::VARIANTS.last_chunk().unwrap();
+    pub const ALL: [Model; 16] = *Model::VARIANTS.last_chunk().unwrap();
 
     /// The name on the command line.
     pub fn name(self) -> &'static str {
@@ -100,6 +102,7 @@ impl Model {
             Model::Transactions => {
                 "transactions of appends to lists and reads, or of writes to registers and reads; initially empty"
             }
+            Model::Watch => "each watch gets every change of its keys once, in the order of revisions",
         }
     }
 }

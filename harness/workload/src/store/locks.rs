@@ -1,19 +1,36 @@
-//! A lock is a key with the number of its hold, and 0 if it is free. It does not expire.
+//! A lock is a key with the number of its hold, and belongs to a lease with that number as its id. To release it is to
+//! revoke the lease. Holders do not renew it.
+//!
+//! A client that finds a lock taken puts another key with the holder's lease, on the condition that the lock is
+//! unchanged. If the store does not know that lease, the lock has outlived it.
 
 use bytes::Bytes;
 use checker::lock::{Op, Ret};
 use history::{Key, Outcome};
 
 use super::reply::only;
-use super::request::{object, text, unchanged, whole};
+use super::request::{object, part, text, unchanged, whole};
 use super::{
-    Asked, Asking, Condition, Expected, InvalidResponse, KeyValue, Keys, OVERTAKEN, Put, Reply, Request,
-    Revision, Step, Txn,
+    Answer, Asked, Asking, InvalidResponse, KeyValue, Keys, Lease, OVERTAKEN, Put, Reply, Request, Revision,
+    Step, Txn,
 };
 use crate::Locks;
 use crate::locks::register;
 
-/// The key that an op reads and changes in a store like etcd.
+/// What the call in flight is for.
+#[derive(Clone, Copy, Debug)]
+pub enum Stage {
+    /// Reading the lock or the register.
+    Reading,
+    /// Testing the lease of another holder.
+    Probing(Lease),
+    /// Granting a lease.
+    Granting,
+    /// Changing the lock or the register.
+    Changing,
+}
+
+/// The key that an op reads and changes.
 fn place(op: &Op, key: Option<&Key>) -> Bytes {
     match op {
         Op::Write(_) => whole(&register(object(key))),
@@ -22,18 +39,12 @@ fn place(op: &Op, key: Option<&Key>) -> Bytes {
 }
 
 impl Asking for Locks {
-    /// Whether the call in flight may change something, after one that has looked.
-    type Open = bool;
+    type Open = Stage;
 
-    fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, bool) {
-        let key = place(op, key);
+    fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, Stage) {
         match op {
-            Op::Acquire(_) | Op::Write(_) => (Request::Range(Keys::One(key)), false),
-            Op::Release(hold) => {
-                let held = Condition { key: key.clone(), expected: Expected::Value(text(hold)) };
-                let free = Step::Put(Put { key, value: text(0) });
-                (Request::Txn(Txn { conditions: vec![held], steps: vec![free] }), false)
-            }
+            Op::Acquire(_) | Op::Write(_) => (Request::Range(Keys::One(place(op, key))), Stage::Reading),
+            Op::Release(hold) => (Request::Revoke(Lease(hold.cast_signed())), Stage::Changing),
         }
     }
 
@@ -41,28 +52,61 @@ impl Asking for Locks {
         &self,
         op: &Op,
         key: Option<&Key>,
-        changes: bool,
+        stage: Stage,
         reply: Reply,
     ) -> Result<Asked<Self>, InvalidResponse> {
-        let (Op::Acquire(number) | Op::Write(number)) = op else {
-            return Ok(Asked::Over(Outcome::Ok(Ret::of(reply.txn()?.succeeded))));
+        let (Op::Acquire(number) | Op::Write(number) | Op::Release(number)) = *op;
+        let (name, key, lease) = (object(key), place(op, key), Lease(number.cast_signed()));
+        let put = Put { key: key.clone(), value: text(number) };
+        let unless_changed = |since, step| {
+            Request::Txn(Txn { conditions: vec![unchanged(key.clone(), since)], steps: vec![step] })
         };
-        let (key, acquires) = (place(op, key), matches!(op, Op::Acquire(_)));
-        if changes {
-            // A revision is greater than all before it.
-            let token = reply.revision.0.unsigned_abs();
-            let done = if acquires && self.fencing { Ret::Token(token) } else { Ret::Done };
-            let overtaken = || Outcome::Fail(OVERTAKEN.to_owned());
-            let outcome = if reply.txn()?.succeeded { Outcome::Ok(done) } else { overtaken() };
-            return Ok(Asked::Over(outcome));
-        }
-        let found = only(reply.range()?, &String::from_utf8_lossy(&key))?;
-        let known: u64 = found.as_ref().map_or(Ok(0), KeyValue::number)?;
-        if if acquires { known != 0 } else { known > *number } {
-            return Ok(Asked::Over(Outcome::Ok(Ret::Refused)));
-        }
-        let since = found.map_or(Revision(0), |known| known.modified);
-        let steps = vec![Step::Put(Put { key: key.clone(), value: text(number) })];
-        Ok(Asked::Again(Request::Txn(Txn { conditions: vec![unchanged(key, since)], steps }), true))
+        let (over, has_lease) = (|ret| Asked::Over(Outcome::Ok(ret)), reply.answer != Answer::NoLease);
+        Ok(match (op, stage) {
+            (Op::Release(_), _) => over(Ret::of(has_lease)),
+            (_, Stage::Reading) => {
+                let found = only(reply.range()?, &String::from_utf8_lossy(&key))?;
+                let known: u64 = found.as_ref().map_or(Ok(0), KeyValue::number)?;
+                match (op, found.map(|known| known.modified)) {
+                    (Op::Write(_), _) if known > number => over(Ret::Refused),
+                    (Op::Write(_), since) => Asked::Again(
+                        unless_changed(since.unwrap_or(Revision(0)), Step::Put(put)),
+                        Stage::Changing,
+                    ),
+                    (_, None) => {
+                        Asked::Again(Request::Grant(lease, self.expiry_ms.div_ceil(1000)), Stage::Granting)
+                    }
+                    (_, Some(since)) => {
+                        let (probe, holder) =
+                            (Put { key: part(name, "probe"), ..put }, Lease(known.cast_signed()));
+                        Asked::Again(
+                            unless_changed(since, Step::PutWith(probe, holder)),
+                            Stage::Probing(holder),
+                        )
+                    }
+                }
+            }
+            (_, Stage::Probing(_)) if has_lease => over(Ret::Refused),
+            (_, Stage::Probing(Lease(id))) => {
+                return Err(InvalidResponse(format!("the key `{name}`, which has outlived its lease {id}")));
+            }
+            (_, Stage::Granting) => {
+                Asked::Again(unless_changed(Revision(0), Step::PutWith(put, lease)), Stage::Changing)
+            }
+            (_, Stage::Changing) if !has_lease => {
+                Asked::Over(Outcome::Fail("the lease ended before it was used".to_owned()))
+            }
+            (_, Stage::Changing) => {
+                // A revision is greater than all before it.
+                let token = reply.revision.0.unsigned_abs();
+                let done =
+                    if matches!(op, Op::Acquire(_)) && self.fencing { Ret::Token(token) } else { Ret::Done };
+                if reply.txn()?.succeeded {
+                    over(done)
+                } else {
+                    Asked::Over(Outcome::Fail(OVERTAKEN.to_owned()))
+                }
+            }
+        })
     }
 }

@@ -4,7 +4,7 @@
 //! make the same calls. So the calls are defined once, as a [`Request`] and a [`Reply`], which the runner and
 //! the simulator translate into their own messages. How a call can fail, each of them says itself.
 //!
-//! An op takes one call or two, one after the other, always to the same node:
+//! An op takes up to three calls, one after the other, always to the same node:
 //!
 //! | Workload | Stored as | Changed by | Read by |
 //! |---|---|---|---|
@@ -14,7 +14,8 @@
 //! | unique-ids | one key | a put, whose revision is the id | – |
 //! | bank | a key for each account | a range, then a transaction on revisions | a range |
 //! | list-append | a key for each list | ranges, then a transaction on revisions | the same, or ranges |
-//! | lock | a key with the number of its hold | a range, then a transaction on its revision | – |
+//! | lock | a key with a lease | a range, a grant, then a transaction on its revision | – |
+//! | watch | groups of keys | a transaction | a watch |
 //!
 //! Where one unconditional step can do an op, that is used: such an op never fails because of another one, and
 //! a command that the store loses or executes twice shows in the data. Otherwise the op reads first, and
@@ -42,6 +43,7 @@ mod reply;
 mod request;
 mod sets;
 mod unique_ids;
+mod watches;
 
 use std::fmt::Debug;
 
@@ -51,8 +53,8 @@ use crate::generator::Workload;
 
 pub(crate) use request::object;
 
-pub use reply::{Answer, KeyValue, Reply, TxnAnswer};
-pub use request::{Condition, Expected, Keys, Put, Request, Revision, Step, Txn};
+pub use reply::{Answer, Events, KeyValue, Reply, TxnAnswer};
+pub use request::{Condition, Expected, Keys, Lease, Put, Request, Revision, Step, Txn, Watch};
 
 /// A workload whose ops can be carried out by a store. A driver
 /// 1. makes the call that [`begin`](Asking::begin) returns;

@@ -28,6 +28,35 @@ pub enum Answer {
     Put,
     /// Of a transaction.
     Txn(TxnAnswer),
+    /// Of a deletion: how many keys it has found.
+    Deleted(i64),
+    /// Of a grant, a revocation or a compaction.
+    Done,
+    /// Of any request that names a lease which does not exist. It has changed nothing.
+    NoLease,
+    /// Of a watch.
+    Events(Events),
+    /// Of a watch or a compaction at a revision that is compacted. For a watch, the reply has the oldest that is not.
+    Compacted,
+}
+
+/// What a watch has received.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Events {
+    /// The revision at which it began.
+    pub from: Revision,
+    /// The keys after each change. A deleted one has version 0.
+    pub events: Vec<KeyValue>,
+    /// The revision of a progress note behind them.
+    pub progress: Option<Revision>,
+}
+
+impl Events {
+    /// The revision at which the watch goes on.
+    pub fn next(&self) -> Revision {
+        let last = self.events.last().map(|event| event.modified).max(self.progress);
+        last.map_or(self.from, |Revision(last)| Revision(last.saturating_add(1)).max(self.from))
+    }
 }
 
 /// The result of a transaction.

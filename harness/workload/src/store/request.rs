@@ -17,6 +17,30 @@ pub enum Request {
     Put(Put),
     /// Several steps in one transaction.
     Txn(Txn),
+    /// Create a lease that lasts so many seconds.
+    Grant(Lease, u64),
+    /// End a lease.
+    Revoke(Lease),
+    /// Remove the history before a revision.
+    Compact(Revision),
+    /// Receive events.
+    Watch(Watch),
+}
+
+/// The id of a lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lease(pub i64);
+
+/// Receive the events that are there or arrive soon. The client keeps the stream open, and uses it for a later call that
+/// begins [where this one ends](super::Events::next).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Watch {
+    /// The keys.
+    pub keys: Keys,
+    /// The first revision; `None` for the next one.
+    pub from: Option<Revision>,
+    /// Whether to ask for a progress note.
+    pub requests_progress: bool,
 }
 
 /// One key or a range of keys, in byte order.
@@ -71,6 +95,10 @@ pub enum Step {
     Range(Keys),
     /// Write one key.
     Put(Put),
+    /// Write one key, which then belongs to a lease.
+    PutWith(Put, Lease),
+    /// Delete one key.
+    Delete(Bytes),
 }
 
 /// A store's count of its own changes. 0 means before the first one.
@@ -81,9 +109,9 @@ impl Request {
     /// Whether it could change something.
     pub fn changes(&self) -> bool {
         match self {
-            Request::Range(_) => false,
-            Request::Put(_) => true,
-            Request::Txn(txn) => txn.steps.iter().any(|step| matches!(step, Step::Put(_))),
+            Request::Range(_) | Request::Watch(_) => false,
+            Request::Put(_) | Request::Grant(..) | Request::Revoke(_) | Request::Compact(_) => true,
+            Request::Txn(txn) => txn.steps.iter().any(|step| !matches!(step, Step::Range(_))),
         }
     }
 

@@ -11,12 +11,14 @@
 //! Clients with sessions repeat a request whose outcome they do not know. That happens in
 //! [`request`](crate::clients::request), and ends with one outcome.
 
+pub(crate) mod served;
+pub(crate) mod server;
 #[cfg(test)]
 mod tests;
 
 use bytes::Bytes;
 use history::{Key, Outcome};
-use kv::{Command, Comparison, LeaseId, Operand, Query, Range, ReadOnly};
+use kv::{Command, Comparison, LeaseCommand, LeaseId, Operand, Query, Range, ReadOnly};
 use workload::store::{
     Answer, Asked, Condition, Expected, InvalidResponse, KeyValue, Keys, Put, Reply, Request, Revision, Step,
     Txn, TxnAnswer, unanswered,
@@ -36,6 +38,13 @@ pub(crate) fn call(request: Request) -> Call {
             Ok(look) => Call::Read(Query::Txn(look)),
             Err(change) => write(&Command::Txn(change)),
         },
+        Request::Grant(lease, seconds) => {
+            write(&Command::Lease(LeaseCommand::Grant(LeaseId(lease.0), seconds)))
+        }
+        Request::Revoke(lease) => write(&Command::Lease(LeaseCommand::Revoke(LeaseId(lease.0)))),
+        Request::Compact(revision) => write(&Command::Compact(kv::Revision(revision.0))),
+        // Any call shows whether the node runs. Its `server` has the events.
+        Request::Watch(_) => Call::Stale(Query::Size),
     }
 }
 
@@ -83,6 +92,12 @@ fn txn(Txn { conditions, steps }: Txn) -> kv::Txn {
     let step = |step| match step {
         Step::Range(keys) => kv::Step::Range(Range::of(run(keys))),
         Step::Put(change) => kv::Step::Put(put(change)),
+        Step::PutWith(change, lease) => {
+            kv::Step::Put(kv::Put { lease: Some(LeaseId(lease.0)), ..put(change) })
+        }
+        Step::Delete(key) => {
+            kv::Step::DeleteRange(kv::DeleteRange { keys: kv::Keys::One(key), previous: false })
+        }
     };
     kv::Txn {
         conditions: conditions.into_iter().map(condition).collect(),
@@ -100,8 +115,12 @@ fn condition(Condition { key, expected }: Condition) -> kv::Condition {
 }
 
 fn reply(reply: kv::Reply) -> Result<Reply, InvalidResponse> {
-    let refused = |refusal| InvalidResponse(format!("a valid request was rejected: {refusal}"));
-    let answer = answer(reply.result.map_err(refused)?)?;
+    let answer = match reply.result {
+        Ok(said) => answer(said)?,
+        Err(kv::Refusal::LeaseNotFound) => Answer::NoLease,
+        Err(kv::Refusal::Compacted) => Answer::Compacted,
+        Err(refusal) => return Err(InvalidResponse(format!("a valid request was rejected: {refusal}"))),
+    };
     Ok(Reply { revision: Revision(reply.revision.0), answer })
 }
 
@@ -109,6 +128,8 @@ fn answer(said: kv::Answer) -> Result<Answer, InvalidResponse> {
     Ok(match said {
         kv::Answer::Range(found) => Answer::Range(found.kvs.into_iter().map(key_value).collect()),
         kv::Answer::Put(_) => Answer::Put,
+        kv::Answer::DeleteRange(deleted) => Answer::Deleted(deleted.count),
+        kv::Answer::Compacted | kv::Answer::Lease(..) | kv::Answer::Leases(_) => Answer::Done,
         kv::Answer::Txn(txn) => {
             let answers = txn.answers.into_iter().map(|(_, said)| answer(said));
             Answer::Txn(TxnAnswer { succeeded: txn.succeeded, answers: answers.collect::<Result<_, _>>()? })

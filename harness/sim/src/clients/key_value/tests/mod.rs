@@ -55,7 +55,12 @@ fn catches(name: Name) -> &'static [StoreBug] {
         Name::Register | Name::CasRegister | Name::Counter => {
             &[StoreBug::OldReads, StoreBug::LostWrites, StoreBug::Duplicates]
         }
-        Name::Lock | Name::Events | Name::Subscription | Name::Projection | Name::CachedReads => {
+        Name::Lock
+        | Name::Watch
+        | Name::Events
+        | Name::Subscription
+        | Name::Projection
+        | Name::CachedReads => {
             unreachable!("these workloads need another store")
         }
         Name::AsyncSet | Name::CacheTransactions => unreachable!("these workloads use the cache"),

@@ -1,0 +1,156 @@
+//! Watches of a store that numbers its changes, as etcd does.
+//!
+//! The key of an op names a group of keys. A *change* puts a value that is written only once, and may delete another key in
+//! the same revision. A watch of the group returns the events from a revision on, and perhaps a progress note. So it claims
+//! that there is no other event of the group from its first revision up to that of its last event or note. Each claim is
+//! compared with all acknowledged changes, and with what other watches have seen (`claims`).
+//!
+//! As JSON:
+//!
+//! | op | asked | `result` |
+//! |---|---|---|
+//! | change | `"f":"change","value":{"put":"a","value":7,"delete":"b"}`; `delete` is optional | `{"revision":12,"deleted":true}` |
+//! | watch | `"f":"watch","value":12`, or null from the present on | `{"from":12,"events":[[12,"a",7],[12,"b",null]],"progress":15}`, or `{"compacted":20}` |
+//! | compact | `"f":"compact","value":20` | none |
+//!
+//! Left out: whether revisions agree with real time, which the workload `register` checks.
+
+mod claims;
+#[cfg(test)]
+mod tests;
+
+use history::{Answered, Asked, History, Operation, Unreadable};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::interface::{Budget, Checker};
+use crate::models::{bad, bad_value, ordered};
+use crate::verdict::Verdict;
+
+/// A put, and perhaps a deletion, in one revision.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Change {
+    /// The key that is put.
+    pub put: String,
+    /// Its value. No other change has the same.
+    pub value: u64,
+    /// The key that is deleted after that, if it exists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delete: Option<String>,
+}
+
+/// An op on a group of keys.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Op {
+    /// Changes keys.
+    Change(Change),
+    /// Receives the events from this revision on, or from the present.
+    Watch(Option<u64>),
+    /// Removes the history of all groups before this revision.
+    Compact(u64),
+}
+
+/// A revision, a key, and its new value unless it was deleted.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Event(pub u64, pub String, pub Option<u64>);
+
+/// What a watch has received during one op.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Received {
+    /// The revision at which it began.
+    pub from: u64,
+    /// The events.
+    pub events: Vec<Event>,
+    /// The revision of a progress note behind them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<u64>,
+}
+
+impl Received {
+    /// The revision at which the watcher goes on.
+    pub fn next(&self) -> u64 {
+        let last = self.events.last().map(|event| event.0).max(self.progress);
+        last.map_or(self.from, |last| last.saturating_add(1).max(self.from))
+    }
+}
+
+/// An answer.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Ret {
+    /// To a change.
+    Changed {
+        /// Its revision.
+        revision: u64,
+        /// Whether it has deleted a key.
+        #[serde(default)]
+        deleted: bool,
+    },
+    /// To a watch.
+    Received(Received),
+    /// To a watch whose events are gone.
+    Compacted {
+        /// The oldest revision that can be watched.
+        compacted: u64,
+    },
+    /// To a compaction.
+    Done,
+}
+
+impl Operation for Op {
+    type Ret = Ret;
+
+    fn ask(&self) -> Asked {
+        let (f, value) = match self {
+            Op::Change(change) => ("change", json!(change)),
+            Op::Watch(from) => ("watch", json!(from)),
+            Op::Compact(revision) => ("compact", json!(revision)),
+        };
+        Asked { f: f.to_owned(), value }
+    }
+
+    fn read_ask(Asked { f, value }: &Asked) -> Result<Op, Unreadable> {
+        let (op, expected) = match f.as_str() {
+            "change" => {
+                (Change::deserialize(value).map(Op::Change), "an object with put, value and perhaps delete")
+            }
+            "watch" => (Option::deserialize(value).map(Op::Watch), "a revision, or null"),
+            "compact" => (u64::deserialize(value).map(Op::Compact), "a revision"),
+            other => {
+                return Err(Unreadable::UnknownF { f: other.to_owned(), known: "change, watch, compact" });
+            }
+        };
+        op.map_err(|_| bad_value(f, expected, value))
+    }
+
+    fn answer(&self, ret: &Ret) -> Answered {
+        Answered { value: self.ask().value, result: (*ret != Ret::Done).then(|| json!(ret)) }
+    }
+
+    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
+        let result = answered.result.as_ref().unwrap_or(&Value::Null);
+        match (self, Ret::deserialize(result)) {
+            (Op::Compact(_), _) => Ok(Ret::Done),
+            (Op::Change(_), Ok(ret @ Ret::Changed { .. }))
+            | (Op::Watch(_), Ok(ret @ (Ret::Received(_) | Ret::Compacted { .. }))) => Ok(ret),
+            (Op::Change(_), _) => Err(bad("result", "change", "an object with revision and deleted", result)),
+            (Op::Watch(_), _) => {
+                Err(bad("result", "watch", "an object with from and events, or with compacted", result))
+            }
+        }
+    }
+}
+
+/// Checks that each watch gets exactly the changes of its keys, in the order of their revisions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Watch;
+
+impl Checker<Op, Ret> for Watch {
+    fn name(&self) -> &'static str {
+        "watch"
+    }
+
+    fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
+        ordered::check(history, "every change has a revision", |spans| claims::check(spans).err())
+    }
+}

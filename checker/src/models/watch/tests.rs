@@ -1,0 +1,92 @@
+use history::{Key, Kind, Line, Observation, Pairing, Process};
+
+use super::*;
+
+/// The verdict on three changes and then these watches. The second change deletes a key and is not answered; the third
+/// has failed.
+fn verdict(watches: &[(u64, Value)]) -> String {
+    let change = |value, delete: Option<&str>| {
+        Op::Change(Change { put: "a".to_owned(), value, delete: delete.map(str::to_owned) })
+    };
+    let changes = [
+        (change(10, None), Kind::Ok(Ret::Changed { revision: 2, deleted: false })),
+        (change(20, Some("b")), Kind::Info(String::new())),
+        (change(30, None), Kind::Fail(String::new())),
+    ];
+    let watches = watches.iter().map(|(from, result)| {
+        let op = Op::Watch(Some(*from));
+        let ret = op.read_answer(&Answered { value: Value::Null, result: Some(result.clone()) }).unwrap();
+        assert_eq!(
+            (Op::read_ask(&op.ask()), op.read_answer(&op.answer(&ret))),
+            (Ok(op.clone()), Ok(ret.clone()))
+        );
+        (op, Kind::Ok(ret))
+    });
+    let mut pairing = Pairing::default();
+    for (number, (op, end)) in (0..).zip(changes.into_iter().chain(watches)) {
+        for (index, kind) in [(2 * number, Kind::Invoke(op)), (2 * number + 1, end)] {
+            let (process, key) = (Process(number), Some(Key::new("w")));
+            pairing.push(Line::Client(Observation { index, time: index, process, node: None, key, kind }));
+        }
+    }
+    match Watch.check(&pairing.finish(), &Budget::default()) {
+        Verdict::Invalid { witness } => witness.sentence,
+        other => other.word().to_owned(),
+    }
+}
+
+fn got(from: u64, events: &Value) -> (u64, Value) {
+    (from, json!({"from": from, "events": events}))
+}
+
+#[test]
+fn unanswered_change_may_be_seen_or_not() {
+    assert_eq!(
+        verdict(&[got(1, &json!([[2, "a", 10], [5, "a", 20], [5, "b", null]])), got(3, &json!([]))]),
+        "valid"
+    );
+    assert_eq!(verdict(&[(3, json!({"from": 3, "events": [], "progress": 9}))]), "valid");
+}
+
+#[test]
+fn wrong_events_are_found() {
+    for (events, expected) in [
+        (
+            json!([[5, "a", 20]]),
+            "began at revision 1 and got revision 5, but not revision 2 that the change of process 0",
+        ),
+        (json!([[5, "a", 20], [2, "a", 10]]), "revision 2 although it was at 6"),
+        (json!([[2, "a", 10], [2, "a", 10]]), "more events at revision 2"),
+        (json!([[2, "a", 10], [3, "a", 30]]), "at revision 3 that no change has caused"),
+        (json!([[2, "b", 10]]), "at revision 2 that no change has caused"),
+        (
+            json!([[2, "a", 20]]),
+            "has value 20 at revision 2, without a deletion, but the change of process 0",
+        ),
+        (json!([[3, "a", 10]]), "has value 10 at revision 3"),
+    ] {
+        let said = verdict(&[got(1, &events)]);
+        assert!(said.contains(expected), "{events}: {said}");
+    }
+}
+
+#[test]
+fn event_before_the_start_is_a_repetition() {
+    assert!(verdict(&[got(3, &json!([[2, "a", 10]]))]).contains("revision 2 although it was at 3"));
+}
+
+#[test]
+fn watches_must_agree_on_an_unanswered_change() {
+    let whole = got(3, &json!([[5, "a", 20], [5, "b", null]]));
+    assert!(verdict(&[whole.clone(), got(3, &json!([[5, "a", 20]]))]).contains("without a deletion"));
+    let ahead = (3, json!({"from": 3, "events": [], "progress": 5}));
+    assert!(
+        verdict(&[ahead, whole])
+            .contains("a progress note for revision 5, but not revision 5 that the watch")
+    );
+}
+
+#[test]
+fn compaction_needs_a_request() {
+    assert!(verdict(&[(1, json!({"compacted": 2}))]).contains("no client had asked"));
+}
