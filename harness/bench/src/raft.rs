@@ -52,6 +52,10 @@ pub(super) struct RaftArgs {
     #[arg(long, value_name = "N", conflicts_with_all = ["clients", "turn", "rounds"])]
     failover: Option<usize>,
 
+    /// Measure watches instead: the delay of events, their memory, and the speed of puts beside idle ones
+    #[arg(long, conflicts_with_all = ["clients", "failover"])]
+    watches: bool,
+
     /// Delay every sync of raft-node's disk by this many milliseconds
     #[arg(long, value_name = "MS", default_value_t = 0)]
     sync_delay: u64,
@@ -127,6 +131,16 @@ pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         patience: TIMEOUT,
         out,
     };
+    if args.watches {
+        let all =
+            runtime.block_on(runner::bench::watches(&bench, progress)).map_err(|error| to_refusal(&error))?;
+        if args.json {
+            render::json(&serde_json::json!({ "systems": all }))?;
+        } else {
+            all.iter().try_for_each(|figures| render::text(&figures.to_string()))?;
+        }
+        return Ok(Exit::Valid);
+    }
     let table =
         runtime.block_on(runner::bench::bench(&bench, progress)).map_err(|error| to_refusal(&error))?;
     if args.json {

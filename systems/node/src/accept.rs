@@ -179,6 +179,9 @@ impl Accept {
         };
         // Best effort: without it, the connection is only slower.
         let _ = stream.set_nodelay(true);
+        // HTTP/1 has no pings that would show that the client's machine is gone.
+        let _ = SockRef::from(&stream)
+            .set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(Duration::from_mins(1)));
         let permit = self.share.enter().await;
         (Accepted::new(stream, permit, &self.share), address)
     }

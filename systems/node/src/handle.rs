@@ -118,9 +118,9 @@ impl<M: StateMachine> Handle<M> {
         answer.await.ok()
     }
 
-    /// Whether the node is healthy, and the text of `/health`.
-    pub fn health(&self) -> (bool, String) {
-        admin::health_of(&self.shared, None)
+    /// Whether the node is healthy, and the text of `/health`. `illness` is what is wrong with its server.
+    pub fn health(&self, illness: Option<String>) -> (bool, String) {
+        admin::health_of(&self.shared, illness)
     }
 
     /// The text of `/metrics`, with these further figures.

@@ -1,6 +1,6 @@
 //! The figures of the store and of the node, under the names of etcd's metrics.
 
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 
 use kv::{Revision, Store};
 use node::Figure;
@@ -13,6 +13,7 @@ pub(crate) struct Latest {
     revision: AtomicI64,
     compacted: AtomicI64,
     bytes: AtomicUsize,
+    has_alarms: AtomicBool,
 }
 
 impl Latest {
@@ -20,6 +21,12 @@ impl Latest {
         self.revision.store(store.revision().0, Relaxed);
         self.compacted.store(store.compacted().0, Relaxed);
         self.bytes.store(store.bytes(), Relaxed);
+        self.has_alarms.store(store.has_alarms(), Relaxed);
+    }
+
+    /// Why the store makes its node unhealthy, if it does.
+    pub(crate) fn illness(&self) -> Option<String> {
+        self.has_alarms.load(Relaxed).then(|| "ALARM: see `etcdctl alarm list`".to_owned())
     }
 
     pub(crate) fn revision(&self) -> Revision {

@@ -139,13 +139,19 @@ pub async fn serve(plan: Plan) -> Result<End, ServeError> {
 /// Tells the watches and the metrics what the node has applied. The services exist only once it runs.
 fn hooks(watches: &Arc<Watches>, latest: &Arc<Latest>, services: &Arc<OnceLock<Services>>) -> Hooks<Store> {
     let (watches, latest, services) = (Arc::clone(watches), Arc::clone(latest), Arc::downgrade(services));
-    let figures = move || Some(metrics::figures(services.upgrade()?.get()?));
+    let more = move || {
+        let services = services.upgrade()?;
+        services.get().map(|services| More {
+            illness: services.api.space().0.illness(),
+            figures: metrics::figures(services),
+        })
+    };
     Hooks {
         applied: Box::new(move |store| {
             latest.note(store);
             watches.applied(store);
         }),
-        more: Arc::new(move || More { illness: None, figures: figures().unwrap_or_default() }),
+        more: Arc::new(move || more().unwrap_or_default()),
         ..Hooks::default()
     }
 }

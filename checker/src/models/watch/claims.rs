@@ -47,7 +47,9 @@ pub(super) fn check(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
                 claims.has_causes(op, from, &received.events)?;
                 watches.push((op, from, received));
             }
-            (Op::Watch(from), Some(Ret::Compacted { .. })) => claims.was_compacted(op, from.unwrap_or(0))?,
+            (Op::Watch(from), Some(Ret::Compacted { compacted })) => {
+                claims.was_compacted(op, from.unwrap_or(0), *compacted)?;
+            }
             _ => {}
         }
     }
@@ -116,14 +118,15 @@ impl Claims<'_, '_> {
         Ok(())
     }
 
-    fn was_compacted(&self, op: usize, from: u64) -> Result<(), Clash> {
+    /// The watcher skips to `oldest`, so a compaction must have reached the revision before it.
+    fn was_compacted(&self, op: usize, from: u64, oldest: u64) -> Result<(), Clash> {
         let mut before =
             self.spans.iter().filter(|span| span.from() < self.spans[op].end() && !span.attempt.failed());
-        if before.any(|span| matches!(span.attempt.op, Op::Compact(revision) if revision >= from)) {
+        if before.any(|span| matches!(span.attempt.op, Op::Compact(revision) if revision >= from.max(oldest.saturating_sub(1)))) {
             return Ok(());
         }
         let sentence = format!(
-            "{} was told that its events are compacted, but no client had asked for that",
+            "{} was told that the events before revision {oldest} are compacted, but no client had asked for that",
             self.name(op)
         );
         Err(Clash { sentence, ops: vec![op] })

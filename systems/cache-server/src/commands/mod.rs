@@ -175,7 +175,7 @@ impl<'a> Turn<'a> {
         };
         match execute() {
             Ok(()) => {}
-            // Clients would follow it, and repeat what the script has done so far.
+            // Clients would take the place in the script, which follows the text, for a part of the address.
             Err(Refusal::Error(text)) if text.starts_with("MOVED") => {
                 self.refuse(&error("ERR Script attempted to access a non local key in a cluster node"));
             }

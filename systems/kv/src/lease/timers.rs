@@ -13,7 +13,7 @@ use crate::store::Store;
 /// The end of a lease is proposed again after this time. Less than a second, so that it has no whole second left.
 const AGAIN: Duration = Duration::from_millis(500);
 /// How many leases one command ends at most.
-const BATCH: usize = 1000;
+const BATCH: usize = 10_000;
 
 /// What a node knows of the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

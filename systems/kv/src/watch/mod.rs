@@ -11,7 +11,7 @@
 mod events;
 mod index;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
 use raft::Term;
@@ -98,7 +98,6 @@ struct Stream {
     /// The watches that are due, in turn.
     due: VecDeque<WatchId>,
     free_id: WatchId,
-    wants_progress: bool,
 }
 
 /// All watches of a node.
@@ -109,6 +108,8 @@ pub struct Watchers {
     /// Idle watches have no event up to this revision.
     seen: Revision,
     term: Term,
+    /// The streams that wait for a progress note.
+    asking: BTreeSet<StreamId>,
     /// The streams that got something to take.
     woken: Vec<StreamId>,
 }
@@ -124,6 +125,8 @@ impl Watchers {
         if self.index.is_empty() || is_new_term && store.has(Bug::SkipEventsAtFailover) {
             return;
         }
+        // This node may have reached the start of their watches now.
+        self.woken.extend(&self.asking);
         if !store.has_events_from(from) {
             for (id, stream) in &mut self.streams {
                 for watch in stream.cursors.keys().copied().collect::<Vec<_>>() {
@@ -180,6 +183,7 @@ impl Watchers {
 
     /// Ends a stream and its watches.
     pub fn close(&mut self, stream_id: StreamId) {
+        self.asking.remove(&stream_id);
         for (id, cursor) in self.streams.remove(&stream_id).unwrap_or_default().cursors {
             self.index.remove(&cursor.watch.keys, (stream_id, id));
         }
@@ -187,14 +191,15 @@ impl Watchers {
 
     /// Asks for one progress note for the whole stream. It follows the events that are due.
     pub fn request_progress(&mut self, stream: StreamId) {
-        self.streams.entry(stream).or_default().wants_progress = true;
+        self.streams.entry(stream).or_default();
+        self.asking.insert(stream);
     }
 
     /// Whether [`take`](Watchers::take) has work to do.
-    pub fn is_due(&self, stream: StreamId) -> bool {
-        self.streams
-            .get(&stream)
-            .is_some_and(|stream| !stream.due.is_empty() || stream.owes_progress(self.seen))
+    pub fn is_due(&self, id: StreamId) -> bool {
+        let is_due =
+            |stream: &Stream| !stream.due.is_empty() || self.asking.contains(&id) && stream.is_at(self.seen);
+        self.streams.get(&id).is_some_and(is_due)
     }
 
     /// The next messages of a stream. There may be none although it is still due.
@@ -203,8 +208,8 @@ impl Watchers {
         let (mut notices, mut left) = (Vec::new(), PAGE);
         while let Some(stream) = self.streams.get_mut(&stream_id).filter(|_| left > 0) {
             let Some(id) = stream.due.pop_front() else {
-                if stream.owes_progress(self.seen) {
-                    stream.wants_progress = false;
+                if self.asking.contains(&stream_id) && stream.is_at(self.seen) {
+                    self.asking.remove(&stream_id);
                     notices.push(Notice::Progress(None, self.seen));
                 }
                 break;
@@ -270,8 +275,8 @@ impl Stream {
         self.due.len() == 1
     }
 
-    fn owes_progress(&self, revision: Revision) -> bool {
-        self.wants_progress && self.cursors.values().all(|cursor| cursor.is_at(revision))
+    fn is_at(&self, revision: Revision) -> bool {
+        self.cursors.values().all(|cursor| cursor.is_at(revision))
     }
 }
 

@@ -113,7 +113,10 @@ fn progress_follows_the_events_and_never_precedes_the_start() {
     watchers.request_progress(STREAM);
     write(&mut store, "b", 1, 1);
     assert_eq!(drain(&mut watchers, &store), []);
-    write(&mut store, "b", 1, 1);
+    watchers.woken().for_each(drop);
+    write(&mut store, "c", 1, 1);
+    watchers.advance(&store);
+    assert_eq!(watchers.woken().collect::<Vec<_>>(), [STREAM]);
     assert_eq!(drain(&mut watchers, &store), [Notice::Progress(None, Revision(6))]);
 }
 

@@ -16,10 +16,9 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 
 /// A message of this kind. The parser of JSON limits its depth.
 pub(super) fn encode(kind: usize, object: &Value) -> Result<Vec<u8>, String> {
-    let letters = |name: &str| name.replace('_', "").to_ascii_lowercase();
     let mut out = Vec::new();
     for (name, value) in object.as_object().ok_or("a message must be a JSON object")? {
-        let Some(field) = MESSAGES[kind].iter().find(|field| letters(field.name) == letters(name)) else {
+        let Some(field) = MESSAGES[kind].iter().find(|field| letters(field.name).eq(letters(name))) else {
             continue;
         };
         let values = match value {
@@ -33,6 +32,11 @@ pub(super) fn encode(kind: usize, object: &Value) -> Result<Vec<u8>, String> {
         }
     }
     Ok(out)
+}
+
+/// What counts of a name: clients write `range_end` or `rangeEnd`.
+fn letters(name: &str) -> impl Iterator<Item = u8> {
+    name.bytes().filter(|letter| *letter != b'_').map(|letter| letter.to_ascii_lowercase())
 }
 
 fn encode_field(field: &Field, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {

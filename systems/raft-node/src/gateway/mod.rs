@@ -140,7 +140,7 @@ fn page(services: &Services, request: &Request) -> Option<Response> {
             with_json(StatusCode::OK, json!({ "etcdserver": VERSION, "etcdcluster": VERSION }).to_string())
         }
         "/health" => {
-            let (is_healthy, text) = node.health();
+            let (is_healthy, text) = node.health(services.api.space().0.illness());
             with_json(if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
         }
         "/metrics" => {
@@ -189,7 +189,9 @@ async fn translate(
         ))
     })?;
     let body = Limited::new(body, LONGEST).collect().await.map_err(|_| crate::refusal::Rejected::TooLarge)?;
-    let mut call = Request::new(Body::new(Full::new(messages(method.request, &body.to_bytes())?)));
+    let body = body.to_bytes();
+    let body = compute(body.len(), move || messages(method.request, &body)).await?;
+    let mut call = Request::new(Body::new(Full::new(body)));
     (*call.method_mut(), *call.uri_mut()) = (Method::POST, http::Uri::from_static(method.path));
     *call.extensions_mut() = head.extensions;
     for (name, value) in &head.headers {
@@ -203,25 +205,48 @@ async fn translate(
     let (head, body) = response.into_parts();
     error_in(&head.headers)?;
     let mut results = Results { kind: method.response, body, bytes: BytesMut::new() };
+    // An error before the first response is one of the call, with its status.
+    let first = results.next().await?.unwrap_or_default();
     let body = if method.streams {
-        let lines = stream::unfold(results, |mut results| async {
-            let line = match results.next().await.transpose()? {
-                Ok(result) => json!({ "result": result }),
-                Err(error) => {
-                    let (code, status) = (error.code() as i32, http_status(error.code()));
-                    json!({ "error": { "grpc_code": code, "http_code": status.as_u16(), "message": error.message() } })
-                }
-            };
-            Some((Frame::data(Bytes::from(format!("{line}\n"))), results))
+        let later = stream::unfold(results, |mut results| async {
+            Some((results.next().await.transpose()?, results))
         });
-        Body::new(StreamBody::new(lines.map(Ok::<_, Infallible>)))
+        let all = stream::iter((!first.is_empty()).then_some(Ok(first))).chain(later);
+        Body::new(StreamBody::new(
+            all.map(|result| Ok::<_, Infallible>(Frame::data(Bytes::from(line(result))))),
+        ))
     } else {
-        Body::new(results.next().await?.unwrap_or_default().to_string())
+        Body::new(first)
     };
     let mut response = respond(StatusCode::OK, "application/json", body);
     // With them, the response keeps its part of the memory for responses.
     *response.extensions_mut() = head.extensions;
     Ok(response)
+}
+
+/// A line of a stream.
+fn line(result: Result<String, Status>) -> String {
+    match result {
+        Ok(result) => format!("{{\"result\":{result}}}\n"),
+        Err(error) => {
+            let (code, status) = (error.code() as i32, http_status(error.code()).as_u16());
+            format!(
+                "{}\n",
+                json!({ "error": { "grpc_code": code, "http_code": status, "message": error.message() } })
+            )
+        }
+    }
+}
+
+/// Translates so many bytes; many on another thread, since this one also sends the heartbeats.
+async fn compute<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    if bytes < 64 << 10 {
+        return work();
+    }
+    tokio::task::spawn_blocking(work).await.map_err(|_| crate::refusal::stopped())?
 }
 
 /// The JSON objects in a text as gRPC messages of this kind. An empty text is an empty message.
@@ -250,14 +275,15 @@ struct Results {
 }
 
 impl Results {
-    async fn next(&mut self) -> Result<Option<Value>, Status> {
+    async fn next(&mut self) -> Result<Option<String>, Status> {
         loop {
             let length = self.bytes.get(1..HEAD).map(|mut length| HEAD + length.get_u32() as usize);
             if let Some(length) = length.filter(|length| *length <= self.bytes.len()) {
-                let message = json::decode(self.kind, &self.bytes.split_to(length)[HEAD..]);
-                return message
-                    .map(Some)
-                    .ok_or_else(|| Status::internal("a response does not fit its schema"));
+                let (kind, message) = (self.kind, self.bytes.split_to(length));
+                let unfit = || Status::internal("a response does not fit its schema");
+                let decode =
+                    move || Ok(Some(json::decode(kind, &message[HEAD..]).ok_or_else(unfit)?.to_string()));
+                return compute(length, decode).await;
             }
             match self.body.frame().await.transpose()?.map(Frame::into_data) {
                 Some(Ok(data)) => self.bytes.extend_from_slice(&data),

@@ -36,10 +36,9 @@ fn first(name: &[u8], order: Order) -> Range {
     Range { sort: Some(Sort { by: SortBy::Create, order }), limit: 1, ..Range::of(candidates(name)) }
 }
 
-/// A step, if the candidate's key is still the one that it has created.
-fn if_candidate(candidate: &LeaderKey, step: Step) -> Txn {
-    let (keys, operand) = (Keys::One(candidate.key.clone()), Operand::Create(Revision(candidate.rev)));
-    let conditions = vec![Condition { keys, comparison: Comparison::Equal, operand }];
+/// A step, if a property of the key has this value.
+fn only_if(key: &Bytes, operand: Operand, step: Step) -> Txn {
+    let conditions = vec![Condition { keys: Keys::One(key.clone()), comparison: Comparison::Equal, operand }];
     Txn { conditions, success: vec![step], failure: Vec::new() }
 }
 
@@ -77,19 +76,20 @@ impl EtcdApi {
         Ok((done.header, found.kvs.first().cloned()))
     }
 
-    async fn resign(&self, candidate: &LeaderKey) -> Result<ResponseHeader, Status> {
-        Ok(self.decide(if_candidate(candidate, Step::DeleteRange(delete(candidate.key.clone())))).await?.0)
+    async fn delete_if(&self, key: Bytes, operand: Operand) -> Result<ResponseHeader, Status> {
+        Ok(self.decide(only_if(&key, operand, Step::DeleteRange(delete(key.clone())))).await?.0)
     }
 }
 
-/// A candidate that waits. If its call ends before it leads, it leaves the line.
-struct Waiting(Option<(EtcdApi, LeaderKey)>);
+/// A key that a call has created. If the call ends before it leads, the key is deleted, unless a later call with the same
+/// lease has put it again: that one may lead by now.
+struct Waiting(Option<(EtcdApi, KeyValue)>);
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        if let Some((api, candidate)) = self.0.take() {
+        if let Some((api, created)) = self.0.take() {
             // If this fails, the key goes with its lease.
-            tokio::spawn(async move { api.resign(&candidate).await });
+            tokio::spawn(async move { api.delete_if(created.key, Operand::Mod(created.modified)).await });
         }
     }
 }
@@ -120,17 +120,14 @@ impl Services {
         }
         let sign = if lease < 0 { "-" } else { "" };
         let key = Bytes::from([&name[..], format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat());
-        let mut candidate = LeaderKey { name, key: key.clone(), rev: 0, lease };
-        let failure = vec![Step::Range(Range::of(Keys::One(key)))];
-        let (header, _, known) = self
-            .api
-            .decide(Txn { failure, ..if_candidate(&candidate, put(&candidate, value.clone())) })
-            .await?;
-        candidate.rev = known.as_ref().map_or(header.revision, |known| known.create.0);
-        if known.is_some_and(|known| known.value != value) {
-            self.api.decide(if_candidate(&candidate, put(&candidate, value))).await?;
-        }
-        Ok((candidate.clone(), Waiting(Some((self.api, candidate)))))
+        let candidate = LeaderKey { name, key: key.clone(), rev: 0, lease };
+        let success = vec![put(&candidate, value), Step::Range(Range::of(Keys::One(key)))];
+        let (_, _, own) = self.api.decide(Txn { success, ..Txn::default() }).await?;
+        let own = own.expect("a transaction reads its own put");
+        Ok((
+            LeaderKey { rev: own.create.0, ..candidate },
+            Waiting((own.version == 1).then_some((self.api, own))),
+        ))
     }
 
     async fn wait_for_turn(&self, candidate: &LeaderKey) -> Result<ResponseHeader, Status> {
@@ -209,7 +206,10 @@ impl Election for Services {
         if leader.rev <= 0 {
             return Err(not_leader());
         }
-        let (header, leads, _) = self.api.decide(if_candidate(&leader, put(&leader, value))).await?;
+        let (header, leads, _) = self
+            .api
+            .decide(only_if(&leader.key, Operand::Create(Revision(leader.rev)), put(&leader, value)))
+            .await?;
         leads.then(|| Response::new(pb::ProclaimResponse { header: Some(header) })).ok_or_else(not_leader)
     }
 
@@ -244,7 +244,8 @@ impl Election for Services {
         &self,
         request: Request<pb::ResignRequest>,
     ) -> Result<Response<pb::ResignResponse>, Status> {
-        let header = self.api.resign(&given(request.into_inner().leader)?).await?;
+        let leader = given(request.into_inner().leader)?;
+        let header = self.api.delete_if(leader.key, Operand::Create(Revision(leader.rev))).await?;
         Ok(Response::new(pb::ResignResponse { header: Some(header) }))
     }
 }

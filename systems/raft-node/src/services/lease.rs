@@ -5,6 +5,7 @@ use std::sync::PoisonError;
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use kv::{Answer, Command, Lease, LeaseCommand, LeaseId, Query};
+use tokio::time::{Instant, sleep};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status, Streaming};
 use wire::etcdserverpb as pb;
@@ -41,10 +42,21 @@ impl Services {
         }
     }
 
+    /// An error would end the stream, and clients give up its leases. So a renewal, which is safe to repeat, waits for an
+    /// election, as in etcd.
     async fn renew(self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
-        let renewed =
-            self.api.write(&MetadataMap::new(), Command::Lease(LeaseCommand::Renew(LeaseId(id)))).await;
-        let (header, lease) = self.found(renewed)?;
+        let deadline = Instant::now() + 3 * self.election;
+        let (header, lease) = loop {
+            let renewal = Command::Lease(LeaseCommand::Renew(LeaseId(id)));
+            let is_passing =
+                |error: &Status| matches!(error.code(), Code::Unavailable | Code::ResourceExhausted);
+            match self.found(self.api.write(&MetadataMap::new(), renewal).await) {
+                Err(error) if is_passing(&error) && Instant::now() < deadline => {
+                    sleep(self.election / 10).await;
+                }
+                renewed => break renewed?,
+            }
+        };
         Ok(pb::LeaseKeepAliveResponse {
             header,
             id,

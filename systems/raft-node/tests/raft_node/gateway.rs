@@ -50,6 +50,13 @@ async fn json_is_served_as_by_etcd() {
             r#"{"ID":8}"#,
             r#""message":"etcdserver: requested lease not found","code":5}"#,
         ),
+        (
+            "POST /v3/maintenance/alarm",
+            r#"{"action":"ACTIVATE","alarm":"CORRUPT"}"#,
+            r#""alarms":[{"alarm":"CORRUPT"}]"#,
+        ),
+        ("GET /health", "", "503 Service Unavailable"),
+        ("POST /v3/election/observe", r#"{"name":"YQ=="}"#, "500 Internal Server Error"),
         ("POST /v3/kv/put", r#"{"key":"a b"}"#, "key: must be a string in base64"),
         ("POST /v3/kv/put", "key=a", "the request is not JSON"),
         ("GET /v2/keys", "", "404 Not Found"),

@@ -1,6 +1,8 @@
 //! The services `Lease`, `Lock` and `Election`.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
+use std::time::{Duration, Instant};
+
 use futures_util::stream;
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::lease_client::LeaseClient;
@@ -40,13 +42,17 @@ async fn leases_survive_their_leader_and_end_under_the_next() {
         node.kv().put(pb::PutRequest { lease, ..put(key, "1") }).await.unwrap();
     }
     leader.kill().await;
+    let mut leases = LeaseClient::new(node.channel());
+    let (renewed_at, renewal) = (Instant::now(), stream::iter([pb::LeaseKeepAliveRequest { id: short }]));
+    let renewed = leases.lease_keep_alive(renewal).await.unwrap().into_inner().message().await;
+    assert_eq!(renewed.unwrap().unwrap().ttl, 4, "a renewal waits for the election");
     let asked = pb::RangeRequest { key: "short".into(), ..Default::default() };
     let is_gone =
         || async { node.kv().range(asked.clone()).await.ok().filter(|found| found.get_ref().count == 0) };
     eventually("the short lease has ended", is_gone).await;
+    assert!(renewed_at.elapsed() >= Duration::from_secs(4));
     assert_eq!(read(node, "long").await.as_deref(), Some("1"));
 
-    let mut leases = LeaseClient::new(node.channel());
     let renewals = stream::iter([long, short].map(|id| pb::LeaseKeepAliveRequest { id }));
     let mut renewed = leases.lease_keep_alive(renewals).await.unwrap().into_inner();
     for ttl in [600, 0] {
@@ -84,6 +90,32 @@ async fn lock_passes_over_candidates_that_have_gone() {
     let released = revoke(leases[0]).await.into_inner().header.unwrap().revision;
     let got = last.await.unwrap().unwrap().into_inner();
     assert_eq!((got.key, got.header.unwrap().revision), (format!("name/{:x}", leases[3]).into(), released));
+}
+
+/// A client gives up on a node, and asks again with the same lease.
+#[tokio::test]
+async fn cancelled_call_leaves_the_key_of_its_repetition() {
+    let cluster = Cluster::start(1).await;
+    let (node, name) = (&cluster.nodes[0], "name");
+    let lock = |lease| {
+        let mut client = LockClient::new(node.channel());
+        tokio::spawn(async move { client.lock(LockRequest { name: name.into(), lease }).await })
+    };
+    let watches = async |count: &str| {
+        let counted =
+            || async { node.metric("etcd_debugging_mvcc_watcher_total").await.filter(|is| is == count) };
+        eventually("each call that waits has two watches", counted).await
+    };
+    let (holder, lease) = (grant(node, 600).await, grant(node, 600).await);
+    lock(holder).await.unwrap().unwrap();
+    let first = lock(lease);
+    watches("2").await;
+    let second = lock(lease);
+    watches("4").await;
+    first.abort();
+    watches("2").await;
+    LeaseClient::new(node.channel()).lease_revoke(pb::LeaseRevokeRequest { id: holder }).await.unwrap();
+    second.await.unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@
 mod failover;
 mod load;
 mod table;
+mod watches;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,6 +41,7 @@ pub use failover::{Failover, Outage, Outages, failover};
 pub use load::Kind;
 use load::{Done, Load};
 pub use table::{DiscardedTurn, Ratio, Row, Sample, Table};
+pub use watches::{WatchFigures, watches};
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
