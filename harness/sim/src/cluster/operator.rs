@@ -270,7 +270,8 @@ impl Operator {
         }
         if let Some(at) = indices(cluster).find(|at| is_vacant(*at) && !self.to_vacate[*at]) {
             let context = slot_context(at);
-            let votes = self.rng.random_ratio(1, 8);
+            // A second voter would be needed to commit its own addition, and its node starts only after that.
+            let votes = self.rng.random_ratio(1, 8) && members.voters().len() > 1;
             return Some(vec![if votes {
                 Change::AddVoter { context }
             } else {
@@ -338,7 +339,8 @@ impl Operator {
                 cluster.membership_unsure_until = cluster.now + MEMBERSHIP_DOUBT;
                 // As the commands for operators do: if the members have changed since, the request must not count.
                 let since = Change::Since(cluster.members.0);
-                let since = (!M::HAS_PUBLISHED_SEEDS).then_some(since);
+                // No seeds of workloads with a background are published.
+                let since = (!M::HAS_PUBLISHED_SEEDS || cluster.config.has_background).then_some(since);
                 (at, Call::Change(since.into_iter().chain(changes).collect()))
             }
         };

@@ -1,7 +1,13 @@
 //! The watches and leases of `raft-node` in the simulator.
 
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
 use kv::bug::Bug;
+use nemesis::{Kind, Kinds};
 use raft::Bugs;
+use sim::Plan;
+use sim::bug_search::{Visibility, search};
 use workload::Name;
 
 use crate::events::{is_valid, swept};
@@ -14,7 +20,7 @@ fn watches_and_leases_are_valid_under_all_faults() {
 }
 
 #[test]
-fn bugs_of_watches_and_leases_are_found() {
+fn clients_detect_the_bugs_of_watches_and_leases() {
     for bug in Bug::ALL {
         let (workload, expected) = match bug {
             Bug::SkipEventsAtFailover | Bug::StartWatchLate => (Name::Watch, "but not revision"),
@@ -22,8 +28,11 @@ fn bugs_of_watches_and_leases_are_found() {
             Bug::ExpireAtFailover => (Name::Lock, "still held lock"),
             Bug::ForgetLeasedKeys => (Name::Lock, "outlived its lease"),
         };
-        let found = swept(workload, kv::bug::named([bug.name()]).unwrap(), 0..200).failed;
-        let outcome = found.unwrap_or_else(|| panic!("{bug} is not found")).1.outcome.to_string();
+        let plans = [Plan { workload, kinds: Kinds::of(Kind::SIMULATED), ..Plan::default() }];
+        let (bugs, stop) = (kv::bug::named([bug.name()]).unwrap(), AtomicBool::new(false));
+        let found =
+            search(bugs, &plans, Visibility::BlackBox, Duration::from_hours(1), &mut |_| {}, &stop).found;
+        let outcome = found.unwrap_or_else(|| panic!("{bug} is not found")).sentence;
         assert!(outcome.contains(expected), "{bug}: {outcome}");
     }
 }
