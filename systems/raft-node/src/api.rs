@@ -115,7 +115,7 @@ impl EtcdApi {
         if !matches!(known, Ok(Done { answer: Answer::Alarms(alarms), .. }) if alarms.contains(&alarm)) {
             tracing::warn!(
                 quota = self.quota,
-                "the store has reached its quota; compact it, then disarm the alarm"
+                "the store has reached its quota; delete keys, compact, and disarm the alarm"
             );
             self.handle.write(codec::encode(&Command::Alarm { alarm, is_on: true }), None).await;
         }

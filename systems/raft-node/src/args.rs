@@ -131,9 +131,9 @@ pub struct Args {
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
     pub snapshot_piece: u32,
 
-    /// Size of the store at which writes are refused and the alarm NOSPACE is raised, in bytes; 0 for no limit
-    #[arg(long, value_name = "BYTES", default_value_t = 0)]
-    pub quota_backend_bytes: u64,
+    /// Size of the store at which writes are refused and the alarm NOSPACE is raised, in bytes; 0 or less for no limit
+    #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]
+    pub quota_backend_bytes: i64,
 
     /// Whether --auto-compaction-retention is a time or a number of revisions
     #[arg(long, value_name = "MODE", default_value = "periodic")]
@@ -407,7 +407,7 @@ impl Args {
             snapshot_every: self.snapshot_count,
             tail: self.snapshot_catchup_entries,
             snapshot_piece: self.snapshot_piece as usize,
-            quota: self.quota_backend_bytes,
+            quota: self.quota_backend_bytes.try_into().unwrap_or(0),
             retention: self.retention()?,
             progress_every: self.watch_progress_notify_interval,
             bugs: bugs(&self.bug)?,

@@ -15,9 +15,12 @@ use tower::Layer;
 
 use crate::api::EtcdApi;
 use crate::refusal;
+use crate::services::Services;
 
 /// The metadata key.
 const KEY: &str = "hasleader";
+/// The methods that wait for the first leader after a start.
+const STREAMS: [&str; 3] = ["/Watch", "/LeaseKeepAlive", "/Observe"];
 
 /// Whether a request with these headers needs a leader.
 pub(crate) fn is_required(headers: &http::HeaderMap) -> bool {
@@ -36,7 +39,7 @@ pub(crate) async fn lost(api: &EtcdApi, election: Duration) -> Status {
 
 /// Wraps the services of a listener in [`Led`].
 #[derive(Clone)]
-pub(crate) struct RequireLeader(pub(crate) EtcdApi);
+pub(crate) struct RequireLeader(pub(crate) Services);
 
 impl<S> Layer<S> for RequireLeader {
     type Service = Led<S>;
@@ -48,7 +51,7 @@ impl<S> Layer<S> for RequireLeader {
 
 /// Services that refuse requests that need a leader while there is none.
 #[derive(Clone)]
-pub(crate) struct Led<S>(S, EtcdApi);
+pub(crate) struct Led<S>(S, Services);
 
 impl<S> Service<http::Request<Body>> for Led<S>
 where
@@ -63,7 +66,10 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        if is_required(request.headers()) && !self.1.has_leader() {
+        let waits = || {
+            !self.1.started.is_cancelled() && STREAMS.iter().any(|end| request.uri().path().ends_with(end))
+        };
+        if is_required(request.headers()) && !self.1.api.has_leader() && !waits() {
             return Either::Right(future::ready(Ok(refusal::failed(Failed::NoLeader).into_http())));
         }
         Either::Left(self.0.call(request))

@@ -115,9 +115,10 @@ pub async fn serve(plan: Plan) -> Result<End, ServeError> {
         timers: Arc::default(),
         election: plan.election.1,
         progress_every: plan.progress_every,
+        started: CancellationToken::new(),
         closing: closing.clone(),
     });
-    tokio::spawn(upkeep::run(handle.clone(), Arc::clone(&services.timers), plan.retention));
+    tokio::spawn(upkeep::run(services.clone(), plan.retention));
     let mut open = open(clients, services)?;
     let end = tokio::select! {
         asked = node::asked_to_stop() => asked.map(|()| None)?,
@@ -209,7 +210,7 @@ fn open(clients: Vec<TcpListener>, services: &Services) -> Result<Open, ServeErr
             .layer(WithGateway(services.clone()))
             .layer(tower::util::MapResponseLayer::new(refusal::too_long))
             .layer(Names("raft-node"))
-            .layer(RequireLeader(api.clone()))
+            .layer(RequireLeader(services.clone()))
             .add_service(health)
             .add_service(bounded_kv(api))
             .add_service(WatchServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))

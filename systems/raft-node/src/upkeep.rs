@@ -1,16 +1,28 @@
 //! What the leader does as time passes: it ends leases, and compacts the history.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use kv::{Command, Compactor, Leadership, LeaseTimers, Retention, Store};
-use node::Handle;
+use kv::{Command, Compactor, Leadership, Retention, Store};
+use replica::Outcome;
+
+use crate::services::Services;
 
 /// A lease ends at most twice this time late.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Runs until the node ends.
-pub(crate) async fn run(node: Handle<Store>, timers: Arc<Mutex<LeaseTimers>>, retention: Option<Retention>) {
+/// Waits until the node has caught up with a leader, and then runs until the node ends.
+pub(crate) async fn run(
+    Services { api, timers, started, closing, .. }: Services,
+    retention: Option<Retention>,
+) {
+    let node = api.handle();
+    while !matches!(node.members().await, Outcome::Members(_)) {
+        if closing.run_until_cancelled(tokio::time::sleep(TICK)).await.is_none() {
+            return;
+        }
+    }
+    started.cancel();
     let mut compactor = retention.map(Compactor::new);
     loop {
         tokio::time::sleep(TICK).await;

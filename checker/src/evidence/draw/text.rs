@@ -26,6 +26,8 @@ const ROWS: usize = 16;
 const IN_BAR: usize = 24;
 const OF_TRANSACTION: usize = 48;
 const BESIDE: usize = 10;
+/// How many characters of a result are shown in any case.
+const RESULT: usize = 40;
 
 /// Draws the ops of a witness. Marks the op whose answer cannot be explained (`→`), and the others that are
 /// needed to contradict it (`•`).
@@ -188,7 +190,9 @@ pub(crate) fn label(op: &WitnessOp, most: usize) -> String {
         Value::Null => String::new(),
         value => format!(" {}", shortened(&value.to_string(), most)),
     };
-    let result = op.result.as_ref().map_or_else(String::new, |result| format!(" = {result}"));
+    let result = op.result.as_ref().map_or_else(String::new, |result| {
+        format!(" = {}", shortened(&result.to_string(), most.max(RESULT)))
+    });
     format!("{}{value}{result}", op.f)
 }
 

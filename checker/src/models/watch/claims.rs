@@ -149,7 +149,7 @@ impl Claims<'_, '_> {
         };
         let (watch, other) = (self.name(op), self.name(*by));
         let sentence = format!(
-            "{watch} began at revision {from} and got {later}, but not revision {} that {other} has",
+            "{watch} began at revision {from} and got {later}, but not revision {}, which {other} shows",
             fact.revision
         );
         Err(Clash { sentence, ops: vec![*by, op] })

@@ -53,7 +53,7 @@ fn wrong_events_are_found() {
     for (events, expected) in [
         (
             json!([[5, "a", 20]]),
-            "began at revision 1 and got revision 5, but not revision 2 that the change of process 0",
+            "began at revision 1 and got revision 5, but not revision 2, which the change of process 0",
         ),
         (json!([[5, "a", 20], [2, "a", 10]]), "revision 2 although it was at 6"),
         (json!([[2, "a", 10], [2, "a", 10]]), "more events at revision 2"),
@@ -82,7 +82,7 @@ fn watches_must_agree_on_an_unanswered_change() {
     let ahead = (3, json!({"from": 3, "events": [], "progress": 5}));
     assert!(
         verdict(&[ahead, whole])
-            .contains("a progress note for revision 5, but not revision 5 that the watch")
+            .contains("a progress note for revision 5, but not revision 5, which the watch")
     );
 }
 

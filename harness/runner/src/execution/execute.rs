@@ -261,7 +261,7 @@ impl Run {
             let times = drive.stood_still;
             self.report
                 .notes
-                .push(format!("while they held a lock, clients stood still {times} times, for 0.5 to 2 s"));
+                .push(format!("while they held a lock, clients stood still {times} times, for 0.5 to 2 s; a lock that expires meanwhile needs --fencing"));
         }
         if let Some(sentence) = self.online.found() {
             self.report.notes.push(format!("ended early, after {lasted:.1?}: {sentence}"));

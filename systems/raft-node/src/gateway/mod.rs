@@ -182,11 +182,7 @@ async fn translate(
 ) -> Result<Response, Status> {
     let (head, body) = request.into_parts();
     let method = method_at(head.uri.path()).filter(|_| head.method == Method::POST).ok_or_else(|| {
-        Status::not_found(format!(
-            "raft-node does not serve {} {}; calls are POST /v3/…",
-            head.method,
-            head.uri.path()
-        ))
+        Status::not_found(format!("raft-node does not serve {} {}", head.method, head.uri.path()))
     })?;
     let body = Limited::new(body, LONGEST).collect().await.map_err(|_| crate::refusal::Rejected::TooLarge)?;
     let body = body.to_bytes();

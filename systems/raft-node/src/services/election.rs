@@ -237,7 +237,7 @@ impl Election for Services {
                 new.map(|leader| pb::LeaderResponse { header, kv: Some(mapping::key_value(leader)) });
             Ok(Some((response, (services, name, Some((revision, leader))))))
         });
-        Ok(self.respond(&metadata, states.try_filter_map(|response| async { Ok(response) })))
+        self.respond(&metadata, states.try_filter_map(|response| async { Ok(response) })).await
     }
 
     async fn resign(

@@ -94,7 +94,7 @@ impl lease_server::Lease for Services {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let ((metadata, _, requests), services) = (request.into_parts(), self.clone());
         let renewals = requests.map_ok(move |request| services.clone().renew(request.id));
-        Ok(self.respond(&metadata, renewals.try_buffered(RENEWALS)))
+        self.respond(&metadata, renewals.try_buffered(RENEWALS)).await
     }
 
     async fn lease_time_to_live(

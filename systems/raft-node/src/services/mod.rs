@@ -34,6 +34,8 @@ pub(crate) struct Services {
     pub(crate) election: Duration,
     /// The time between two progress notes.
     pub(crate) progress_every: Duration,
+    /// Cancelled when the node has caught up with a leader for the first time.
+    pub(crate) started: CancellationToken,
     /// Cancelled when the server stops.
     pub(crate) closing: CancellationToken,
 }
@@ -54,16 +56,18 @@ impl Services {
         }
     }
 
-    /// These responses, until they are [interrupted](Services::interrupted).
-    fn respond<T: Send + 'static>(
+    /// These responses, until they are [interrupted](Services::interrupted). They begin when the node has caught up: after
+    /// a restart it has an old revision, and no leader at first, at which clients would give up.
+    async fn respond<T: Send + 'static>(
         &self,
         metadata: &MetadataMap,
         responses: impl Stream<Item = Result<T, Status>> + Send + 'static,
-    ) -> Response<Responses<T>> {
+    ) -> Result<Response<Responses<T>>, Status> {
+        self.closing.run_until_cancelled(self.started.cancelled()).await.ok_or_else(refusal::stopped)?;
         let mut responses = responses.boxed().take_until(Box::pin(self.interrupted(metadata)));
         let next = move |context: &mut std::task::Context<'_>| {
             responses.poll_next_unpin(context).map(|next| next.or_else(|| responses.take_result().map(Err)))
         };
-        Response::new(futures_util::stream::poll_fn(next).boxed())
+        Ok(Response::new(futures_util::stream::poll_fn(next).boxed()))
     }
 }

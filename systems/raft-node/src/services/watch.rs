@@ -43,7 +43,7 @@ impl watch_server::Watch for Services {
             responses: VecDeque::new(),
         };
         let next = |mut session: Session| async { Ok(Some((session.next().await?, session))) };
-        Ok(self.respond(&metadata, stream::try_unfold(session, next)))
+        self.respond(&metadata, stream::try_unfold(session, next)).await
     }
 }
 

@@ -58,6 +58,24 @@ async fn watch_survives_a_failover_and_ends_without_a_leader() {
 }
 
 #[tokio::test]
+async fn watch_waits_for_the_first_leader_after_a_start() {
+    let mut cluster = Cluster::new(2);
+    let [first, second] = &mut cluster.nodes[..] else { unreachable!() };
+    first.start();
+    eventually("it runs", || first.status()).await;
+    let start = async {
+        let is_open = || async {
+            first.metric("etcd_debugging_mvcc_watch_stream_total").await.filter(|count| count == "1")
+        };
+        eventually("the call has arrived", is_open).await;
+        second.start();
+    };
+    let (mut stream, ()) = tokio::join!(watch(first, of("a", 0)), start);
+    first.kv().put(put("a", "1")).await.unwrap();
+    assert_eq!(until(&mut stream, "1").await, [2]);
+}
+
+#[tokio::test]
 async fn client_that_does_not_read_is_told_of_the_compaction() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
