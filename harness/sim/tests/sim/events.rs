@@ -31,7 +31,7 @@ fn event_store_is_valid_under_all_faults() {
     }
 }
 
-pub(crate) fn is_valid(swept: &SweepResult, seeds: u64) {
+fn is_valid(swept: &SweepResult, seeds: u64) {
     if let Some((seed, run)) = &swept.failed {
         panic!("seed {seed}: {}", run.outcome);
     }

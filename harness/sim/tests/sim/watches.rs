@@ -10,12 +10,14 @@ use sim::Plan;
 use sim::bug_search::{Visibility, search};
 use workload::Name;
 
-use crate::events::{is_valid, swept};
+use crate::events::swept;
 
 #[test]
 fn watches_and_leases_are_valid_under_all_faults() {
     for workload in [Name::Watch, Name::Lock] {
-        is_valid(&swept(workload, Bugs::none(), 0..20), 20);
+        let swept = swept(workload, Bugs::none(), 0..20);
+        assert!(swept.failed.is_none(), "{:?}", swept.failed.map(|(seed, run)| (seed, run.outcome)));
+        assert!(swept.conclusive > 17 && swept.counts.ok > 5000, "{:?} {:?}", swept.unproven, swept.counts);
     }
 }
 
