@@ -1,7 +1,7 @@
 //! Watches: each change of some keys, once and in the order of revisions.
 //!
 //! A watch is a cursor into the store's history, which is the same on all nodes. So a client that continues on another
-//! node, behind the last revision that it has seen, misses nothing and sees nothing twice. No event is queued: a slow client
+//! node, after the last revision that it has seen, misses nothing and sees nothing twice. No event is queued: a slow client
 //! only has an old cursor, and is told if the history before it is compacted.
 //!
 //! A watch is *idle* or *due*. An idle one has no event up to the revision that [`Watchers::advance`] has last seen, and
