@@ -15,7 +15,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: pipx install "$WHEEL"
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0   # for a private network
       - name: Run a part of the seeds
@@ -26,7 +26,7 @@ jobs:
           first=$((40 * GITHUB_RUN_NUMBER))
           harness run --system test/system.toml --workload register --nemesis partition,kill --keep never \
             --seeds "$first..$((first + 40))" --part "$((INDEX + 1))/$TOTAL" --out results
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: part-${{ strategy.job-index }}
@@ -38,12 +38,12 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - run: pipx install "$WHEEL"
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: part-*
           path: results
       - run: harness merge results --summary "$GITHUB_STEP_SUMMARY"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: results
