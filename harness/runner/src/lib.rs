@@ -31,9 +31,12 @@ pub mod kurrent;
 pub mod plan;
 pub mod protocol;
 pub mod redis;
+mod released;
 pub mod report;
 mod sql;
 pub mod system;
+#[cfg(test)]
+mod testing;
 
 pub use cluster::probe;
 pub use execution::{drive, execute, play, recorder, time_for_all};

@@ -1,21 +1,24 @@
-//! The interface for a protocol: clients and probes.
+//! The interface for a protocol: clients, probes, and changes of membership.
 //!
 //! A system names its protocol, so one implementation serves every system that speaks it. [`PendingOp`] stands
 //! between the clients and the typed ops of a workload: a client is compiled once, not once for each workload.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use checker::WitnessOp;
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use history::{Answered, Asked, Key};
-use nemesis::NodeId;
+use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
 use workload::redis::{Command, Dialect, Reply as RedisReply};
 use workload::sql::Terms;
 use workload::store::{InvalidResponse, Reply, Request};
 
+use crate::cluster::Cluster;
 use crate::plan::{Plan, Reads};
+use crate::released;
 use crate::system::addresses::{Endpoints, Ports};
 
 #[doc(hidden)]
@@ -79,6 +82,22 @@ pub trait Protocol: Send + Sync {
         _addresses: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Option<String>> {
         ready(None).boxed()
+    }
+
+    /// Makes all nodes write to their disks, without an effect on clients. Only for systems that may not do so for
+    /// minutes: a fault of their disks would have no effect.
+    fn use_disks(&self, cluster: &Cluster) {
+        released::use_disks(cluster);
+    }
+
+    /// As [`Target::remove`](nemesis::Target::remove). Only for systems that support the fault `membership`.
+    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
+        released::remove(cluster, node)
+    }
+
+    /// As [`Target::join`](nemesis::Target::join). Only for systems that support the fault `membership`.
+    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
+        released::join(cluster, node)
     }
 }
 

@@ -114,12 +114,14 @@ mod tests {
         let evidence = |clocks| nemesis::Evidence { clocks, ..nemesis::Evidence::default() };
         let injected = evidence(clocks.skew(&of, skew).unwrap());
         let begin = Instant::now();
+        let mut lasted = Duration::ZERO;
         for _ in 0..20 {
             thread::sleep(POLL);
+            // Before the reading, so that the clock has drifted for at least this long.
+            lasted = begin.elapsed();
             read(&node);
             uses(&node);
         }
-        let lasted = begin.elapsed();
         let healed = evidence(clocks.set_right(&of).unwrap());
         read(&node);
         let used = ClockFiles::open(folder.path()).unwrap().used().unwrap();
@@ -135,7 +137,18 @@ mod tests {
         let jump = Skew::Jump { by: Shift::millis(-300) };
         let drift = Skew::Drift { percent: 40 };
         let strobe = Skew::Strobe { by: Shift::millis(5), every: nemesis::Span::millis(2) };
-        assert!(takes_effect(jump, stamps) && takes_effect(strobe, stamps) && takes_effect(drift, timers));
-        assert!(!takes_effect(jump, timers) && !takes_effect(strobe, timers) && !takes_effect(drift, |_| ()));
+        // Each case waits a second for the node to read its clocks, so they run side by side.
+        let effects = thread::scope(|scope| {
+            let cases = [
+                scope.spawn(|| takes_effect(jump, stamps)),
+                scope.spawn(|| takes_effect(strobe, stamps)),
+                scope.spawn(|| takes_effect(drift, timers)),
+                scope.spawn(|| takes_effect(jump, timers)),
+                scope.spawn(|| takes_effect(strobe, timers)),
+                scope.spawn(|| takes_effect(drift, |_| ())),
+            ];
+            cases.map(|case| case.join().unwrap())
+        });
+        assert_eq!(effects, [true, true, true, false, false, false]);
     }
 }

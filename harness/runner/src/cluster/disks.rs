@@ -65,9 +65,7 @@ impl Cluster {
             self.disks.before.push((*node, trouble, disk.counts()?));
             set(&disk, trouble, true)?;
         }
-        if let Some(membership) = self.membership {
-            membership.use_disks(self);
-        }
+        self.system.protocol().use_disks(self);
         Ok(())
     }
 

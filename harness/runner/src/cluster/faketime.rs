@@ -237,10 +237,11 @@ mod tests {
         let evidence = |clocks| nemesis::Evidence { clocks, ..nemesis::Evidence::default() };
         let skew = Skew::Jump { by: Shift::millis(-1_000_000) };
         let injected = evidence(clocks.skew(&of, skew).unwrap());
-        while ahead() > -900 * second {
+        let files = ClockFiles::open(folder.path()).unwrap();
+        // The use of the wrong clock is counted in the background.
+        while ahead() > -900 * second || files.used().unwrap().offsets.wall == 0 {
             assert!(begin.elapsed() < Duration::from_mins(1), "the clock is right");
         }
-        thread::sleep(4 * TURN); // until the use is counted
         let healed = evidence(clocks.set_right(&of).unwrap());
         let met = Met { ops: 1, lasted: begin.elapsed(), ..Met::default() };
         let effect = effect_of(&Fault::Clock { nodes: [NodeId(1)].into(), skew }, &injected, &healed, met);

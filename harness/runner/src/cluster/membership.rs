@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Instant;
 
-use nemesis::{Joining, NodeId, ProcessStart, Span};
+use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal, Span};
 
 use crate::cluster::Cluster;
 
@@ -18,6 +18,28 @@ pub(crate) trait Membership: Send + Sync {
     /// Makes all nodes write to their disks, without an effect on clients. Only for systems that may not do so for
     /// minutes: a fault of their disks would have no effect.
     fn use_disks(&self, _cluster: &Cluster) {}
+}
+
+impl Cluster {
+    /// As [`Target::remove`](nemesis::Target::remove): the steps that all protocols share, around those of `members`.
+    pub(crate) fn remove_member(
+        &mut self,
+        members: &dyn Membership,
+        node: NodeId,
+    ) -> io::Result<(Removal, Vec<ProcessExit>)> {
+        let began = Instant::now();
+        let leader = self.wait_for(self.probes().current_leader()).map(|seen| seen.leader);
+        let removed = match self.slots.empty.first() {
+            Some(other) => Removed::none(&format!("{other} has no member at the moment")),
+            None => members.remove(self, node, leader)?,
+        };
+        let took = since(began);
+        let (member, refused, exits) = match removed {
+            Removed::Yes { member } => (member, None, self.clear_slot(node)?),
+            Removed::No { member, why } => (member, Some(why), Vec::new()),
+        };
+        Ok((Removal { member, led: leader == Some(node), took, refused }, exits))
+    }
 }
 
 /// Whether a member was removed. Its name may be unknown, and then it is empty.

@@ -34,7 +34,6 @@ use tokio::runtime::Handle;
 use crate::cluster::clocks::{Clocks, Folders};
 use crate::cluster::disks::Disks;
 use crate::cluster::faketime::Faketime;
-use crate::cluster::membership::Membership;
 use crate::cluster::network::Network;
 use crate::cluster::node_slots::NodeSlots;
 use crate::probe::Probes;
@@ -53,9 +52,7 @@ const LAST_LINES: usize = 12;
 
 /// The nodes of a run.
 pub struct Cluster {
-    system: Arc<dyn System>,
-    /// Replaces members, if the system can do that.
-    pub(crate) membership: Option<&'static dyn Membership>,
+    pub(crate) system: Arc<dyn System>,
     pub(crate) runtime: Handle,
     members: BTreeMap<NodeId, Member>,
     network: Box<dyn Network>,

@@ -19,7 +19,6 @@ use super::{Cluster, Member, POLL, excerpt, faketime, network};
 use crate::cluster::clocks::Clocks;
 use crate::cluster::disks::Disks;
 use crate::cluster::faketime::Faketime;
-use crate::cluster::membership::Membership;
 use crate::cluster::node_slots::NodeSlots;
 use crate::error::Error;
 use crate::folder::Folder;
@@ -38,13 +37,8 @@ enum Stage {
 }
 
 impl Cluster {
-    /// Starts all nodes, and returns when each of them serves clients. Members are replaced in this way.
-    pub(crate) async fn start_with(
-        membership: Option<&'static dyn Membership>,
-        system: Arc<dyn System>,
-        plan: &Plan,
-        folder: &Folder,
-    ) -> Result<Cluster, Error> {
+    /// Starts all nodes, and returns when each of them serves clients.
+    pub async fn start(system: Arc<dyn System>, plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
         let (network, map) = network::open(&*system, plan, folder).await?;
         let preloads = plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir();
         let member = |node: NodeId| {
@@ -65,7 +59,6 @@ impl Cluster {
         let runtime = Handle::current();
         let mut cluster = Cluster {
             system,
-            membership,
             runtime,
             network,
             cut_from_clients: [].into(),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::time::Instant;
+use std::sync::Arc;
 
 use nemesis::{
     ClockReading, ConnectionCounts, DiskCounts, Joining, Link, LinkConditions, LinkCounts, NodeId, Nodes,
@@ -11,7 +11,6 @@ use nemesis::{
 use nemesis_net::Process;
 use nemesis_net::process::{Ending, describe};
 
-use super::membership::{Removed, since};
 use super::{Cluster, RESTART, STOP};
 
 /// These calls block, so they must not come from a thread of the async runtime.
@@ -102,23 +101,11 @@ impl Target for Cluster {
     }
 
     fn remove(&mut self, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
-        let membership = self.membership.ok_or(io::ErrorKind::Unsupported)?;
-        let began = Instant::now();
-        let leader = self.wait_for(self.probes().current_leader()).map(|seen| seen.leader);
-        let removed = match self.slots.empty.first() {
-            Some(other) => Removed::none(&format!("{other} has no member at the moment")),
-            None => membership.remove(self, node, leader)?,
-        };
-        let took = since(began);
-        let (member, refused, exits) = match removed {
-            Removed::Yes { member } => (member, None, self.clear_slot(node)?),
-            Removed::No { member, why } => (member, Some(why), Vec::new()),
-        };
-        Ok((Removal { member, led: leader == Some(node), took, refused }, exits))
+        Arc::clone(&self.system).protocol().remove(self, node)
     }
 
     fn join(&mut self, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
-        self.membership.ok_or(io::ErrorKind::Unsupported)?.join(self, node)
+        Arc::clone(&self.system).protocol().join(self, node)
     }
 
     fn pause(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>> {

@@ -23,12 +23,13 @@ mod watch;
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use nemesis::NodeId;
+use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, ConnectError, Status};
@@ -36,6 +37,8 @@ use wire::etcdserverpb::{CompactionRequest, LeaseGrantRequest, LeaseRevokeReques
 use workload::PATIENCE;
 use workload::store::{Answer, InvalidResponse, Reply, Request, Revision, Watch};
 
+use crate::cluster::Cluster;
+use crate::cluster::membership::Membership as _;
 use crate::grpc::{COMPACT, LEASE_GRANT, LEASE_REVOKE, PUT, RANGE, TXN};
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
@@ -92,6 +95,14 @@ impl Protocol for Etcd {
         addresses: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Option<String>> {
         stores::disagreement(addresses).boxed()
+    }
+
+    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
+        cluster.remove_member(&membership::Members, node)
+    }
+
+    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
+        membership::Members.join(cluster, node)
     }
 }
 

@@ -19,6 +19,7 @@ use workload::{Askable, Banks, Registers};
 
 use super::*;
 use crate::execution::ops;
+use crate::testing::{let_ops_time_out, stop_clock};
 
 const OPS: [Op; 3] = [Op::Read, Op::Write(1), Op::Cas { from: 1, to: 2 }];
 
@@ -83,6 +84,7 @@ async fn only_errors_of_the_table_mean_fail() {
 
 #[tokio::test]
 async fn refused_connection_means_fail() {
+    let _clock = stop_clock();
     let port = Port::reserve().unwrap();
     for op in OPS {
         let outcome = ask(port.address(), op).await;
@@ -93,6 +95,7 @@ async fn refused_connection_means_fail() {
 
 #[tokio::test]
 async fn lost_connection_means_info_for_writes() {
+    let _clock = stop_clock();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -111,10 +114,17 @@ async fn lost_connection_means_info_for_writes() {
 
 #[tokio::test]
 async fn timeout_means_info_for_writes_and_fail_for_reads() {
+    let _clock = stop_clock();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap();
-    let outcomes = futures_util::future::join_all(OPS.map(|op| ask(address, op))).await;
-    for (op, outcome) in OPS.into_iter().zip(outcomes) {
+    for op in OPS {
+        let stay_silent = async {
+            let (stream, _) = silent.accept().await.unwrap();
+            stream.readable().await.unwrap();
+            let_ops_time_out().await;
+            stream
+        };
+        let (outcome, _stream) = tokio::join!(ask(address, op), stay_silent);
         let expected = "no answer within 1s".to_owned();
         let expected = if changes(op) { Outcome::Info(expected) } else { Outcome::Fail(expected) };
         assert_eq!(outcome, expected);
@@ -145,11 +155,16 @@ impl Node {
     }
 }
 
+async fn never_answer<T>() -> T {
+    let_ops_time_out().await;
+    std::future::pending().await
+}
+
 #[tonic::async_trait]
 impl Kv for Node {
     async fn range(&self, _: Incoming<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         if !self.looks {
-            std::future::pending::<()>().await;
+            never_answer::<()>().await;
         }
         Ok(Response::new(RangeResponse::default()))
     }
@@ -163,7 +178,7 @@ impl Kv for Node {
         match says.expect("there is only one transaction") {
             Said::This(response) => Ok(Response::new(response)),
             Said::That(status) => Err(status),
-            Said::Nothing => std::future::pending().await,
+            Said::Nothing => never_answer().await,
         }
     }
 
@@ -187,14 +202,17 @@ async fn transfer(looks: bool, says: Said) -> Result<Outcome<bank::Ret>, ClientE
 
 #[tokio::test]
 async fn timeout_of_the_second_call_means_info() {
+    let _clock = stop_clock();
     let silence = || "no answer within 1s".to_owned();
-    let (look, change) = tokio::join!(transfer(false, Said::Nothing), transfer(true, Said::Nothing));
+    let look = transfer(false, Said::Nothing).await;
+    let change = transfer(true, Said::Nothing).await;
     assert_eq!(look.unwrap(), Outcome::Fail(silence()), "the first call only reads");
     assert_eq!(change.unwrap(), Outcome::Info(silence()), "the second call may have taken effect");
 }
 
 #[tokio::test]
 async fn response_to_the_second_call_decides_the_outcome() {
+    let _clock = stop_clock();
     let succeeded = |succeeded| Said::This(TxnResponse { succeeded, ..TxnResponse::default() });
     let outcome = transfer(true, succeeded(true)).await.unwrap();
     assert_eq!(outcome, Outcome::Ok(bank::Ret::Moved(true)));
@@ -210,6 +228,7 @@ async fn response_to_the_second_call_decides_the_outcome() {
 
 #[tokio::test]
 async fn response_without_a_revision_is_invalid() {
+    let _clock = stop_clock();
     let address = Node::start(true, Said::Nothing).await;
     let error = invoke(&workload::UniqueIds, address, &checker::unique_ids::Generate).await.unwrap_err();
     assert_eq!(

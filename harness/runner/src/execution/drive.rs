@@ -5,6 +5,7 @@
 //! connection, so that it cannot receive an answer to the old op.
 
 use std::collections::BTreeMap;
+use std::ops::DerefMut;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
@@ -54,9 +55,12 @@ struct Ended {
 /// Creates a client of a node.
 type Connect<'a> = Box<dyn Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a>;
 
+/// The ops of a workload, borrowed or owned.
+type HeldOps<'a> = Box<dyn DerefMut<Target = dyn Ops + 'a> + Send + 'a>;
+
 /// The clients of a run.
 pub struct Drive<'a> {
-    ops: &'a mut dyn Ops,
+    ops: HeldOps<'a>,
     connect: Connect<'a>,
     recorder: &'a Recorder,
     nodes: BTreeMap<NodeId, Endpoints>,
@@ -69,8 +73,18 @@ pub struct Drive<'a> {
 
 impl<'a> Drive<'a> {
     /// Clients of these nodes, which carry out these ops.
-    pub(crate) fn new(
+    pub(crate) fn of(
         ops: &'a mut dyn Ops,
+        connect: impl Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a,
+        recorder: &'a Recorder,
+        nodes: BTreeMap<NodeId, Endpoints>,
+    ) -> Drive<'a> {
+        Drive::holding(Box::new(ops), connect, recorder, nodes)
+    }
+
+    /// The same, for ops that it may own.
+    pub(crate) fn holding(
+        mut ops: HeldOps<'a>,
         connect: impl Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a,
         recorder: &'a Recorder,
         nodes: BTreeMap<NodeId, Endpoints>,
@@ -250,13 +264,16 @@ mod tests {
         fn conclude(&mut self) {}
     }
 
-    /// The recorder of a new history, and the ops of `Same` for so many client slots.
-    fn ops(op: Op, times: usize, slots: usize) -> (Arc<Recorder>, OpsOf<Registers>, Seen) {
-        let recorder = Arc::new(Recorder::new(tempfile::tempfile().unwrap()));
+    fn recorder() -> Arc<Recorder> {
+        Arc::new(Recorder::without_copy(tempfile::tempfile().unwrap()))
+    }
+
+    /// The ops of `Same` for so many client slots.
+    fn ops(recorder: &Recorder, op: Op, times: usize, slots: usize) -> (OpsOf<'_, Registers>, Seen) {
         let seen = Seen::default();
         let same = Box::new(Same { op, times, seen: Arc::clone(&seen) });
-        let ops = OpsOf::new(Registers::register(), &recorder, 3, slots, same);
-        (recorder, ops, seen)
+        let ops = OpsOf::new(Registers::register(), recorder, nemesis::cluster(3), slots, same);
+        (ops, seen)
     }
 
     fn nodes() -> BTreeMap<NodeId, Endpoints> {
@@ -266,10 +283,10 @@ mod tests {
 
     /// Four client slots on three nodes carry out the same op `times` times.
     async fn asked(op: Op, times: usize) -> (History<Op, Ret>, Vec<Observation<Op, Ret>>) {
-        let (recorder, mut ops, seen) = ops(op, times, 4);
+        let recorder = recorder();
+        let (mut ops, seen) = ops(&recorder, op, times, 4);
         let far = Instant::now() + Duration::from_mins(1);
-        let end =
-            Drive::new(&mut ops, scripted, &recorder, nodes()).run(far, &CancellationToken::new()).await;
+        let end = Drive::of(&mut ops, scripted, &recorder, nodes()).run(far, &CancellationToken::new()).await;
         assert_eq!(end.unwrap(), End::Done);
         let seen = seen.lock().unwrap().clone();
         assert_eq!(recorder.violations().len(), if op == RIDDLE { times } else { 0 });
@@ -286,10 +303,14 @@ mod tests {
     #[tokio::test]
     async fn retired_process_is_replaced_by_the_next_number_of_its_slot() {
         let (history, _) = asked(Op::Write(1), 12).await;
-        assert_eq!(processes(&history.attempts), (0..12).collect::<Vec<u64>>());
+        // Which slot gets how many ops depends on when its backoff ends.
+        let processes = processes(&history.attempts);
+        assert_eq!((processes.len(), &processes[..4]), (12, &[0, 1, 2, 3][..]));
         let invoked =
             |process| history.attempts.iter().find(|attempt| attempt.process == Process(process)).unwrap();
-        assert!((4..12).all(|next| invoked(next).invoked > invoked(next - 4).completed.unwrap()));
+        assert!(
+            processes[4..].iter().all(|&next| invoked(next).invoked > invoked(next - 4).completed.unwrap())
+        );
     }
 
     #[tokio::test]
@@ -327,8 +348,9 @@ mod tests {
 
     #[tokio::test]
     async fn phase_ends_at_its_deadline_or_when_cancelled() {
-        let (recorder, mut ops, _) = ops(Op::Read, usize::MAX, 2);
-        let mut drive = Drive::new(&mut ops, scripted, &recorder, nodes());
+        let recorder = recorder();
+        let (mut ops, _) = ops(&recorder, Op::Read, usize::MAX, 2);
+        let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
         let soon = Instant::now() + Duration::from_millis(20);
         let end = drive.run(soon, &CancellationToken::new()).await.unwrap();
         assert_eq!(end, End::OutOfTime);
@@ -342,8 +364,9 @@ mod tests {
 
     #[tokio::test]
     async fn late_fault_meets_clients() {
-        let (recorder, mut ops, _) = ops(Op::Read, usize::MAX, 1);
-        let mut drive = Drive::new(&mut ops, scripted, &recorder, nodes());
+        let recorder = recorder();
+        let (mut ops, _) = ops(&recorder, Op::Read, usize::MAX, 1);
+        let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
         let cancel = CancellationToken::new();
         let end = drive.run_past(Instant::now(), &cancel).await.unwrap();
         assert_eq!((end, recorder.counts().ok), (End::OutOfTime, 0), "there is no fault, and no time");
@@ -352,13 +375,18 @@ mod tests {
         recorder.injects(true);
         let shared = Arc::clone(&recorder);
         let fault = std::thread::spawn(move || {
-            std::thread::sleep(MEET_FAULT + Duration::from_millis(50));
-            let before = shared.counts().ok;
+            std::thread::sleep(MEET_FAULT);
+            // Between two answers, the clients see that the fault is still being injected.
+            let (late, before) = (Instant::now(), shared.counts().ok);
+            while shared.counts().ok < before + 3 && shared.is_injecting() {
+                std::thread::yield_now();
+            }
             shared.injects(false);
-            before
+            late
         });
         assert_eq!(drive.run_past(Instant::now(), &cancel).await.unwrap(), End::OutOfTime);
-        let before = fault.join().unwrap();
-        assert!(0 < before && before < recorder.counts().ok, "clients were active before and after it");
+        let ended = Instant::now();
+        recorder.injects(false);
+        assert!(ended >= fault.join().unwrap() + MEET_FAULT, "clients were active during and after it");
     }
 }

@@ -127,7 +127,7 @@ impl Run {
             started = Cluster::start(Arc::clone(&self.system), &self.plan, &self.folder) => Some(started?),
             () = self.cancel.cancelled() => None,
         };
-        let recorder = Arc::new(Recorder::new(self.folder.create_file("history.jsonl")?));
+        let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
         let mut ops = ops_of(&self.plan, &recorder);
         if let Some(cluster) = cluster {
             self.carry_out_on(cluster, &mut *ops, &recorder, &mut record).await?;
@@ -237,7 +237,7 @@ impl Run {
         let protocol = system.protocol();
         let reads = self.plan.reads;
         let connect = |node, endpoints: &Endpoints| protocol.client(node, endpoints, reads);
-        let mut drive = Drive::new(ops, connect, recorder, nodes);
+        let mut drive = Drive::of(ops, connect, recorder, nodes);
         let deadline = recorder.instant(limit);
         let mut failed = None;
         let mut driven = Ok(End::Done);

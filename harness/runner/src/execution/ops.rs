@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use checker::draw::html::{self, RunSummary};
 use checker::{Budget, Verdict, proof};
 use history::{Answered, Asked, Key, Kind, Line, Observation, Operation as _, Outcome, Pairing, Process};
-use nemesis::NodeId;
+use nemesis::{NodeId, Nodes};
 use workload::redis::{Command, Dialect, Reply as RedisReply};
 use workload::sql::Terms;
 use workload::store::{self, InvalidResponse, Reply, Request};
@@ -87,19 +87,19 @@ pub(crate) struct Checked {
 }
 
 /// The ops of this plan's workload.
-pub(crate) fn ops_of(plan: &Plan, recorder: &Arc<Recorder>) -> Box<dyn Ops> {
+pub(crate) fn ops_of<'a>(plan: &Plan, recorder: &'a Recorder) -> Box<dyn Ops + 'a> {
     plan.workload.visit(Start { plan, recorder })
 }
 
-struct Start<'a> {
-    plan: &'a Plan,
-    recorder: &'a Arc<Recorder>,
+struct Start<'p, 'a> {
+    plan: &'p Plan,
+    recorder: &'a Recorder,
 }
 
-impl Visitor for Start<'_> {
-    type Out = Box<dyn Ops>;
+impl<'a> Visitor for Start<'_, 'a> {
+    type Out = Box<dyn Ops + 'a>;
 
-    fn visit<W: Askable>(self, workload: W) -> Box<dyn Ops> {
+    fn visit<W: Askable>(self, workload: W) -> Box<dyn Ops + 'a> {
         let Plan { rate, seed, nodes, .. } = *self.plan;
         let pauses = self.plan.faults().as_slice().contains(&nemesis::Kind::Pause);
         let workload = if pauses { workload.with_pauses() } else { workload };
@@ -111,6 +111,7 @@ impl Visitor for Start<'_> {
             None => workload,
         };
         let generator = Box::new(workload::stagger(rate, seed, workload.generator(seed)));
+        let nodes = nemesis::cluster(nodes);
         let mut ops = OpsOf::new(workload, self.recorder, nodes, self.plan.concurrency(), generator);
         ops.sql = self.plan.workload.table(self.plan.fencing).map(|table| Terms {
             table,
@@ -122,29 +123,29 @@ impl Visitor for Start<'_> {
 }
 
 /// The ops of this workload.
-pub(crate) struct OpsOf<W: Askable> {
+pub(crate) struct OpsOf<'a, W: Askable> {
     workload: Arc<W>,
-    recorder: Arc<Recorder>,
-    clients: ClientSlots<Box<dyn Generator<Op = W::Op, Ret = W::Ret>>>,
+    recorder: &'a Recorder,
+    clients: ClientSlots<Box<dyn Generator<Op = W::Op, Ret = W::Ret> + 'a>>,
     pub(super) history: Pairing<W::Op, W::Ret>,
     /// Checkers that get every line at once. Without its type, since a queue is much code.
     online: Vec<SyncSender<Box<dyn Any + Send>>>,
     sql: Option<Terms>,
 }
 
-impl<W: Askable> OpsOf<W> {
+impl<'a, W: Askable> OpsOf<'a, W> {
     /// The ops of this generator, for so many clients at a time.
     pub(crate) fn new(
         workload: W,
-        recorder: &Arc<Recorder>,
-        nodes: u16,
+        recorder: &'a Recorder,
+        nodes: Nodes,
         concurrency: usize,
-        generator: Box<dyn Generator<Op = W::Op, Ret = W::Ret>>,
-    ) -> OpsOf<W> {
-        let nodes = (1..=nodes).map(history::NodeId).collect();
+        generator: Box<dyn Generator<Op = W::Op, Ret = W::Ret> + 'a>,
+    ) -> OpsOf<'a, W> {
+        let nodes = nodes.into_iter().map(|node| history::NodeId(node.0)).collect();
         OpsOf {
             workload: Arc::new(workload),
-            recorder: Arc::clone(recorder),
+            recorder,
             clients: ClientSlots::new(concurrency, nodes, generator),
             history: Pairing::default(),
             online: Vec::new(),
@@ -172,7 +173,7 @@ impl<W: Askable> OpsOf<W> {
     }
 }
 
-impl<W: Askable> Ops for OpsOf<W> {
+impl<W: Askable> Ops for OpsOf<'_, W> {
     fn next(&mut self) -> Result<Turn<Box<dyn AnyOp>>, Error> {
         Ok(match self.clients.next(self.recorder.time().0) {
             Turn::Ask { process, node, key, op } => {
@@ -198,7 +199,7 @@ impl<W: Askable> Ops for OpsOf<W> {
         let Open { op, outcome, since, is_conflict, .. } =
             *op.downcast::<Open<W>>().expect("an op returns to its workload");
         let outcome = if let Some(what) = &invalid {
-            Outcome::Info(format!("invalid response: {what}"))
+            invalid_outcome(what)
         } else {
             let outcome = outcome.expect("a client records an outcome or returns an error");
             self.workload.taken(&op, outcome, since.elapsed()).map_err(Error::Client)?
@@ -290,6 +291,11 @@ impl<W: Askable> Ops for OpsOf<W> {
             move |title: &str, verdict: &_, run: &_| html::run_page(title, &untyped(&history), verdict, run);
         Checked { checks, is_excused, took, found_online, unproven, page: Box::new(page) }
     }
+}
+
+/// What the history has in place of an invalid response.
+pub(crate) fn invalid_outcome<Ret>(response: &InvalidResponse) -> Outcome<Ret> {
+    Outcome::Info(format!("invalid response: {response}"))
 }
 
 /// An op without an outcome so far.
@@ -420,10 +426,10 @@ mod tests {
         // Line 3 is wrong, and line 7, whose key comes first.
         let all = [wrote("b"), read("b", None), wrote("a"), read("a", None)];
         let check = |may_lose_from| {
-            let recorder = Arc::new(Recorder::new(tempfile::tempfile().unwrap()));
+            let recorder = Recorder::without_copy(tempfile::tempfile().unwrap());
             let registers = Registers::register();
             let generator = registers.generator(1);
-            let mut ops = OpsOf::new(registers, &recorder, 1, 1, generator);
+            let mut ops = OpsOf::new(registers, &recorder, nemesis::cluster(1), 1, generator);
             for ((key, op, ret), index) in all.into_iter().zip(0..) {
                 for (kind, index) in [(Kind::Invoke(op), 2 * index), (Kind::Ok(ret), 2 * index + 1)] {
                     let key = Some(Key::new(key));

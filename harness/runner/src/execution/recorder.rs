@@ -13,7 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use history::{Answered, Asked, Key, Kind, NemesisOp, Observation, Outcome, Plain, Process, Writer};
+use history::{
+    Answered, Asked, Key, Kind, Line, NemesisOp, Observation, Outcome, Pairing, Plain, Process, Writer,
+};
 use nemesis::{NodeId, Nodes, Time};
 use serde::Serialize;
 use serde_json::Value;
@@ -104,6 +106,8 @@ struct Inner {
     writer: Writer<File, Plain>,
     /// The lines of the nemesis that [`Recorder::take_nemesis`] has not returned yet.
     nemesis: Vec<NemesisOp>,
+    /// A copy of all lines, if the caller may ask for the history.
+    copy: Option<Pairing<Plain, Answered>>,
     tally: Tally,
     open: BTreeMap<Process, Open>,
     /// How many ops ended as `info`, by node.
@@ -125,11 +129,19 @@ struct Open {
 pub type PlainLine = Observation<Plain, Answered>;
 
 impl Recorder {
-    /// Starts a history. Its time starts now.
+    /// Starts a history, in this file and in memory. Its time starts now.
     pub fn new(file: File) -> Recorder {
+        let recorder = Recorder::without_copy(file);
+        recorder.lock().copy = Some(Pairing::default());
+        recorder
+    }
+
+    /// The same, but only in the file: a run keeps its history with the types of its workload.
+    pub(crate) fn without_copy(file: File) -> Recorder {
         let inner = Inner {
             writer: Writer::new(file),
             nemesis: Vec::new(),
+            copy: None,
             tally: Tally::default(),
             open: BTreeMap::new(),
             lost: BTreeMap::new(),
@@ -172,6 +184,7 @@ impl Recorder {
         let seen = inner.writer.invoke(time, process, Some(history::NodeId(node.0)), key, Plain(asked))?;
         inner.open.insert(process, Open { began: time, index: seen.index, f, node });
         inner.tally.invoked += 1;
+        inner.keep(|| Line::Client(seen.clone()));
         Ok(seen)
     }
 
@@ -186,6 +199,7 @@ impl Recorder {
         let seen = inner.writer.complete(self.time().0, process, outcome)?;
         let open = inner.open.remove(&process).expect("the writer refuses an outcome without an open op");
         inner.count(&open, &seen);
+        inner.keep(|| Line::Client(seen.clone()));
         if let Some(what) = invalid.filter(|_| inner.violations.len() < MOST_VIOLATIONS) {
             let (Open { index, f, node, .. }, key, process) = (open, seen.key.clone(), seen.process);
             let of_key = key.as_ref().map_or_else(String::new, |key| format!(" of {key}"));
@@ -207,6 +221,7 @@ impl Recorder {
         let mut inner = self.lock();
         let time = self.time();
         let line = inner.writer.nemesis(time.0, f, value, None)?;
+        inner.keep(|| Line::Nemesis(line.clone()));
         inner.nemesis.push(line);
         Ok(time)
     }
@@ -219,6 +234,11 @@ impl Recorder {
     /// The lines of the nemesis since the last call.
     pub(crate) fn take_nemesis(&self) -> Vec<NemesisOp> {
         mem::take(&mut self.lock().nemesis)
+    }
+
+    /// Takes the copy of the lines so far.
+    pub(crate) fn take_copy(&self) -> Pairing<Plain, Answered> {
+        self.lock().copy.take().unwrap_or_default()
     }
 
     /// A fault becomes active.
@@ -260,6 +280,12 @@ impl Recorder {
 }
 
 impl Inner {
+    fn keep(&mut self, line: impl FnOnce() -> Line<Plain, Answered>) {
+        if let Some(copy) = &mut self.copy {
+            copy.push(line());
+        }
+    }
+
     fn count(&mut self, open: &Open, seen: &PlainLine) {
         let of_f = self.tally.by_f.entry(open.f.clone()).or_default();
         for counts in [&mut self.tally.counts, of_f] {

@@ -10,6 +10,7 @@ mod stored;
 mod system;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use checker::projection;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use history::{Key, Operation};
-use nemesis::NodeId;
+use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
 use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::metadata::MetadataValue;
@@ -37,6 +38,9 @@ use wire::event_store::client::{
 use workload::PATIENCE;
 use workload::store::InvalidResponse;
 
+use crate::cluster::Cluster;
+use crate::cluster::membership::Membership as _;
+use crate::etcd::membership::Members;
 use crate::etcd::{channel, root, was_sent};
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
@@ -95,6 +99,14 @@ impl Protocol for Kurrent {
         addresses: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Option<String>> {
         if self.has_audit { stored::disagreement(addresses).boxed() } else { ready(None).boxed() }
+    }
+
+    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
+        cluster.remove_member(&Members, node)
+    }
+
+    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
+        Members.join(cluster, node)
     }
 }
 

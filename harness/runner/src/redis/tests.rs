@@ -8,6 +8,7 @@ use workload::Registers;
 
 use super::*;
 use crate::execution::ops;
+use crate::testing::{let_ops_time_out, stop_clock};
 
 const WRITE: Op = Op::Write(1);
 
@@ -21,6 +22,9 @@ async fn server(answers: Vec<&'static str>) -> SocketAddr {
             tokio::spawn(async move {
                 let mut command = [0; 256];
                 let _ = stream.read(&mut command).await;
+                if answer.is_empty() {
+                    let_ops_time_out().await;
+                }
                 let _ = stream.write_all(answer.as_bytes()).await;
                 let _ = stream.read(&mut command).await;
             });
@@ -35,6 +39,7 @@ async fn ask(client: &mut dyn protocol::Client, op: Op) -> Result<Outcome<Ret>, 
 
 #[tokio::test]
 async fn only_errors_of_the_table_mean_fail() {
+    let _clock = stop_clock();
     for (error, definite) in [
         ("LOADING Redis is loading the dataset in memory", true),
         ("READONLY You can't write against a read only replica.", true),
@@ -62,6 +67,7 @@ async fn only_errors_of_the_table_mean_fail() {
 
 #[tokio::test]
 async fn late_answer_is_not_used_for_the_next_command() {
+    let _clock = stop_clock();
     let address = server(vec!["", "$1\r\n7\r\n"]).await;
     let mut client = Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(address), Reads::Local);
     assert_eq!(ask(&mut *client, Op::Read).await.unwrap(), Outcome::Fail("no answer within 1s".to_owned()));
@@ -70,6 +76,7 @@ async fn late_answer_is_not_used_for_the_next_command() {
 
 #[tokio::test]
 async fn refused_connection_means_fail_and_wrong_data_is_invalid() {
+    let _clock = stop_clock();
     let port = nemesis_net::Port::reserve().unwrap();
     let refused = ask(
         &mut *Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(port.address()), Reads::Local),

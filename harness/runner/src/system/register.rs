@@ -8,7 +8,6 @@ use nemesis::ids;
 use workload::Isolation;
 
 use crate::cluster::Cluster;
-use crate::cluster::membership::Membership;
 use crate::error::Error;
 use crate::folder::Folder;
 use crate::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
@@ -52,24 +51,6 @@ pub(crate) async fn start(plan: &Plan) -> Result<Cluster, Error> {
     let system = plan.check()?;
     let folder = Folder::create(plan, &*system, SystemTime::now())?;
     Cluster::start(system, plan, &folder).await
-}
-
-impl Cluster {
-    /// Starts all nodes, and returns when each of them serves clients.
-    pub async fn start(system: Arc<dyn System>, plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
-        Cluster::start_with(membership_of(&*system), system, plan, folder).await
-    }
-}
-
-/// How members of this system are replaced, if they can be.
-fn membership_of(system: &dyn System) -> Option<&'static dyn Membership> {
-    match system.name() {
-        // It can have any name.
-        _ if system.is_user_defined() => None,
-        "raft" | "event-store" | "etcd" => Some(&etcd::membership::Members),
-        "cache" => Some(&redis::cache::membership::Members),
-        _ => None,
-    }
 }
 
 /// The most random faults of a run. More would fill the memory, and are surely a typing error.

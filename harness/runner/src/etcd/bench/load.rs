@@ -254,7 +254,7 @@ mod tests {
         assert_eq!((done.errors, done.first_error.as_deref()), (3, Some("0 1")));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn silent_server_does_not_block_the_turn() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let load = Load {

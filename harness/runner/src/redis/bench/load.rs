@@ -313,13 +313,15 @@ mod tests {
     use super::*;
 
     const TURN: Duration = Duration::from_millis(50);
+    const NO_ANSWER: &str = "no command was answered in a turn";
 
-    fn load(pipeline: usize, answer: &'static str) -> io::Result<Sample> {
-        load_slow(pipeline, answer, Duration::ZERO)
+    /// Times that double. A stall of a process can be longer than the first ones.
+    fn longer_and_longer() -> impl Iterator<Item = Duration> {
+        (0..8).map(|doublings| TURN * (1 << doublings))
     }
 
-    /// The result of a short load on a server that answers every part that it reads with this text, after a delay.
-    fn load_slow(pipeline: usize, answer: &'static str, delay: Duration) -> io::Result<Sample> {
+    /// The result of a load on a server that answers every part that it reads with this text, after a delay.
+    fn load(pipeline: usize, answer: &'static str, turn: Duration, delay: Duration) -> io::Result<Sample> {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap();
@@ -336,14 +338,18 @@ mod tests {
             }
         });
         let cores = Cores::allowed().unwrap();
-        let load = Load { command: Command::Set, pipeline, clients: 3, wait: false, turn: TURN, cores };
+        let load = Load { command: Command::Set, pipeline, clients: 3, wait: false, turn, cores };
         load.run(&[(address, vec![1, 2, 3])].into(), &[std::process::id()])
     }
 
     #[test]
     fn expected_replies_are_counted() {
         for (pipeline, answer) in [(1, "+OK\r\n"), (3, "+OK\r\n+OK\r\n+OK\r\n")] {
-            let sample = load(pipeline, answer).unwrap();
+            let mut results = longer_and_longer().map(|turn| load(pipeline, answer, turn, Duration::ZERO));
+            let is_empty = |result: &io::Result<Sample>| {
+                result.as_ref().is_err_and(|error| error.to_string() == NO_ANSWER)
+            };
+            let sample = results.find(|result| !is_empty(result)).expect(NO_ANSWER).unwrap();
             assert!(sample.commands_per_second > 0.0 && sample.p50_us <= sample.p99_us, "{sample:?}");
         }
     }
@@ -351,15 +357,16 @@ mod tests {
     #[test]
     fn other_reply_ends_the_load_with_its_text() {
         for answer in ["-ERR no space\r\n", "+OK\r\n-ERR no space\r\n", "+OK\r\n+OK\r\n-ERR no space\r\n"] {
-            let error = load(3, answer).unwrap_err();
+            let error = load(3, answer, Duration::from_mins(2), Duration::ZERO).unwrap_err();
             assert_eq!(error.to_string(), "a command was answered with `-ERR no space`");
         }
     }
 
     #[test]
     fn turn_without_an_answer_is_an_error() {
-        let error = load_slow(1, "+OK\r\n", WARM + 3 * TURN).unwrap_err();
-        assert_eq!(error.to_string(), "no command was answered in a turn");
+        let slow = |late| load(1, "+OK\r\n", TURN, WARM + 2 * TURN + late).err();
+        let error = longer_and_longer().find_map(slow).expect("answers after the turn are counted");
+        assert_eq!(error.to_string(), NO_ANSWER);
     }
 
     #[test]

@@ -5,17 +5,20 @@ pub(crate) mod membership;
 mod probe;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use nemesis::{Kind, NodeId};
+use nemesis::{Joining, Kind, NodeId, ProcessExit, ProcessStart, Removal};
 use nemesis_net::Launch;
 use workload::redis::Dialect;
 
 use super::Redis;
+use crate::cluster::Cluster;
+use crate::cluster::membership::Membership as _;
 use crate::error::Error;
 use crate::plan::{Disk, Plan, Reads};
 use crate::protocol::{self, Protocol};
@@ -130,5 +133,17 @@ impl Protocol for Nodes {
         addresses: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Option<String>> {
         copies::disagreement(addresses).boxed()
+    }
+
+    fn use_disks(&self, cluster: &Cluster) {
+        membership::Members.use_disks(cluster);
+    }
+
+    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
+        cluster.remove_member(&membership::Members, node)
+    }
+
+    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
+        membership::Members.join(cluster, node)
     }
 }

@@ -1,0 +1,324 @@
+//! Programs with a system of their own, whose members are replaced. Its processes only sleep; where a protocol
+//! needs answers, a mock listens at the address of `n1`.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::{Duration, SystemTime};
+
+use bytes::BytesMut;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, ready};
+use nemesis::{
+    Joining, Kind, Nemesis, NodeId, ProcessExit, ProcessStart, Removal, Schedule, Span, Target as _, Time,
+};
+use nemesis_net::Launch;
+use tempfile::TempDir;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::Server;
+use tonic::transport::server::TcpIncoming;
+use tonic::{Request, Response, Status};
+use wire::etcdserverpb as pb;
+use wire::etcdserverpb::cluster_server::{self, ClusterServer};
+use workload::redis::{Answer, Reply};
+
+use crate::cluster::Cluster;
+use crate::folder::Folder;
+use crate::play::{Player, Recovery};
+use crate::probe::Leadership;
+use crate::protocol::{Client, NodeStatus, Probe, Protocol};
+use crate::recorder::Recorder;
+use crate::redis::cache::Cache;
+use crate::system::{ClusterMap, Endpoints, System};
+use crate::{Plan, Reads, Silent, etcd, kurrent, redis};
+
+const N1: NodeId = NodeId(1);
+const N2: NodeId = NodeId(2);
+
+struct Sleepers {
+    name: &'static str,
+    protocol: &'static dyn Protocol,
+}
+
+impl System for Sleepers {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn description(&self) -> &'static str {
+        "processes that sleep"
+    }
+
+    fn protocol(&self) -> &dyn Protocol {
+        self.protocol
+    }
+
+    fn faults(&self) -> &[Kind] {
+        &[Kind::Membership, Kind::SlowDisk]
+    }
+
+    fn probe(&self, _: NodeId, _: &Endpoints) -> Arc<dyn Probe> {
+        Arc::new(Serving)
+    }
+
+    fn launch(&self, _: NodeId, _: &ClusterMap, _: &Plan) -> Launch {
+        Launch { program: "sleep".into(), arguments: vec!["3600".into()], ..Launch::default() }
+    }
+
+    fn joining(&self, launch: Launch) -> Launch {
+        launch
+    }
+}
+
+struct Serving;
+
+impl Probe for Serving {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        ready(Some(NodeStatus { member: 1, term: 1, leader: 0, version: String::new() })).boxed()
+    }
+
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        ready(true).boxed()
+    }
+}
+
+/// A cluster of [`Sleepers`].
+struct Running {
+    cluster: Cluster,
+    folder: Folder,
+    runtime: Runtime,
+    _out: TempDir,
+}
+
+fn start(name: &'static str, protocol: &'static dyn Protocol, nodes: u16) -> Running {
+    let (runtime, out) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
+    let plan = Plan { nodes, out: out.path().to_owned(), ..Plan::default() };
+    let system = Arc::new(Sleepers { name, protocol });
+    let folder = Folder::create(&plan, &*system, SystemTime::now()).unwrap();
+    let cluster = runtime.block_on(Cluster::start(system, &plan, &folder)).unwrap();
+    Running { cluster, folder, runtime, _out: out }
+}
+
+impl Running {
+    fn listen_at_n1(&self) -> TcpListener {
+        self.runtime.block_on(TcpListener::bind(self.cluster.addresses()[&N1])).unwrap()
+    }
+
+    fn pid_of_n2(&self) -> Option<u32> {
+        self.cluster.table().find(|started| started.node == N2)?.pid
+    }
+
+    /// Replaces `n2` through this protocol, and returns the names of the old and the new member.
+    fn replace_n2(&mut self, protocol: &dyn Protocol) -> [String; 2] {
+        // As on the blocking thread of the nemesis.
+        let _context = self.runtime.enter();
+        let old_pid = self.pid_of_n2();
+        let (removal, exits) = protocol.remove(&mut self.cluster, N2).unwrap();
+        assert_eq!(removal.refused, None);
+        assert_eq!((Some(exits[0].pid), self.pid_of_n2()), (old_pid, None));
+
+        let (joining, starts) = protocol.join(&mut self.cluster, N2).unwrap();
+        let joining = joining.unwrap();
+        assert!(joining.votes);
+        assert_eq!(Some(starts[0].pid), self.pid_of_n2());
+        [removal.member, joining.member]
+    }
+
+    /// Serves etcd's list of members, in which `n2` is member 7.
+    fn serve_etcd_members(&mut self) {
+        let peer_urls = vec![self.cluster.peer_url(N2).unwrap()];
+        let members = EtcdMembers(Mutex::new(vec![pb::Member { id: 7, peer_urls, ..pb::Member::default() }]));
+        let incoming = TcpIncoming::from(self.listen_at_n1());
+        self.runtime.spawn(Server::builder().serve_with_incoming(ClusterServer::new(members), incoming));
+    }
+}
+
+/// A protocol that keeps all defaults.
+struct Bare;
+
+impl Protocol for Bare {
+    fn client(&self, _: NodeId, _: &Endpoints, _: Reads) -> Box<dyn Client> {
+        unreachable!("no test has clients")
+    }
+
+    fn probe(&self, _: NodeId, _: &Endpoints) -> Arc<dyn Probe> {
+        Arc::new(Serving)
+    }
+}
+
+/// A protocol that notes its calls, and ends the run when a member is removed. That heals all faults.
+#[derive(Default)]
+struct Noting {
+    calls: Mutex<Vec<String>>,
+    stop: CancellationToken,
+}
+
+impl Protocol for Noting {
+    fn client(&self, node: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn Client> {
+        Bare.client(node, endpoints, reads)
+    }
+
+    fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
+        Bare.probe(node, endpoints)
+    }
+
+    fn use_disks(&self, _: &Cluster) {
+        self.calls.lock().unwrap().push("use_disks".to_owned());
+    }
+
+    fn remove(&self, _: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
+        self.calls.lock().unwrap().push(format!("remove {node}"));
+        self.stop.cancel();
+        let removal = Removal { member: "old".to_owned(), led: false, took: Span::millis(1), refused: None };
+        Ok((removal, Vec::new()))
+    }
+
+    fn join(&self, _: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
+        self.calls.lock().unwrap().push(format!("join {node}"));
+        Ok((None, Vec::new()))
+    }
+}
+
+#[test]
+fn nemesis_calls_the_overrides_of_a_protocol() {
+    const FAULTS: &str = r#"
+        [[step]]
+        at = "0ms"
+        lasting = "600s"
+        fault = "slow-disk"
+        nodes = ["n1"]
+        pace = "1ms"
+
+        [[step]]
+        at = "0ms"
+        lasting = "600s"
+        fault = "membership"
+        nodes = ["n2"]
+    "#;
+    // The name of a built-in system does not hide the overrides.
+    for name in ["mine", "cache"] {
+        let protocol: &Noting = Box::leak(Box::default());
+        let running = start(name, protocol, 3);
+        let nodes = nemesis::cluster(3);
+        let limit = Time::default().after(Duration::from_hours(1));
+        let player = Player {
+            nemesis: Nemesis::new(Schedule::parse(FAULTS, &nodes).unwrap(), nodes, 0, limit),
+            cluster: running.cluster,
+            recorder: Arc::new(Recorder::new(tempfile::tempfile().unwrap())),
+            folder: running.folder,
+            leader: watch::channel(Leadership::default()).1,
+            progress: Arc::new(Silent),
+            active_faults: watch::channel(Vec::new()).0,
+            recovery: Recovery::default(),
+        };
+
+        let (_, played) = player.play(running.runtime.handle(), &protocol.stop, &CancellationToken::new());
+
+        assert_eq!(played.unwrap().faults.len(), 2);
+        assert_eq!(*protocol.calls.lock().unwrap(), ["use_disks", "remove n2", "join n2"]);
+    }
+}
+
+#[test]
+fn members_cannot_be_replaced_by_default() {
+    let mut running = start("mine", &Bare, 2);
+    assert_eq!(running.cluster.remove(N2).unwrap_err().kind(), io::ErrorKind::Unsupported);
+    assert_eq!(running.cluster.join(N2).unwrap_err().kind(), io::ErrorKind::Unsupported);
+}
+
+#[test]
+fn etcd_and_kurrent_replace_members_of_any_system() {
+    let protocols: [&dyn Protocol; 2] = [&etcd::Etcd, &kurrent::Kurrent::KURRENT];
+    for protocol in protocols {
+        let mut running = start("mine", protocol, 2);
+        running.serve_etcd_members();
+        assert_eq!(running.replace_n2(protocol), ["7", "8"]);
+    }
+}
+
+#[test]
+fn name_of_a_built_in_system_decides_by_default() {
+    let mut running = start("raft", &Bare, 2);
+    running.serve_etcd_members();
+    assert_eq!(running.replace_n2(&Bare), ["7", "8"]);
+}
+
+#[test]
+fn cache_replaces_members_and_uses_disks() {
+    // First through the protocol of the cache, then by the name of the system.
+    for (name, protocol) in [("mine", Cache.protocol()), ("cache", &Bare)] {
+        let mut running = start(name, protocol, 2);
+        let (sender, commands) = mpsc::channel();
+        let n2 = running.cluster.addresses()[&N2];
+        running.runtime.spawn(serve_cache(running.listen_at_n1(), n2, sender));
+
+        protocol.use_disks(&running.cluster);
+        assert_eq!(commands.recv_timeout(Duration::from_mins(1)).unwrap(), "CACHE MOVES RESUME");
+        assert_eq!(running.replace_n2(protocol), ["n7", "n8"]);
+    }
+}
+
+/// Answers as a node of the cache, and passes on all commands. Member 7 is at `n2` until it is forgotten, then member 8.
+async fn serve_cache(listener: TcpListener, n2: SocketAddr, commands: mpsc::Sender<String>) {
+    let mut member = 7;
+    loop {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let received = redis::resp::receive(&mut stream, &mut BytesMut::new()).await;
+        let Ok(Answer::Reply(Reply::List(words))) = received else { continue };
+        let words = words.iter().map(|word| match word {
+            Reply::Text(text) => String::from_utf8_lossy(text),
+            other => panic!("{other:?} is not a word"),
+        });
+        let command = itertools::join(words, " ");
+        if command.starts_with("CLUSTER FORGET") {
+            member = 8;
+        }
+        commands.send(command).unwrap();
+        let status = format!("node:{member},n2,{n2}\nvoters:{member}");
+        // If the caller has given up, it asks again.
+        let _ = stream.write_all(format!("${}\r\n{status}\r\n", status.len()).as_bytes()).await;
+    }
+}
+
+/// etcd's list of members. A new member gets the id 8.
+struct EtcdMembers(Mutex<Vec<pb::Member>>);
+
+type Answered<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl cluster_server::Cluster for EtcdMembers {
+    async fn member_list(&self, _: Request<pb::MemberListRequest>) -> Answered<pb::MemberListResponse> {
+        let members = self.0.lock().unwrap().clone();
+        Ok(Response::new(pb::MemberListResponse { members, ..Default::default() }))
+    }
+
+    async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answered<pb::MemberAddResponse> {
+        let pb::MemberAddRequest { peer_urls, is_learner } = request.into_inner();
+        self.0.lock().unwrap().push(pb::Member { id: 8, peer_urls, is_learner, ..Default::default() });
+        Ok(Response::new(pb::MemberAddResponse::default()))
+    }
+
+    async fn member_remove(
+        &self,
+        request: Request<pb::MemberRemoveRequest>,
+    ) -> Answered<pb::MemberRemoveResponse> {
+        self.0.lock().unwrap().retain(|member| member.id != request.get_ref().id);
+        Ok(Response::new(pb::MemberRemoveResponse::default()))
+    }
+
+    async fn member_promote(
+        &self,
+        _: Request<pb::MemberPromoteRequest>,
+    ) -> Answered<pb::MemberPromoteResponse> {
+        self.0.lock().unwrap()[0].is_learner = false;
+        Ok(Response::new(pb::MemberPromoteResponse::default()))
+    }
+
+    async fn member_update(&self, _: Request<pb::MemberUpdateRequest>) -> Answered<pb::MemberUpdateResponse> {
+        Err(Status::unimplemented("members keep their address"))
+    }
+}

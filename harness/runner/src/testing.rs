@@ -1,0 +1,31 @@
+//! Control over time, for tests of clients with real sockets and processes.
+//!
+//! An op times out after a second, and a busy machine can stall a server for longer. So a test stops the clock, and lets the
+//! timeout pass where that is its subject.
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use workload::PATIENCE;
+
+/// Only a hang takes this long.
+pub(crate) const DEADLINE: Duration = Duration::from_mins(2);
+
+/// While this exists, no timer of the runtime expires by itself, unless the test hangs.
+pub(crate) struct StoppedClock {
+    _release: mpsc::Sender<()>,
+}
+
+/// Stops the clock of a runtime with one thread.
+pub(crate) fn stop_clock() -> StoppedClock {
+    tokio::time::pause();
+    // A paused clock jumps to the next timer whenever all tasks wait, but not while a blocking task runs.
+    let (release, released) = mpsc::channel();
+    tokio::task::spawn_blocking(move || released.recv_timeout(DEADLINE));
+    StoppedClock { _release: release }
+}
+
+/// Advances a stopped clock beyond the timeout of the ops that have begun.
+pub(crate) async fn let_ops_time_out() {
+    tokio::time::advance(2 * PATIENCE).await;
+}
