@@ -7,6 +7,7 @@ pub mod exit;
 pub mod flags;
 pub mod memory;
 mod output;
+mod released;
 pub mod signals;
 pub mod source;
 pub mod threads;

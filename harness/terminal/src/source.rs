@@ -17,6 +17,8 @@ use serde_json::Value;
 use workload::{Isolation, Name};
 
 use crate::exit::Refusal;
+#[doc(hidden)]
+pub use crate::released::Ops;
 use infer::Inference;
 pub use options::{FormatArg, Model, SemanticsArg, UnitArg};
 

@@ -1,0 +1,44 @@
+//! Adapters that only programs written against an earlier release need (`docs/compatibility.md`).
+
+use crate::source::Model;
+
+/// The ops of a history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ops {
+    /// Ops of this data type.
+    Of(Model),
+    /// Transactions.
+    Txn,
+}
+
+/// Converts the result of [`Source::ops`](crate::source::Source::ops) to what release 2ae0756 returned.
+impl From<Model> for Ops {
+    fn from(model: Model) -> Ops {
+        match model {
+            Model::Transactions => Ops::Txn,
+            other => Ops::Of(other),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use crate::source::{FormatArg, Model, Ops, SemanticsArg, Source};
+
+    /// The ops of a history with this one invocation.
+    fn ops_of(f: &str, value: &str) -> Ops {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("ops.edn");
+        fs::write(&path, format!("{{:process 0, :type :invoke, :f :{f}, :value {value}}}\n")).unwrap();
+        let source = Source::open(&path, FormatArg::Auto, SemanticsArg::Auto).unwrap();
+        source.ops(Model::Auto).unwrap().into()
+    }
+
+    #[test]
+    fn ops_tell_transactions_from_other_data_types() {
+        assert_eq!(ops_of("txn", "[[:append 1 2]]"), Ops::Txn);
+        assert_eq!(ops_of("write", "1"), Ops::Of(Model::CasRegister));
+    }
+}
