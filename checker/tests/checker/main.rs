@@ -6,4 +6,3 @@ mod generated;
 mod known_verdicts;
 mod kv;
 mod limits;
-mod public_paths;

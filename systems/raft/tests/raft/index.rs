@@ -28,10 +28,10 @@ fn names(page: &str) -> BTreeSet<String> {
     names
 }
 
-/// The source of a module: a file or folder below `src` or `tests`.
+/// The source of a module: a file or folder below `src` or `tests/raft`.
 fn source(module: &str) -> String {
     let mut source = String::new();
-    for folder in ["src", "tests"].map(|folder| root().join(folder)) {
+    for folder in ["src", "tests/raft"].map(|folder| root().join(folder)) {
         source += &fs::read_to_string(folder.join(format!("{module}.rs"))).unwrap_or_default();
         for file in fs::read_dir(folder.join(module)).into_iter().flatten() {
             source += &fs::read_to_string(file.unwrap().path()).unwrap();

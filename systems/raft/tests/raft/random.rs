@@ -6,14 +6,13 @@
 //! simulator does.
 #![cfg(feature = "script")]
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::events::{RandomEvents, Weights};
 use proptest::prelude::*;
 use raft::script::Cluster;
 use raft::{Input, Membership, NodeId, Output, Raft, Restored, Timer};
+
+use crate::cluster::events::{RandomEvents, Weights};
 
 /// A run as random numbers, one for each event.
 fn numbers(most: usize) -> impl Strategy<Value = Vec<u64>> {

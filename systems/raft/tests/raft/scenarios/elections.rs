@@ -8,7 +8,7 @@ use raft::{
     Restored, Role, Suffix, Term, Timer, Wall,
 };
 
-use crate::{LATER, core, elect, entries, heartbeat, receive};
+use super::{LATER, core, elect, entries, heartbeat, receive};
 
 const NOW: Now = Now { mono: Mono(10_000_000_000), wall: Wall(0) };
 

@@ -1,6 +1,6 @@
 //! Golden scripts give the recorded output.
 //!
-//! [`raft::script`] describes their syntax. `UPDATE_GOLDENFILES=1 cargo test -p raft --test scripts` records
+//! [`raft::script`] describes their syntax. `UPDATE_GOLDENFILES=1 cargo test -p raft scripts::` records
 //! the output anew. Commit a recording only if you can explain every changed line.
 #![cfg(all(feature = "bugs", feature = "script"))]
 

@@ -15,7 +15,7 @@ use model::{Limits, Verdict, check_model};
 const STATES: u64 = 20_000;
 
 fn recorded() -> Vec<(Bug, Profile, Vec<Step>)> {
-    let text = include_str!("cache_bugs.txt");
+    let text = include_str!("../cache_bugs.txt");
     text.trim_end()
         .split("\n\n")
         .skip(1)

@@ -8,7 +8,7 @@ use raft::{
     Output, Proposal, Raft, Refusal, Request, RequestId, Restored, SessionId, Suffix, Voters, Wanted,
 };
 
-use crate::{LATER, core, elect, entries, heartbeat, receive, restart_with, terms};
+use super::{LATER, core, elect, entries, heartbeat, receive, restart_with, terms};
 
 /// The leader of term 8 in Figure 7, and the possible followers.
 const LEADER: &[u64] = &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6];

@@ -5,16 +5,15 @@
 //! does not count: what must be found is the damage.
 #![cfg(all(feature = "bugs", feature = "script"))]
 
-mod cluster;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-use cluster::events::{RandomEvents, Weights};
 use raft::script::Cluster;
 use raft::{Bug, Bugs};
+
+use crate::cluster::events::{RandomEvents, Weights};
 
 /// Found within [`RUNS`] runs.
 const FOUND_BY_RUNS: [Bug; 25] = [

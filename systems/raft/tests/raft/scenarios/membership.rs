@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use raft::script::Cluster;
 use raft::{Answer, Change, Membership, NodeId, Refusal, Role, Timer, Unchanged};
 
-use crate::{LATER, core, elect, heartbeat};
+use super::{LATER, core, elect, heartbeat};
 
 const ID: [NodeId; 6] = [NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
 

@@ -1,8 +1,6 @@
 //! Each combinator keeps its guarantees, whatever it combines and however ops end.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
-mod support;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
@@ -10,11 +8,12 @@ use history::{Key, Kind, Observation, Process};
 use proptest::prelude::*;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use support::{Run, drive, mostly};
 use workload::{
     FinalReads, Generator, Keys, Next, Now, Share, Spread, Subject, mix, per_key, phases, reserve, stagger,
     until,
 };
+
+use crate::support::{Run, drive, mostly};
 
 const SECOND: u64 = 1_000_000_000;
 

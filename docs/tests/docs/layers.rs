@@ -1,8 +1,10 @@
-//! A crate depends on lower layers only, and pure crates do no I/O.
+//! A crate depends on lower layers only, pure crates do no I/O, and no crate has a second test program.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
+
+use serde_json::{Value, json};
 
 /// The layer of each crate. `architecture.md` shows the same.
 const LAYERS: &[(&str, u8)] = &[
@@ -96,17 +98,21 @@ const NOT_LINKED: &[(&str, &[&str])] = &[(
     ],
 )];
 
-/// The dependencies of each crate of the workspace, without those of its tests.
-fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
+/// What Cargo knows about each crate of the workspace.
+fn packages() -> Vec<Value> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--no-deps", "--locked", "--offline"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    let packages = metadata["packages"].as_array().unwrap();
-    packages
+    let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+    metadata["packages"].as_array().unwrap().clone()
+}
+
+/// The dependencies of each crate of the workspace, without those of its tests.
+fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
+    packages()
         .iter()
         .map(|package| {
             let all = package["dependencies"].as_array().unwrap().iter();
@@ -173,4 +179,22 @@ fn wrong_dependencies_are_found() {
     assert!(is_wrong("runner", "raft"), "a server that is linked");
     assert!(is_wrong("unknown", "raft"), "a crate without a layer");
     assert!(!is_wrong("wal", "raft"), "the same layer, allowed");
+}
+
+/// The names of a crate's programs of integration tests.
+fn test_programs(package: &Value) -> Vec<&str> {
+    let targets = package["targets"].as_array().unwrap().iter();
+    let tests = targets.filter(|target| target["kind"] == json!(["test"]));
+    tests.map(|target| target["name"].as_str().unwrap()).collect()
+}
+
+/// Each program is linked separately, and Cargo runs them one after the other, so their waits do not overlap.
+#[test]
+fn crates_have_at_most_one_test_program() {
+    let packages = packages();
+    for package in &packages {
+        let (name, programs) = (&package["name"], test_programs(package));
+        assert!(programs.len() <= 1, "{name} has {programs:?}: make them modules of one tests/NAME/main.rs");
+    }
+    assert!(packages.iter().any(|package| test_programs(package) == ["docs"]), "this program is not found");
 }

@@ -68,7 +68,7 @@ proptest! {
 
 /// The examples in the documentation of `schedule::file`.
 fn examples() -> Vec<String> {
-    let text = include_str!("../src/schedule/file.rs");
+    let text = include_str!("../../src/schedule/file.rs");
     let lines = text.lines().filter_map(|line| line.strip_prefix("//!")).map(str::trim_start);
     let text = itertools::join(lines, "\n");
     let examples = text.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next());
@@ -97,7 +97,7 @@ fn examples_in_the_module_documentation_are_valid() {
 
 #[test]
 fn example_in_the_manual_is_valid() {
-    let page = include_str!("../../docs/faults.md");
+    let page = include_str!("../../../docs/faults.md");
     let example = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
     let schedule = Schedule::parse(example.unwrap_or_default(), &cluster(3)).unwrap();
     let shown: Vec<String> =

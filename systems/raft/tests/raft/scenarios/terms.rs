@@ -6,7 +6,7 @@ use raft::{
     SessionId, Suffix, Term, Timer,
 };
 
-use crate::{LATER, core, elect, heartbeat, receive};
+use super::{LATER, core, elect, heartbeat, receive};
 
 /// n2 in each role, in term 2, long after the last message of a leader.
 fn in_every_role() -> Vec<(Role, Raft, raft::Now)> {

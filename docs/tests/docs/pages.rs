@@ -11,9 +11,10 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// The manual pages, the README and the list of Raft tests, with their text.
+/// The manual pages, the README, the page for contributors and the list of Raft tests, with their text.
 fn pages() -> Vec<(PathBuf, String)> {
-    let mut pages = vec![root().join("README.md"), root().join("systems/raft/tests/README.md")];
+    let others = ["README.md", ".github/CONTRIBUTING.md", "systems/raft/tests/README.md"];
+    let mut pages = Vec::from(others.map(|page| root().join(page)));
     let folder = fs::read_dir(root().join("docs")).unwrap().map(|file| file.unwrap().path());
     pages.extend(folder.filter(|path| path.extension().is_some_and(|kind| kind == "md")));
     pages.sort();

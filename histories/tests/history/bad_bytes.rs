@@ -11,7 +11,7 @@ use std::path::Path;
 
 use history::{Format, Plain, Reader};
 
-#[path = "../fuzz/properties.rs"]
+#[path = "../../fuzz/properties.rs"]
 mod properties;
 
 use properties::check;
@@ -136,9 +136,11 @@ fn corpora_contain_valid_and_invalid_files() {
 
 #[test]
 fn mutated_files_are_read_or_refused_with_position() {
+    // The seed of the property tests, which is fixed in the gate.
+    let first: u64 = std::env::var("PROPTEST_RNG_SEED").map_or(0, |seed| seed.parse().unwrap());
     for (target, format) in TARGETS {
         let files = corpus(target);
-        for seed in 0..2_000 {
+        for seed in (0..2_000).map(|number| first.wrapping_add(number)) {
             let bytes = mutated(&mut Random(seed), &files);
             let outcome = std::panic::catch_unwind(|| check(format, &bytes));
             assert!(outcome.is_ok(), "{target}, seed {seed}: {}", String::from_utf8_lossy(&bytes));

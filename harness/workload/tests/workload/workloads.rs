@@ -2,8 +2,6 @@
 //! for is invalid.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
-mod support;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,11 +10,12 @@ use std::time::Duration;
 use checker::unique_ids::{Generate, Id};
 use checker::{Budget, async_set, bank, counter, lock, set};
 use history::{History, Key, Kind, Line, MicroOp, Observation, Outcome, Pairing, Seen, Txn, TxnRead};
-use support::{Run, drive, mostly};
 use workload::{
     AsyncSets, Banks, Counters, Generator, ListAppend, Locks, Name, Next, Now, Sets, UniqueIds,
     UnknownWorkload, Workload, stagger, until,
 };
+
+use crate::support::{Run, drive, mostly};
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -1,0 +1,7 @@
+//! Tests of generators, client slots and workloads.
+
+mod combinators;
+mod registers;
+mod slots;
+mod support;
+mod workloads;

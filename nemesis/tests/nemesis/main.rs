@@ -1,0 +1,7 @@
+//! Tests of faults, their effects and their schedules.
+
+mod effects;
+mod faults;
+mod files;
+mod play;
+mod random_schedules;
