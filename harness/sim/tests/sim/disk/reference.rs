@@ -9,7 +9,7 @@ use rand_chacha::ChaCha8Rng;
 use sim::disk::{Lost, SimDisk};
 use wal::Disk;
 
-use crate::clock::settle;
+use super::clock::settle;
 
 /// The versions of a file: at the last sync, and after each change since.
 #[derive(Clone, Debug, PartialEq, Default)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use sim::disk::{Failing, SimDisk};
 use wal::{Disk, Ticket};
 
-use crate::clock::{Clock, put, read, settle};
+use super::clock::{Clock, put, read, settle};
 
 #[test]
 fn full_disk_refuses_writes_until_there_is_room() {

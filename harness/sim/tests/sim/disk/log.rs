@@ -6,7 +6,7 @@ use sim::disk::SimDisk;
 use sim::rot;
 use wal::{Completion, Group, Identity, OpenError, Options, Recovered, Wal};
 
-use crate::clock::{Clock, put};
+use super::clock::{Clock, put};
 
 /// The groups to write: after which entry, in which term, how many entries, and their size.
 type Plan = [(u64, u64, usize, usize)];

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use sim::disk::{Lost, SimDisk};
 use wal::Disk;
 
-use crate::clock::{Clock, put, read, settle};
+use super::clock::{Clock, put, read, settle};
 
 #[test]
 fn kill_keeps_written_data_and_power_cut_may_lose_it() {
