@@ -30,9 +30,13 @@ fn main() -> ExitCode {
     if let Some(code) = private_net::helper(&env::args_os().collect::<Vec<_>>()) {
         return code;
     }
+    // None of these tests is ignored.
+    if env::args().any(|word| word == "--ignored") {
+        return ExitCode::SUCCESS;
+    }
     // As `cargo nextest` asks for the names of tests.
     if env::args().any(|word| word == "--list") {
-        print!("{}", if env::args().any(|word| word == "--ignored") { "" } else { "hosts: test\n" });
+        println!("hosts: test");
         return ExitCode::SUCCESS;
     }
     if let Err(error) = private_net::enter() {

@@ -261,7 +261,12 @@ mod tests {
         assert_eq!(origin(&owners), Origin::Node(NodeId(2)));
         assert_eq!(origin(&no_owners), Origin::Stranger);
         drop(stream);
-        assert_eq!(origin(&owners), Origin::Gone);
+        // A process that another test starts has a copy of the socket until its `exec`.
+        let began = Instant::now();
+        while origin(&owners) != Origin::Gone {
+            assert!(began.elapsed() < Duration::from_mins(2), "the connection still has an origin");
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 
     /// A `/proc` with one connection, inode 4711, and two processes.

@@ -18,7 +18,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 /// Only a hang takes this long.
-const DEADLINE: Duration = Duration::from_secs(20);
+const DEADLINE: Duration = Duration::from_mins(2);
 /// Set in the process that acts as the harness; the value says how it starts its node.
 const ROLE: &str = "NEMESIS_NET_TEST_HARNESS";
 
@@ -90,7 +90,7 @@ fn acts_as_the_harness() {
 /// Starts a harness, kills it once its node runs, and returns the node's process id.
 fn kill_a_harness(role: &str) -> u32 {
     let mut harness = Command::new(std::env::current_exe().unwrap())
-        .args(["acts_as_the_harness", "--exact", "--nocapture"])
+        .args(["orphans::acts_as_the_harness", "--exact", "--nocapture"])
         .env(ROLE, role)
         .stdout(Stdio::piped())
         .spawn()

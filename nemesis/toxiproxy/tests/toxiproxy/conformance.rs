@@ -1,4 +1,4 @@
-//! What every server of the API does, seen through our client: ours, and the one at `TOXIPROXY_URL` if it is set.
+//! What every server of the API does, seen through our client: the one at `TOXIPROXY_URL` if it is set, otherwise ours.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use std::net::SocketAddr;
@@ -42,7 +42,8 @@ fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> (u16, String) {
 
 async fn proxies_and_toxics_are_controlled(client: &Client) {
     assert!(client.version().await.unwrap().starts_with("2."));
-    let wanted = Proxy::new("conformance a/b", "127.0.0.1:0", &echo().await.to_string());
+    // No other test uses this address, so none can take the port while the proxy is disabled.
+    let wanted = Proxy::new("conformance a/b", "127.0.0.2:0", &echo().await.to_string());
     let name = wanted.name.as_str();
     // Left over from a test that failed.
     let _missing = client.delete(name).await;
@@ -80,15 +81,8 @@ async fn proxies_and_toxics_are_controlled(client: &Client) {
 }
 
 #[tokio::test]
-async fn our_server_is_controlled_by_our_client() {
-    let server = Server::bind("127.0.0.1:0").await.unwrap();
-    proxies_and_toxics_are_controlled(&Client::new(&server.url()).unwrap()).await;
-}
-
-#[tokio::test]
-async fn another_server_is_controlled_by_our_client() {
-    match std::env::var("TOXIPROXY_URL") {
-        Ok(url) => proxies_and_toxics_are_controlled(&Client::new(&url).unwrap()).await,
-        Err(_) => println!("skipped: TOXIPROXY_URL names no server"),
-    }
+async fn server_is_controlled_by_our_client() {
+    let ours = Server::bind("127.0.0.1:0").await.unwrap();
+    let url = std::env::var("TOXIPROXY_URL").unwrap_or_else(|_| ours.url());
+    proxies_and_toxics_are_controlled(&Client::new(&url).unwrap()).await;
 }

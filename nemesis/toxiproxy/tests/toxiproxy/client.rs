@@ -1,6 +1,7 @@
 //! Our client and replies that were written by hand after the description of the API.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
+use nemesis_net::Port;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -91,9 +92,8 @@ async fn other_server_is_recognized() {
 
 #[tokio::test]
 async fn missing_server_is_named() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    drop(listener);
+    let port = Port::reserve().unwrap();
+    let url = format!("http://{}", port.address());
     let error = Client::new(&url).unwrap().reset().await.unwrap_err().to_string();
     assert!(
         error.starts_with(&format!("no Toxiproxy server answers at {url}: Connection refused")),

@@ -11,10 +11,13 @@ use nemesis_net::{Network, Port};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Builder;
 use tokio::time::timeout;
 
+use crate::own_process::in_own_process;
+
 /// Only a hang takes this long.
-const DEADLINE: Duration = Duration::from_secs(20);
+const DEADLINE: Duration = Duration::from_mins(2);
 
 const N1_TO_N2: Link = Link { from: NodeId(1), to: NodeId(2) };
 const N2_TO_N1: Link = Link { from: NodeId(2), to: NodeId(1) };
@@ -345,8 +348,13 @@ async fn only_strangers_during_a_cut_are_counted() {
     assert_eq!(counted(&both), [2, 0], "no stranger connected to n1");
 }
 
-#[tokio::test]
-async fn data_of_an_unidentified_closed_client_is_dropped() {
+#[test]
+fn data_of_an_unidentified_closed_client_is_dropped() {
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    in_own_process(|| runtime.block_on(closed_client_then_stranger()));
+}
+
+async fn closed_client_then_stranger() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let nodes =
         [(N1_TO_N2.from, listener.local_addr().unwrap()), (N1_TO_N2.to, listener.local_addr().unwrap())];

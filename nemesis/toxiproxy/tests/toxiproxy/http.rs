@@ -160,9 +160,11 @@ async fn metrics_count_bytes() {
 
 #[tokio::test]
 async fn stopped_server_has_freed_all_ports() {
-    let server = start().await;
-    let proxies =
-        server.populate(br#"[{"name":"a","upstream":"x"},{"name":"b","upstream":"x"}]"#).await.unwrap();
+    // No other test uses this address, so none can take a port that has become free.
+    let listen = "127.0.0.3:0";
+    let server = Server::bind(listen).await.unwrap();
+    let list = ["a", "b"].map(|name| json!({ "name": name, "listen": listen, "upstream": "x" }));
+    let proxies = server.populate(json!(list).to_string().as_bytes()).await.unwrap();
     let mut ports: Vec<String> = proxies.into_iter().map(|proxy| proxy.listen).collect();
     ports.push(server.address().to_string());
     server.stop().await;

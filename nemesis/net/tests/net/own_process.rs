@@ -1,0 +1,23 @@
+//! Runs a test in a process of its own.
+//!
+//! Between its `fork` and its `exec`, a process that another test starts has a copy of every socket of this program. A
+//! socket that a test closes meanwhile stays open.
+
+use std::process::Command;
+
+/// Set in the process that runs one test only.
+const IS_CHILD: &str = "TEST_IN_OWN_PROCESS";
+
+/// Runs `body` in a new process of this program, in which the calling test is the only one.
+pub(crate) fn in_own_process(body: impl FnOnce()) {
+    if std::env::var_os(IS_CHILD).is_some() {
+        body();
+        return;
+    }
+    let thread = std::thread::current();
+    let test = thread.name().expect("the thread of a test has the name of the test");
+    let mut child = Command::new(std::env::current_exe().expect("this program has a path"));
+    let output = child.args(["--exact", test]).env(IS_CHILD, "1").output().expect("this program starts");
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}{stderr}");
+}
