@@ -5,9 +5,11 @@
 //! only if the histories can tell a right checker from a wrong one, so each deliberate bug must be noticed on
 //! the same histories.
 
+use std::time::{Duration, Instant};
+
 use history::{Attempt, History, Key, Moment, NodeId, Outcome, Process};
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use proptest::test_runner::{Config, TestRunner};
 
 use crate::engine::setup::{Choice, Reductions, Setup};
 use crate::evidence::certificate::verify_linearization;
@@ -239,11 +241,24 @@ fn names_enough(witness: &Witness) -> bool {
     named_ops >= named && named >= if witness.ops.iter().any(|op| other(&op)) { 2 } else { 1 }
 }
 
+/// Checks a short history. The search for evidence has time limits that the budget does not lift, the shortest of 100 ms. A
+/// short history reaches them only if the process stalls, so such a check is repeated.
+pub(crate) fn without_stall(check: impl Fn() -> Verdict) -> Verdict {
+    for _ in 0..3 {
+        let began = Instant::now();
+        let verdict = check();
+        if began.elapsed() < Duration::from_millis(100) {
+            return verdict;
+        }
+    }
+    check()
+}
+
 /// Runs at least so many cases; `PROPTEST_CASES` can increase it.
 pub(crate) fn runner(cases: u32) -> TestRunner {
     let asked = Config::default();
     let config = Config { cases: cases.max(asked.cases), failure_persistence: None, ..asked };
-    TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha))
+    TestRunner::new(config)
 }
 
 #[test]
@@ -282,13 +297,15 @@ fn default_engine_agrees_with_brute_force() {
     agrees(Setup::default(), 12_000);
 }
 
+/// Compares so many cases in `.ci/nightly`, and a quarter of them otherwise.
 fn agrees(setup: Setup, cases: u32) {
+    let cases = if std::env::var_os("HARNESS_NIGHT").is_some() { cases } else { cases / 4 };
     let seen = std::cell::Cell::new((0, 0));
     let outcome = runner(cases).run(&histories(Values::Few), |history| {
         let (valid, invalid) = seen.get();
         let explainable = is_explainable(&history);
         seen.set(if explainable { (valid + 1, invalid) } else { (valid, invalid + 1) });
-        match register().with(setup).check(&history, &Budget::default()) {
+        match without_stall(|| register().with(setup).check(&history, &Budget::default())) {
             Verdict::Valid { linearization } => {
                 prop_assert!(explainable, "valid, but no order explains it");
                 let linearization = linearization.expect("the checker returns a linearization");
@@ -314,7 +331,8 @@ fn agrees(setup: Setup, cases: u32) {
 fn named_ops_contradict_each_other_with_unique_writes() {
     let refuted = std::cell::Cell::new(0);
     let outcome = runner(12_000).run(&histories(Values::Unique), |history| {
-        if let Verdict::Invalid { witness } = register().check(&history, &Budget::default()) {
+        if let Verdict::Invalid { witness } = without_stall(|| register().check(&history, &Budget::default()))
+        {
             refuted.set(refuted.get() + 1);
             let ops = of_key(&history, witness.key.as_ref());
             let named = |op: &&&Attempted| {

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use history::{Attempt, History, Key, Moment, Outcome, Process};
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use proptest::test_runner::{Config, TestRunner};
 
 use crate::evidence::certificate::verify_linearization;
 use crate::interface::{Budget, Checker};
 use crate::kv::{Kv, Op, Ret};
 use crate::linearizable::Linearizable;
+use crate::testing::brute_force::without_stall;
 use crate::verdict::Verdict;
 
 /// A step of one process.
@@ -106,7 +107,8 @@ pub(crate) fn history(steps: &[Step]) -> History<Op, Ret> {
 
 /// The verdict, and the end of the shortest bad prefix.
 fn verdict_of(model: Kv, history: &History<Op, Ret>) -> (&'static str, Option<u64>) {
-    match Linearizable::new("kv", model).check(history, &Budget::default()) {
+    let checker = Linearizable::new("kv", model);
+    match without_stall(|| checker.check(history, &Budget::default())) {
         Verdict::Valid { linearization } => {
             let order = linearization.expect("the search returns an order");
             verify_linearization(&Kv::plain(), history, &order).expect("the order explains the history");
@@ -121,7 +123,7 @@ fn verdict_of(model: Kv, history: &History<Op, Ret>) -> (&'static str, Option<u6
 fn compare(other: impl Fn(&History<Op, Ret>) -> Kv) -> [usize; 3] {
     let counts = RefCell::new([0; 3]);
     let config = Config { failure_persistence: None, ..Config::with_cases(3000) };
-    let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+    let mut runner = TestRunner::new(config);
     let run = runner.run(&steps(), |steps| {
         let history = history(&steps);
         let (plain, other) = (verdict_of(Kv::plain(), &history), verdict_of(other(&history), &history));

@@ -16,6 +16,7 @@ use crate::engine::setup::{Choice, Setup};
 use crate::evidence::certificate::verify_linearization;
 use crate::interface::{Budget, Checker, Model, RetOf};
 use crate::linearizable::Linearizable;
+use crate::testing::brute_force::without_stall;
 use crate::verdict::Verdict;
 
 /// A plain implementation of a data type.
@@ -155,8 +156,8 @@ pub(crate) fn agrees_with_plain_search<M, S>(
     let outcome = TestRunner::new(config).run(&steps, |steps| {
         let (history, is_true) = play(subject, steps);
         let (own, plain) = (checker(), checker().with(Setup::by(Choice::Wgl)));
-        let expected = plain.check(&history, &Budget::default());
-        let found = own.check(&history, &Budget::default());
+        let expected = without_stall(|| plain.check(&history, &Budget::default()));
+        let found = without_stall(|| own.check(&history, &Budget::default()));
         prop_assert_eq!(found.word(), expected.word());
         if is_true {
             true_answers.set(true_answers.get() + 1);
@@ -221,7 +222,7 @@ pub(crate) fn history<O: Operation>(text: &str) -> History<O, O::Ret> {
 
 /// The sentence of the witness if the history is invalid, otherwise the verdict's word.
 pub(crate) fn verdict_of<M: Model>(checker: &Linearizable<M>, history: &History<M::Op, RetOf<M>>) -> String {
-    match checker.check(history, &Budget::default()) {
+    match without_stall(|| checker.check(history, &Budget::default())) {
         Verdict::Invalid { witness } => witness.sentence,
         other => other.word().to_owned(),
     }

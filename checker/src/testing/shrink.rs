@@ -18,6 +18,7 @@ use crate::linearizable::Linearizable;
 use crate::log::log;
 use crate::register::{Op, Ret, cas_register};
 use crate::testing::Mutant;
+use crate::testing::brute_force::without_stall;
 use crate::verdict::{Verdict, Witness};
 
 type Content = Option<u64>;
@@ -242,7 +243,7 @@ fn error_in(history: &History<Op, Ret>, witness: &Witness) -> Option<String> {
 
 fn witness(history: &History<Op, Ret>, mutant: Mutant) -> Option<Witness> {
     let checker = cas_register().with(Setup { mutant, ..Setup::default() });
-    match checker.check(history, &Budget::default()) {
+    match without_stall(|| checker.check(history, &Budget::default())) {
         Verdict::Invalid { witness } => Some(*witness),
         _ => None,
     }
@@ -312,7 +313,10 @@ fn check_minimal<O: Operation, C: Checker<O, O::Ret>>(
         let info = [0.0, 10.0][(seed % 2) as usize];
         let plan = Plan { ops: 9, clients: 3, info, fail: 5.0, seed, planted, ..Plan::default() };
         let history = histories(&plan);
-        let Verdict::Invalid { witness } = checker.check(&history, &Budget::default()) else { continue };
+        let Verdict::Invalid { witness } = without_stall(|| checker.check(&history, &Budget::default()))
+        else {
+            continue;
+        };
         refuted += 1;
         let needed: BTreeSet<u64> = witness.ops.iter().filter(|op| op.needed).map(|op| op.invoked).collect();
         let word = |needed: &BTreeSet<u64>| {

@@ -2,11 +2,11 @@
 //!
 //! They are not part of this repository. If they are in `../shared/histories`, with an `INDEX.tsv` (file,
 //! format, model, number of ops, verdict), the checker must agree with the verdicts on all files whose format
-//! it can read. Otherwise these tests print that they were skipped.
+//! it can read. Otherwise these tests print that they were not run.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stderr,
-    reason = "tests may panic, and print why they were skipped"
+    reason = "tests may panic, and print why they were not run"
 )]
 
 use std::fs::{self, File};
@@ -111,7 +111,7 @@ fn known() -> Option<(PathBuf, Vec<Known>)> {
     match fs::read_to_string(folder.join("INDEX.tsv")) {
         Ok(index) => Some((folder, index.lines().skip(1).filter_map(Known::of_line).collect())),
         Err(error) => {
-            eprintln!("skipped: {}: {error}", folder.display());
+            eprintln!("not run: {}: {error}", folder.display());
             None
         }
     }

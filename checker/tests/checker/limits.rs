@@ -245,7 +245,7 @@ fn reduction_of_evidence_ends() {
         pairing.push(Line::Client(asked));
         pairing.push(Line::Client(done));
     }
-    let budget = Budget { time: Duration::from_secs(2), memory: 64 * MIB, ..Budget::default() };
+    let budget = Budget { time: LONG, memory: 64 * MIB, ..Budget::default() };
     let Verdict::Invalid { witness } = mutex().check(&pairing.finish(), &budget) else {
         panic!("the mutex was acquired twice")
     };

@@ -187,9 +187,14 @@ const LEVELS: [Isolation; 4] = [
     Isolation::StrictSerializable,
 ];
 
+/// The seed of the property tests, which is fixed in the gate.
+fn seed() -> u64 {
+    std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap())
+}
+
 #[test]
 fn levels_of_lists_match_all_orders() {
-    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut rng = ChaCha8Rng::seed_from_u64(seed());
     let mut refuted = BTreeMap::new();
     for number in 0..100_000 {
         let history = random_history(&mut rng, false);
@@ -216,7 +221,7 @@ fn levels_of_lists_match_all_orders() {
 /// is one.
 #[test]
 fn levels_of_registers_agree_with_all_orders() {
-    let mut rng = ChaCha8Rng::seed_from_u64(2);
+    let mut rng = ChaCha8Rng::seed_from_u64(!seed());
     let (mut missed, mut refuted, mut proven) = (0, 0, 0);
     for number in 0..20_000 {
         let history = random_history(&mut rng, true);
