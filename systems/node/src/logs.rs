@@ -122,6 +122,7 @@ impl std::io::Write for Line<'_> {
 #[cfg(test)]
 mod tests {
     use std::process::{Command, Stdio};
+    use std::time::Instant;
 
     use super::*;
 
@@ -146,10 +147,18 @@ mod tests {
     fn panic_is_written_before_the_process_ends() {
         let mut command = panicking("panic_is_written_before_the_process_ends");
         for (asked, has_backtrace) in [("0", false), ("1", true)] {
-            let output = command.env("RUST_BACKTRACE", asked).output().unwrap();
-            let log = String::from_utf8(output.stderr).unwrap();
+            command.env("RUST_BACKTRACE", asked);
+            // A process does not wait for its log for ever, so an attempt in which this reader was too slow does not count.
+            let attempt = |_| {
+                let began = Instant::now();
+                let output = command.output().unwrap();
+                assert_eq!(output.status.code(), Some(7));
+                let log = String::from_utf8(output.stderr).unwrap();
+                let is_complete = log.contains("on purpose") && log.ends_with('\n');
+                (is_complete || began.elapsed() < FLUSH_TIMEOUT).then_some(log)
+            };
+            let log = (0..10).find_map(attempt).expect("the panic is written");
             let panic = log.trim_start_matches(|c| c != '\n');
-            assert_eq!(output.status.code(), Some(7));
             assert!(panic.contains("on purpose"), "{panic}");
             assert_eq!(panic.contains("logs::tests::panicking"), has_backtrace, "{panic}");
         }

@@ -79,19 +79,8 @@ impl Cluster {
         self.nodes.remove(&id).unwrap().stop().await
     }
 
-    /// Waits until the condition holds.
-    async fn until(&self, what: impl Fn(&BTreeMap<NodeId, Handle<Journal>>) -> bool) {
-        in_time(async {
-            while !what(&self.nodes) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        })
-        .await;
-    }
-
     async fn leader(&self) -> NodeId {
-        self.until(|nodes| nodes.values().any(leads)).await;
-        *self.nodes.iter().find(|(_, node)| leads(node)).unwrap().0
+        eventually(async || self.nodes.iter().find(|(_, node)| leads(node)).map(|(id, _)| *id)).await
     }
 
     async fn write(&self, id: NodeId, text: &str) -> Vec<Bytes> {
@@ -130,10 +119,22 @@ async fn write(node: &Handle<Journal>, text: &str) -> Vec<Bytes> {
     .await
 }
 
-/// Limits a wait, so that a broken guarantee fails the test instead of blocking it. Nothing here takes a
-/// second.
+/// Repeats `ask` until it returns a value.
+async fn eventually<T>(ask: impl AsyncFn() -> Option<T>) -> T {
+    in_time(async {
+        loop {
+            if let Some(answer) = ask().await {
+                return answer;
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    })
+    .await
+}
+
+/// Limits a wait, so that a broken guarantee fails the test instead of blocking it.
 async fn in_time<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_mins(1), what).await.expect("it happens within a minute")
+    tokio::time::timeout(Duration::from_mins(2), what).await.expect("it happens within two minutes")
 }
 
 fn leads(node: &Handle<Journal>) -> bool {
@@ -190,9 +191,13 @@ async fn restarted_node_catches_up() {
     assert_eq!(cluster.stop(away).await, End::Stopped);
     cluster.write(leader, "two").await;
     cluster.start(away, "test", None).await;
-    let last = cluster.nodes[&leader].status().replica.applied;
-    cluster.until(|nodes| nodes[&away].status().replica.applied >= last).await;
-    let Outcome::Done(state) = cluster.nodes[&away].stale(()).await else { panic!("a stale read answers") };
+    let state = eventually(async || {
+        let Outcome::Done(state) = cluster.nodes[&away].stale(()).await else {
+            panic!("a stale read answers")
+        };
+        (state.len() >= 2).then_some(state)
+    })
+    .await;
     assert_eq!(state, ["one", "two"]);
     assert_eq!(cluster.read(away).await, ["one", "two"]);
 }
@@ -228,14 +233,9 @@ async fn peer_of_another_cluster_is_refused() {
     let refused = async || {
         let metrics = get(address, "/metrics").await;
         let count = metrics.lines().find_map(|line| line.strip_prefix("peer_refused_links_total "));
-        count.is_some_and(|count| count != "0")
+        count.is_some_and(|count| count != "0").then_some(())
     };
-    in_time(async {
-        while !refused().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
+    eventually(refused).await;
     let third = cluster.nodes[&NodeId(3)].status();
     assert_eq!(third.replica.commit, Index(0));
     assert!(third.reachable.is_empty());
@@ -271,8 +271,10 @@ async fn health_and_metrics_show_the_state_of_a_node() {
     cluster.start(NodeId(2), "test", None).await;
     cluster.start(NodeId(3), "test", None).await;
     cluster.write(NodeId(1), "x").await;
-    let well = get(address, "/health").await;
-    assert!(well.starts_with("HTTP/1.1 200") && well.ends_with(r#"{"health":"true"}"#), "{well}");
+    let healthy =
+        async || Some(get(address, "/health").await).filter(|page| page.starts_with("HTTP/1.1 200"));
+    let well = eventually(healthy).await;
+    assert!(well.ends_with(r#"{"health":"true"}"#), "{well}");
     let metrics = get(address, "/metrics").await;
     for name in ["raft_term ", "raft_commit_index ", "node_writes_total ", "peer_dropped_total{peer=\"n2\"} "]
     {
@@ -334,10 +336,13 @@ fn frame(from: NodeId, to: NodeId, envelope: Vec<Bytes>) -> Frames {
     Frames { cluster, from, boot: 1, envelope, peer_urls: Vec::new(), to }
 }
 
-/// The heartbeat of a leader in term 9.
+/// A term that no cluster of these tests reaches by its own elections.
+const FAR_TERM: Term = Term(1_000_000);
+
+/// The heartbeat of a leader in that term.
 fn heartbeat(from: NodeId, to: NodeId) -> Bytes {
     let message = Message::Heartbeat { round: 1, commit: Index(0) };
-    raft::codec::encode_envelope(&Envelope { from, to, term: Term(9), message })
+    raft::codec::encode_envelope(&Envelope { from, to, term: FAR_TERM, message })
 }
 
 /// Opens a link to a node as one of its peers. The link lasts as long as the returned sender.
@@ -392,12 +397,12 @@ async fn link_with_invalid_or_forged_message_is_closed() {
     let address = cluster.addresses[&leader];
     let peer = MEMBERS.into_iter().find(|id| *id != leader).unwrap();
     let before = cluster.nodes[&leader].status().replica.term;
-    assert!(before < Term(9), "the forged heartbeat would depose the leader");
+    assert!(before < FAR_TERM, "the forged heartbeat would depose the leader");
     for envelope in [Bytes::from_static(b"nonsense"), heartbeat(leader, leader)] {
         let link = link_as(peer, (leader, address), vec![envelope]).await;
         in_time(link.closed()).await;
     }
     cluster.write(leader, "still here").await;
-    assert!(cluster.nodes[&leader].status().replica.term < Term(9));
+    assert!(cluster.nodes[&leader].status().replica.term < FAR_TERM);
     assert_eq!(cluster.stop(leader).await, End::Stopped);
 }

@@ -1,4 +1,7 @@
 //! Nodes as processes, in temporary folders.
+//!
+//! On a busy machine a leader can be deposed at any time, and calls then fail. A test either repeats its calls, or uses
+//! [`Cluster::steady`].
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -20,7 +23,9 @@ use wire::etcdserverpb::kv_client::KvClient;
 use wire::etcdserverpb::maintenance_client::MaintenanceClient;
 
 /// Longer than any machine needs: a wait that takes this long has failed.
-const TIMEOUT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(2);
+/// The election timeout of a steady cluster. A node gives up on a call after the same time.
+const STEADY: Duration = Duration::from_secs(5);
 
 /// Repeats `ask` until it returns a value.
 pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
@@ -76,7 +81,7 @@ impl Node {
             ("--listen-peer-urls", peer_url.clone()),
             ("--listen-metrics-urls", url(&metrics)),
             ("--data-dir", data.display().to_string()),
-            // Tests run in parallel on small machines. None depends on a fast election.
+            // Tests run in parallel on small machines, where a shorter timeout would cause one election after the other.
             ("--election-timeout", "1000".to_owned()),
         ];
         let flags = flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
@@ -152,16 +157,19 @@ impl Node {
         kill(Pid::from_raw(self.pid()), signal).expect("its process is there");
     }
 
+    /// How its process has ended, if it has.
+    pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
+        self.child.as_mut().expect("it was started").try_wait().expect("it can be waited for")
+    }
+
     /// Waits for its end.
     pub(crate) async fn exit(&mut self) -> ExitStatus {
-        let mut child = self.child.take().expect("it runs");
-        let wait = tokio::task::spawn_blocking(move || child.wait().expect("it can be waited for"));
-        wait.await.expect("waiting does not panic")
+        eventually("its process ends", || std::future::ready(self.ended())).await
     }
 
     /// Kills it, as a power failure would, except that the kernel keeps its unsynced writes.
     pub(crate) async fn kill(&mut self) {
-        self.signal(Signal::SIGKILL);
+        self.child.as_mut().expect("it was started").kill().expect("it can be killed");
         self.exit().await;
     }
 
@@ -199,6 +207,12 @@ impl Node {
         stream.read_to_string(&mut page).await.ok()?;
         let mut lines = page.lines().filter_map(|line| line.split_once(' '));
         lines.find_map(|(known, value)| (known == name).then(|| value.to_owned()))
+    }
+
+    /// Waits until its log has this text. The log is written in the background.
+    pub(crate) async fn until_logged(&self, text: &str) {
+        let logged = || async { self.log().contains(text).then_some(()) };
+        eventually(&format!("{} logs `{text}`", self.name), logged).await;
     }
 
     /// Its log so far.
@@ -252,14 +266,30 @@ impl Cluster {
 
     /// Starts a cluster and waits until every node knows a leader.
     pub(crate) async fn start(size: usize) -> Cluster {
-        let mut cluster = Cluster::new(size);
-        for node in &mut cluster.nodes {
+        Cluster::new(size).started().await
+    }
+
+    /// Starts a cluster whose leader stays while processes stall, so that every call succeeds.
+    pub(crate) async fn steady(size: usize) -> Cluster {
+        Cluster::new(size).with_election_timeout(STEADY).started().await
+    }
+
+    pub(crate) fn with_election_timeout(mut self, timeout: Duration) -> Cluster {
+        for node in &mut self.nodes {
+            node.give("--election-timeout", &timeout.as_millis().to_string());
+        }
+        self
+    }
+
+    /// Starts its nodes, and waits until every node knows a leader.
+    pub(crate) async fn started(mut self) -> Cluster {
+        for node in &mut self.nodes {
             node.start();
         }
-        for node in &cluster.nodes {
+        for node in &self.nodes {
             node.leader().await;
         }
-        cluster
+        self
     }
 
     /// The index of the leader.

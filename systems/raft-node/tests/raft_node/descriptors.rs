@@ -6,7 +6,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
 use crate::cluster::{Cluster, eventually};
-use crate::lifecycle::{put, put_at_last, value};
+use crate::lifecycle::{put, put_at_last, value, value_at_last};
 
 /// The node's limit on file descriptors.
 const LIMIT: usize = 100;
@@ -38,14 +38,13 @@ fn few_descriptors() -> Cluster {
 async fn idle_clients_leave_descriptors_to_the_node() {
     let mut cluster = few_descriptors();
     put_at_last(&cluster.nodes[0], "a", "1").await;
-    let mut connected = cluster.nodes[0].kv();
-    connected.put(put("a", "1")).await.unwrap();
+    let connected = cluster.nodes[0].kv();
+    eventually("a client is connected", || async { connected.clone().put(put("a", "1")).await.ok() }).await;
     let mut idle = silent(&cluster.nodes[0].client_url, LIMIT).await;
     for client in &mut idle {
         client.write_all(GREETING).await.unwrap();
     }
-    let full = || async { cluster.nodes[0].log().contains("no file descriptor is left").then_some(()) };
-    eventually("the node logs that it is full", full).await;
+    cluster.nodes[0].until_logged("no file descriptor is left").await;
 
     cluster.nodes[1].kill().await;
     cluster.nodes[1].start();
@@ -76,7 +75,10 @@ async fn silent_clients_do_not_keep_others_out() {
     put_at_last(&cluster.nodes[0], "a", "3").await;
     cluster.nodes[1].start();
     put_at_last(&cluster.nodes[1], "a", "4").await;
-    assert_eq!(value(&cluster.nodes[2], "a").await.unwrap(), b"4");
+    assert_eq!(value_at_last(&cluster.nodes[2], "a").await, b"4");
+    for kind in ["clients", "peers"] {
+        cluster.nodes[0].until_logged(&format!("no file descriptor is left for more {kind}")).await;
+    }
     let log = cluster.nodes[0].log();
     let logged = |kind: &str| log.matches(&format!("no file descriptor is left for more {kind}")).count();
     assert_eq!((logged("clients"), logged("peers")), (1, 1), "{log}");

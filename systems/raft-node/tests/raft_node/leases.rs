@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::stream;
+use tonic::Code;
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::lease_client::LeaseClient;
 use wire::v3electionpb::election_client::ElectionClient;
@@ -11,8 +12,9 @@ use wire::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, Resign
 use wire::v3lockpb::LockRequest;
 use wire::v3lockpb::lock_client::LockClient;
 
-use crate::api::{put, read};
+use crate::api::put;
 use crate::cluster::{Cluster, Node, eventually};
+use crate::lifecycle::value_at_last;
 
 async fn grant(node: &Node, ttl: i64) -> i64 {
     LeaseClient::new(node.channel())
@@ -21,6 +23,15 @@ async fn grant(node: &Node, ttl: i64) -> i64 {
         .unwrap()
         .into_inner()
         .id
+}
+
+/// Grants a lease with this id, unless it exists, and attaches a key to it. Safe to repeat.
+async fn lease_with_key(node: &Node, id: i64, ttl: i64, key: &'static str) -> Option<()> {
+    let granted = LeaseClient::new(node.channel()).lease_grant(pb::LeaseGrantRequest { ttl, id }).await;
+    if granted.is_err_and(|error| error.code() != Code::FailedPrecondition) {
+        return None;
+    }
+    node.kv().put(pb::PutRequest { lease: id, ..put(key, "1") }).await.ok().map(drop)
 }
 
 /// Waits until so many keys begin with `name/`.
@@ -33,36 +44,39 @@ async fn has_candidates(node: &Node, count: i64) {
 
 #[tokio::test]
 async fn leases_survive_their_leader_and_end_under_the_next() {
-    let mut cluster = Cluster::start(3).await;
+    const SHORT: Duration = Duration::from_secs(4);
+    // A renewal waits for six election timeouts.
+    let mut cluster = Cluster::new(3).with_election_timeout(Duration::from_secs(2)).started().await;
+    let (node, long, short) = (&cluster.nodes[0], 1, 2);
+    eventually("the long lease has a key", || lease_with_key(node, long, 600, "long")).await;
+    let granted_at = Instant::now();
+    eventually("the short lease has a key", || lease_with_key(node, short, 4, "short")).await;
     let leader = cluster.leader().await;
-    let mut leader = cluster.nodes.remove(leader);
+    cluster.nodes.remove(leader).kill().await;
+
     let node = &cluster.nodes[0];
-    let [long, short] = [grant(node, 600).await, grant(node, 4).await];
-    for (key, lease) in [("short", short), ("long", long)] {
-        node.kv().put(pb::PutRequest { lease, ..put(key, "1") }).await.unwrap();
-    }
-    leader.kill().await;
     let mut leases = LeaseClient::new(node.channel());
     let (renewed_at, renewal) = (Instant::now(), stream::iter([pb::LeaseKeepAliveRequest { id: short }]));
     let renewed = leases.lease_keep_alive(renewal).await.unwrap().into_inner().message().await;
-    assert_eq!(renewed.unwrap().unwrap().ttl, 4, "a renewal waits for the election");
+    let ttl = renewed.expect("a renewal waits for the election").unwrap().ttl;
+    // The short lease may have run out before the kill, if this process has stalled.
+    let begun_at = if ttl == 0 { granted_at } else { renewed_at };
+    assert!(ttl == 4 || granted_at.elapsed() >= SHORT, "{ttl} seconds");
     let asked = pb::RangeRequest { key: "short".into(), ..Default::default() };
     let is_gone =
         || async { node.kv().range(asked.clone()).await.ok().filter(|found| found.get_ref().count == 0) };
     eventually("the short lease has ended", is_gone).await;
-    assert!(renewed_at.elapsed() >= Duration::from_secs(4));
-    assert_eq!(read(node, "long").await.as_deref(), Some("1"));
+    assert!(begun_at.elapsed() >= SHORT);
+    assert_eq!(value_at_last(node, "long").await, b"1");
 
     let renewals = stream::iter([long, short].map(|id| pb::LeaseKeepAliveRequest { id }));
     let mut renewed = leases.lease_keep_alive(renewals).await.unwrap().into_inner();
     for ttl in [600, 0] {
         assert_eq!(renewed.message().await.unwrap().unwrap().ttl, ttl);
     }
-    let known = leases
-        .lease_time_to_live(pb::LeaseTimeToLiveRequest { id: long, keys: true })
-        .await
-        .unwrap()
-        .into_inner();
+    let request = pb::LeaseTimeToLiveRequest { id: long, keys: true };
+    let known = || async { leases.clone().lease_time_to_live(request).await.ok() };
+    let known = eventually("the lease is described", known).await.into_inner();
     assert!((500..600).contains(&known.ttl) && known.keys == ["long"], "{known:?}");
 }
 

@@ -3,7 +3,9 @@
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Output;
+use std::time::Duration;
 
+use machine::disk::{Control, Troubles};
 use nix::sys::signal::Signal;
 use wire::etcdserverpb as pb;
 
@@ -33,6 +35,14 @@ pub(crate) async fn value(node: &Node, key: &'static str) -> Option<Vec<u8>> {
     found.kvs.first().map(|kv| kv.value.to_vec())
 }
 
+/// Reads until the node answers. The first answer must have the key.
+pub(crate) async fn value_at_last(node: &Node, key: &'static str) -> Vec<u8> {
+    let request = pb::RangeRequest { key: key.into(), ..pb::RangeRequest::default() };
+    let found =
+        eventually("the read succeeds", || async { node.kv().range(request.clone()).await.ok() }).await;
+    found.into_inner().kvs.first().unwrap_or_else(|| panic!("{} has no {key}", node.name)).value.to_vec()
+}
+
 /// Writes until it succeeds. Repeating is safe here, because tests write the same value again.
 pub(crate) async fn put_at_last(node: &Node, key: &'static str, value: &'static str) {
     eventually("the write succeeds", || async { node.kv().put(put(key, value)).await.ok() }).await;
@@ -47,7 +57,7 @@ async fn killed_node_keeps_its_data_and_catches_up() {
     cluster.nodes[0].start();
     let back = || async { value(&cluster.nodes[0], "b").await };
     assert_eq!(eventually("it answers again", back).await, b"2", "written while it was down");
-    assert_eq!(value(&cluster.nodes[0], "a").await.unwrap(), b"1", "written before");
+    assert_eq!(value_at_last(&cluster.nodes[0], "a").await, b"1", "written before");
     for path in std::fs::read_dir(cluster.nodes[0].data()).unwrap().map(|entry| entry.unwrap().path()) {
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o77, 0, "other users cannot read {}: {mode:o}", path.display());
@@ -73,32 +83,27 @@ async fn cluster_keeps_its_data_when_all_nodes_are_killed() {
 #[tokio::test]
 async fn kill_on_lossy_disk_loses_only_unsynced_writes() {
     let mut cluster = Cluster::new(1);
+    let faults = cluster.folder.path().join("faults");
+    let disk = Control::open(&faults).unwrap();
     let node = &mut cluster.nodes[0];
     node.give("--disk", "lossy");
-    node.give("--sync-delay", "200");
+    node.give("--fault-dir", &faults.display().to_string());
     node.start();
-    put_at_last(node, "a", "0").await;
-    let unsynced = |node: &Node| wal::LossyDisk::unsynced_in(&node.data()).unwrap_or_default();
-    let mut lost = false;
-    for value_written in ["1", "2", "3", "4", "5", "6", "7", "8"] {
-        let mut kv = node.kv();
-        let write = tokio::spawn(async move { kv.put(put("a", value_written)).await.is_ok() });
-        eventually("its write is in memory", || async { (unsynced(node) > 0).then_some(()) }).await;
-        node.kill().await;
-        let acknowledged = write.await.unwrap();
-        let died = unsynced(node);
-        node.start();
-        let found = eventually("it answers again", || async { value(node, "a").await }).await;
-        assert!(!acknowledged || found == value_written.as_bytes(), "an acknowledged write is lost");
-        if found != value_written.as_bytes() {
-            assert!(died > 0, "a write was lost, but no byte was counted as unsynced");
-            lost = true;
-            break;
-        }
-        put_at_last(node, "a", value_written).await;
-    }
-    assert!(lost, "every write was synced before its node died: nothing was tested");
-    assert!(node.log().contains("unsynced writes are lost when this process ends"));
+    put_at_last(node, "a", "synced").await;
+
+    // The next sync lasts until the kill.
+    disk.set(Troubles { sync_delay: Duration::from_hours(1), ..Troubles::default() }).unwrap();
+    let mut kv = node.kv();
+    let write = tokio::spawn(async move { kv.put(put("a", "unsynced")).await });
+    eventually("a sync has begun", || async { (disk.counts().unwrap().slowed > 0).then_some(()) }).await;
+    node.kill().await;
+    assert!(write.await.unwrap().is_err(), "a write was acknowledged before its sync");
+    assert!(wal::LossyDisk::unsynced_in(&node.data()).unwrap() > 0, "no byte was counted as unsynced");
+
+    disk.set(Troubles::default()).unwrap();
+    node.start();
+    assert_eq!(value_at_last(node, "a").await, b"synced");
+    node.until_logged("unsynced writes are lost when this process ends").await;
 }
 
 #[tokio::test]

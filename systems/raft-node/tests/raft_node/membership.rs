@@ -1,6 +1,8 @@
 //! Adding, removing and updating members.
 
 use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_node::saved;
@@ -8,7 +10,7 @@ use tonic::{Code, Status};
 use wire::etcdserverpb as pb;
 
 use crate::cluster::{Cluster, Node, eventually};
-use crate::lifecycle::{put, put_at_last, refusal, run, value};
+use crate::lifecycle::{put, put_at_last, refusal, run, value, value_at_last};
 
 async fn list(node: &Node) -> Vec<pb::Member> {
     let ask = || async {
@@ -47,9 +49,36 @@ async fn has_started(through: &Node, id: u64) {
     eventually("the new member has published its client addresses", started).await;
 }
 
+/// The message with which a node refuses to start on an empty folder.
+///
+/// A node of a new cluster starts if the others have not answered within a second. So an attempt that took as long is repeated.
+async fn refusal_without_data(node: &mut Node, state: &str) -> String {
+    const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+    let (data, stderr) = (node.data(), node.data().with_extension("refusal"));
+    let has_started = || wal::Identity::in_folder(&data).is_ok_and(|identity| identity.is_some());
+    node.give("--initial-cluster-state", state);
+    for _ in 0..10 {
+        if data.exists() {
+            fs::remove_dir_all(&data).expect("its data can be removed");
+        }
+        let began = Instant::now();
+        node.start_with(node.command(), File::create(&stderr).expect("a log can be written"));
+        let decided = || std::future::ready((has_started() || node.ended().is_some()).then_some(()));
+        eventually("it starts or ends", decided).await;
+        let said = fs::read_to_string(&stderr).expect("the log can be read");
+        if !has_started() {
+            assert_eq!(node.exit().await.code(), Some(254), "{said}");
+            return said;
+        }
+        assert!(state == "new" && began.elapsed() >= ANSWER_TIMEOUT, "it has started: {said}");
+        node.kill().await;
+    }
+    panic!("it has started each time");
+}
+
 #[tokio::test]
 async fn learner_is_promoted_and_replaces_a_member() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::steady(3).await;
     put_at_last(&cluster.nodes[0], "a", "1").await;
     let mut fourth = cluster.joiner("n4");
     let added = add(&cluster.nodes[0], &fourth, true).await.unwrap();
@@ -58,7 +87,7 @@ async fn learner_is_promoted_and_replaces_a_member() {
 
     fourth.start();
     has_started(&cluster.nodes[1], added.id).await;
-    assert_eq!(value(&fourth, "a").await.unwrap(), b"1", "the new member has earlier writes");
+    assert_eq!(value_at_last(&fourth, "a").await, b"1", "the new member has earlier writes");
     let promoted = || async { promote(&cluster.nodes[2], added.id).await.ok() };
     let members = eventually("it has caught up", promoted).await;
     assert!(members.iter().all(|member| !member.is_learner) && members.len() == 4);
@@ -79,7 +108,7 @@ async fn learner_is_promoted_and_replaces_a_member() {
     cluster.nodes[1].kill().await;
     fourth.start();
     put_at_last(&fourth, "c", "3").await;
-    assert_eq!(value(&cluster.nodes[2], "c").await.unwrap(), b"3");
+    assert_eq!(value_at_last(&cluster.nodes[2], "c").await, b"3");
 }
 
 #[tokio::test]
@@ -92,7 +121,7 @@ async fn cluster_of_one_serves_while_its_new_voter_is_down() {
     put_at_last(&cluster.nodes[0], "a", "2").await;
     second.start();
     has_started(&second, added.id).await;
-    assert_eq!(value(&second, "a").await.unwrap(), b"2");
+    assert_eq!(value_at_last(&second, "a").await, b"2");
     let votes = || async {
         let members = list(&second).await;
         members.iter().any(|member| member.id == added.id && !member.is_learner).then_some(())
@@ -125,25 +154,22 @@ async fn member_that_lost_its_data_does_not_start() {
     let mut cluster = Cluster::start(3).await;
     let ids = list(&cluster.nodes[0]).await;
     for member in ids {
-        has_started(&cluster.nodes[0], member.id).await;
+        // Each of the nodes that stay must know that it has started.
+        for node in &cluster.nodes[..2] {
+            has_started(node, member.id).await;
+        }
     }
     cluster.nodes[2].kill().await;
-    std::fs::remove_dir_all(cluster.nodes[2].data()).unwrap();
     put_at_last(&cluster.nodes[0], "a", "1").await;
     for state in ["new", "existing"] {
-        let said = refusal(
-            &run(&cluster.nodes[2], |command| {
-                command.args(["--initial-cluster-state", state]);
-            })
-            .await,
-        );
+        let said = refusal_without_data(&mut cluster.nodes[2], state).await;
         assert!(said.contains("n3") && said.contains("Remove that member"), "{state}: {said}");
     }
     // Also without a leader: the remaining node knows it from its own log.
     cluster.nodes[0].kill().await;
     let lost = || async { (cluster.nodes[1].status().await?.leader == 0).then_some(()) };
     eventually("there is no leader", lost).await;
-    let said = refusal(&run(&cluster.nodes[2], |_| {}).await);
+    let said = refusal_without_data(&mut cluster.nodes[2], "new").await;
     assert!(said.contains("n3") && said.contains("Remove that member"), "{said}");
 }
 
@@ -154,8 +180,7 @@ async fn removed_member_without_data_does_not_start() {
     let third = id_of(&cluster.nodes[2]).await;
     gone(&cluster.nodes[0], third).await;
     cluster.nodes[2].exit().await;
-    std::fs::remove_dir_all(cluster.nodes[2].data()).unwrap();
-    let said = refusal(&run(&cluster.nodes[2], |_| {}).await);
+    let said = refusal_without_data(&mut cluster.nodes[2], "new").await;
     assert!(said.contains("n3") && said.contains("not a member of it (any more)"), "{said}");
 }
 
@@ -252,7 +277,7 @@ async fn member_removed_while_down_ends_when_restarted() {
 
 #[tokio::test]
 async fn removal_that_loses_the_quorum_is_refused() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::steady(3).await;
     put_at_last(&cluster.nodes[0], "a", "0").await;
     let leader = cluster.leader().await;
     let (gone, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -271,7 +296,7 @@ async fn removal_that_loses_the_quorum_is_refused() {
 
 #[tokio::test]
 async fn invalid_changes_get_errors_of_etcd() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::steady(3).await;
     let node = &cluster.nodes[0];
     put_at_last(node, "a", "1").await;
     let own = id_of(node).await;
@@ -322,7 +347,7 @@ async fn member_is_reachable_at_its_updated_address() {
 
 #[tokio::test]
 async fn leadership_is_transferred_to_the_named_member() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::steady(3).await;
     put_at_last(&cluster.nodes[0], "a", "1").await;
     let leader = cluster.leader().await;
     let (next, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -346,7 +371,7 @@ async fn leadership_is_transferred_to_the_named_member() {
 
 #[tokio::test]
 async fn members_have_equal_hashes_and_a_snapshot_is_readable() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::steady(3).await;
     for key in ["a", "b", "a"] {
         put_at_last(&cluster.nodes[0], key, "1").await;
     }
@@ -355,7 +380,7 @@ async fn members_have_equal_hashes_and_a_snapshot_is_readable() {
     let mut hashes = BTreeSet::new();
     for node in &cluster.nodes {
         // A linearizable read waits until the node has executed all writes.
-        value(node, "c").await.unwrap();
+        value_at_last(node, "c").await;
         let answer = node.maintenance().hash_kv(pb::HashKvRequest { revision }).await.unwrap().into_inner();
         assert_eq!(answer.hash_revision, revision);
         hashes.insert(answer.hash);
@@ -390,5 +415,5 @@ async fn node_with_data_ignores_initial_cluster() {
     cluster.nodes[0].start();
     assert_eq!(list(&cluster.nodes[0]).await.len(), 3);
     put_at_last(&cluster.nodes[0], "a", "2").await;
-    assert_eq!(value(&cluster.nodes[1], "a").await.unwrap(), b"2");
+    assert_eq!(value_at_last(&cluster.nodes[1], "a").await, b"2");
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use wire::etcdserverpb as pb;
 
 use crate::cluster::{Cluster, Node, eventually};
-use crate::lifecycle::{put, put_at_last, refusal, value};
+use crate::lifecycle::{put, put_at_last, refusal, value, value_at_last};
 
 /// Takes snapshots every 50 entries, and keeps 10 entries before them.
 async fn with_small_snapshots(size: usize) -> Cluster {
@@ -15,12 +15,8 @@ async fn with_small_snapshots(size: usize) -> Cluster {
     for node in &mut cluster.nodes {
         node.give("--snapshot-count", "50");
         node.give("--snapshot-catchup-entries", "10");
-        node.start();
     }
-    for node in &cluster.nodes {
-        node.leader().await;
-    }
-    cluster
+    cluster.started().await
 }
 
 async fn number(node: &Node, metric: &str) -> u64 {
@@ -57,8 +53,8 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
         _ = eventually("it is back", back) => {}
     }
     assert!(number(&cluster.nodes[2], "raft_base_index").await > had, "its log begins after a snapshot");
-    assert_eq!(value(&cluster.nodes[2], "before").await.unwrap(), b"1");
-    assert_eq!(value(&cluster.nodes[2], "away").await.unwrap(), b"2");
+    assert_eq!(value_at_last(&cluster.nodes[2], "before").await, b"1");
+    assert_eq!(value_at_last(&cluster.nodes[2], "away").await, b"2");
 
     // The fetched snapshot is on its disk.
     cluster.nodes[2].kill().await;
@@ -125,7 +121,7 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
             put_at_last(&cluster.nodes[0], key, "1").await;
         }
     }
-    value(&cluster.nodes[1], "c").await.unwrap();
+    value_at_last(&cluster.nodes[1], "c").await;
     let old_id = cluster_id(&cluster.nodes[0]).await;
     let in_use = recover(&[
         ("--from", &cluster.nodes[1].data().display().to_string()),

@@ -1,14 +1,20 @@
 //! The service `Watch`.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
+use std::time::Duration;
+
 use futures_util::stream;
+use raft_node::request_id;
 use tonic::{Request, Streaming};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::watch_client::WatchClient;
 use wire::etcdserverpb::watch_request::RequestUnion;
 
-use crate::api::put;
+use crate::api::{put, put_with};
 use crate::cluster::{Cluster, Node, eventually};
+
+/// A watch that needs a leader ends after four to six times this without one. That is enough for several elections.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn of(key: &'static str, start_revision: i64) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: key.into(), start_revision, ..Default::default() }
@@ -38,18 +44,23 @@ async fn until(stream: &mut Streaming<pb::WatchResponse>, value: &str) -> Vec<i6
     kvs.iter().map(|kv| kv.mod_revision).collect()
 }
 
+/// Writes the key `a` until the node answers. With the id of the request, it is written once. Returns the revision.
+async fn put_once(node: &Node, value: &'static str, id: &'static str) -> i64 {
+    let write = || async { node.kv().put(put_with("a", value, (request_id::KEY, id))).await.ok() };
+    eventually("the write succeeds", write).await.into_inner().header.unwrap().revision
+}
+
 #[tokio::test]
 async fn watch_survives_a_failover_and_ends_without_a_leader() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::new(3).with_election_timeout(ELECTION_TIMEOUT).started().await;
     let leader = cluster.leader().await;
     let mut leader = cluster.nodes.remove(leader);
     let mut stream = watch(&cluster.nodes[0], of("a", 0)).await;
-    leader.kv().put(put("a", "before")).await.unwrap();
+    put_once(&leader, "before", "1-1").await;
     leader.kill().await;
     let written = || async { cluster.nodes[1].kv().put(put("b", "")).await.ok() };
     eventually("there is a new leader", written).await;
-    let last =
-        cluster.nodes[1].kv().put(put("a", "after")).await.unwrap().into_inner().header.unwrap().revision;
+    let last = put_once(&cluster.nodes[1], "after", "2-1").await;
     assert_eq!(until(&mut stream, "after").await, [2, last]);
     assert_eq!(until(&mut watch(&cluster.nodes[1], of("a", 3)).await, "after").await, [last]);
 
@@ -59,7 +70,7 @@ async fn watch_survives_a_failover_and_ends_without_a_leader() {
 
 #[tokio::test]
 async fn watch_waits_for_the_first_leader_after_a_start() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = Cluster::new(2).with_election_timeout(ELECTION_TIMEOUT);
     let [first, second] = &mut cluster.nodes[..] else { unreachable!() };
     first.start();
     eventually("it runs", || first.status()).await;
@@ -71,7 +82,7 @@ async fn watch_waits_for_the_first_leader_after_a_start() {
         second.start();
     };
     let (mut stream, ()) = tokio::join!(watch(first, of("a", 0)), start);
-    first.kv().put(put("a", "1")).await.unwrap();
+    put_once(first, "1", "1-1").await;
     assert_eq!(until(&mut stream, "1").await, [2]);
 }
 
