@@ -74,6 +74,19 @@ fn numbers_are_added_to() {
     ]);
 }
 
+/// As in Redis.
+#[test]
+fn ttl_is_rounded_to_the_nearest_second() {
+    play(&[
+        ("SET a 1 EX 10", "+OK~"),
+        ("TTL a", ":10~"),
+        ("+500", ""),
+        ("TTL a", ":10~"),
+        ("+1", ""),
+        ("TTL a", ":9~"),
+    ]);
+}
+
 #[test]
 fn keys_expire_at_their_time() {
     play(&[

@@ -5,10 +5,11 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nemesis_net::{Launch, Port, Process, Supervisor};
+
+use crate::running::{PATIENCE, until};
 
 /// Commands that both servers have. Left out are `IFEQ`, which Redis 7.0 does not have, `DBSIZE`, which counts expired
 /// keys in Redis, and `GETEX` with an invalid time, which Redis refuses only if the key exists.
@@ -104,7 +105,7 @@ const COMMANDS: [&str; 143] = [
     "PEXPIRE a 1000000",
     "EXPIRE a 500 NX",
     "EXPIRE a 500 XX",
-    "EXPIRE a 10 LT",
+    "EXPIRE a 90 LT",
     "EXPIRE a 10 NX XX",
     "EXPIRE a 10 GT LT",
     "EXPIRE a 10 FOO",
@@ -229,13 +230,8 @@ pub(crate) fn start(program: &str, folder: &Path, more: &[&str]) -> Option<Serve
         ..Launch::default()
     };
     let process = Supervisor::start().unwrap().spawn(launch).ok()?;
-    let stream = loop {
-        match TcpStream::connect(port.address()) {
-            Ok(stream) => break stream,
-            Err(_) => thread::sleep(Duration::from_millis(5)),
-        }
-    };
-    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    let stream = until("it listens", || TcpStream::connect(port.address()).ok());
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     Some(Server { stream, _process: process, _port: port })
 }
 
@@ -271,7 +267,7 @@ impl Clients {
     fn of(server: Server) -> Clients {
         let connect = |_| {
             let stream = TcpStream::connect(server.stream.peer_addr().unwrap()).unwrap();
-            stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+            stream.set_read_timeout(Some(PATIENCE)).unwrap();
             stream
         };
         // With a client that always tracks keys, neither server ever forgets what others have read.
@@ -319,6 +315,12 @@ fn once(text: &str, message: &str) -> String {
     if text.contains(message) { text.replace(message, "") + message } else { text.to_owned() }
 }
 
+/// The time in the reply to `TTL`, if the key has one.
+fn seconds_left(command: &str, reply: &str) -> Option<u64> {
+    let number = reply.strip_prefix(':')?.lines().next()?;
+    number.parse().ok().filter(|_| command.starts_with("TTL "))
+}
+
 #[test]
 fn replies_match_redis() {
     let folder = tempfile::tempdir().unwrap();
@@ -326,10 +328,20 @@ fn replies_match_redis() {
         return println!("skipped: redis-server is not installed");
     };
     let mut ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
-    let mut random = Random(1);
+    let mut random = Random::seeded();
+    let mut longest_step = Duration::ZERO;
     for step in 0..20_000 {
         let command = COMMANDS[random.below(COMMANDS.len())];
-        assert_eq!(ours.ask(command), redis.ask(command), "step {step}: {command}");
+        let began = Instant::now();
+        let (our_reply, its_reply) = (ours.ask(command), redis.ask(command));
+        longest_step = longest_step.max(began.elapsed());
+        if let Some((ours, its)) = seconds_left(command, &our_reply).zip(seconds_left(command, &its_reply)) {
+            // The servers set the time at different moments, and read it at different moments. Both round it.
+            let tolerance = (2 * longest_step).as_secs() + 1;
+            assert!(ours.abs_diff(its) <= tolerance, "step {step}: {command}: {ours} instead of {its}");
+            continue;
+        }
+        assert_eq!(our_reply, its_reply, "step {step}: {command}");
         if command.starts_with("SELECT") {
             // After a refused one, Redis goes on in the database before, and we do not.
             assert_eq!(ours.ask("SELECT 0"), redis.ask("SELECT 0"));
@@ -352,7 +364,7 @@ fn invalidations_match_redis() {
     };
     let ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
     let (mut ours, mut redis) = (Clients::of(ours), Clients::of(redis));
-    let mut random = Random(1);
+    let mut random = Random::seeded();
     let mut steps = Vec::new();
     for _ in 0..20_000 {
         let (client, command) = (random.below(3), TRACKING[random.below(TRACKING.len())]);
@@ -362,9 +374,14 @@ fn invalidations_match_redis() {
     }
 }
 
-pub(crate) struct Random(pub(crate) u64);
+pub(crate) struct Random(u64);
 
 impl Random {
+    /// Has the seed of the property tests, which is fixed in the gate.
+    pub(crate) fn seeded() -> Random {
+        Random(std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap()))
+    }
+
     pub(crate) fn below(&mut self, most: usize) -> usize {
         // Knuth's constants; the upper bits are random enough for this test.
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

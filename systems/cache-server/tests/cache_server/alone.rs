@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nemesis_net::{Launch, Port, Supervisor};
 
-use crate::running::{Running, until};
+use crate::running::{PATIENCE, Running, until};
 
 #[test]
 fn invalid_request_ends_the_connection_after_earlier_replies() {
@@ -63,7 +63,7 @@ fn request_of_a_web_page_changes_nothing() {
 #[test]
 fn info_has_the_sections_that_are_asked_for() {
     let server = Running::start();
-    assert_eq!(server.ask(b"SET a 1 EX 100\r\nMSET b 1 c 1\r\nMGET a b x\r\n").lines().count(), 8);
+    assert_eq!(server.ask(b"SET a 1 EX 10000\r\nMSET b 1 c 1\r\nMGET a b x\r\n").lines().count(), 8);
     let info = server.ask(b"INFO keyspace\r\nINFO STATS Cluster\r\n");
     assert!(info.contains("# Keyspace\r\ndb0:keys=3,expires=1,avg_ttl=0\r\n\r\n"), "{info}");
     assert!(info.contains("\r\nkeyspace_hits:2\r\nkeyspace_misses:1\r\n"), "{info}");
@@ -100,6 +100,7 @@ fn client_that_reads_no_replies_delays_no_other_client() {
 #[test]
 fn port_in_use_is_reported_and_sigterm_ends_the_process() {
     let mut server = Running::start();
+    assert_eq!(server.ask(b"PING\r\n"), "+PONG\r\n", "it has started, and handles signals");
     let launch = Launch {
         program: env!("CARGO_BIN_EXE_cache-server").into(),
         arguments: ["--port".into(), server.address.port().to_string().into()].into(),
@@ -111,7 +112,7 @@ fn port_in_use_is_reported_and_sigterm_ends_the_process() {
     assert_eq!(ending.status.code(), Some(254));
     let said = std::fs::read_to_string(server.folder.path().join("second")).unwrap();
     assert!(said.contains("Address already in use"), "{said}");
-    assert_eq!(server.process.stop(Duration::from_secs(5)).unwrap().status.code(), Some(0));
+    assert_eq!(server.process.stop(PATIENCE).unwrap().status.code(), Some(0));
 }
 
 #[test]
@@ -135,6 +136,7 @@ fn too_long_value_is_refused_before_it_is_sent() {
 fn memory_limit_is_kept_and_reported() {
     let flags = ["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"].map(str::to_owned);
     let server = Running::start_with(Port::reserve().unwrap(), tempfile::tempdir().unwrap(), &flags);
+    assert_eq!(server.ask(b"PING\r\n"), "+PONG\r\n", "it has started");
     let before = server.memory();
     // 60 MB in values of different lengths.
     let mut requests = Vec::new();

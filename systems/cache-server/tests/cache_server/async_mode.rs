@@ -16,8 +16,7 @@ fn mode_of_the_first_start_stays() {
     cluster.restart(0);
     cluster.until_whole();
     assert_eq!(cluster.status(0, "async_window"), "250");
-    let said = std::fs::read_to_string(cluster.nodes[0].folder.path().join("stderr")).unwrap();
-    assert!(said.contains("--replication and --async-window have no effect"), "{said}");
+    cluster.nodes[0].until_logged("--replication and --async-window have no effect");
 }
 
 #[test]
@@ -33,16 +32,15 @@ fn wait_returns_when_replicas_have_everything() {
         for other in others {
             cluster.nodes[other].process.await_standstill().unwrap();
         }
-        let said = cluster.nodes[first].ask(b"SET key 1\r\nWAIT 1 100\r\n");
+        let said = cluster.served_by(first, b"SET key 1\r\nWAIT 1 100\r\n");
         for other in others {
             cluster.nodes[other].process.resume().unwrap();
         }
-        (said == "+OK\r\n:0\r\n").then_some(())
+        said.filter(|said| said == "+OK\r\n:0\r\n")
     });
     cluster.until_whole();
-    let first = cluster.primary("key");
     assert_eq!(
-        cluster.nodes[first].ask(b"APPEND key 2\r\nWAIT 2 0\r\nGET key\r\n"),
-        ":2\r\n:2\r\n$2\r\n12\r\n"
+        cluster.ask(b"SET key 1\r\nAPPEND key 2\r\nWAIT 2 0\r\nGET key\r\n"),
+        "+OK\r\n:2\r\n:2\r\n$2\r\n12\r\n"
     );
 }

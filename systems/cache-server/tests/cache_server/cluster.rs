@@ -1,15 +1,18 @@
 //! Tests of a cluster of three processes.
+//!
+//! A node that stalls for 400 ms is replaced, so on a busy machine the primary of a key can change at any time. Like a real
+//! client, a test sends its requests again when they were refused for that reason.
 
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
 use cache::map::Incarnation;
 use cache::replication::Hello;
 use nemesis_net::Port;
 use raft::{Index, NodeId};
 
-use crate::running::{Running, until};
+use crate::running::{PATIENCE, Running, until};
 
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Running>,
@@ -63,14 +66,44 @@ impl Cluster {
 
     /// The index of the node that serves a key.
     pub(crate) fn primary(&self, key: &str) -> usize {
-        let said = self.nodes[0].ask(format!("GET {key}\r\n").as_bytes());
-        let Some(moved) = said.strip_prefix("-MOVED ") else { return 0 };
-        let address: SocketAddr = moved.trim().split_once(' ').unwrap().1.parse().unwrap();
-        self.nodes.iter().position(|node| node.address == address).unwrap()
+        self.ask_primary(format!("EXISTS {key}\r\n").as_bytes()).0
+    }
+
+    /// The replies to requests about one slot, which must be safe to repeat.
+    pub(crate) fn ask(&self, requests: &[u8]) -> String {
+        self.ask_primary(requests).1
+    }
+
+    /// Sends requests to one node after the other, until one serves them all. Returns that node and its replies.
+    pub(crate) fn ask_primary(&self, requests: &[u8]) -> (usize, String) {
+        let ask = |node| Some((node, self.served_by(node, requests)?));
+        until("a node serves the requests", || (0..self.nodes.len()).find_map(ask))
+    }
+
+    /// The replies of a node, unless it is down, refuses a request because it is not the primary, or closes the connection.
+    pub(crate) fn served_by(&self, node: usize, requests: &[u8]) -> Option<String> {
+        let said = self.nodes[node].try_ask(&[requests, b"PING\r\n"].concat()).ok()?;
+        let replies = said.strip_suffix("+PONG\r\n")?;
+        (!is_refused(replies)).then(|| replies.to_owned())
+    }
+
+    /// Sends a write until all three nodes have it, and returns the primary.
+    pub(crate) fn write_to_all(&self, requests: &str) -> usize {
+        until("both replicas have the write", || {
+            self.until_whole();
+            let (node, said) = self.ask_primary(format!("{requests}WAIT 2 1000\r\n").as_bytes());
+            said.ends_with(":2\r\n").then_some(node)
+        })
     }
 
     pub(crate) fn restart(&mut self, node: usize) {
         self.nodes[node].start_again(&self.flags[node]);
+    }
+
+    /// The reply of one node to the request to forget another. It may need a leader.
+    fn forget(&self, asked: usize, forgotten: usize) -> String {
+        let request = format!("CLUSTER FORGET n{}\r\n", forgotten + 1);
+        until("the request is decided", || self.served_by(asked, request.as_bytes()))
     }
 
     fn losses(&self, node: usize) -> u64 {
@@ -85,7 +118,7 @@ impl Cluster {
 
     /// A value in `CACHE STATUS`.
     pub(crate) fn status(&self, node: usize, name: &str) -> String {
-        let status = self.nodes[node].ask(b"CACHE STATUS\r\n");
+        let status = until("it knows its status", || self.served_by(node, b"CACHE STATUS\r\n"));
         let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         value.unwrap_or_else(|| panic!("{name} is not in {status}")).to_owned()
     }
@@ -99,19 +132,21 @@ impl Cluster {
     }
 }
 
+/// Whether one of these replies says that the node does not serve the slot at present.
+fn is_refused(replies: &str) -> bool {
+    replies
+        .lines()
+        .any(|line| ["-MOVED ", "-ASK ", "-CLUSTERDOWN "].iter().any(|code| line.starts_with(code)))
+}
+
 #[test]
 fn write_survives_the_loss_of_its_primary() {
     let mut cluster = Cluster::start();
-    let first = cluster.primary("key");
-    assert_eq!(cluster.nodes[first].ask(b"SET key 1\r\nWAIT 2 1000\r\n"), "+OK\r\n:2\r\n");
+    let first = cluster.write_to_all("SET key 1\r\n");
     cluster.nodes[first].process.kill().unwrap();
-    let others: Vec<usize> = (0..3).filter(|node| *node != first).collect();
-    let said = until("another node serves the key", || {
-        others.iter().map(|node| cluster.nodes[*node].ask(b"INCR key\r\n")).find(|said| said.starts_with(':'))
-    });
-    assert_eq!(said, ":2\r\n");
+    assert_eq!(cluster.ask(b"GET key\r\nSET key 1\r\n"), "$1\r\n1\r\n+OK\r\n");
     until("the others say that it is down", || {
-        let nodes = cluster.nodes[others[0]].ask(b"CLUSTER NODES\r\n");
+        let nodes = cluster.nodes[(first + 1) % 3].ask(b"CLUSTER NODES\r\n");
         (nodes.matches(" master,fail ").count() == 1).then_some(())
     });
     cluster.restart(first);
@@ -126,8 +161,12 @@ fn write_survives_the_loss_of_its_primary() {
 fn clients_are_sent_to_the_announced_address() {
     let announced = ["--cluster-announce-ip", "::1", "--cluster-announce-port", "7100"];
     let cluster = Cluster::start_with(&announced);
-    let said: Vec<String> = cluster.nodes.iter().map(|node| node.ask(b"GET key\r\n")).collect();
-    assert_eq!(said.iter().filter(|said| *said == "-MOVED 12539 ::1:7100\r\n").count(), 2, "{said:?}");
+    let redirections = until("two nodes redirect", || {
+        let said = cluster.nodes.iter().filter_map(|node| node.try_ask(b"GET key\r\n").ok());
+        let redirections: Vec<String> = said.filter(|said| said.starts_with("-MOVED ")).collect();
+        (redirections.len() == 2).then_some(redirections)
+    });
+    assert_eq!(redirections, ["-MOVED 12539 ::1:7100\r\n"; 2]);
     let slots = cluster.nodes[0].ask(b"CLUSTER SLOTS\r\n");
     assert!(slots.contains("\r\n$3\r\n::1\r\n:7100\r\n"), "{slots}");
 }
@@ -135,74 +174,70 @@ fn clients_are_sent_to_the_announced_address() {
 #[test]
 fn loss_of_all_copies_is_counted() {
     let mut cluster = Cluster::start();
-    let first = cluster.primary("key");
-    assert_eq!(cluster.nodes[first].ask(b"SET key 1\r\n"), "+OK\r\n");
+    assert_eq!(cluster.ask(b"SET key 1\r\n"), "+OK\r\n");
     for node in &mut cluster.nodes {
         node.process.kill().unwrap();
     }
     (0..3).for_each(|node| cluster.restart(node));
     cluster.until_whole();
     assert_eq!(cluster.losses(0), 256, "each shard");
-    let now = cluster.primary("key");
-    assert_eq!(cluster.nodes[now].ask(b"GET key\r\nSET key 2\r\n"), "$-1\r\n+OK\r\n");
+    assert_eq!(cluster.ask(b"GET key\r\n"), "$-1\r\n");
+    assert_eq!(cluster.ask(b"SET key 2\r\n"), "+OK\r\n");
 }
 
 #[test]
 fn lost_node_is_replaced_at_once() {
     let mut cluster = Cluster::start();
-    let lost = cluster.primary("key");
-    let other = (lost + 1) % 3;
-    assert_eq!(cluster.nodes[lost].ask(b"SET key 1\r\n"), "+OK\r\n");
-    let forget = |node: usize| format!("CLUSTER FORGET n{}\r\n", node + 1);
-    let refused = cluster.nodes[other].ask(forget(other).as_bytes());
+    let refused = cluster.forget(0, 0);
     assert!(refused.contains("a node cannot forget itself"), "{refused}");
 
+    let lost = cluster.write_to_all("SET key 1\r\n");
+    let other = (lost + 1) % 3;
     cluster.nodes[lost].process.kill().unwrap();
-    assert_eq!(cluster.nodes[other].ask(forget(lost).as_bytes()), "+OK\r\n");
+    assert_eq!(cluster.forget(other, lost), "+OK\r\n");
     let folder = tempfile::tempdir().unwrap();
     let place = cluster.flags[lost].iter().position(|flag| flag == "--data-dir").unwrap();
     cluster.flags[lost][place + 1] = folder.path().join("data").display().to_string();
     cluster.flags[lost].extend(["--initial-cluster-state".to_owned(), "existing".to_owned()]);
     cluster.restart(lost);
     cluster.until_whole();
-    let holder = cluster.primary("key");
-    assert_eq!(
-        (cluster.nodes[holder].ask(b"GET key\r\n").as_str(), cluster.losses(other)),
-        ("$1\r\n1\r\n", 0)
-    );
+    assert_eq!((cluster.ask(b"GET key\r\n").as_str(), cluster.losses(other)), ("$1\r\n1\r\n", 0));
     // The new node has number 4, and the name of the old one.
     let name = format!("n{}", lost + 1);
     until("the number is not taken for a name", || {
-        let refused = cluster.nodes[other].ask(b"CLUSTER FORGET n4\r\n");
+        let refused = cluster.forget(other, 3);
         assert!(refused.starts_with("-ERR "), "{refused}");
         refused.contains(&format!("--name {name}: use that name")).then_some(())
     });
-    assert_eq!(cluster.nodes[other].ask(forget(lost).as_bytes()), "+OK\r\n");
+    assert_eq!(cluster.forget(other, lost), "+OK\r\n");
 }
 
 #[test]
 fn stopped_node_hands_its_data_over() {
     let mut cluster = Cluster::start();
-    let first = cluster.primary("key");
-    assert_eq!(cluster.nodes[first].ask(b"SET key 1\r\n"), "+OK\r\n");
-    let ending = cluster.nodes[first].process.stop(Duration::from_secs(15)).unwrap();
-    assert_eq!(ending.status.code(), Some(0));
-    // No node has to detect a failure: the shards were handed over before.
-    let next = &cluster.nodes[(first + 1) % 3];
-    let said = [next.ask(b"GET key\r\n"), cluster.nodes[(first + 2) % 3].ask(b"GET key\r\n")];
-    assert!(said.contains(&"$1\r\n1\r\n".to_owned()), "{said:?}");
-    cluster.restart(first);
-    let said = cluster.nodes[first].ask(b"GET key\r\n");
-    assert!(!said.contains("not served"), "it knows the cluster before it answers: {said}");
-    cluster.until_whole();
-    assert_eq!(cluster.losses(first), 0);
+    assert_eq!(cluster.ask(b"SET key 1\r\n"), "+OK\r\n");
+    // A node that has to detect a failure never serves at once. After a handover it does, unless a process stalls.
+    until("the others serve at once, and so does the node after its start", || {
+        let first = cluster.primary("key");
+        let ending = cluster.nodes[first].process.stop(PATIENCE).unwrap();
+        assert_eq!(ending.status.code(), Some(0));
+        let is_served = (0..3).any(|node| cluster.served_by(node, b"GET key\r\n").is_some());
+        assert_eq!(cluster.ask(b"GET key\r\n"), "$1\r\n1\r\n");
+        cluster.restart(first);
+        let began = Instant::now();
+        let said = cluster.nodes[first].try_ask(b"GET key\r\n").unwrap_or_default();
+        let has_waited = began.elapsed() >= Duration::from_secs(1);
+        assert!(!said.contains("not served") || has_waited, "it knows the cluster before it answers: {said}");
+        cluster.until_whole();
+        assert_eq!(cluster.losses(first), 0);
+        (is_served && !said.contains("not served")).then_some(())
+    });
 }
 
 #[test]
 fn unsupported_commands_and_long_values_are_refused() {
     let cluster = Cluster::start();
-    let node = &cluster.nodes[cluster.primary("{a}1")];
-    let said = node.ask(b"MSET {a}1 x {a}2 y\r\nMGET {a}1 {a}2\r\nMGET {a}1 {b}1\r\nSELECT 1\r\n");
+    let said = cluster.ask(b"MSET {a}1 x {a}2 y\r\nMGET {a}1 {a}2\r\nMGET {a}1 {b}1\r\nSELECT 1\r\n");
     assert_eq!(
         said,
         "+OK\r\n*2\r\n$1\r\nx\r\n$1\r\ny\r\n-CROSSSLOT Keys in request don't hash to the same slot\r\n\
@@ -210,7 +245,7 @@ fn unsupported_commands_and_long_values_are_refused() {
     );
     let refused = "-ERR Protocol error: invalid bulk length\r\n";
     assert_eq!(
-        node.ask(b"*3\r\n$3\r\nSET\r\n$4\r\n{a}1\r\n$33554433\r\n"),
+        cluster.nodes[0].ask(b"*3\r\n$3\r\nSET\r\n$4\r\n{a}1\r\n$33554433\r\n"),
         refused,
         "one byte more than 32 MiB"
     );
@@ -218,13 +253,7 @@ fn unsupported_commands_and_long_values_are_refused() {
         [&b"*3\r\n$3\r\nSET\r\n$4\r\n{a}1\r\n$33554432\r\n"[..], &vec![b'x'; 32 << 20], b"\r\n"].concat();
     let refused = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n";
     let request = [&long[..], b"APPEND {a}1 y\r\nSTRLEN {a}1\r\n"].concat();
-    // On a slow machine, so long a value can delay a node until others replace it. Then its connections are closed, and
-    // the next attempt asks the new primary.
-    until("the longest value is taken", || {
-        let said = cluster.nodes[cluster.primary("{a}1")].ask(&request);
-        assert!(said.is_empty() || said.starts_with("+OK") || said.starts_with("-MOVED"), "{said}");
-        (said == format!("+OK\r\n{refused}:33554432\r\n")).then_some(())
-    });
+    assert_eq!(cluster.ask(&request), format!("+OK\r\n{refused}:33554432\r\n"));
 }
 
 #[test]
@@ -257,7 +286,7 @@ fn invalid_peer_streams_are_refused() {
     ];
     for (number, stranger) in strangers.iter().enumerate() {
         let mut stream = TcpStream::connect(cluster.peers[0].address()).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.write_all(stranger).unwrap();
         // The server closes the stream. If it had unread bytes, the client sees a reset.
         let end = stream.read(&mut [0]);
@@ -267,45 +296,75 @@ fn invalid_peer_streams_are_refused() {
         };
         assert!(is_over, "stranger {number}: {end:?}");
     }
-    let first = cluster.primary("key");
-    assert_eq!(cluster.nodes[first].ask(b"SET key 1\r\n"), "+OK\r\n");
+    assert_eq!(cluster.ask(b"SET key 1\r\n"), "+OK\r\n");
 }
+
+/// The messages that tell a client to discard the value of `key`, and all values.
+const DISCARD_KEY: &str = ">2\r\n$10\r\ninvalidate\r\n*1\r\n$3\r\nkey\r\n";
+const DISCARD_ALL: &str = ">2\r\n$10\r\ninvalidate\r\n_\r\n";
 
 /// A client of the node that serves `key`, and keeps its value.
 fn tracking(cluster: &Cluster) -> (usize, TcpStream) {
-    let node = cluster.primary("key");
-    let mut client = cluster.nodes[node].connect();
-    client.write_all(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET key\r\nPING end\r\n").unwrap();
-    until_said(&mut client, "$3\r\nend\r\n");
-    (node, client)
+    until("a client keeps the value", || {
+        let node = cluster.primary("key");
+        let mut client = cluster.nodes[node].connect();
+        client.write_all(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET key\r\nPING end\r\n").unwrap();
+        let said = read_until(&mut client, &["$3\r\nend\r\n"])?;
+        (!is_refused(&said) && !said.contains("invalidate")).then_some((node, client))
+    })
 }
 
-fn until_said(client: &mut TcpStream, expected: &str) {
+/// What a client receives until one of these texts. `None` if the connection ends before.
+fn read_until(client: &mut TcpStream, ends: &[&str]) -> Option<String> {
     let (mut said, mut piece) = (String::new(), [0; 4096]);
-    while !said.contains(expected) {
-        let length = client.read(&mut piece).unwrap();
-        assert!(length > 0, "the connection ended after {said:?}");
-        said += str::from_utf8(&piece[..length]).unwrap();
+    while !ends.iter().any(|end| said.contains(end)) {
+        match client.read(&mut piece) {
+            Ok(0) => return None,
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return None,
+            length => said += str::from_utf8(&piece[..length.unwrap()]).unwrap(),
+        }
     }
+    Some(said)
 }
 
 #[test]
 fn clients_learn_that_a_key_has_moved() {
     let mut cluster = Cluster::start();
-    let (node, mut client) = tracking(&cluster);
-    let ending = cluster.nodes[node].process.stop(Duration::from_secs(15)).unwrap();
-    assert_eq!(ending.status.code(), Some(0));
-    until_said(&mut client, ">2\r\n$10\r\ninvalidate\r\n*1\r\n$3\r\nkey\r\n");
+    // If a process stalls, the client has to discard all values before the key moves. It is told in any case.
+    until("the message names the key", || {
+        let (node, mut client) = tracking(&cluster);
+        let ending = cluster.nodes[node].process.stop(PATIENCE).unwrap();
+        assert_eq!(ending.status.code(), Some(0));
+        let said = read_until(&mut client, &[DISCARD_KEY, DISCARD_ALL]).expect("the client is told");
+        if said.contains(DISCARD_KEY) {
+            return Some(());
+        }
+        cluster.restart(node);
+        cluster.until_whole();
+        None
+    });
 }
 
 #[test]
 fn clients_learn_that_their_node_may_have_been_replaced() {
     let mut cluster = Cluster::start();
-    let (node, mut client) = tracking(&cluster);
-    // This reply waits for the others. What the client has to know must not.
-    for other in (0..3).filter(|other| *other != node) {
-        cluster.nodes[other].process.pause().unwrap();
-    }
-    client.write_all(b"GET key\r\n").unwrap();
-    until_said(&mut client, ">2\r\n$10\r\ninvalidate\r\n_\r\n");
+    // If the key has moved before the pause, the client is told about that key only.
+    until("the message is about all keys", || {
+        let (node, mut client) = tracking(&cluster);
+        let others = [(node + 1) % 3, (node + 2) % 3];
+        // This reply waits for the others. What the client has to know must not.
+        for other in others {
+            cluster.nodes[other].process.pause().unwrap();
+        }
+        client.write_all(b"GET key\r\n").unwrap();
+        let said = read_until(&mut client, &[DISCARD_KEY, DISCARD_ALL]).expect("the client is told");
+        if said.contains(DISCARD_ALL) {
+            return Some(());
+        }
+        for other in others {
+            cluster.nodes[other].process.resume().unwrap();
+        }
+        cluster.until_whole();
+        None
+    });
 }

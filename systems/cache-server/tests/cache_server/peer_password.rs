@@ -1,9 +1,10 @@
 //! Tests of the password between the nodes of a cluster.
 
+use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nemesis_net::Port;
 use tempfile::TempDir;
@@ -41,32 +42,42 @@ impl Cluster {
     fn start(&self, node: usize, password: &str) -> Running {
         let flags = self.flags(node, password);
         let node = Running::start_with(Port::reserve().unwrap(), tempfile::tempdir().unwrap(), &flags);
-        until_logged(&node, "listens at");
+        node.until_logged("listens at");
         node
     }
 
     /// Expects that a new node ends with one sentence.
+    ///
+    /// A founder starts if the others have not answered within a second. So an attempt that took as long is repeated.
     fn refuses(&self, node: usize, password: &str) {
-        let port = Port::reserve().unwrap();
+        const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+        let (port, stderr) = (Port::reserve().unwrap(), self.data.path().join("stderr"));
+        let log = || fs::read_to_string(&stderr).unwrap();
         let mut command = program();
         command.arg(format!("--port={}", port.address().port())).args(self.flags(node, password));
-        let output = command.output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!((output.status.code(), said.lines().count()), (Some(254), 1), "{said}");
+        let status = until("it ends", || {
+            let began = Instant::now();
+            let mut process = command.stderr(File::create(&stderr).unwrap()).spawn().unwrap();
+            until("it starts or ends", || {
+                (log().contains("listens at") || process.try_wait().unwrap().is_some()).then_some(())
+            });
+            process.kill().unwrap();
+            let status = process.wait().unwrap();
+            if !log().contains("listens at") {
+                return Some(status);
+            }
+            assert!(began.elapsed() >= ANSWER_TIMEOUT, "it has started: {}", log());
+            fs::remove_dir_all(self.data.path().join(format!("n{node}"))).unwrap();
+            None
+        });
+        let said = log();
+        assert_eq!((status.code(), said.lines().count()), (Some(254), 1), "{said}");
         assert!(said.contains(DIFFER) && !said.contains(PASSWORD), "{said}");
     }
 }
 
 fn program() -> Command {
     Command::new(env!("CARGO_BIN_EXE_cache-server"))
-}
-
-fn log(node: &Running) -> String {
-    std::fs::read_to_string(node.folder.path().join("stderr")).unwrap()
-}
-
-fn until_logged(node: &Running, text: &str) {
-    until(text, || log(node).contains(text).then_some(()));
 }
 
 fn until_copies(node: &Running, copies: usize) {
@@ -102,14 +113,14 @@ fn restart_with_wrong_password_is_logged_once() {
     until_copies(&first, 2);
     second.process.kill().unwrap();
     let second = cluster.start(2, WRONG);
-    until_logged(&second, "stream refused");
+    second.until_logged("stream refused");
     // Each side logs that it refuses links, and that its own is refused. The second node also refuses streams.
-    let lines = || [&first, &second].map(|node| log(node).matches(DIFFER).count());
+    let lines = || [&first, &second].map(|node| node.log().matches(DIFFER).count());
     until("both sides log it", || (lines() == [2, 3]).then_some(()));
     std::thread::sleep(Duration::from_secs(2));
-    let logs = log(&first) + &log(&second);
+    let logs = first.log() + &second.log();
     assert_eq!(lines(), [2, 3], "{logs}");
-    assert!(!logs.contains(PASSWORD) && !log(&second).contains("link is up"), "{logs}");
+    assert!(!logs.contains(PASSWORD) && !second.log().contains("link is up"), "{logs}");
 }
 
 #[test]
@@ -118,7 +129,7 @@ fn stream_without_password_is_closed() {
     let first = cluster.start(1, PASSWORD);
     let mut stream = TcpStream::connect(cluster.peers[0].address()).unwrap();
     stream.write_all(b"cache/1\n").unwrap();
-    until_logged(&first, "stream refused");
+    first.until_logged("stream refused");
     assert_eq!(stream.read(&mut [0]).unwrap(), 0);
 }
 

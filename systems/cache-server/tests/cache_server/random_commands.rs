@@ -113,7 +113,7 @@ fn random_commands_get_the_replies_of_redis() {
         }
         format!("{steps:?}\n   ours: {:?}\n  Redis: {:?}", replies(&ours, &steps), replies(&redis, &steps))
     };
-    let mut random = Random(1);
+    let mut random = Random::seeded();
     let sequences = (0..1000).map(|_| (0..100).map(|_| step(&mut random)).collect::<Vec<_>>());
     let differences: Vec<String> = sequences.filter(|steps| differ(steps)).take(3).map(minimize).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));

@@ -1,6 +1,6 @@
 //! Starts processes of the server, and sends them requests.
 
-use std::io::{Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use nemesis_net::{Launch, Port, Process, Supervisor};
 use tempfile::TempDir;
 
 /// The timeout for every wait. Nothing takes nearly as long.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_mins(2);
 
 /// A running process that accepts connections.
 pub(crate) struct Running {
@@ -45,12 +45,27 @@ impl Running {
 
     /// All replies to these bytes.
     pub(crate) fn ask(&self, bytes: &[u8]) -> String {
-        let mut stream = self.connect();
-        stream.write_all(bytes).unwrap();
-        stream.shutdown(Shutdown::Write).unwrap();
+        self.try_ask(bytes).unwrap()
+    }
+
+    /// The same for a process that may have ended, or may reset the connection.
+    pub(crate) fn try_ask(&self, bytes: &[u8]) -> io::Result<String> {
+        let mut stream = TcpStream::connect(self.address)?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.write_all(bytes)?;
+        stream.shutdown(Shutdown::Write)?;
         let mut replies = String::new();
-        stream.read_to_string(&mut replies).unwrap();
-        replies
+        stream.read_to_string(&mut replies)?;
+        Ok(replies)
+    }
+
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(self.folder.path().join("stderr")).unwrap()
+    }
+
+    /// Waits until its log has this text. The log is written in the background.
+    pub(crate) fn until_logged(&self, text: &str) {
+        until(text, || self.log().contains(text).then_some(()));
     }
 
     /// The resident memory of the process, in kilobytes.

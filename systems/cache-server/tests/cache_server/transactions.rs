@@ -6,38 +6,62 @@ use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::running::{Running, until};
 
+/// These commands, which `; ` separates, as the lines of a request.
+fn requests(commands: &[&str]) -> String {
+    commands.join("; ").replace("; ", "\r\n") + "\r\n"
+}
+
+/// The lines of replies, with spaces between them.
+fn words(replies: &str) -> String {
+    replies.trim_end().replace("\r\n", " ")
+}
+
 #[test]
 fn effects_survive_the_loss_of_their_primary() {
     let mut cluster = Cluster::start_with(&[]);
-    let first = cluster.primary("k");
-    let mut client = Client::of(cluster.nodes[first].address);
-    client.ask("MULTI; HSET {k}old a 1 b 2; HDEL {k}old a; RENAME {k}old {k}new; SETRANGE k 1 x");
-    client.ask(r#"EVAL 'redis.call("hset", KEYS[1], "time", redis.call("time")[2])' 1 {k}new"#);
-    assert_eq!(client.ask("EXPIRE {k}new 1000; EXEC"), "*6 :2 :1 +OK :2 $-1 :1");
-    let read = "MULTI; GET k; EXISTS {k}old; HGETALL {k}new; PEXPIRETIME {k}new; EXEC";
-    let before = client.ask(read);
-    assert!(before.starts_with(r"*4 \x00x :0 *4 b 2 time "), "{before}");
-    cluster.nodes.remove(first).process.kill().unwrap();
-    let after = until("another node serves the keys", || {
-        cluster.nodes.iter().map(|node| Client::of(node.address).ask(read)).find(|said| said.starts_with('*'))
-    });
-    assert_eq!(after, before);
+    let write = requests(&[
+        "DEL k {k}old {k}new; MULTI; HSET {k}old a 1 b 2; HDEL {k}old a; RENAME {k}old {k}new; SETRANGE k 1 x",
+        r#"EVAL 'redis.call("hset", KEYS[1], "time", redis.call("time")[2])' 1 {k}new"#,
+        "EXPIRE {k}new 1000; EXEC",
+    ]);
+    let said = words(&cluster.ask(write.as_bytes()));
+    assert!(said.ends_with("*6 :2 :1 +OK :2 $-1 :1"), "{said}");
+    let read = requests(&["MULTI; GET k; EXISTS {k}old; HGETALL {k}new; PEXPIRETIME {k}new; EXEC"]);
+    let before = words(&cluster.ask(read.as_bytes()));
+    assert!(before.contains("*4 $2 \0x :0 *4 $1 b $1 2 $4 time "), "{before}");
+    let first = cluster.write_to_all("SET {k}other 1\r\n");
+    cluster.nodes[first].process.kill().unwrap();
+    assert_eq!(words(&cluster.ask(read.as_bytes())), before);
 }
 
 #[test]
 fn cluster_refuses_two_slots_and_other_databases() {
     let cluster = Cluster::start_with(&[]);
-    let node = cluster.primary("k");
-    let other = (0..100).find(|key| cluster.primary(&key.to_string()) == node).unwrap();
-    let mut client = Client::of(cluster.nodes[node].address);
-    assert!(client.ask(&format!("MULTI; SET k 1; SET {other} 1; EXEC")).starts_with("-CROSSSLOT"));
-    assert!(client.ask(&format!(r#"EVAL 'redis.call("set", {other}, 1)' 1 k"#)).starts_with('-'));
-    let foreign = (0..100).find(|key| cluster.primary(&key.to_string()) != node).unwrap();
-    let said = client.ask(&format!(r#"EVAL 'redis.call("get", {foreign})' 0"#));
-    assert!(said.starts_with("-ERR Script attempted to access a non local key"), "{said}");
-    assert!(client.ask("MULTI; FLUSHDB; SET k 1; EXEC").starts_with("-EXECABORT"));
-    assert_eq!(client.ask("DBSIZE"), ":0");
-    assert_eq!(client.ask("SELECT 1"), "-ERR SELECT is not allowed in cluster mode");
+    // The replies of the primary of `k`, while it also serves the key `other`.
+    let ask = |other: &str, commands: &str| {
+        let request = requests(&[&format!("EXISTS k; EXISTS {other}; {commands}; EXISTS k; EXISTS {other}")]);
+        (0..3).find_map(|node| cluster.served_by(node, request.as_bytes()))
+    };
+    let (two_slots, script) = until("two slots have one primary", || {
+        (0..100).find_map(|other| {
+            let other = other.to_string();
+            let two_slots = ask(&other, &format!("MULTI; SET k 1; SET {other} 1; EXEC"))?;
+            Some((two_slots, ask(&other, &format!(r#"EVAL 'redis.call("set", {other}, 1)' 1 k"#))?))
+        })
+    });
+    assert!(two_slots.contains("\r\n-CROSSSLOT"), "{two_slots}");
+    assert!(script.starts_with(":0\r\n:0\r\n-"), "{script}");
+    until("a script is refused a key of another node", || {
+        let other = (cluster.primary("k") + 1) % 3;
+        let said = cluster.served_by(other, b"EVAL 'redis.call(\"get\", \"k\")' 0\r\n")?;
+        said.starts_with("-ERR Script attempted to access a non local key").then_some(())
+    });
+    let said = cluster.ask(requests(&["MULTI; FLUSHDB; SET k 1; EXEC"]).as_bytes());
+    assert!(said.contains("\r\n-EXECABORT"), "{said}");
+    for node in 0..3 {
+        assert_eq!(until("it counts its keys", || cluster.served_by(node, b"DBSIZE\r\n")), ":0\r\n");
+    }
+    assert_eq!(cluster.ask(b"SELECT 1\r\n"), "-ERR SELECT is not allowed in cluster mode\r\n");
 }
 
 #[test]
@@ -63,8 +87,11 @@ fn scan_returns_keys_that_stay_while_others_come_and_go() {
 fn expiry_of_a_watched_key_aborts_the_transaction() {
     let server = Running::start();
     let mut client = Client::of(server.address);
-    client.send("SET k 1 PX 300\r\nWATCH k").receive();
-    client.receive();
+    until("the key is watched before it expires", || {
+        client.send("UNWATCH\r\nSET k 1 PX 300\r\nWATCH k\r\nEXISTS k");
+        let [.., exists] = [(); 4].map(|()| client.receive().line());
+        (exists == ":1").then_some(())
+    });
     until("it has expired", || (client.ask("DBSIZE") == ":0").then_some(()));
     assert_eq!(client.ask("MULTI; SET k 2; EXEC"), "*-1");
 }
@@ -74,7 +101,7 @@ fn endless_script_is_killed_or_reaches_its_limit() {
     let server = Running::start();
     let [mut client, mut other] = [server.address; 2].map(Client::of);
     let endless = "EVAL 'while true do pcall(function() while true do end end) end' 0";
-    assert_eq!(client.ask("CONFIG SET busy-reply-threshold 10"), "+OK");
+    assert_eq!(client.ask("CONFIG SET script-time-limit 600000; CONFIG SET busy-reply-threshold 10"), "+OK");
     client.send(endless);
     until("it is busy", || other.ask("GET k").starts_with("-BUSY").then_some(()));
     assert_eq!(other.ask("SCRIPT KILL"), "+OK");
