@@ -47,8 +47,7 @@ async fn event_times_ahead_of_the_clock_are_reported() {
     server.process = spawn(&server.port, &server.admin, &server.folder);
     append(&mut server.client().await, "a", vec![event(2, "1")]).await.unwrap();
     assert!(server.metric("event_store_seconds_ahead") > 80_000);
-    let log = std::fs::read_to_string(server.folder.path().join("stderr")).unwrap();
-    assert!(log.contains("ahead of this node's clock"), "{log}");
+    server.logged("ahead of this node's clock");
     let (events, messages) = read_as_of_now(&server);
     assert!(events == 0 && messages.contains("this answer may lack them"), "{messages}");
 }

@@ -79,7 +79,7 @@ async fn control_characters_in_names_are_escaped() {
         let output = Command::new(program).args(arguments).args(["--url", &url]).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
-    assert!(run(&["query", "fails"]).contains("in stream `a\\u001b[2J\\u000a\\u202eb`"));
+    assert!(server.refusal("query fails", "").contains("in stream `a\\u001b[2J\\u000a\\u202eb`"));
     for arguments in [
         &["projection", "list"][..],
         &["verify"],
@@ -93,8 +93,7 @@ async fn control_characters_in_names_are_escaped() {
         let is_escaped = said.contains("[2J") && !said.contains(['\u{1b}', '\u{202e}']);
         assert!(is_escaped && !said.contains("\n\\u202e"), "{arguments:?}: {said:?}");
     }
-    let log = std::fs::read_to_string(server.folder.path().join("stderr")).unwrap();
-    let stopped = log.lines().find(|line| line.contains("a projection has stopped")).unwrap();
+    let stopped = server.logged("a projection has stopped");
     assert!(stopped.contains("[2J\\u000a\\u202eb`"), "{stopped:?}");
 }
 

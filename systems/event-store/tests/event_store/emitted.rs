@@ -48,8 +48,8 @@ impl Cluster {
 
     /// Kills the leader, and starts it again.
     async fn kill_leader(&mut self) {
-        let leader = self.nodes.iter().position(|node| node.metric("raft_is_leader") == 1);
-        let Some(leader) = leader else { return };
+        let leader = || self.nodes.iter().position(|node| node.metric("raft_is_leader") == 1);
+        let leader = until(leader, Option::is_some).unwrap();
         let (node, flags) = (&mut self.nodes[leader], &self.flags[leader]);
         node.process.kill().unwrap();
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -58,10 +58,24 @@ impl Cluster {
     }
 }
 
+/// What a subcommand prints that is safe to repeat. It can fail during an election, but must not find damage.
+fn insist(node: &Running, arguments: &str, input: &str) -> String {
+    let output = until(|| node.run(arguments, input), |output| output.status.code() != Some(1));
+    assert!(output.status.success(), "{arguments}: {output:?}");
+    String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
+}
+
 /// The customers in all output streams, in the order of the versions.
-async fn customers(client: &mut StreamsClient<Channel>) -> Vec<u64> {
+async fn customers(node: &Running) -> Vec<u64> {
+    let deadline = Instant::now() + PATIENCE;
+    let messages = loop {
+        match read(&mut node.client().await, all(AllFrom::Start, u64::MAX)).await {
+            Ok(messages) => break messages,
+            Err(why) => assert!(why.code() == Code::Unavailable && Instant::now() < deadline, "{why}"),
+        }
+    };
     let mut outputs: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
-    for message in read(client, all(AllFrom::Start, u64::MAX)).await.unwrap() {
+    for message in messages {
         let Some(Content::Event(event)) = message.content else { continue };
         let event = event.event.unwrap();
         let stream = event.stream_identifier.unwrap().stream_name;
@@ -77,7 +91,7 @@ async fn customers(client: &mut StreamsClient<Channel>) -> Vec<u64> {
 #[tokio::test]
 async fn events_emitted_once_while_leaders_are_killed() {
     let mut cluster = Cluster::start().await;
-    cluster.nodes[0].create(MAILS);
+    insist(&cluster.nodes[0], "projection create -", MAILS);
     for first in (0..EVENTS).step_by(usize::try_from(AT_ONCE).unwrap()) {
         let customers = first..first + AT_ONCE;
         let events = || customers.clone().map(|number| event(number, &format!(r#"{{"customer":{number}}}"#)));
@@ -96,27 +110,18 @@ async fn events_emitted_once_while_leaders_are_killed() {
             cluster.kill_leader().await;
         }
         if first == EVENTS / 2 {
-            let replaced = cluster.nodes[0].run("projection replace -", &format!("{MAILS}# 2"));
-            assert!(replaced.status.success(), "{replaced:?}");
+            insist(&cluster.nodes[0], "projection replace -", &format!("{MAILS}# 2"));
         }
     }
-    let deadline = Instant::now() + PATIENCE;
+    // The replaced version is gone once it has emitted everything.
+    let is_complete =
+        |list: &String| list.lines().count() == 2 && list.ends_with("running, 4950 events emitted");
     for node in &cluster.nodes {
-        loop {
-            let list = node.answer("projection list");
-            // The replaced version is gone once it has emitted everything.
-            let is_complete = list.lines().count() == 2 && list.ends_with("running, 4950 events emitted");
-            if is_complete {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{list}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        until(|| insist(node, "projection list", ""), is_complete);
     }
-    let mut client = cluster.nodes[0].client().await;
-    assert!(customers(&mut client).await.into_iter().eq(0..EVENTS), "each once, and in order");
+    assert!(customers(&cluster.nodes[0]).await.into_iter().eq(0..EVENTS), "each once, and in order");
     for node in &cluster.nodes {
-        let report = node.answer("verify");
+        let report = insist(node, "verify", "");
         assert!(report.contains("emitted events"), "{report}");
     }
 }
@@ -133,7 +138,7 @@ async fn foreign_event_in_output_stops_only_its_projection() {
     assert!(refusal.contains(why), "{refusal}");
     assert_eq!(server.answer("query count --key all"), r#"{"events":1}"#);
     assert!(server.refusal("projection resume mails", "").contains("Replace it by a version that"));
-    assert_eq!(server.metric("event_store_stopped_projections"), 1);
+    until(|| server.metric("event_store_stopped_projections"), |stopped| *stopped == 1);
     // From now on, only the projection can write there.
     let refused = append(&mut client, "emitted-mails-1", vec![event(2, "{}")]).await.unwrap_err();
     assert!(
@@ -164,14 +169,7 @@ async fn replacement_says_where_its_output_begins() {
     assert_eq!(replaced.stdout, expected.as_bytes(), "{replaced:?}");
     let refusal = server.refusal("projection replace -", &format!("{from}# 2"));
     assert!(refusal.contains("`emit_from` is still that of the current version"), "{refusal}");
-    let deadline = Instant::now() + PATIENCE;
-    let emitted = loop {
-        let emitted = server.answer("read emitted-mails-*");
-        if emitted.lines().count() == 2 || Instant::now() > deadline {
-            break emitted;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    };
+    let emitted = until(|| server.answer("read emitted-mails-*"), |emitted| emitted.lines().count() >= 2);
     let customers: Vec<Value> = emitted
         .lines()
         .map(|line| serde_json::from_str::<Value>(line).unwrap()["data"]["to"].clone())

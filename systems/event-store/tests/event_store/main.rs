@@ -1,15 +1,20 @@
 //! The program as a process: its client API, restarts, metrics, memory, and bad input.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
+mod alone;
 mod batches;
 mod clock;
 mod commands;
 mod compatible;
 mod emitted;
+mod orders;
+#[path = "../../../../nemesis/net/tests/net/own_process.rs"]
+mod own_process;
 mod projections;
 mod subscriptions;
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
@@ -30,7 +35,20 @@ use wire::event_store::client::streams::{
 use wire::event_store::client::{AllStreamPosition, Empty, StreamIdentifier, Uuid, uuid};
 
 /// The timeout for any operation. All of them are much faster.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_mins(2);
+
+/// Repeats `ask` until its answer is as expected, and returns that answer.
+fn until<T: Debug>(mut ask: impl FnMut() -> T, is_expected: impl Fn(&T) -> bool) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let answer = ask();
+        if is_expected(&answer) {
+            return answer;
+        }
+        assert!(Instant::now() < deadline, "after {PATIENCE:?}: {answer:?}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
 
 struct Running {
     process: Process,
@@ -71,6 +89,13 @@ impl Running {
         stream.read_to_string(&mut page).unwrap();
         let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         value.unwrap_or_else(|| panic!("no {name} in {page}")).parse().unwrap()
+    }
+
+    /// Waits until a line of its log has this text, and returns the line. The log is written in the background.
+    fn logged(&self, text: &str) -> String {
+        let read = || std::fs::read_to_string(self.folder.path().join("stderr")).unwrap();
+        let log = until(read, |log| log.contains(text) && log.ends_with('\n'));
+        log.lines().find(|line| line.contains(text)).unwrap().to_owned()
     }
 
     /// How much memory it uses, in MiB.

@@ -17,6 +17,9 @@ sum.total = "data.amount"
 count = "events"
 "#;
 
+/// Part of the error for a query whose projection has not applied the latest events.
+const BEHIND: &str = "not yet those up to";
+
 /// An event that adds an amount to one of 50 accounts.
 fn amount(number: u64) -> ProposedMessage {
     event(number, &format!(r#"{{"account":"a{:02}","amount":{number}}}"#, number % 50))
@@ -37,16 +40,39 @@ impl Running {
         child.wait_with_output().unwrap()
     }
 
+    /// The same, but a query is repeated while its projection is behind: the node waits only a few seconds for that.
+    fn run_when_caught_up(&self, arguments: &str, input: &str) -> Output {
+        let is_behind = |output: &Output| String::from_utf8_lossy(&output.stderr).contains(BEHIND);
+        until(|| self.run(arguments, input), |output| !is_behind(output))
+    }
+
+    /// Waits until a query is refused because its projection is stuck at some position, and the error has this text.
+    fn stays_behind(&self, arguments: &str, text: &str) {
+        let refusal = || {
+            let output = self.run(arguments, "");
+            let refusal = String::from_utf8_lossy(&output.stderr).into_owned();
+            assert!(output.status.code() == Some(1) && refusal.contains(BEHIND), "{arguments}: {output:?}");
+            refusal
+        };
+        until(refusal, |refusal| refusal.contains(text));
+    }
+
+    /// Waits until the last line of `projection list` has these words. The list does not wait for the latest events.
+    fn lists(&self, words: [&str; 6]) {
+        let has_words = |list: &String| list.lines().last().unwrap().split_whitespace().eq(words);
+        until(|| self.answer("projection list"), has_words);
+    }
+
     /// What a successful subcommand prints.
     pub(super) fn answer(&self, arguments: &str) -> String {
-        let output = self.run(arguments, "");
+        let output = self.run_when_caught_up(arguments, "");
         assert!(output.status.success(), "{arguments}: {output:?}");
         String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
     }
 
     /// The error of a subcommand that fails.
     pub(super) fn refusal(&self, arguments: &str, input: &str) -> String {
-        let output = self.run(arguments, input);
+        let output = self.run_when_caught_up(arguments, input);
         assert_eq!(
             (output.status.code(), &output.stdout[..]),
             (Some(1), &b""[..]),
@@ -77,11 +103,7 @@ async fn queries_see_the_present_and_the_past() {
     assert_eq!(server.answer("query totals --prefix a02"), both.lines().last().unwrap());
     assert_eq!(server.answer("query totals --as-of 0"), "");
     assert_eq!(server.answer("projection show totals"), TOTALS.trim_end());
-    let list = server.answer("projection list");
-    assert!(
-        list.lines().last().unwrap().split_whitespace().eq(["totals", "1", "5", "0", "2", "running"]),
-        "{list}"
-    );
+    server.lists(["totals", "1", "5", "0", "2", "running"]);
     for (arguments, why) in [
         ("query total --key a01", "unknown projection `total`; known: totals"),
         ("query totals --key a03", "totals has no record with the key `a03` at position 5"),
@@ -144,11 +166,7 @@ async fn projection_can_be_paused_replaced_and_deleted() {
     assert!(output.stdout == b"totals: replaced\n", "{output:?}");
     for _ in 0..2 {
         assert_eq!(server.answer("query totals --key a01"), r#"{"latest":101,"total":153}"#);
-        let list = server.answer("projection list");
-        assert!(
-            list.lines().last().unwrap().split_whitespace().eq(["totals", "4", "8", "0", "1", "running"]),
-            "{list}"
-        );
+        server.lists(["totals", "4", "8", "0", "1", "running"]);
         server.process.kill().unwrap();
         server.process = spawn(&server.port, &server.admin, &server.folder);
         server.client().await;
@@ -254,11 +272,7 @@ async fn paused_projection_keeps_its_place_after_a_restart() {
     server.answer("projection pause totals");
     append(&mut client, "a", vec![amount(101)]).await.unwrap();
     for _ in 0..2 {
-        let list = server.answer("projection list");
-        assert!(
-            list.lines().last().unwrap().split_whitespace().eq(["totals", "1", "4", "1", "1", "paused"]),
-            "{list}"
-        );
+        server.lists(["totals", "1", "4", "1", "1", "paused"]);
         server.process.kill().unwrap();
         server.process = spawn(&server.port, &server.admin, &server.folder);
         server.client().await;
@@ -294,11 +308,7 @@ async fn unreadable_events_stop_only_the_projections_that_need_them() {
     }
     let sum: u64 = (1..=200).chain(1_000..9_000).filter(|number| number % 50 == 1).sum();
     assert_eq!(server.answer("query totals --key a01"), format!(r#"{{"events":164,"total":{sum}}}"#));
-    assert!(
-        server
-            .refusal("query late --key all", "")
-            .contains("includes the events up to position 101, not yet")
-    );
+    server.stays_behind("query late --key all", "includes the events up to position 101, not yet");
 }
 
 #[tokio::test]
@@ -314,8 +324,7 @@ async fn stuck_disk_delays_only_projections() {
     for first in (0..132_000).step_by(4_000) {
         append(&mut client, "a", (first..first + 4_000).map(amount).collect()).await.unwrap();
     }
-    let refusal = server.refusal("query totals --key a07", "");
-    assert!(refusal.contains("not yet those up to 132001"), "{refusal}");
+    server.stays_behind("query totals --key a07", "not yet those up to 132001");
     append(&mut client, "a", vec![amount(7)]).await.unwrap();
     assert_eq!(server.answer("read a --from 132000").lines().count(), 1);
     // The disk answers again, but with an error.

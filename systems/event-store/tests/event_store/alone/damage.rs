@@ -5,7 +5,7 @@ use events::cursor::Source;
 use replica::OpenError;
 use wal::MemoryDisk;
 
-use crate::{DrivenNode, STREAMS, open, read};
+use super::{DrivenNode, STREAMS, open, read};
 
 /// A data folder with a snapshot that refers to two event files, and later entries in the log.
 fn folder() -> (MemoryDisk, View) {

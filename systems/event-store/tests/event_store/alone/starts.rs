@@ -11,7 +11,7 @@ use raft::Now;
 use replica::{Call, CallId, Effects, Event, Outcome, Replica};
 use wal::{Disk, FileId, MemoryDisk, Ticket};
 
-use crate::{DrivenNode, config, store};
+use super::{DrivenNode, config, store};
 
 /// How many bytes were read from each file that was opened.
 type Reads = Rc<RefCell<BTreeMap<String, u64>>>;

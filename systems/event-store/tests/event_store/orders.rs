@@ -1,28 +1,37 @@
-//! The example `orders`, with a server in this process.
+//! The example `orders`, with a server in the process of the test.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use nemesis_net::Port;
+use tokio::runtime::Runtime;
+
+use crate::own_process::in_own_process;
+use crate::{PATIENCE, until};
 
 #[expect(dead_code, reason = "the test has another main function")]
-#[path = "../examples/orders/main.rs"]
-mod orders;
+#[path = "../../examples/orders/main.rs"]
+mod example;
 
-#[tokio::test]
-async fn commands_are_decided_by_the_events_so_far() {
+/// The server takes over the log, the panics and the signals of its process.
+#[test]
+fn commands_are_decided_by_the_events_so_far() {
+    in_own_process(|| Runtime::new().unwrap().block_on(place_pay_and_ship()));
+}
+
+async fn place_pay_and_ship() {
     let (port, folder) = (Port::reserve().unwrap(), tempfile::tempdir().unwrap());
     let number = port.address().port().to_string();
     let data = folder.path().join("data").display().to_string();
     let flags = ["orders", "--port", &number, "--data-dir", &data].map(Into::into);
     // It runs until the test ends.
-    std::thread::spawn(move || orders::serve(flags.into()));
+    std::thread::spawn(move || example::serve(flags.into()));
     let url = format!("http://{}", port.address());
     let orders = async |command: &str| {
         let words: Vec<&str> = command.split(' ').collect();
-        orders::run(&url, &words).await
+        example::run(&url, &words).await
     };
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     while let Err(why) = orders("setup").await {
         assert!(Instant::now() < deadline, "the server does not start: {why}");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -46,6 +55,8 @@ async fn commands_are_decided_by_the_events_so_far() {
         String::from_utf8(output.stdout).unwrap()
     };
     assert_eq!(query("query customers --key alice"), "{\"cents\":2000,\"orders\":2}\n");
-    let list = query("projection list");
-    assert!(list.contains("order-mails") && list.contains("1 events emitted"), "{list}");
+    until(
+        || query("projection list"),
+        |list| list.contains("order-mails") && list.contains("1 events emitted"),
+    );
 }

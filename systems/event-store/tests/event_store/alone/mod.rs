@@ -1,5 +1,4 @@
 //! A single node on a disk in memory: its event files after damage and power failures, and what it reads on start.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod damage;
 mod power;

@@ -6,7 +6,7 @@ use events::cursor::Source;
 use replica::Outcome;
 use wal::MemoryDisk;
 
-use crate::{DrivenNode, read};
+use super::{DrivenNode, read};
 
 fn files(disk: &MemoryDisk) -> BTreeMap<String, Vec<u8>> {
     disk.image().into_iter().filter(|(name, _)| name.ends_with(".events")).collect()
