@@ -7,6 +7,7 @@ use workload::{Registers, Sets};
 
 use super::*;
 use crate::execution::ops;
+use crate::testing::{DEADLINE, let_ops_time_out, stop_clock};
 
 /// Clients that run this script in a folder of their own.
 struct Clients {
@@ -29,6 +30,20 @@ impl Clients {
         };
         self.protocol.client(NodeId(1), &endpoints, Reads::default())
     }
+
+    /// Waits for a state of the process whose id the script wrote to the file `pid`. It has none when it is gone.
+    fn await_state(&self, is_expected: impl Fn(Option<char>) -> bool) {
+        let pid = std::fs::read_to_string(self.folder.path().join("pid")).unwrap();
+        let began = std::time::Instant::now();
+        loop {
+            let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
+            if is_expected(stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next())) {
+                return;
+            }
+            assert!(began.elapsed() < DEADLINE, "{stat}");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
 }
 
 async fn ask(client: &mut dyn protocol::Client, op: Op) -> Result<Outcome<Ret>, ClientError> {
@@ -44,6 +59,7 @@ fn script(answers: &[&str]) -> String {
 
 #[tokio::test]
 async fn answers_have_the_terms_of_a_history() {
+    let _clock = stop_clock();
     let clients = Clients::of(&script(&[
         r#"{"type": "ok", "value": 3}"#,
         r#"{"type": "ok"}"#,
@@ -70,6 +86,7 @@ async fn answers_have_the_terms_of_a_history() {
 
 #[tokio::test]
 async fn program_without_any_answer_ends_the_run() {
+    let _clock = stop_clock();
     let clients = Clients::of("echo 'no such driver' >&2; exit 1");
     let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err();
     let said = "no op was answered: it ended (exit 1); last line of its output: no such driver";
@@ -78,6 +95,7 @@ async fn program_without_any_answer_ends_the_run() {
 
 #[tokio::test]
 async fn invalid_line_is_an_error_of_the_program() {
+    let _clock = stop_clock();
     for (answer, said) in [
         ("hello", "it answered `hello`: that is no line such as {\"type\":\"ok\"}"),
         (r#"{"type": "maybe"}"#, "unknown variant `maybe`"),
@@ -93,6 +111,7 @@ async fn invalid_line_is_an_error_of_the_program() {
 /// The program has only passed on what the system said.
 #[tokio::test]
 async fn impossible_answer_is_a_violation() {
+    let _clock = stop_clock();
     let clients =
         Clients::of(&script(&[r#"{"type": "ok", "value": [1, 2, 1]}"#, r#"{"type": "ok", "value": {}}"#]));
     let mut client = clients.client();
@@ -104,22 +123,21 @@ async fn impossible_answer_is_a_violation() {
 
 #[tokio::test]
 async fn op_of_a_silent_program_is_info_and_the_program_is_killed() {
-    let script = r#"echo $$ > pid; read line; echo '{"type": "ok"}'; exec sleep 100"#;
+    let _clock = stop_clock();
+    let script = r#"echo $$ > pid; read line; echo '{"type": "ok"}'; exec sleep 600"#;
     let clients = Clients::of(script);
     let mut client = clients.client();
     assert_eq!(ask(&mut *client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
     let silent = Outcome::Info("client program: no answer within 1s".to_owned());
-    assert_eq!(ask(&mut *client, Op::Write(2)).await, Ok(silent));
-    let pid = std::fs::read_to_string(clients.folder.path().join("pid")).unwrap();
-    let process = format!("/proc/{}/cmdline", pid.trim());
-    while std::fs::read(&process).is_ok_and(|command| !command.is_empty()) {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let (outcome, ()) = tokio::join!(biased; ask(&mut *client, Op::Write(2)), let_ops_time_out());
+    assert_eq!(outcome, Ok(silent));
+    clients.await_state(|state| matches!(state, None | Some('Z')));
 }
 
 /// An incomplete line is no answer.
 #[tokio::test]
 async fn op_is_info_if_the_program_ends_within_a_line() {
+    let _clock = stop_clock();
     let script = r#"read line; echo '{"type": "ok"}'; read line; printf '{"type": "o'"#;
     let clients = Clients::of(script);
     let mut client = clients.client();
@@ -129,18 +147,19 @@ async fn op_is_info_if_the_program_ends_within_a_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn program_that_stands_still_does_nothing_in_the_background() {
-    let script =
-        r#"read line; echo '{"type": "ok"}'; sleep 0.2; touch awake; read line; echo '{"type": "ok"}'"#;
-    let clients = Clients::of(script);
-    let awake = clients.folder.path().join("awake");
-    let mut client = clients.client();
-    assert_eq!(ask(&mut *client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
-    client.stand_still();
-    tokio::time::sleep(Duration::from_millis(600)).await;
-    assert!(!awake.exists());
-    assert_eq!(ask(&mut *client, Op::Write(2)).await, Ok(Outcome::Ok(Ret::Written)));
-    assert!(awake.exists());
+async fn program_that_stands_still_is_stopped_until_its_next_op() {
+    let clients = Clients::of(r#"echo $$ > pid; while read line; do echo '{"type": "ok"}'; done"#);
+    let Command { program, .. } = &clients.protocol;
+    let places = Places::of_client(NodeId(1), ([127, 0, 0, 1], 7001).into());
+    let launch = programs::launch(&program.words, &places, &program.folder);
+    let launch = Launch { stderr: program.folder.join("clients"), ..launch };
+    let mut client = Client { program: Arc::clone(program), launch, running: None };
+    assert_eq!(ask(&mut client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
+    protocol::Client::stand_still(&mut client);
+    clients.await_state(|state| state == Some('T'));
+    // The clock of a runtime with several threads cannot be stopped. So the op gets the long timeout of a first one.
+    client.running.as_mut().unwrap().answered = false;
+    assert_eq!(ask(&mut client, Op::Write(2)).await, Ok(Outcome::Ok(Ret::Written)));
 }
 
 #[test]

@@ -1,23 +1,23 @@
 //! Whole runs of a system that is correct without faults, and has known bugs otherwise.
-#![expect(clippy::unwrap_used, reason = "in a test, what must not fail may panic")]
+//!
+//! A busy machine can stall a run for its whole length. So a run that is to find a bug has no short time limit, and ends at the
+//! violation. Another run is repeated with a longer limit until enough has happened in it, whatever its verdict was.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use nemesis::{Kind, Kinds, Rhythm, Schedule, Step, Time};
+use nemesis::{Kind, Kinds, Rhythm, Schedule, Time};
 use runner::{Error, Phase, Plan, Progress, Report, Silent, run};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-/// The server of `examples/forgetful.rs`, which cargo builds beside the tests.
-fn forgetful() -> PathBuf {
-    let tests = std::env::current_exe().unwrap();
-    tests.ancestors().nth(2).unwrap().join("examples/forgetful")
-}
+use crate::forgetful::{forgetful, write_script};
+
+/// Only a hang takes this long.
+const LONG: Duration = Duration::from_mins(2);
 
 /// Two seconds of one forgetful node, at a rate that keeps the history short.
 fn plan(out: &TempDir) -> Plan {
@@ -42,6 +42,38 @@ async fn go(plan: Plan) -> Result<Report, Error> {
     run(plan, Arc::new(Silent), CancellationToken::new()).await
 }
 
+/// Runs until the first violation.
+async fn detect(plan: Plan) -> Report {
+    go(Plan { fail_fast: true, time_limit: LONG, ..plan }).await.unwrap()
+}
+
+/// Runs with twice the time limit, until enough has happened in a run.
+async fn go_until(mut plan: Plan, is_enough: impl Fn(&Report) -> bool) -> Report {
+    loop {
+        let report = go(plan.clone()).await.unwrap();
+        if is_enough(&report) {
+            return report;
+        }
+        assert_ne!(report.verdict, "invalid", "{}", reasons_and_notes(&report));
+        assert!(plan.time_limit < LONG / 4, "{:?}, {:?}", report.figures.ops, report.faults);
+        plan.time_limit *= 2;
+    }
+}
+
+/// Whether the history is long enough for a verdict.
+fn has_many_ops(report: &Report) -> bool {
+    report.figures.ops.ok >= 100
+}
+
+fn has_ops_and_effective_fault(report: &Report) -> bool {
+    has_many_ops(report) && report.faults.iter().any(|fault| fault.took_effect)
+}
+
+/// Whether every fault had an effect, unless no client was active meanwhile.
+fn faults_took_effect(report: &Report) -> bool {
+    !report.faults.is_empty() && report.faults.iter().all(|fault| fault.took_effect || fault.ops == 0)
+}
+
 /// All reasons and notes of a report.
 fn reasons_and_notes(report: &Report) -> String {
     format!("{:?} {:?}", report.reason, report.notes)
@@ -56,9 +88,9 @@ fn lines(folder: &Path, f: &str) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn correct_run_is_valid_and_its_folder_is_complete() {
     let out = tempfile::tempdir().unwrap();
-    let report = go(plan(&out)).await.unwrap();
+    let report = go_until(plan(&out), has_many_ops).await;
     assert_eq!((report.verdict, report.exit_code()), ("valid", 0), "{:?}", report.reason);
-    assert!(report.figures.ops.ok > 50 && report.figures.p50_ms.is_some());
+    assert!(report.figures.p50_ms.is_some());
 
     let folder = out.path().join("latest");
     assert_eq!(fs::canonicalize(&folder).unwrap(), report.folder);
@@ -83,10 +115,10 @@ async fn correct_run_is_valid_and_its_folder_is_complete() {
 async fn lost_data_after_a_kill_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let killed = Plan { nemesis: Kinds::of([Kind::Kill]), ..plan(&out) };
-    let report = go(killed).await.unwrap();
+    let report = detect(killed).await;
     assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{:?}", report.reason);
     assert!(report.reason.is_some());
-    assert!(report.faults.iter().any(|fault| fault.took_effect), "{:?}", report.faults);
+    assert!(faults_took_effect(&report), "{:?}", report.faults);
 
     let kills = lines(&report.folder, "kill");
     assert_eq!(kills[0]["value"]["nodes"][0], "n1");
@@ -95,22 +127,38 @@ async fn lost_data_after_a_kill_is_invalid() {
     assert!(heals[1]["value"]["evidence"]["births"][0]["pid"].is_u64());
 
     let schedule = fs::read_to_string(report.folder.join("schedule.toml")).unwrap();
-    let mut schedule = Schedule::parse(&schedule, &nemesis::cluster(1)).unwrap();
+    let schedule = Schedule::parse(&schedule, &nemesis::cluster(1)).unwrap();
     assert_eq!(schedule.steps.len(), report.faults.len());
-    let late = Step::at(Time::seconds(60), Time::seconds(61), schedule.steps[0].aim.clone());
-    schedule.steps.push(late);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: a recorded schedule has fixed times, which a busy machine misses"]
+async fn recorded_faults_show_the_same_bug_again() {
+    let out = tempfile::tempdir().unwrap();
+    let report = go(Plan { nemesis: Kinds::of([Kind::Kill]), ..plan(&out) }).await.unwrap();
+    let schedule = fs::read_to_string(report.folder.join("schedule.toml")).unwrap();
+    let schedule = Schedule::parse(&schedule, &nemesis::cluster(1)).unwrap();
     let again = go(Plan { schedule: Some(schedule), ..plan(&out) }).await.unwrap();
-    assert_eq!(again.skipped, ["kill leader at 60s: not injected, the run had ended"]);
-    assert_eq!(again.verdict, "invalid", "the same faults show the same bug");
+    assert_eq!((report.verdict, again.verdict), ("invalid", "invalid"));
+    assert_eq!(again.skipped, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn step_after_the_time_limit_is_reported() {
+    let out = tempfile::tempdir().unwrap();
+    let text = "[[step]]\nat = \"600s\"\nlasting = \"1s\"\nfault = \"kill\"\nnodes = \"leader\"\n";
+    let schedule = Schedule::parse(text, &nemesis::cluster(1)).unwrap();
+    let report = go(Plan { schedule: Some(schedule), time_limit: millis(100), ..plan(&out) }).await.unwrap();
+    assert_eq!(report.skipped, ["kill leader at 600s: not injected, the run had ended"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_data_after_a_restart_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let restarted = Plan { nemesis: Kinds::of([Kind::Restart]), ..plan(&out) };
-    let report = go(restarted).await.unwrap();
+    let report = detect(restarted).await;
     assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{}", reasons_and_notes(&report));
-    assert!(report.faults.iter().all(|fault| fault.took_effect), "{:?}", report.faults);
+    assert!(faults_took_effect(&report), "{:?}", report.faults);
     assert!(!reasons_and_notes(&report).contains("by itself"), "{}", reasons_and_notes(&report));
     let death = &lines(&report.folder, "restart")[1]["value"]["evidence"]["deaths"][0];
     assert_eq!((&death["status"], &death["killed"]), (&Value::from("signal 15"), &Value::from(true)));
@@ -121,14 +169,12 @@ async fn lost_data_after_a_restart_is_invalid() {
 async fn restart_of_a_node_that_must_be_killed_has_no_effect() {
     let out = tempfile::tempdir().unwrap();
     let script = out.path().join("deaf");
-    fs::write(&script, format!("#!/bin/sh\ntrap '' TERM\nexec '{}' \"$@\"\n", forgetful().display()))
-        .unwrap();
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-    // The node is killed after five seconds; clients must be active before and after.
-    let text = "[[step]]\nat = \"300ms\"\nlasting = \"7s\"\nfault = \"restart\"\nnodes = \"one\"\n";
+    write_script(&script, &format!("#!/bin/sh\ntrap '' TERM\nexec '{}' \"$@\"\n", forgetful().display()));
+    // The node is killed after five seconds. Clients go on as long as that takes, and a little longer.
+    let text = "[[step]]\nafter = 1\nlasting = \"7s\"\nfault = \"restart\"\nnodes = \"one\"\n";
     let schedule = Schedule::parse(text, &nemesis::cluster(1)).unwrap();
     let plan = Plan { bin: Some(script), schedule: Some(schedule), ..plan(&out) };
-    let report = go(Plan { time_limit: Duration::from_secs(9), ..plan }).await.unwrap();
+    let report = go_until(plan, |report| report.faults.iter().any(|fault| fault.ops > 0)).await;
     let fault = &report.faults[0];
     assert_eq!((fault.took_effect, &*fault.because), (false, "no process stopped when it was asked to"));
     let death = &lines(&report.folder, "restart")[1]["value"]["evidence"]["deaths"][0];
@@ -142,8 +188,8 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
         "[[step]]\nafter = 60\nevery = \"400ms\"\nlasting = \"150ms\"\nfault = \"pause\"\nnodes = \"one\"\n
         [[step]]\nwhen = \"leader-changed\"\nlasting = \"1s\"\nfault = \"kill\"\nnodes = \"one\"\n";
     let schedule = Schedule::parse(text, &nemesis::cluster(1)).unwrap();
-    let report = go(Plan { schedule: Some(schedule), ..plan(&out) }).await.unwrap();
-    assert!(report.faults.len() >= 2, "{:?}", report.faults);
+    let repeated = Plan { schedule: Some(schedule), ..plan(&out) };
+    let report = go_until(repeated, |report| report.faults.len() >= 2).await;
     let before = fs::read_to_string(report.folder.join("history.jsonl")).unwrap();
     let before = before.lines().take_while(|line| !line.contains("\"nemesis\""));
     let invoked = before.filter(|line| line.contains("\"invoke\"")).count();
@@ -166,8 +212,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
 async fn fail_fast_ends_the_run_at_the_first_violation() {
     let out = tempfile::tempdir().unwrap();
     let settings = [("defect".to_owned(), "invented-values".to_owned())].into();
-    let long = Duration::from_mins(10);
-    let report = go(Plan { settings, fail_fast: true, time_limit: long, ..plan(&out) }).await.unwrap();
+    let report = detect(Plan { settings, ..plan(&out) }).await;
     assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{:?}", report.reason);
     let why = report.notes.iter().find(|note| note.starts_with("ended early"));
     assert!(why.is_some_and(|note| note.contains("was answered 4711")), "{:?}", report.notes);
@@ -177,7 +222,7 @@ async fn fail_fast_ends_the_run_at_the_first_violation() {
 #[tokio::test(flavor = "multi_thread")]
 async fn fail_fast_does_not_end_a_valid_run() {
     let out = tempfile::tempdir().unwrap();
-    let report = go(Plan { fail_fast: true, ..plan(&out) }).await.unwrap();
+    let report = go_until(Plan { fail_fast: true, ..plan(&out) }, has_many_ops).await;
     assert_eq!(report.verdict, "valid", "{}", reasons_and_notes(&report));
     assert_eq!(lines(&report.folder, "await-health").len(), 2);
 }
@@ -189,7 +234,8 @@ async fn data_that_no_client_wrote_is_invalid() {
     {
         let out = tempfile::tempdir().unwrap();
         let settings = [("defect".to_owned(), defect.to_owned())].into();
-        let report = go(Plan { settings, ..plan(&out) }).await.unwrap();
+        let is_enough = |report: &Report| has_many_ops(report) || report.verdict == "invalid";
+        let report = go_until(Plan { settings, ..plan(&out) }, is_enough).await;
         assert_eq!(
             (report.verdict, report.exit_code()),
             ("invalid", 1),
@@ -214,7 +260,7 @@ async fn data_that_no_client_wrote_is_invalid() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_without_replication_are_invalid() {
     let out = tempfile::tempdir().unwrap();
-    let report = go(Plan { nodes: 3, ..plan(&out) }).await.unwrap();
+    let report = detect(Plan { nodes: 3, ..plan(&out) }).await;
     assert_eq!(report.verdict, "invalid");
 }
 
@@ -222,7 +268,7 @@ async fn nodes_without_replication_are_invalid() {
 async fn faults_without_effect_make_the_verdict_unknown() {
     let out = tempfile::tempdir().unwrap();
     let alone = Plan { nemesis: Kinds::of([Kind::Partition]), ..plan(&out) };
-    let report = go(alone).await.unwrap();
+    let report = go_until(alone, has_many_ops).await;
     assert_eq!((report.verdict, report.exit_code()), ("unknown", 2));
     let reason = report.reason.unwrap();
     assert!(reason.contains("none had an effect") && reason.contains("needs 2 nodes"), "{reason}");
@@ -231,9 +277,9 @@ async fn faults_without_effect_make_the_verdict_unknown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn kinds_of_fault_without_time_are_reported_as_untested() {
     let out = tempfile::tempdir().unwrap();
-    let rhythm = Rhythm { off: Duration::from_secs(9), ..plan(&out).rhythm };
+    let rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
     let short = Plan { nemesis: Kinds::of([Kind::Pause, Kind::Kill]), rhythm, ..plan(&out) };
-    let report = go(short).await.unwrap();
+    let report = go_until(short, has_ops_and_effective_fault).await;
     assert_eq!(report.verdict, "valid", "{}", reasons_and_notes(&report));
     let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
@@ -276,7 +322,7 @@ impl Progress for CancelAtFault {
 async fn killed_node_did_not_end_by_itself() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
-    let killed = Plan { nemesis: Kinds::of([Kind::Kill]), ..plan(&out) };
+    let killed = Plan { nemesis: Kinds::of([Kind::Kill]), time_limit: LONG, ..plan(&out) };
     let report = run(killed, Arc::new(CancelAtFault(cancel.clone())), cancel).await.unwrap();
     assert!(!reasons_and_notes(&report).contains("by itself"), "{}", reasons_and_notes(&report));
 }
@@ -285,9 +331,8 @@ async fn killed_node_did_not_end_by_itself() {
 async fn paused_node_loses_no_data() {
     let out = tempfile::tempdir().unwrap();
     let paused = Plan { nemesis: Kinds::of([Kind::Pause]), ..plan(&out) };
-    let report = go(paused).await.unwrap();
+    let report = go_until(paused, has_ops_and_effective_fault).await;
     assert_eq!(report.verdict, "valid", "{}", reasons_and_notes(&report));
-    assert!(report.faults.iter().all(|fault| fault.took_effect), "{:?}", report.faults);
     let state = |f: &str| lines(&report.folder, f)[1]["value"]["evidence"]["states"][0].clone();
     let (before, after) = (state("pause"), state("heal-pause"));
     assert_eq!((&before["node"], &before["state"]), (&Value::from("n1"), &Value::from("T")));
@@ -300,46 +345,57 @@ async fn paused_node_loses_no_data() {
 async fn cancelled_run_ends_paused_nodes() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
-    let paused = Plan { nemesis: Kinds::of([Kind::Pause]), ..plan(&out) };
+    let paused = Plan { nemesis: Kinds::of([Kind::Pause]), time_limit: LONG, ..plan(&out) };
     let report = run(paused, Arc::new(CancelAtFault(cancel.clone())), cancel).await.unwrap();
     assert!(reasons_and_notes(&report).contains("interrupted"), "{}", reasons_and_notes(&report));
     let pid = &lines(&report.folder, "pause")[1]["value"]["evidence"]["states"][0]["pid"];
     assert!(!Path::new(&format!("/proc/{pid}")).exists(), "process {pid} is still there");
 }
 
-/// Creates a file when clients begin.
-struct Signal(PathBuf);
+/// Ends the node of [`mortal`] in this folder when clients begin.
+struct EndNode(PathBuf);
 
-impl Progress for Signal {
+impl Progress for EndNode {
     fn phase(&self, phase: Phase) {
-        if phase == Phase::Running {
-            fs::write(&self.0, "").unwrap();
+        if phase != Phase::Running {
+            return;
+        }
+        let pid = fs::read_to_string(self.0.join("pid")).unwrap();
+        let runs = || {
+            let stat = fs::read_to_string(format!("/proc/{}/stat", pid.trim()));
+            stat.is_ok_and(|stat| !stat.contains(") Z "))
+        };
+        fs::write(self.0.join("end"), "").unwrap();
+        let began = Instant::now();
+        while runs() {
+            assert!(began.elapsed() < LONG, "the node does not end");
+            std::thread::sleep(millis(5));
         }
     }
 }
 
-/// A forgetful node that ends with exit code 3 when a file appears, once.
-fn mortal(folder: &TempDir) -> (PathBuf, PathBuf) {
-    let [script, end, ended] = ["mortal", "end", "ended"].map(|name| folder.path().join(name));
+/// A forgetful node that ends with exit code 3 when the file `end` appears, once.
+fn mortal(folder: &TempDir) -> PathBuf {
+    let [script, end, ended, pid] = ["mortal", "end", "ended", "pid"].map(|name| folder.path().join(name));
     let (node, signal, mark) = (forgetful(), end.display(), ended.display());
-    let node = node.display();
+    let (node, pid) = (node.display(), pid.display());
     let text = format!(
-        "#!/bin/sh\n[ -e '{mark}' ] && exec '{node}' \"$@\"\n'{node}' \"$@\" &\n\
+        "#!/bin/sh\n[ -e '{mark}' ] && exec '{node}' \"$@\"\necho $$ > '{pid}'\n'{node}' \"$@\" &\n\
          until [ -e '{signal}' ]; do sleep 0.01; done\n: > '{mark}'\nkill -9 $!\nexit 3\n",
     );
-    fs::write(&script, text).unwrap();
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-    (script, end)
+    write_script(&script, &text);
+    script
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_ended_by_itself_makes_the_verdict_unknown() {
     for nemesis in [Kinds::default(), Kinds::of([Kind::Kill])] {
         let out = tempfile::tempdir().unwrap();
-        let (script, end) = mortal(&out);
+        let script = mortal(&out);
         let rhythm = Rhythm { calm: Duration::from_secs(1), on: millis(300), off: Duration::from_secs(9) };
         let plan = Plan { bin: Some(script), nemesis, rhythm, rate: 3.0, ..plan(&out) };
-        let report = run(plan, Arc::new(Signal(end)), CancellationToken::new()).await.unwrap();
+        let report =
+            run(plan, Arc::new(EndNode(out.path().to_owned())), CancellationToken::new()).await.unwrap();
         assert_ne!(report.verdict, "valid");
         assert!(
             reasons_and_notes(&report).contains("n1 ended by itself (exit 3)"),
@@ -361,8 +417,7 @@ async fn program_that_does_not_start_is_an_error() {
     assert!(error.to_string().contains("n1 ended while it started (exit 1)"), "{error}");
     assert_eq!(error.exit_code(), 255);
     let wrong = out.path().join("wrong");
-    fs::write(&wrong, "#!/bin/sh\nexit 254\n").unwrap();
-    fs::set_permissions(&wrong, fs::Permissions::from_mode(0o755)).unwrap();
+    write_script(&wrong, "#!/bin/sh\nexit 254\n");
     let error = go(Plan { bin: Some(wrong), ..plan(&out) }).await.unwrap_err();
     assert_eq!(error.exit_code(), 254, "the node reports wrong input");
 }

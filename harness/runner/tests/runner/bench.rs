@@ -1,8 +1,6 @@
 //! Benchmarks of a system with bugs: a turn has figures only if it measured something.
-#![expect(clippy::unwrap_used, reason = "in a test, what must not fail may panic")]
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,11 +8,7 @@ use runner::Error;
 use runner::bench::{Bench, Contender, Failover, Kind, Row, Table, bench, failover};
 use tempfile::TempDir;
 
-/// The server of `examples/forgetful.rs`, which cargo builds beside the tests.
-fn forgetful() -> PathBuf {
-    let tests = std::env::current_exe().unwrap();
-    tests.ancestors().nth(2).unwrap().join("examples/forgetful")
-}
+use crate::forgetful::{forgetful, write_script};
 
 fn contender(bin: PathBuf, defect: &str) -> Contender {
     let settings = [("defect".to_owned(), defect.to_owned())].into();
@@ -31,15 +25,30 @@ fn plan(out: &TempDir, systems: Vec<Contender>) -> Bench {
         turn: Duration::from_millis(100),
         rounds: 1,
         keys: 100,
-        patience: Duration::from_millis(200),
+        patience: Duration::from_mins(2),
         out: out.path().to_owned(),
     }
 }
 
-async fn measured(defects: &[&str]) -> Table {
+/// Measures systems with these defects.
+///
+/// A turn is spoiled if a process stalls for about as long as it lasts. Then the benchmark is repeated with turns of twice
+/// the length.
+async fn measured(defects: &[&str], is_spoiled: impl Fn(&Row) -> bool) -> Table {
     let out = tempfile::tempdir().unwrap();
-    let systems = defects.iter().map(|defect| contender(forgetful(), defect)).collect();
-    bench(&plan(&out, systems), |_| {}).await.unwrap()
+    let mut plan = plan(&out, defects.iter().map(|defect| contender(forgetful(), defect)).collect());
+    loop {
+        if defects.contains(&"silent-reads") {
+            plan.patience = 2 * plan.turn;
+        }
+        let table = bench(&plan, |_| {}).await.unwrap();
+        let row = &table.rows[0];
+        if !is_spoiled(row) && !reasons(row).contains(&"no request was answered in it") {
+            return table;
+        }
+        assert!(plan.turn < Duration::from_secs(5), "{table}");
+        plan.turn *= 2;
+    }
 }
 
 fn reasons(row: &Row) -> Vec<&str> {
@@ -48,7 +57,7 @@ fn reasons(row: &Row) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn correct_systems_have_figures_and_ratios() {
-    let table = measured(&["none", "none"]).await;
+    let table = measured(&["none", "none"], |_| false).await;
     assert!(table.is_complete(), "{table}");
     let row = &table.rows[0];
     assert!(row.ratio.unwrap().throughput.is_some_and(|ratio| ratio > 0.0), "{table}");
@@ -64,7 +73,8 @@ async fn system_with_errors_or_changing_leaders_has_no_figures() {
         ("silent-reads", "2 requests failed, the first with: no answer within "),
         ("endless-terms", "leadership changed from n1@t"),
     ] {
-        let table = measured(&["none", defect]).await;
+        // Three attempts are those of the defect. Any more are those of the correct system.
+        let table = measured(&["none", defect], |row| row.discarded.len() > 3).await;
         let row = &table.rows[0];
         assert!(row.medians[0].is_some() && row.medians[1].is_none() && !table.is_complete(), "{table}");
         assert_eq!(row.ratio.unwrap().throughput, None, "{table}");
@@ -75,7 +85,8 @@ async fn system_with_errors_or_changing_leaders_has_no_figures() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn turn_with_a_leader_change_is_repeated() {
-    let table = measured(&["second-term"]).await;
+    // The term changes with a request for the status. If one times out, that happens before the turn.
+    let table = measured(&["second-term"], |row| row.discarded.is_empty()).await;
     assert!(table.is_complete(), "{table}");
     assert_eq!(reasons(&table.rows[0]), ["leadership changed from n1@t1 to n1@t2"]);
     assert!(table.to_string().contains("turn 1 did not count: leadership changed"), "{table}");
@@ -92,9 +103,8 @@ async fn benchmark_fails_if_a_node_ends() {
          until [ -e '{signal}' ]; do sleep 0.01; done\nkill -9 $!\necho 'out of luck' >&2\nexit 3\n",
         node.display()
     );
-    fs::write(&script, text).unwrap();
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-    let turns = Bench { nodes: 3, rounds: 100, ..plan(&out, vec![contender(script, "none")]) };
+    write_script(&script, &text);
+    let turns = Bench { nodes: 3, rounds: 1000, ..plan(&out, vec![contender(script, "none")]) };
     let measuring = |line: &str| {
         if line.contains("read with") {
             fs::write(&end, "").unwrap();

@@ -1,0 +1,6 @@
+//! Runs and benchmarks of a small server, as real processes.
+#![expect(clippy::unwrap_used, reason = "in a test, what must not fail may panic")]
+
+mod bench;
+mod forgetful;
+mod runs;
