@@ -13,13 +13,21 @@ jobs:
     runs-on: ${{ matrix.machine }}
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: .ci/package
       - name: the tag is the version
         run: ls target/packages/harness-"${GITHUB_REF_NAME#v}"-*
-      - run: .ci/try-packages target/packages
-      - uses: actions/upload-artifact@v4
+      - name: prepare the check of name lookups
+        run: |
+          sudo apt-get update && sudo apt-get install -y libnss-myhostname
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - name: try the packages, and skip no check
+        shell: bash   # sets pipefail
+        run: |
+          .ci/try-packages target/packages | tee "$RUNNER_TEMP/tried"
+          ! grep '^skipped: ' "$RUNNER_TEMP/tried"
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.machine }}
           path: target/packages
@@ -29,7 +37,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - run: sha256sum -- *.tar.gz *.whl >SHA256SUMS

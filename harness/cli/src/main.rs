@@ -5,7 +5,9 @@
 //! tests exactly what was built with it.
 //!
 //! A panic is a failure of the harness, not a verdict, and has its own exit code.
-#![forbid(unsafe_code)]
+//!
+//! All `unsafe` code is in `name_service`.
+#![deny(unsafe_code)]
 
 mod args;
 mod check;
@@ -16,6 +18,8 @@ mod convert;
 mod list;
 #[cfg(feature = "full")]
 mod model;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod name_service;
 #[cfg(any(test, not(feature = "full")))]
 #[cfg_attr(feature = "full", expect(dead_code, reason = "only a partial build needs all of it"))]
 mod partial_build;
@@ -34,6 +38,8 @@ use terminal::exit::{self, Exit};
 use args::{Command, Harness};
 
 fn main() -> ExitCode {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    name_service::restrict_if_static();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     if let Some(code) = private_net::helper(&arguments) {
         return code;
