@@ -1,5 +1,6 @@
 //! The packages with pip, and the examples for Slurm and Kubernetes.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -17,7 +18,7 @@ fn output(command: &mut Command) -> String {
 
 #[test]
 fn installed_wheel_reaches_a_verdict() {
-    if !are_there(&["python3", "strip"]) {
+    if !are_there(&["python3", "strip", "dpkg-query"]) {
         return;
     }
     let (folder, scripts) = (tempfile::tempdir().unwrap(), Path::new(ROOT).join(".ci"));
@@ -27,6 +28,97 @@ fn installed_wheel_reaches_a_verdict() {
     let printed =
         output(Command::new(scripts.join("try-packages")).arg(folder).args(["--time-limit=8", "--rate=100"]));
     assert!(printed.contains("environment/bin/harness)") && printed.contains("verdict: valid"), "{printed}");
+    match printed.lines().find(|line| line.starts_with("skipped: ")) {
+        Some(skipped) => println!("{skipped}"),
+        None => assert!(printed.contains("event-store looks up n1.localhost: "), "{printed}"),
+    }
+}
+
+/// A command that packs a stand-in for the program, with the notices of the workspace in `root`.
+fn package(root: &Path, out: &Path) -> Command {
+    let mut command = Command::new(root.join(".ci/package"));
+    // Any program that prints its version last will do.
+    command.args(["--program", "/usr/bin/unshare", "--out"]).arg(out);
+    command
+}
+
+#[test]
+fn packages_carry_the_notices_of_linked_code() {
+    if !are_there(&["python3", "dpkg-query"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    output(&mut package(Path::new(ROOT), folder));
+    let unpack =
+        "tar xf *.tar.gz --strip-components=1 && python3 -m zipfile -e *.whl . && mv *.dist-info wheel";
+    output(Command::new("sh").args(["-c", unpack]).current_dir(folder));
+    let read = |path: &str| fs::read_to_string(folder.join(path)).unwrap();
+
+    // Both packages have the same files, and the wheel declares them.
+    let metadata = read("wheel/METADATA");
+    for file in ["LICENSE-APACHE", "LICENSE-MIT", "THIRD-PARTY-NOTICES.txt", "THIRD-PARTY-NOTICES-RUST.html"]
+    {
+        assert!(read(file) == read(&format!("wheel/licenses/{file}")), "{file} differs");
+        assert!(metadata.contains(&format!("\nLicense-File: {file}\n")), "{file} is not declared");
+    }
+
+    // The expression covers glibc, matchit, prost, tokio, ICU and foldhash, none of which offers a choice.
+    let expression = metadata.lines().find_map(|line| line.strip_prefix("License-Expression: ")).unwrap();
+    for licence in ["LGPL-2.1-or-later", "BSD-3-Clause", "Apache-2.0", "MIT", "Unicode-3.0", "Zlib"] {
+        assert!(expression.split(" AND ").any(|term| term == licence), "no {licence} in {expression}");
+    }
+
+    // Linked code is listed with its own texts. Macros, build tools and libraries for tests are not linked.
+    let notices = read("THIRD-PARTY-NOTICES.txt");
+    for (component, text) in [
+        ("The GNU C Library", "GNU LESSER GENERAL PUBLIC LICENSE"),
+        ("The GCC runtime library", "GCC RUNTIME LIBRARY EXCEPTION"),
+        ("The Rust standard library ", "LLVM Exceptions"),
+        ("Lua 5.1.", "Lua.org, PUC-Rio"),
+        ("tokio ", "Tokio Contributors"),
+        ("matchit ", "Julien Schmidt"),
+    ] {
+        assert!(notices.contains(&format!("\n== {component}")), "{component} is not listed");
+        assert!(notices.contains(text), "the text of {component} is missing");
+    }
+    for name in ["serde_derive", "syn", "cc", "proptest", "windows-sys"] {
+        assert!(!notices.contains(&format!("\n== {name} ")), "{name} is listed");
+    }
+}
+
+#[test]
+fn crate_without_known_licence_stops_packaging() {
+    if !are_there(&["python3", "dpkg-query"]) {
+        return;
+    }
+    for (fields, reason) in [
+        ("", "declares no licence"),
+        ("license = 'MIT AND AGPL-3.0-only'", "has an unknown licence: AGPL-3.0-only"),
+        ("license = 'MIT OR'", "has the licence 'MIT OR', which is not valid SPDX"),
+        ("license = 'Zlib'", "has no licence file"),
+        ("license = 'MIT'\nlinks = 'z'\nbuild = 'lib.rs'", "links the native library z"),
+    ] {
+        // A project whose program depends on one foreign crate.
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path();
+        let write_crate = |folder: &Path, name: &str, rest: &str| {
+            let manifest =
+                format!("lib.path = 'lib.rs'\n[package]\nname = '{name}'\nversion = '1.0.0'\n{rest}");
+            fs::create_dir_all(folder).unwrap();
+            fs::write(folder.join("Cargo.toml"), manifest).unwrap();
+            fs::write(folder.join("lib.rs"), "").unwrap();
+        };
+        write_crate(root, "harness", "license = 'MIT'\n[dependencies]\nforeign.path = 'foreign'");
+        write_crate(&root.join("foreign"), "foreign", fields);
+        output(Command::new("cargo").args(["generate-lockfile", "--offline"]).current_dir(root));
+        output(Command::new("cp").arg("-r").arg(Path::new(ROOT).join(".ci")).arg(root));
+
+        let refused = package(root, &root.join("out")).output().unwrap();
+        let error = String::from_utf8_lossy(&refused.stderr);
+        assert!(error.contains(&format!("no packages: the crate foreign 1.0.0 {reason}")), "{error}");
+        assert!(!refused.status.success() && !root.join("out").exists());
+    }
 }
 
 #[test]
