@@ -13,7 +13,6 @@ mod real;
 mod report;
 mod servers;
 mod shrunk;
-pub mod simulated;
 mod simulator;
 
 use std::path::PathBuf;
@@ -34,6 +33,7 @@ use terminal::threads;
 use simulator::{Mutant, Search};
 
 pub use terminal::bugs::SUITES;
+pub use terminal::simulated;
 
 /// Search for known bugs, and print a table of the results.
 ///

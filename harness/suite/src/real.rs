@@ -48,7 +48,7 @@ pub(super) const UNDETECTABLE: [(Bug, &str); 11] = [
 ];
 
 /// Bugs that affect clients only by a rare coincidence: the black-box simulator does not find them in 2,000 s, as [a
-/// test](../../cli/tests/levels.rs) checks. They are searched for like all others, and counted separately.
+/// test](../../cli/tests/cli/commands/levels.rs) checks. They are searched for like all others, and counted separately.
 const RARE: [Bug; 9] = [
     Bug::ForgetVote,
     Bug::ForgetTerm,

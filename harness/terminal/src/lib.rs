@@ -9,6 +9,8 @@ pub mod memory;
 mod output;
 mod released;
 pub mod signals;
+#[cfg(feature = "simulated")]
+pub mod simulated;
 pub mod source;
 pub mod threads;
 

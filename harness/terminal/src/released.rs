@@ -41,4 +41,25 @@ mod tests {
         assert_eq!(ops_of("txn", "[[:append 1 2]]"), Ops::Txn);
         assert_eq!(ops_of("write", "1"), Ops::Of(Model::CasRegister));
     }
+
+    #[cfg(feature = "simulated")]
+    #[test]
+    fn simulated_runs_are_described_in_this_crate() {
+        use nemesis::{Kind, Kinds};
+
+        use crate::simulated::{command, faults_flag, no_verdicts, only, seeds_run};
+
+        let kinds = Kinds::of([Kind::Kill]);
+        assert_eq!(faults_flag(&kinds), "kill");
+        assert_eq!(faults_flag(&Kinds::of(Kind::SIMULATED)), "all");
+        let time_limit = std::time::Duration::from_secs(2);
+        let plan =
+            sim::Plan { kinds, nodes: 3, concurrency: 4, rate: 50.0, time_limit, ..sim::Plan::default() };
+        let flags = "--nemesis kill --nodes 3 --concurrency 4 --rate 50 --time-limit 2 --seeds 7..8";
+        let expected = format!("{} sim --workload {} {flags}", crate::flags::program(), plan.workload);
+        assert_eq!(command(&plan, None, only(7)), expected);
+        assert_eq!(seeds_run(7, 1), "seed 7");
+        let swept = sim::SweepResult { without_verdict: 2, ..sim::SweepResult::default() };
+        assert_eq!(no_verdicts(&swept), ["no verdict on 2 more, for other reasons"]);
+    }
 }

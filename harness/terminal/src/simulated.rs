@@ -6,7 +6,8 @@ use std::path::Path;
 
 use nemesis::{Kind, Kinds};
 use sim::{NoVerdict, Plan, SweepResult};
-use terminal::flags::{program, quote};
+
+use crate::flags::{program, quote};
 
 /// How many seeds without a verdict are named for each reason.
 const SHOWN: usize = 3;
