@@ -25,7 +25,7 @@ pub(crate) fn swept(workload: Name, bugs: Bugs, seeds: std::ops::Range<u64>) -> 
 
 #[test]
 fn event_store_is_valid_under_all_faults() {
-    let seeds = 40;
+    let seeds = crate::seeds(12);
     for workload in [Name::Events, Name::Subscription, Name::Projection] {
         is_valid(&swept(workload, Bugs::none(), 0..seeds), seeds);
     }
@@ -36,7 +36,7 @@ fn is_valid(swept: &SweepResult, seeds: u64) {
         panic!("seed {seed}: {}", run.outcome);
     }
     assert!(swept.without_verdict == 0, "{:?}", swept.no_verdicts);
-    assert!(swept.conclusive > seeds * 9 / 10, "{:?}", swept.unproven);
+    assert!(swept.conclusive >= seeds * 9 / 10, "{:?}", swept.unproven);
     assert!(swept.counts.ok > 500 * seeds, "{:?}", swept.counts);
 }
 

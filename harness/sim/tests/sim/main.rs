@@ -2,6 +2,7 @@
 
 mod cache;
 mod determinism;
+mod disk;
 mod events;
 mod executions;
 mod limits;
@@ -15,3 +16,9 @@ mod slow;
 mod snapshots;
 mod stop;
 mod watches;
+mod workloads;
+
+/// How many seeds a sweep of a correct system has: few in the gate, and ten times as many in `.ci/nightly`.
+fn seeds(in_gate: u64) -> u64 {
+    if std::env::var_os("HARNESS_NIGHT").is_some() { 10 * in_gate } else { in_gate }
+}

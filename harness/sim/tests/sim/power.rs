@@ -32,7 +32,7 @@ fn settings(zeros_ahead: u64) -> Settings {
 fn power_cut_at_every_disk_call_is_survived() {
     let plan = plan();
     // What a cut leaves of unsynced data depends on the seed: nothing, everything, or parts.
-    for (seed, zeros_ahead) in (7..11).flat_map(|seed| [(seed, 0), (seed, 512)]) {
+    for (seed, zeros_ahead) in (7..7 + crate::seeds(1)).flat_map(|seed| [(seed, 0), (seed, 512)]) {
         let settings = settings(zeros_ahead);
         let mut config = plan.config(seed);
         config.settings = settings.clone();

@@ -9,6 +9,9 @@ use serde_json::Value;
 
 use super::GOOD;
 
+/// Its faults aim at all nodes, so they need no leader and are never skipped.
+const BLACKOUT: &str = "../../docs/examples/blackout.toml";
+
 const RUN: &str = "verdict reason checks.name checks.verdict violations seed folder failings.ended failings.stuck \
     failings.disagreement faults.fault faults.began faults.heal_requested faults.heal_effective faults.ops \
     faults.bite.bit faults.bite.because faults.took_effect faults.because skipped untested notes figures.ops.ok figures.ops.fail figures.ops.info \
@@ -56,7 +59,7 @@ fn printed(arguments: &str) -> Value {
 #[test]
 fn json_keys_of_releases_stay() {
     let none: [&str; 0] = [];
-    let run = printed("run --nemesis kill --time-limit 4 --interval 1,1 --rate 200");
+    let run = printed(&format!("run --schedule {BLACKOUT} --nodes 1 --time-limit 4 --rate 200"));
     assert_eq!(missing(&run, RUN), none, "{run:#}");
     let check = printed(&format!("check {GOOD}"));
     assert_eq!(missing(&check, CHECK), none, "{check:#}");

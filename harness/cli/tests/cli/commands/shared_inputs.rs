@@ -1,9 +1,9 @@
 //! Histories for which earlier versions had a wrong verdict. They are not part of this repository: without the folder
-//! `../shared/inputs`, this test prints that it was skipped.
+//! `../shared/inputs`, this test prints that it was not run.
 
 use std::path::Path;
 
-use crate::{harness, words};
+use super::{harness, words};
 
 /// The file with its flags, and the verdict, or a word of the refusal.
 const EXPECTED: [(&str, &str); 9] = [
@@ -22,7 +22,7 @@ const EXPECTED: [(&str, &str); 9] = [
 fn shared_inputs_have_the_right_verdicts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/inputs");
     if !folder.is_dir() {
-        eprintln!("skipped: there is no {}", folder.display());
+        eprintln!("not run: there is no {}", folder.display());
         return;
     }
     for (line, expected) in EXPECTED {

@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use super::is_installed;
+use super::{alone, is_installed};
 
 fn bench(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
@@ -13,13 +13,13 @@ fn bench(arguments: &[&str]) -> Command {
 }
 
 fn measured(arguments: &[&str]) -> Value {
-    let Output { status, stdout, stderr } = bench(arguments).output().unwrap();
+    let Output { status, stdout, stderr } = alone(|| bench(arguments).output().unwrap());
     assert!(status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&stderr));
     serde_json::from_slice(&stdout).unwrap()
 }
 
-/// A short measurement of a few keys. In each turn a command must be answered, also while other tests run.
-const SHORT: [&str; 8] = ["--turn", "0.5", "--rounds", "1", "--keys", "500", "--clients", "4"];
+/// A short measurement of a few keys. In each turn a command must be answered, also on a busy machine.
+const SHORT: [&str; 8] = ["--turn", "1", "--rounds", "1", "--keys", "500", "--clients", "4"];
 
 #[test]
 fn loads_have_figures_for_each_system() {

@@ -1,14 +1,13 @@
 //! Real nodes with bad links, in a private network, by the harness's own proxies, and by a Toxiproxy server.
 
-use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::path::Path;
+use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
+use nemesis_net::Port;
 use serde_json::Value;
 
-use super::{has_namespaces, is_installed, run_in};
+use super::{command, folder, has_namespaces, is_installed, is_night, run, share_machine};
 
 /// Everything that can happen to the links of the leader.
 const SCHEDULE: &str = r#"
@@ -47,14 +46,7 @@ links = "leader"
 conditions = { delay = "5ms", rate = 0 }
 "#;
 
-fn run(out: &Path, more: &[&str]) -> Command {
-    let schedule = out.join("schedule.toml");
-    fs::write(&schedule, SCHEDULE).unwrap();
-    let mut harness = run_in(out, &["--strict", "--time-limit", "15", "--rate", "200"]);
-    harness.args(more).arg("--schedule").arg(&schedule);
-    harness.stdout(Stdio::piped()).stderr(Stdio::piped());
-    harness
-}
+const PLAN: &str = "--strict --schedule schedule.toml --time-limit 15 --rate 200";
 
 /// A Toxiproxy server, and its URL.
 struct Server {
@@ -85,33 +77,31 @@ impl Drop for Server {
     }
 }
 
-/// Each fault must have its effect, and the system must keep its guarantees.
-fn survives(more: &[&str]) {
-    let out = tempfile::tempdir().unwrap();
-    let output = run(out.path(), more).output().unwrap();
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-    assert_eq!(report["verdict"], "valid", "{report:#} {}", String::from_utf8_lossy(&output.stderr));
-    let faults = report["faults"].as_array().unwrap();
-    assert_eq!(faults.len(), 5, "{report:#}");
-    assert!(faults.iter().all(|fault| fault["bite"]["bit"] == true), "{report:#}");
+/// The system must keep its guarantees, and faults must have their effect.
+fn survives(flags: &str) {
+    let run = run(&folder(&[("schedule.toml", SCHEDULE)]), &format!("{PLAN} {flags}"));
+    run.assert_correct();
+    // Heartbeats cross the links at any load, but a single fault may find no leader to aim at.
+    let at_least = if is_night() { 5 } else { 1 };
+    assert!(run.effective_faults().len() >= at_least, "{run}");
 }
 
 #[test]
 fn raft_node_survives_bad_links() {
-    survives(&["--network", "proxy"]);
+    survives("--network proxy");
 }
 
 #[test]
 fn private_network_plays_the_same_schedule() {
     if has_namespaces() {
-        survives(&["--network", "private"]);
+        survives("--network private");
     }
 }
 
 #[test]
 fn toxiproxy_server_carries_out_the_faults_of_links() {
     let server = Server::start();
-    survives(&["--toxiproxy", &server.url]);
+    survives(&format!("--toxiproxy {}", server.url));
 }
 
 /// etcd's members know each other by one address, so that the harness has to tell their connections apart.
@@ -121,14 +111,18 @@ fn toxiproxy_server_works_for_etcd() {
         return;
     }
     let server = Server::start();
-    survives(&["--toxiproxy", &server.url, "--system", "etcd"]);
+    survives(&format!("--toxiproxy {} --system etcd", server.url));
 }
 
 #[test]
 fn run_is_unknown_if_its_toxiproxy_server_ends() {
-    let out = tempfile::tempdir().unwrap();
+    let _machine = share_machine();
+    let step = "[[step]]\nat = '1s'\nlasting = '10s'\nfault = 'partition'\nblocks = [['n1'], ['n2', 'n3']]";
+    let folder = folder(&[("schedule.toml", step)]);
     let mut server = Server::start();
-    let mut running = run(out.path(), &["--toxiproxy", &server.url]).spawn().unwrap();
+    let flags = format!("--schedule schedule.toml --time-limit 12 --rate 50 --toxiproxy {}", server.url);
+    let mut harness = command(folder.path(), &flags);
+    let mut running = harness.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(running.stderr.take().unwrap()).lines().map(Result::unwrap);
     lines.find(|line| line.contains(" partition n")).unwrap();
     server.kill();
@@ -139,18 +133,15 @@ fn run_is_unknown_if_its_toxiproxy_server_ends() {
     let reason = report["reason"].as_str().unwrap();
     assert!(reason.contains(&format!("no Toxiproxy server answers at {}", server.url)), "{reason}");
     assert!(!reason.contains("did not serve"), "the nodes reach each other again: {reason}");
-    let partition = report["faults"][1]["text"].as_str().unwrap();
+    let partition = report["faults"][0]["text"].as_str().unwrap();
     assert!(partition.contains("no effect: nothing is known of it"), "{partition}");
 }
 
 #[test]
 fn failed_run_leaves_no_proxies() {
-    let out = tempfile::tempdir().unwrap();
     let server = Server::start();
-    let wrong = ["--toxiproxy", &server.url, "--set", "election-timeout=wrong"];
-    let output = run(out.path(), &wrong).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("ended while it started"), "{said}");
+    let run = run(&folder(&[]), &format!("--toxiproxy {} --set election-timeout=wrong", server.url));
+    assert!(run.report["error"].to_string().contains("ended while it started"), "{run}");
     let mut api = TcpStream::connect(server.url.trim_start_matches("http://")).unwrap();
     api.write_all(b"GET /proxies HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
     let mut answer = String::new();
@@ -160,11 +151,11 @@ fn failed_run_leaves_no_proxies() {
 
 #[test]
 fn missing_toxiproxy_server_is_wrong_input() {
-    let out = tempfile::tempdir().unwrap();
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let url = format!("http://{closed}");
-    let output = run(out.path(), &["--toxiproxy", &url]).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(output.status.code(), Some(254), "{said}");
-    assert!(said.contains(&format!("--toxiproxy: no Toxiproxy server answers at {url}")), "{said}");
+    // A reserved port refuses connections, and no other test can get it.
+    let closed = Port::reserve().unwrap();
+    let url = format!("http://{}", closed.address());
+    let run = run(&folder(&[]), &format!("--toxiproxy {url}"));
+    assert_eq!(run.code, Some(254), "{run}");
+    let expected = format!("--toxiproxy: no Toxiproxy server answers at {url}");
+    assert!(run.report["error"].to_string().contains(&expected), "{run}");
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, Stdio};
+use std::sync::RwLockReadGuard;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -58,6 +59,7 @@ struct Run {
     nodes: Vec<u32>,
     stderr: Option<BufReader<ChildStderr>>,
     out: TempDir,
+    _machine: RwLockReadGuard<'static, ()>,
 }
 
 impl Run {
@@ -76,6 +78,7 @@ impl Run {
     }
 
     fn begin_with(arguments: &[&str]) -> Run {
+        let machine = super::share_machine();
         let out = tempfile::tempdir().unwrap();
         let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"))
             .args(["run", "--rate", "100", "--out"])
@@ -87,7 +90,7 @@ impl Run {
             .spawn()
             .unwrap();
         let stderr = harness.stderr.take().map(BufReader::new);
-        Run { harness, nodes: Vec::new(), stderr, out }
+        Run { harness, nodes: Vec::new(), stderr, out, _machine: machine }
     }
 
     fn history(&self) -> PathBuf {

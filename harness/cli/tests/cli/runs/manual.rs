@@ -4,20 +4,48 @@
 //! is run with the program under test, in the root of the repository, and the lines below it must be found in
 //! its output, in that order. `…` in a line stands for any text, and a line `…` for any number of lines. In
 //! the README and the page about the simulator, which show real runs, every number matches any other. Where a
-//! verdict is shown, the exit
-//! code must agree. Folders of runs go to a temporary folder, and runs without a time limit are shortened;
-//! nothing else is changed.
+//! verdict is shown, the exit code must agree. Folders of runs go to a temporary folder, and runs without a time
+//! limit are shortened; nothing else is changed.
+//!
+//! Outside the night, a real run under faults may be *unknown*, and the effects of its faults are not compared. Real
+//! runs that have to find something are made only at night.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
+
+use super::{alone, is_installed, is_night, share_machine};
 
 /// A command in the manual and its expected output.
 struct Example {
     page: PathBuf,
     command: String,
     expected: Vec<String>,
+}
+
+impl Example {
+    fn is_real_run(&self) -> bool {
+        self.command.starts_with("cargo harness run ")
+    }
+
+    fn has_real_faults(&self) -> bool {
+        let names_faults = self.command.contains(" --nemesis ") && !self.command.contains(" --nemesis none");
+        self.is_real_run() && (names_faults || self.command.contains(" --schedule "))
+    }
+
+    /// Minimizing a failure of the cache or the event store takes long. Tests of the simulator find the same bugs.
+    fn is_slow(&self) -> bool {
+        !self.is_real_run() && self.command.contains(" --system ") && self.command.contains(" --bug ")
+    }
+
+    fn exit_code(&self) -> i32 {
+        match self.expected.iter().rev().find_map(|line| line.strip_prefix("verdict: ")) {
+            Some("invalid") => 1,
+            Some("unknown") => 2,
+            _ => 0,
+        }
+    }
 }
 
 fn root() -> PathBuf {
@@ -92,12 +120,16 @@ fn missing<'a>(expected: &'a [String], output: &str) -> Option<&'a String> {
 }
 
 #[expect(clippy::print_stdout, reason = "an example that is skipped says why")]
-fn run_example(example: &Example, out: &Path) -> Result<(), String> {
+fn run_example(example: &Example) -> Result<(), String> {
+    if example.command.contains("own-system") && !is_installed("python3") {
+        return Ok(());
+    }
     let Some(arguments) = example.command.strip_prefix("cargo harness ") else {
         return Err(format!("`{}` is not a command of ours", example.command));
     };
     let mut arguments: Vec<&str> = arguments.split_whitespace().collect();
-    let out = out.to_str().unwrap();
+    let out = tempfile::tempdir().unwrap();
+    let out = out.path().to_str().unwrap();
     // The replay of a simulated run leaves no folder.
     if matches!(arguments[0], "run" | "sim") && !arguments.contains(&"--replay") {
         arguments.extend(["--out", out]);
@@ -119,56 +151,99 @@ fn run_example(example: &Example, out: &Path) -> Result<(), String> {
     }
     let output_text =
         || format!("$ {}\n{printed}{}", example.command, String::from_utf8_lossy(&output.stderr));
+    if example.exit_code() != 1 && output.status.code() == Some(1) {
+        return Err(format!("false alarm: {}", output_text()));
+    }
+    if example.has_real_faults() && example.exit_code() == 0 && !is_night() {
+        if output.status.code() == Some(2) {
+            return Ok(());
+        }
+        expected.retain(|line| !line.contains("took effect"));
+    }
     if let Some(line) = missing(&expected, &found) {
         return Err(format!("{}: `{line}` is missing in\n{}", example.page.display(), output_text()));
     }
-    let code = match example.expected.iter().rev().find_map(|line| line.strip_prefix("verdict: ")) {
-        Some("invalid") => 1,
-        Some("unknown") => 2,
-        _ => 0,
-    };
+    let code = example.exit_code();
     if output.status.code() != Some(code) {
         return Err(format!("exit code {:?} in place of {code}\n{}", output.status.code(), output_text()));
     }
     Ok(())
 }
 
-#[test]
-fn commands_in_the_manual_do_what_it_says() {
-    let out = tempfile::tempdir().unwrap();
-    let mut examples = examples();
-    assert!(examples.len() >= 3, "the book has examples");
-    if Command::new("python3").arg("--version").output().is_err() {
-        println!("skipped: the examples in Python, since there is no python3");
-        examples.retain(|example| !example.command.contains("own-system"));
+/// Runs the examples that `is_chosen` selects, one after the other.
+fn assert_examples(is_chosen: impl Fn(&Example) -> bool) {
+    let chosen: Vec<Example> = examples().into_iter().filter(is_chosen).collect();
+    assert!(!chosen.is_empty(), "the manual has such examples");
+    let mut wrong = Vec::new();
+    for example in &chosen {
+        let result = if example.is_real_run() && example.exit_code() == 1 {
+            alone(|| run_example(example))
+        } else {
+            let _machine = share_machine();
+            run_example(example)
+        };
+        wrong.extend(result.err());
     }
-    // Other examples compute while runs with real processes mostly wait. But a run that has to find a bug needs the whole
-    // machine.
-    let is_run = |example: &Example| example.command.starts_with("cargo harness run ");
-    let (runs, others): (Vec<Example>, Vec<Example>) = examples.into_iter().partition(is_run);
-    let (searches, runs): (Vec<Example>, Vec<Example>) =
-        runs.into_iter().partition(|example| example.command.contains(" --bug "));
-    assert!(!searches.is_empty() && !runs.is_empty() && !others.is_empty());
-    let wrong_of = |examples: &[Example]| -> Vec<String> {
-        examples.iter().filter_map(|example| run_example(example, out.path()).err()).collect()
-    };
-    let wrong = thread::scope(|scope| {
-        let others = scope.spawn(|| wrong_of(&others));
-        [wrong_of(&runs), others.join().unwrap()].concat()
-    });
-    let wrong = [wrong, wrong_of(&searches)].concat();
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }
 
 #[test]
+fn commands_without_real_nodes_print_what_it_says() {
+    assert_examples(|example| !example.is_real_run() && !example.is_slow());
+}
+
+#[test]
+#[ignore = "night: takes long"]
+fn slow_searches_print_what_it_says() {
+    assert_examples(Example::is_slow);
+}
+
+#[test]
+fn runs_without_faults_print_what_it_says() {
+    assert_examples(|example| {
+        example.is_real_run() && example.exit_code() != 1 && !example.has_real_faults()
+    });
+}
+
+#[test]
+fn runs_with_faults_find_nothing_where_it_says_so() {
+    assert_examples(|example| example.exit_code() != 1 && example.has_real_faults());
+}
+
+#[test]
+#[ignore = "night: needs luck"]
+fn runs_find_what_it_says() {
+    assert_examples(|example| example.is_real_run() && example.exit_code() == 1);
+}
+
+/// Most demonstrations of the README need luck or other databases, so `.ci/nightly` runs them from a list.
+#[test]
+fn night_has_every_command_of_the_readme() {
+    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let in_blocks = readme.split("```").skip(1).step_by(2).flat_map(str::lines);
+    let mut shown = BTreeSet::new();
+    for line in in_blocks {
+        let command = line.trim_start_matches("$ ").trim_start_matches("cargo ");
+        let without_comment = command.split(" #").next().unwrap().trim_end();
+        if without_comment.starts_with("harness ") {
+            shown.insert(without_comment);
+        }
+    }
+
+    let list = fs::read_to_string(root().join(".ci/demonstrations.txt")).unwrap();
+    let rows = list.lines().filter(|line| !line.starts_with('#'));
+    let listed: BTreeSet<&str> = rows.map(|row| &row[row.find("harness ").unwrap()..]).collect();
+    assert_eq!(shown, listed);
+}
+
+#[test]
 fn wrong_example_is_detected() {
-    let out = tempfile::tempdir().unwrap();
     let page = "```console\n$ cargo harness list\n…\n  register  …\n```";
     let examples = in_page(Path::new("page"), page);
-    assert_eq!(run_example(&examples[0], out.path()), Ok(()));
+    assert_eq!(run_example(&examples[0]), Ok(()));
     for wrong in ["  no-such-workload  …", "verdict: invalid"] {
         let page = format!("```console\n$ cargo harness list\n{wrong}\n```");
-        assert!(run_example(&in_page(Path::new("page"), &page)[0], out.path()).is_err(), "{wrong}");
+        assert!(run_example(&in_page(Path::new("page"), &page)[0]).is_err(), "{wrong}");
     }
     assert!(fits("a … c", "a b c") && !fits("a … c", "a b d") && !fits("a", "a b"));
 }

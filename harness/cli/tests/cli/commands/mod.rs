@@ -1,5 +1,4 @@
 //! The commands that need no running system: their output, exit codes and refusals.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use std::process::{Command, Output, Stdio};
 
@@ -12,7 +11,7 @@ mod online;
 mod other_formats;
 mod pages;
 mod parts;
-mod public_items;
+mod recorded_runs;
 mod shared_inputs;
 mod sim;
 mod toxiproxy;

@@ -216,7 +216,7 @@ fn replay_of_another_file_is_refused_with_a_hint() {
 
 #[test]
 fn invalid_replay_file_is_refused_with_its_line() {
-    let life = include_str!("../../../sim/tests/replay.json");
+    let life = include_str!("../../../../sim/tests/replay.json");
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("life.json");
     for (was, is, words) in [

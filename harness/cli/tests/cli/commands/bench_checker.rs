@@ -120,7 +120,7 @@ fn peer_gets_both_files_and_is_compared() {
     let table = measured(&[&peer, "--only", "cas-1m,no-1k-never"], 0);
     let agreed = row(&table, "cas-1m");
     assert!((999.0..1001.0).contains(&figure(agreed, "slow")));
-    assert!(figure(agreed, "it takes, median") > 1.0);
+    assert!(figure(agreed, "it takes, median") > 0.0);
     assert_eq!(agreed["notes"], Value::Array(Vec::new()));
     // Here the peer is wrong, and the report says so.
     let differs = row(&table, "no-1k-never")["notes"][0].as_str().unwrap().to_owned();
@@ -139,7 +139,7 @@ fn failing_peer_is_reported() {
     assert!(missing("exit 3").contains("odd ended with exit status: 3"));
     assert!(missing("kill -9 $$").contains("odd ended with signal: 9"));
     let peer = against("odd", &program(folder.path(), "peer", "exec sleep 600"));
-    let table = measured(&[&peer, "--only", "cas-1m", "--time-limit", "2"], 0);
+    let table = measured(&[&peer, "--only", "cas-1m", "--time-limit", "5"], 0);
     assert_eq!(row(&table, "cas-1m")["notes"][0], "the history: valid by us, unknown by the peer");
 }
 

@@ -228,7 +228,7 @@ fn real_histories_have_the_expected_verdicts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
     let index = match fs::read_to_string(folder.join("INDEX.tsv")) {
         Ok(index) => index,
-        Err(error) => return eprintln!("skipped: {}: {error}", folder.display()),
+        Err(error) => return eprintln!("not run: {}: {error}", folder.display()),
     };
     let mut wrong = Vec::new();
     for line in index.lines().skip(1) {
@@ -258,7 +258,7 @@ fn recorded_transactions_have_the_expected_anomalies() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories/transactions");
     let index = match fs::read_to_string(folder.join("INDEX.tsv")) {
         Ok(index) => index,
-        Err(error) => return eprintln!("skipped: {}: {error}", folder.display()),
+        Err(error) => return eprintln!("not run: {}: {error}", folder.display()),
     };
     let unpacked = tempfile::tempdir().unwrap();
     for line in index.lines().skip(1) {

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::tempdir;
 
@@ -68,11 +70,13 @@ fn merged_parts_have_the_failures_of_one_run() {
 #[test]
 fn killed_part_continues_with_its_unfinished_seeds() {
     let folder = tempdir().unwrap();
-    let (folder, line) = (folder.path(), format!("{VALID} --seeds 0..1000 --part 1/1 --out"));
+    let (folder, line) = (folder.path(), format!("{VALID} --seeds 0..400 --part 1/1 --out"));
     let mut first = command(folder, &format!("{line} .")).stdout(Stdio::null()).spawn().unwrap();
     while json(folder, "merge .")["runs"] == 0 && first.try_wait().unwrap().is_none() {
         std::thread::sleep(Duration::from_millis(5));
     }
+    // A stopped process keeps its lock, and cannot finish while the second one starts.
+    kill(Pid::from_raw(first.id().try_into().unwrap()), Signal::SIGSTOP).unwrap();
     let second = json(folder, &format!("{line} ."));
     first.kill().unwrap();
     first.wait().unwrap();
@@ -80,7 +84,7 @@ fn killed_part_continues_with_its_unfinished_seeds() {
     let killed = json(folder, "merge .");
     assert_eq!(
         killed["doubts"][0],
-        format!("part 1/1 has not finished: seeds {}..1000 are left", killed["runs"])
+        format!("part 1/1 has not finished: seeds {}..400 are left", killed["runs"])
     );
     let again = words(&command(folder, &format!("{line} .")).output().unwrap());
     assert!(again.contains(&format!("; {} runs finished earlier", killed["runs"])), "{again}");

@@ -1,0 +1,110 @@
+//! One real detection for each kind of run: each of our servers, a lossy disk, the private network, a SQL database
+//! and a client program.
+//!
+//! A detection has the machine to itself and ends at the first violation. Its fault begins once clients have made
+//! progress, and repeats until a limit that only a broken harness reaches, so a slow machine only needs longer.
+//! Other bugs are found by seeds of the simulator, in recorded histories, and by the [searches](super::searches).
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{
+    Run, check_again, folder, folder_with_step, has_namespaces, is_installed, is_night, record, run_alone,
+};
+
+/// The leader is cut off for long enough that another one is elected and takes writes.
+const ISOLATE_LEADER: &str =
+    "after = 100\nevery = '6s'\nlasting = '4s'\nfault = 'partition'\nshape = 'isolate-leader'";
+const KILL_ALL: &str = "after = 100\nevery = '4s'\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'";
+
+/// Runs until the first violation.
+fn search(folder: &TempDir, flags: &str) -> Run {
+    run_alone(folder, &format!("--fail-fast --time-limit 300 --seed 1 {flags}"))
+}
+
+/// Asserts that a run under this fault is invalid, also when its folder is checked again. `--bug` comes last.
+#[track_caller]
+fn detected(step: &str, flags: &str) -> (Run, TempDir) {
+    let folder = folder_with_step(step);
+    let run = search(&folder, &format!("--schedule schedule.toml {flags}"));
+    run.assert_verdict("invalid");
+    assert_eq!(run.report["checks"][0]["verdict"], "invalid", "the history shows it: {run}");
+    check_again(&folder, 1);
+
+    // The bug is the cause: a short run without it finds nothing.
+    if is_night()
+        && let Some((flags, _)) = flags.split_once(" --bug ")
+    {
+        let control = format!("--schedule schedule.toml --time-limit 8 {flags}");
+        super::run(&folder_with_step(step), &control).assert_correct();
+    }
+    (run, folder)
+}
+
+#[test]
+fn stale_read_of_a_deposed_leader_is_detected() {
+    let (run, _) = detected(ISOLATE_LEADER, "--concurrency 96 --rate 400 --bug skip-read-quorum");
+
+    let witness = &run.report["checks"][0]["witness"];
+    let named = witness["ops"].as_array().unwrap().iter().filter(|op| op["named"] == true);
+    let named: Vec<&Value> = named.collect();
+    assert!(named.len() >= 2, "{witness:#}");
+    let sentence = witness["sentence"].as_str().unwrap();
+    for op in named {
+        let process = format!("process {}", op["process"]);
+        assert!(sentence.contains(&process), "{process} is missing in: {sentence}");
+    }
+}
+
+#[test]
+fn missing_sync_is_detected_on_a_lossy_disk() {
+    let (run, folder) = detected(KILL_ALL, "--nodes 1 --disk lossy --rate 200 --bug skip-sync");
+    assert_eq!(record(&folder, "run.json")["disk"], "lossy");
+    assert!(run.report["notes"].to_string().contains("unsynced bytes lost in kills"), "{run}");
+}
+
+#[test]
+fn lost_write_of_the_cache_is_detected() {
+    detected(ISOLATE_LEADER, "--system cache --concurrency 24 --rate 400 --bug answer-writes-at-once");
+}
+
+#[test]
+fn lost_event_is_detected() {
+    detected(KILL_ALL, "--system event-store --nodes 1 --disk lossy --rate 200 --bug skip-sync");
+}
+
+#[test]
+fn stale_read_is_detected_in_a_private_network() {
+    if has_namespaces() {
+        detected(ISOLATE_LEADER, "--network private --concurrency 96 --rate 400 --bug skip-read-quorum");
+    }
+}
+
+#[test]
+fn lost_write_is_detected_through_a_client_program() {
+    if is_installed("python3") {
+        detected(KILL_ALL, "--system examples/own-system/system.toml --set save-every=3600 --rate 200");
+    }
+}
+
+/// No history shows this, so the run cannot end early. But a single script is enough, and no fault is needed.
+#[test]
+fn copies_with_different_data_are_detected() {
+    let flags = "--system cache --workload cache-transactions --time-limit 5 --rate 100 --bug repeat-script";
+    let run = run_alone(&folder(&[]), flags);
+    run.assert_verdict("invalid");
+    assert!(run.reason().contains("hold different data"), "{run}");
+}
+
+/// PostgreSQL does not promise more at this level, so any overlap of transactions will do.
+#[test]
+fn anomaly_of_a_weak_isolation_level_is_detected() {
+    let run = search(&folder(&[]), "--system postgres --isolation read-committed --expect serializable");
+    if run.is_skipped() {
+        return;
+    }
+    run.assert_verdict("invalid");
+    assert!(run.report["checks"][0]["remarks"].to_string().contains("anomalies: "), "{run}");
+    let sent = run.report["sent"].to_string();
+    assert!(sent.contains("SELECT value FROM ") || sent.contains("ON CONFLICT"), "{sent}");
+}

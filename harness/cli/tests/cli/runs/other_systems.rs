@@ -1,0 +1,46 @@
+//! Systems that do not speak etcd's protocol.
+
+use std::fs;
+
+use super::{folder, is_installed, run};
+
+#[test]
+fn redis_that_syncs_survives_kills() {
+    if !is_installed("redis-server") {
+        return;
+    }
+    let kill = "--system redis --nemesis kill --interval 1,1 --time-limit 4 --rate 200 --seed 1";
+    for workload in ["register", "cas-register", "set", "counter", "bank", "cache-transactions"] {
+        let run = run(&folder(&[]), &format!("{kill} --workload {workload}"));
+        run.assert_correct();
+        assert_eq!(run.report["program"]["system"], "redis");
+    }
+}
+
+#[test]
+fn system_that_cannot_start_is_reported() {
+    let folder = folder(&[]);
+    let file = folder.path().join("system.toml");
+    for (text, expected) in [
+        (None, "system.toml: No such file or directory"),
+        (
+            Some("protocol = \"redis\"\nstrat = [\"x\"]"),
+            "system.toml: line 2: unknown key `strat`; did you mean `start`?",
+        ),
+        (
+            Some("protocol = \"redis\"\nstart = [\"no-such-program\"]"),
+            "program no-such-program not found in PATH",
+        ),
+        (
+            Some("protocol = \"redis\"\nstart = [\"sh\", \"-c\", \"echo no room; exit 3\"]"),
+            "n1 ended while it started (exit 3)",
+        ),
+    ] {
+        if let Some(text) = text {
+            fs::write(&file, text).unwrap();
+        }
+        let run = run(&folder, "--system system.toml --nodes 1");
+        assert!(run.stderr.contains(expected), "{run}");
+        assert!(matches!(run.code, Some(254 | 255)), "{run}");
+    }
+}

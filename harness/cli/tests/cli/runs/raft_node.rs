@@ -1,0 +1,156 @@
+//! Runs with `raft-node` and no bug.
+
+use std::fs;
+
+use nemesis::{Aim, Schedule};
+use tempfile::TempDir;
+
+use super::{check_again, evidence, folder, folder_with_step, is_night, record, run};
+
+/// Once clients have made progress, the leader is isolated for two seconds.
+pub(super) const ISOLATE_LEADER: &str =
+    "after = 200\nlasting = '2s'\nfault = 'partition'\nshape = 'isolate-leader'";
+/// All nodes are killed, again and again.
+pub(super) const KILL_ALL: &str =
+    "after = 100\nevery = '1500ms'\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'";
+
+/// Asserts that the workload finds nothing under this fault, in the run and when its folder is checked again.
+pub(super) fn assert_no_false_alarm(workload: &str, step: &str, flags: &str) {
+    let folder = folder_with_step(step);
+    let plan = "--schedule schedule.toml --rate 300 --time-limit 4";
+    let run = run(&folder, &format!("--workload {workload} {plan} {flags}"));
+    run.assert_correct();
+    assert_eq!(run.report["checks"][0]["name"], workload, "{run}");
+    if run.is_valid() {
+        let printed = check_again(&folder, 0);
+        assert!(printed.contains(&format!("checked as {workload} in ")), "{printed}");
+    }
+}
+
+#[test]
+fn register_survives_an_isolated_leader() {
+    assert_no_false_alarm("register", ISOLATE_LEADER, "--concurrency 96");
+}
+
+#[test]
+fn set_survives_an_isolated_leader() {
+    assert_no_false_alarm("set", ISOLATE_LEADER, "--concurrency 96");
+}
+
+#[test]
+fn unique_ids_survive_an_isolated_leader() {
+    assert_no_false_alarm("unique-ids", ISOLATE_LEADER, "--concurrency 96");
+}
+
+#[test]
+fn bank_survives_an_isolated_leader() {
+    assert_no_false_alarm("bank", ISOLATE_LEADER, "--concurrency 12");
+}
+
+#[test]
+fn watch_survives_an_isolated_leader() {
+    assert_no_false_alarm("watch", ISOLATE_LEADER, "--concurrency 24");
+}
+
+#[test]
+fn counter_survives_restarts_from_snapshots() {
+    let snapshots = "--set snapshot-count=5 --set snapshot-catchup-entries=2";
+    assert_no_false_alarm("counter", KILL_ALL, &format!("--nodes 1 --concurrency 1 {snapshots}"));
+}
+
+#[test]
+fn synced_writes_survive_kills_on_a_lossy_disk() {
+    assert_no_false_alarm("register", KILL_ALL, "--nodes 1 --disk lossy");
+}
+
+/// The kernel keeps what a killed process has written.
+#[test]
+fn missing_sync_does_not_show_on_a_real_disk() {
+    assert_no_false_alarm("register", KILL_ALL, "--nodes 1 --disk real --bug skip-sync");
+}
+
+#[test]
+fn transactions_are_strict_serializable() {
+    let folder = folder(&[]);
+    run(&folder, "--workload list-append --time-limit 3 --rate 100").assert_verdict("valid");
+    check_again(&folder, 0);
+
+    let record = record(&folder, "run.json");
+    let harness = fs::canonicalize(env!("CARGO_BIN_EXE_harness")).unwrap();
+    assert_eq!(record["nodes"]["n1"]["program"], harness.to_str().unwrap(), "the file that ran");
+    assert_eq!(record["disk"], "real");
+}
+
+/// The targets of the faults in the latest run.
+fn fault_targets(folder: &TempDir) -> Vec<Aim> {
+    let schedule = fs::read_to_string(folder.path().join("latest/schedule.toml")).unwrap();
+    let schedule = Schedule::parse(&schedule, &nemesis::cluster(3)).unwrap();
+    schedule.steps.into_iter().map(|step| step.aim).collect()
+}
+
+#[test]
+fn schedule_repeats_faults_on_the_same_nodes() {
+    let folder = folder(&[]);
+    let short = "--time-limit 7 --rate 100";
+    run(&folder, &format!("{short} --nemesis kill,partition --interval 1,1 --seed 5")).assert_correct();
+    let resolved = fault_targets(&folder);
+    fs::copy(folder.path().join("latest/schedule.toml"), folder.path().join("first.toml")).unwrap();
+
+    let again = run(&folder, &format!("{short} --seed 6 --schedule first.toml"));
+    again.assert_correct();
+    // A fault at the leader is skipped if no node leads in time. None may be added or changed.
+    let repeated = fault_targets(&folder);
+    assert!(repeated.iter().all(|target| resolved.contains(target)), "{repeated:?} after {resolved:?}");
+    if again.report["skipped"].as_array().unwrap().is_empty() {
+        assert_eq!(repeated, resolved, "neither the seed nor the current leader makes a difference");
+    }
+    assert!(resolved.len() >= if is_night() { 2 } else { 1 }, "{resolved:?}");
+}
+
+#[test]
+fn member_is_replaced_twice() {
+    replace_member_twice(0);
+}
+
+/// Each request takes longer here than the harness waits between two of them.
+#[test]
+fn member_is_replaced_twice_over_slow_links() {
+    replace_member_twice(30);
+}
+
+/// The second time, the node that is removed has itself replaced another.
+fn replace_member_twice(delay: u32) {
+    let step =
+        |at: u8| format!("[[step]]\nat = '{at}s'\nlasting = '1s'\nfault = 'membership'\nnodes = ['n2']\n");
+    let folder = folder(&[("schedule.toml", &[step(1), step(8)].concat())]);
+    let flags = format!("--time-limit 12 --rate 100 --link-delay {delay} --schedule schedule.toml");
+    let run = run(&folder, &flags);
+    run.assert_correct();
+    // A slow machine may need the whole run for the first replacement.
+    if run.effective_faults().len() < 2 {
+        assert!(!is_night(), "{run}");
+        return;
+    }
+
+    let removals = evidence(&folder, "membership");
+    let joinings = evidence(&folder, "heal-membership");
+    let [first, second] = [0, 1].map(|turn| &removals[turn]["removals"]["n2"]["member"]);
+    assert_eq!(&joinings[0]["joinings"]["n2"]["member"], second, "the new member is removed next");
+    assert_ne!(first, second);
+    assert!(joinings.iter().all(|joining| joining["joinings"]["n2"]["votes"] == true), "{joinings:#?}");
+}
+
+/// Without a quorum, no member can be removed. The fault says so, the member stays, and the run goes on.
+#[test]
+fn failed_removal_of_a_member_is_reported() {
+    let schedule = "[[step]]\nat = '1s'\nuntil = '12s'\nfault = 'kill'\nnodes = ['n2', 'n3']\n\
+                    [[step]]\nat = '2s'\nlasting = '1s'\nfault = 'membership'\nnodes = ['n1']\n";
+    let folder = folder(&[("schedule.toml", schedule)]);
+    let run = run(&folder, "--time-limit 14 --rate 100 --schedule schedule.toml");
+    run.assert_correct();
+    let mut untested = run.report["untested"].as_array().unwrap().iter();
+    assert!(untested.any(|untested| untested["fault"] == "membership"), "{run}");
+    let refused = &evidence(&folder, "membership")[0]["removals"]["n1"]["refused"];
+    assert_eq!(refused, "no node returned the list of members", "{run}");
+    assert!(evidence(&folder, "heal-membership")[0]["joinings"].is_null(), "no member had to join");
+}

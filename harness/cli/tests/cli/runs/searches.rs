@@ -1,0 +1,159 @@
+//! Searches that need luck, or a database of others to misbehave. Only `.ci/nightly` runs them, with a quota.
+//!
+//! A search that always ends *invalid* proves nothing either. So where a bug is switched on, the same plan must be
+//! valid without it.
+
+use super::raft_node::{ISOLATE_LEADER, KILL_ALL};
+use super::{Run, check_again, folder, folder_with_step, has_namespaces, is_installed, run_alone};
+
+/// Many clients are cut off with the leader, and each continues until its first op that needs a quorum. The rate is
+/// low, so that a lost write is read before it is overwritten.
+const MANY_CLIENTS: &str = "--concurrency 96 --rate 400 --time-limit 4";
+/// For workloads in which unanswered ops make the check slow.
+const SOME_CLIENTS: &str = "--concurrency 24 --rate 400 --time-limit 4";
+
+/// Asserts that the workload detects the bug under this fault, and is valid without the bug.
+fn assert_detected(workload: &str, bug: &str, step: &str, flags: &str) {
+    let folder = folder_with_step(step);
+    let flags = format!("--workload {workload} --schedule schedule.toml {flags}");
+
+    let run = run_alone(&folder, &format!("{flags} --bug {bug} --fail-fast"));
+    run.assert_verdict("invalid");
+    assert_eq!(run.report["checks"][0]["verdict"], "invalid", "{run}");
+    check_again(&folder, 1);
+
+    run_alone(&folder, &flags).assert_verdict("valid");
+}
+
+/// Asserts that a run with a system of others is invalid. Returns `None` if the system is not installed.
+fn finding(flags: &str) -> Option<Run> {
+    let run = run_alone(&folder(&[]), flags);
+    if run.is_skipped() {
+        return None;
+    }
+    run.assert_verdict("invalid");
+    Some(run)
+}
+
+#[test]
+#[ignore = "night: needs luck"]
+fn lost_write_is_detected_in_a_register() {
+    assert_detected("register", "ack-before-quorum", ISOLATE_LEADER, MANY_CLIENTS);
+}
+
+#[test]
+#[ignore = "night: needs luck"]
+fn lost_add_is_detected_in_a_set() {
+    assert_detected("set", "ack-before-quorum", ISOLATE_LEADER, MANY_CLIENTS);
+}
+
+/// An unanswered op could explain the violation, so there is at most one for each kill: one client, and no election in
+/// which requests time out. Snapshots are frequent, so that the node restarts from a new one each time.
+#[test]
+#[ignore = "night: needs luck"]
+fn repeated_execution_is_detected_in_a_counter() {
+    let one_client = "--nodes 1 --concurrency 1 --rate 200 --time-limit 10";
+    let flags = format!("{one_client} --set snapshot-count=5 --set snapshot-catchup-entries=2");
+    assert_detected("counter", "execute-twice", KILL_ALL, &flags);
+}
+
+#[test]
+#[ignore = "night: needs luck"]
+fn skipped_event_is_detected_by_a_watch() {
+    assert_detected("watch", "start-watch-late", ISOLATE_LEADER, SOME_CLIENTS);
+}
+
+#[test]
+#[ignore = "night: needs luck"]
+fn revision_of_two_leaders_is_detected_as_a_repeated_id() {
+    assert_detected("unique-ids", "ack-before-quorum", ISOLATE_LEADER, MANY_CLIENTS);
+}
+
+#[test]
+#[ignore = "night: needs luck"]
+fn stale_balances_are_detected_in_a_bank() {
+    assert_detected("bank", "skip-read-quorum", ISOLATE_LEADER, SOME_CLIENTS);
+}
+
+/// A primary that is cut off goes on answering, and all of that is lost.
+#[test]
+#[ignore = "night: needs luck"]
+fn too_old_losses_are_detected_in_an_async_set() {
+    let flags = "--system cache --concurrency 6 --rate 400 --time-limit 5";
+    assert_detected("async-set", "ignore-window", ISOLATE_LEADER, flags);
+}
+
+/// A cached value is outdated only after another node has taken over and replaced it, so the partition is long. It
+/// begins when the clients keep many values.
+#[test]
+#[ignore = "night: needs luck"]
+fn outdated_values_are_detected_in_cached_reads() {
+    let step = "at = '4s'\nlasting = '5s'\nfault = 'partition'\nshape = 'isolate-leader'";
+    let flags = "--system cache --concurrency 12 --rate 6000 --time-limit 11";
+    assert_detected("cached-reads", "ignore-doubt", step, flags);
+}
+
+/// A transfer must be in transit when its primary is killed. Slow links make that likely.
+#[test]
+#[ignore = "night: needs luck"]
+fn split_transaction_is_detected() {
+    let kills = "--nemesis kill --interval 1,1 --link-delay 15 --concurrency 24 --rate 600";
+    let flags = format!("--system cache --workload cache-transactions {kills}");
+    finding(&format!("{flags} --time-limit 40 --fail-fast --bug split-transaction"));
+    run_alone(&folder(&[]), &format!("{flags} --time-limit 10")).assert_correct();
+}
+
+#[test]
+#[ignore = "night: needs Redis to lose writes"]
+fn redis_without_a_log_loses_writes() {
+    let flags = "--system redis --set appendonly=no --nemesis kill --interval 1,1 --fail-fast";
+    let Some(run) = finding(flags) else { return };
+    assert!(run.reason().contains("read nothing from n1"), "{run}");
+}
+
+#[test]
+#[ignore = "night: needs Redis to lose writes"]
+fn redis_with_sentinels_loses_writes() {
+    if has_namespaces() && is_installed("redis-server") {
+        let faults = "--nemesis partition --interval 10,2 --time-limit 90";
+        finding(&format!("--system examples/redis-sentinel/system.toml --workload set --fail-fast {faults}"));
+    }
+}
+
+#[test]
+#[ignore = "night: needs PostgreSQL to show write skew"]
+fn postgres_is_not_serializable_at_repeatable_read() {
+    finding("--system postgres --isolation repeatable-read --expect serializable --fail-fast");
+}
+
+/// At this level, no anomaly need follow from the loss.
+#[test]
+#[ignore = "night: needs PostgreSQL to lose commits"]
+fn commit_that_was_not_written_is_lost() {
+    let unsafe_settings = "--set synchronous_commit=off --set wal_writer_delay=10s";
+    let kills = "--nemesis kill --interval 1,2 --time-limit 7 --rate 200";
+    let flags = format!("--system postgres --isolation read-committed {unsafe_settings} {kills}");
+    let Some(run) = finding(&flags) else { return };
+    assert!(run.report["checks"].to_string().contains("lost commit: "), "{run}");
+}
+
+#[test]
+#[ignore = "night: needs MariaDB to lose updates"]
+fn mariadb_loses_updates_at_repeatable_read() {
+    let Some(run) = finding("--system mariadb --isolation repeatable-read --fail-fast") else { return };
+    let remarks = run.report["checks"][0]["remarks"].to_string();
+    assert!(remarks.contains("snapshot") || remarks.contains("read-committed"), "{remarks}");
+}
+
+/// Galera does not keep this level even without faults.
+#[test]
+#[ignore = "night: needs Galera to violate its level"]
+fn galera_recovers_from_a_kill_of_all() {
+    if !has_namespaces() {
+        return;
+    }
+    let kills = "--schedule examples/kill-all.toml --time-limit 10 --rate 300";
+    let Some(run) = finding(&format!("--system galera --isolation repeatable-read {kills}")) else { return };
+    assert_eq!(run.faults()[0]["took_effect"], true, "{run}");
+    assert_eq!(run.report["failings"]["stuck"], serde_json::json!([]), "{run}");
+}

@@ -1,0 +1,78 @@
+//! SQL databases, where they are installed.
+
+use std::path::Path;
+
+use super::{folder, has_namespaces, is_installed, run};
+
+/// Asserts that runs without faults are valid with each of these flags.
+fn assert_valid(system: &str, variants: &[&str]) {
+    for flags in variants {
+        let run = run(&folder(&[]), &format!("--system {system} --time-limit 2 --rate 200 {flags}"));
+        if run.is_skipped() {
+            return;
+        }
+        run.assert_verdict("valid");
+    }
+}
+
+const OTHER_WORKLOADS: [&str; 6] = [
+    "--workload cas-register",
+    "--workload set",
+    "--workload counter",
+    "--workload unique-ids",
+    "--workload bank",
+    "--workload lock",
+];
+
+#[test]
+fn postgres_keeps_its_weak_levels() {
+    assert_valid("postgres", &["--isolation read-committed", "--isolation repeatable-read"]);
+}
+
+#[test]
+fn mariadb_is_serializable() {
+    assert_valid("mariadb", &["--isolation serializable"]);
+}
+
+#[test]
+fn other_workloads_work_with_postgres() {
+    assert_valid("postgres", &OTHER_WORKLOADS);
+}
+
+#[test]
+fn other_workloads_work_with_mariadb() {
+    assert_valid("mariadb", &OTHER_WORKLOADS);
+}
+
+/// Any database with one of the protocols can be described by a file.
+#[test]
+fn system_file_can_name_a_sql_database() {
+    if is_installed("mariadbd") {
+        assert_valid("examples/own-system/mariadb.toml", &["--workload register"]);
+    }
+}
+
+#[test]
+fn killed_postgres_loses_no_transaction() {
+    let faults = "--nemesis kill,pause --strict --interval 1,2 --time-limit 9 --rate 200";
+    let run = run(&folder(&[]), &format!("--system postgres --isolation read-committed {faults}"));
+    if !run.is_skipped() {
+        run.assert_correct();
+    }
+}
+
+#[test]
+fn postgres_replicas_catch_up_with_their_isolated_primary() {
+    if !Path::new("/usr/lib/postgresql").exists() {
+        return println!("skipped: the example needs PostgreSQL from Debian");
+    }
+    if !has_namespaces() {
+        return;
+    }
+    let flags = "--isolation repeatable-read --nemesis partition --interval 3,1 --time-limit 5 --rate 200";
+    let run = run(&folder(&[]), &format!("--system examples/postgres-replicas/system.toml {flags}"));
+    run.assert_correct();
+    if run.is_valid() {
+        assert_eq!(run.faults()[0]["blocks"][0][0], "n1", "{run}");
+    }
+}

@@ -1,0 +1,50 @@
+//! Each workload detects a bug of the kind that it exists for, from the history alone.
+#![cfg(feature = "bugs")]
+
+use std::time::Duration;
+
+use nemesis::{Kind, Kinds};
+use sim::{Plan, RunOptions, RunOutcome, System};
+use workload::Name;
+
+/// Asserts that clients see this bug in one of the first seeds.
+fn assert_detected(system: System, workload: Name, bug: &str, faults: &[Kind]) {
+    let plan = Plan {
+        system: Some(system),
+        workload,
+        bugs: system.bugs(&[bug.to_owned()]).expect("the system has this bug"),
+        kinds: Kinds::of(faults.iter().copied()),
+        rate: 100.0,
+        time_limit: Duration::from_secs(20),
+        ..Plan::default()
+    };
+    // Other failures, such as a node that halts, do not show that the workload's checker works.
+    let outcome = |seed| plan.run_with(&plan.config(seed), RunOptions::none().black_box()).outcome;
+    let is_detected = (0..200).map(outcome).any(|outcome| matches!(outcome, RunOutcome::Invalid(_)));
+    assert!(is_detected, "{workload} does not detect {bug}");
+}
+
+#[test]
+fn lost_writes_are_detected() {
+    for workload in [Name::Register, Name::Set, Name::UniqueIds] {
+        assert_detected(System::Raft, workload, "ack-before-quorum", &[Kind::Partition]);
+    }
+}
+
+#[test]
+fn stale_reads_are_detected() {
+    for workload in [Name::Register, Name::Bank] {
+        assert_detected(System::Raft, workload, "skip-read-quorum", &[Kind::Partition]);
+    }
+}
+
+/// Executing a write or an add to a set twice has no effect. Only a counter shows it.
+#[test]
+fn repeated_execution_is_detected_in_a_counter() {
+    assert_detected(System::Raft, Name::Counter, "execute-twice", &[Kind::Kill]);
+}
+
+#[test]
+fn too_old_losses_are_detected_in_an_async_set() {
+    assert_detected(System::Cache, Name::AsyncSet, "ignore-window", &[Kind::Partition]);
+}
