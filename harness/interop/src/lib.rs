@@ -3,8 +3,7 @@
 //! Each is a cluster of one or more nodes, with a temporary folder and free loopback ports. It ends when its
 //! value is dropped or the test process ends.
 //!
-//! If a tool is missing, a test prints the reason and passes. With `CI=true` it fails instead, so that no test
-//! is skipped unnoticed; `INTEROP_MAY_SKIP=true` allows it there too.
+//! If a tool is missing, a test prints the reason and passes. `.ci/nightly interop` counts that as a failure.
 
 mod partition;
 
@@ -239,26 +238,13 @@ fn missing(programs: &[&str]) -> Option<String> {
 }
 
 /// Whether these programs are installed. If not, prints that the test is skipped.
-///
-/// # Panics
-/// If they are missing in CI and no test may be skipped.
 #[must_use]
 pub fn are_there(programs: &[&str]) -> bool {
     let missing = missing(programs);
     if let Some(why) = &missing {
-        skip(why);
+        println!("skipped: {why}");
     }
     missing.is_none()
-}
-
-/// Prints that a test is skipped.
-fn skip(why: &str) {
-    let says = |variable: &str| env::var(variable).is_ok_and(|value| value == "true");
-    assert!(
-        may_skip(says("CI"), says("INTEROP_MAY_SKIP")),
-        "{why}; set INTEROP_MAY_SKIP=true to skip such tests in CI"
-    );
-    println!("skipped: {why}");
 }
 
 /// An interpreter with a client that was installed from a package index for this test.
@@ -384,10 +370,6 @@ fn succeeds(command: &mut Command) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-fn may_skip(in_ci: bool, allowed: bool) -> bool {
-    allowed || !in_ci
-}
-
 /// The path of a program in `PATH` that can be started.
 fn find(program: &str) -> Option<PathBuf> {
     let folders = env::var_os("PATH")?;
@@ -403,10 +385,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_programs_are_named_and_not_skipped_in_ci() {
+    fn missing_programs_are_named() {
         assert_eq!(missing(&["sh", "no-such-program"]), Some("not installed: no-such-program".to_owned()));
         assert_eq!(missing(&["sh"]), None);
-        assert!(!may_skip(true, false));
-        assert!(may_skip(true, true) && may_skip(false, false));
     }
 }
