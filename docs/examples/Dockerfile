@@ -1,3 +1,3 @@
 FROM scratch
-COPY harness /harness
+COPY harness LICENSE-* THIRD-PARTY-* /
 ENTRYPOINT ["/harness"]
