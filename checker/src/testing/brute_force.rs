@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use history::{Attempt, History, Key, Moment, NodeId, Outcome, Process};
 use proptest::prelude::*;
-use proptest::test_runner::{Config, TestRunner};
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
 use crate::engine::setup::{Choice, Reductions, Setup};
 use crate::evidence::certificate::verify_linearization;
@@ -363,7 +363,10 @@ fn named_ops_contradict_each_other_with_unique_writes() {
 fn noticed_after(engine: Choice, mutant: Mutant) -> Option<u32> {
     let tried = std::cell::Cell::new(0);
     let setup = Setup { engine, mutant, ..Setup::default() };
-    let outcome = runner(12_000).run(&histories(Values::Few), |history| {
+    // Some bugs show in very few histories, so these are the same at night.
+    let config = Config { cases: 12_000, failure_persistence: None, ..Config::default() };
+    let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+    let outcome = runner.run(&histories(Values::Few), |history| {
         tried.set(tried.get() + 1);
         let verdict = register().with(setup).check(&history, &Budget::default());
         prop_assert_eq!(verdict.word() == "valid", is_explainable(&history));

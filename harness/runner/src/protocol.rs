@@ -87,6 +87,7 @@ pub trait Protocol: Send + Sync {
     /// Makes all nodes write to their disks, without an effect on clients. Only for systems that may not do so for
     /// minutes: a fault of their disks would have no effect.
     fn use_disks(&self, cluster: &Cluster) {
+        // These three defaults choose by the name of the system, which protocols of earlier releases rely on.
         released::use_disks(cluster);
     }
 

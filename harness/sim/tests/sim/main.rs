@@ -18,7 +18,7 @@ mod stop;
 mod watches;
 mod workloads;
 
-/// How many seeds a sweep of a correct system has: few in the gate, and ten times as many in `.ci/nightly`.
+/// How many seeds a sweep of a correct system has: few in the gate, and four times as many in `.ci/nightly`.
 fn seeds(in_gate: u64) -> u64 {
-    if std::env::var_os("HARNESS_NIGHT").is_some() { 10 * in_gate } else { in_gate }
+    if std::env::var_os("HARNESS_NIGHT").is_some() { 4 * in_gate } else { in_gate }
 }

@@ -202,7 +202,7 @@ fn suite_finds_event_store_bug_and_replay_repeats_it() {
 }
 
 /// Waits until the process handles Ctrl-C.
-fn listening(child: &Child) {
+fn listening(child: &mut Child) {
     let status = format!("/proc/{}/status", child.id());
     let catches = || {
         let text = std::fs::read_to_string(&status).unwrap();
@@ -210,21 +210,22 @@ fn listening(child: &Child) {
         u64::from_str_radix(mask.trim(), 16).unwrap() & (1 << (Signal::SIGINT as u64 - 1)) != 0
     };
     while !catches() {
-        std::thread::yield_now();
+        assert_eq!(child.try_wait().unwrap(), None, "it has ended already");
+        std::thread::sleep(std::time::Duration::from_millis(1));
     }
 }
 
 #[test]
 fn interrupt_ends_a_long_run_with_a_report() {
     let day = ["sim", "--seeds", "4..9", "--time-limit", "86400", "--rate", "10", "--nemesis", "all"];
-    let child = Command::new(env!("CARGO_BIN_EXE_harness"))
+    let mut child = Command::new(env!("CARGO_BIN_EXE_harness"))
         .args(day)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    listening(&child);
+    listening(&mut child);
     kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGINT).unwrap();
     let output = child.wait_with_output().unwrap();
     let text = words(&output);

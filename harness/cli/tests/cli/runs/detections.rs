@@ -68,9 +68,15 @@ fn lost_write_of_the_cache_is_detected() {
     detected(ISOLATE_LEADER, "--system cache --concurrency 24 --rate 400 --bug answer-writes-at-once");
 }
 
+/// Events are checked only at the end of a run, so it is short. A few of them before the first kill are enough.
 #[test]
 fn lost_event_is_detected() {
-    detected(KILL_ALL, "--system event-store --nodes 1 --disk lossy --rate 200 --bug skip-sync");
+    let folder = folder_with_step(&KILL_ALL.replace("after = 100", "after = 30"));
+    let lossy =
+        "--system event-store --nodes 1 --disk lossy --schedule schedule.toml --rate 200 --time-limit 8";
+    let run = run_alone(&folder, &format!("{lossy} --bug skip-sync"));
+    run.assert_verdict("invalid");
+    assert_eq!(run.report["checks"][0]["verdict"], "invalid", "the history shows it: {run}");
 }
 
 #[test]

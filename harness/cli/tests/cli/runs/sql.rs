@@ -1,6 +1,6 @@
 //! SQL databases, where they are installed.
 
-use std::path::Path;
+use std::fs;
 
 use super::{folder, has_namespaces, is_installed, run};
 
@@ -63,7 +63,7 @@ fn killed_postgres_loses_no_transaction() {
 
 #[test]
 fn postgres_replicas_catch_up_with_their_isolated_primary() {
-    if !Path::new("/usr/lib/postgresql").exists() {
+    if fs::read_dir("/usr/lib/postgresql").into_iter().flatten().next().is_none() {
         return println!("skipped: the example needs PostgreSQL from Debian");
     }
     if !has_namespaces() {
