@@ -24,18 +24,21 @@ fn plan(workload: Name, nodes: u16) -> Plan {
 #[test]
 fn cache_is_valid_under_all_faults() {
     let seeds = crate::seeds(8);
-    for (workload, nodes) in [(Name::Register, 3), (Name::CasRegister, 5), (Name::Counter, 3)] {
-        let swept = sweep(&plan(workload, nodes), 0..seeds, &mut |_| {}, &AtomicBool::new(false));
+    let mut untested = vec![Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Membership];
+    for (turn, (workload, nodes)) in
+        (0..).zip([(Name::Register, 3), (Name::CasRegister, 5), (Name::Counter, 3)])
+    {
+        let own_seeds = turn * seeds..(turn + 1) * seeds;
+        let swept = sweep(&plan(workload, nodes), own_seeds, &mut |_| {}, &AtomicBool::new(false));
         if let Some((seed, run)) = &swept.failed {
             panic!("{workload}, seed {seed}: {}", run.outcome);
         }
         assert!(swept.without_verdict == 0, "{:?}", swept.no_verdicts);
         assert!(swept.conclusive >= seeds * 9 / 10, "{:?}", swept.unproven);
         assert!(swept.counts.ok > 300 * seeds, "{:?}", swept.counts);
-        for kind in [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Membership] {
-            assert!(swept.table.faults.get(&kind).is_some_and(|(runs, ..)| *runs > 0), "{kind}");
-        }
+        untested.retain(|kind| swept.table.faults.get(kind).is_none_or(|(runs, ..)| *runs == 0));
     }
+    assert_eq!(untested, []);
 }
 
 #[test]

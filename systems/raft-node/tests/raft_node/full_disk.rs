@@ -22,8 +22,9 @@ async fn full_disk_ends_node_with_4_and_loses_no_writes() {
     let mut cluster = Cluster::new(1);
     let node = &mut cluster.nodes[0];
     let data = node.data().display().to_string();
-    let script =
-        format!(r#""$0" "$@"; echo "exit code $?" >&2; mount -o remount,size=64m {data} && exec "$0" "$@""#);
+    // The old options name an ordinary user by an id that the namespace does not have.
+    let enlarge = format!("mount --options-mode ignore -o remount,size=64m {data}");
+    let script = format!(r#""$0" "$@"; echo "exit code $?" >&2; {enlarge} && exec "$0" "$@""#);
     if !start_on_small_disk(node, "1m", &script) {
         return;
     }
