@@ -27,7 +27,10 @@ fn escape(text: &str, keeps_lines: bool) -> Cow<'_, str> {
     let mut shown = String::with_capacity(text.len() + 8);
     for char in text.chars() {
         if is_escaped(char) {
-            let _ = write!(shown, "\\u{:04x}", u32::from(char));
+            // As in JSON, a character beyond 16 bits is written as two halves.
+            for unit in char.encode_utf16(&mut [0; 2]) {
+                let _ = write!(shown, "\\u{unit:04x}");
+            }
         } else {
             shown.push(char);
         }
@@ -35,10 +38,16 @@ fn escape(text: &str, keeps_lines: bool) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// Control characters, line separators, and characters that change the direction of text.
+/// Control characters, line separators, and characters that are invisible or change the direction of text.
 fn is_control(char: char) -> bool {
-    char.is_control()
-        || matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    let changes_direction = matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let is_invisible = matches!(
+        char,
+        '\u{ad}' | '\u{34f}' | '\u{115f}' | '\u{1160}' | '\u{180e}' | '\u{200b}'..='\u{200d}'
+            | '\u{2060}'..='\u{2065}' | '\u{206a}'..='\u{206f}' | '\u{3164}' | '\u{feff}' | '\u{ffa0}'
+            | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e0fff}'
+    );
+    char.is_control() || matches!(char, '\u{2028}' | '\u{2029}') || changes_direction || is_invisible
 }
 
 #[cfg(test)]
@@ -51,6 +60,7 @@ mod tests {
         assert_eq!(printable("a\x1b[31m\nb\u{9b}\u{202e}"), "a\\u001b[31m\\u000ab\\u009b\\u202e");
         // Marks that are invisible, and turn the characters beside them around.
         assert_eq!(printable("\u{200f}7\u{200e}\u{61c}"), "\\u200f7\\u200e\\u061c");
+        assert_eq!(printable("a\u{200b}\u{feff}\u{ad}\u{e0041}"), "a\\u200b\\ufeff\\u00ad\\udb40\\udc41");
         assert_eq!(printable_lines("a\nb\r\n"), "a\nb\\u000d\n");
     }
 }

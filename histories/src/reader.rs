@@ -311,7 +311,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
                 if let Some(other) = self.times.answered(*began, at).filter(|_| !self.any_order) {
                     return Err(Breach::OutOfOrder { other }.into());
                 }
-                Kind::Ok(op.read_answer(&Answered { value: raw.value, result: raw.result })?)
+                let answered = Answered { value: raw.value, result: raw.result };
+                Kind::Ok(op.read_answer(&answered).or_else(|why| op.read_impossible(&answered).ok_or(why))?)
             }
             Type::Fail => Kind::Fail(why),
             Type::Info | Type::Invoke => Kind::Info(why),

@@ -32,6 +32,28 @@ pub trait Operation: Sized + Clone {
     fn is_impossible(&self, _: &Answered) -> bool {
         false
     }
+
+    /// For an [impossible](Operation::is_impossible) answer in a file: an answer that the checker will find wrong.
+    /// `None` if the mistake may as well be the recorder's. Then the file is refused.
+    fn read_impossible(&self, _: &Answered) -> Option<Self::Ret> {
+        None
+    }
+
+    /// Whether the op asks for a change of the state. By default, every op does that is not named like a read.
+    fn is_write(&self) -> bool {
+        !matches!(self.ask().f.as_str(), "read" | "get" | "query" | "losses" | "watch")
+    }
+
+    /// Whether the op asks to be shown the state. A transaction can be both a read and a write.
+    fn is_read(&self) -> bool {
+        !self.is_write()
+    }
+
+    /// Whether this answer says that the op was turned down: it has neither changed nor shown what it asked for.
+    /// By default, that is a write with the result `false`.
+    fn is_refused(&self, ret: &Self::Ret) -> bool {
+        self.is_write() && self.answer(ret).result == Some(Value::Bool(false))
+    }
 }
 
 /// The name of an op and its argument.

@@ -6,7 +6,7 @@
 //! | release | `"f":"release","value":null` | the same |
 //!
 //! To acquire a held mutex is a `fail`, and so is a release by a process that does not hold it: neither
-//! changes anything.
+//! changes anything. An `ok` line that says `false` is therefore refused.
 
 use serde_json::Value;
 
@@ -48,8 +48,27 @@ impl Operation for MutexOp {
         Answered { value: Value::Null, result: None }
     }
 
-    /// Other data in the answer, such as a lease or a token, is skipped.
-    fn read_answer(&self, _: &Answered) -> Result<MutexDone, Unreadable> {
-        Ok(MutexDone)
+    /// Other data in the value, such as a lease, is skipped, and so is a token in the result.
+    fn read_answer(&self, Answered { value, result }: &Answered) -> Result<MutexDone, Unreadable> {
+        let refusal = |field, expected, found: &Value| {
+            Err(Unreadable::BadValue { field, f: self.ask().f, expected, found: found.to_string() })
+        };
+        if *value == false {
+            return refusal(
+                "value",
+                "anything but false (an op that was turned down ends with `fail`)",
+                value,
+            );
+        }
+        match result {
+            None | Some(Value::Bool(true)) => Ok(MutexDone),
+            // From an acquire, null may mean that the mutex is held.
+            Some(Value::Null) if *self == MutexOp::Release => Ok(MutexDone),
+            Some(Value::String(word)) if word.eq_ignore_ascii_case("ok") => Ok(MutexDone),
+            Some(token) if token.as_u64().is_some_and(|token| token > 0) => Ok(MutexDone),
+            Some(other) => {
+                refusal("result", "true or left out (an op that was turned down ends with `fail`)", other)
+            }
+        }
     }
 }

@@ -49,6 +49,18 @@ pub enum Seen {
 impl Operation for Txn {
     type Ret = TxnRead;
 
+    fn is_write(&self) -> bool {
+        self.0.iter().any(|step| !matches!(step, MicroOp::Read(_)))
+    }
+
+    fn is_read(&self) -> bool {
+        self.0.iter().any(|step| matches!(step, MicroOp::Read(_)))
+    }
+
+    fn is_refused(&self, _: &TxnRead) -> bool {
+        false
+    }
+
     fn ask(&self) -> Asked {
         let value = self.0.iter().map(|op| op.to_json(&Seen::Nothing)).collect();
         Asked { f: "txn".to_owned(), value: Value::Array(value) }

@@ -6,6 +6,9 @@ use history::{Answered, Asked, Attempt, History, Operation, Unreadable};
 trait AnyAttempt {
     fn ask(&self) -> Asked;
     fn answer(&self) -> Answered;
+    fn is_write(&self) -> bool;
+    fn is_read(&self) -> bool;
+    fn is_refused(&self) -> bool;
 }
 
 impl<O: Operation> AnyAttempt for Attempt<O, O::Ret> {
@@ -15,6 +18,18 @@ impl<O: Operation> AnyAttempt for Attempt<O, O::Ret> {
 
     fn answer(&self) -> Answered {
         self.op.answer(self.ret().expect("only an op that happened is asked for its answer"))
+    }
+
+    fn is_write(&self) -> bool {
+        self.op.is_write()
+    }
+
+    fn is_read(&self) -> bool {
+        self.op.is_read()
+    }
+
+    fn is_refused(&self) -> bool {
+        self.ret().is_some_and(|ret| self.op.is_refused(ret))
     }
 }
 
@@ -31,6 +46,18 @@ impl Operation for Untyped<'_> {
 
     fn answer(&self, (): &()) -> Answered {
         self.0.answer()
+    }
+
+    fn is_write(&self) -> bool {
+        self.0.is_write()
+    }
+
+    fn is_read(&self) -> bool {
+        self.0.is_read()
+    }
+
+    fn is_refused(&self, (): &()) -> bool {
+        self.0.is_refused()
     }
 
     fn read_ask(_: &Asked) -> Result<Self, Unreadable> {
