@@ -14,6 +14,7 @@ pub(crate) fn check(format: Option<Format>, bytes: &[u8]) {
 fn check_detected(bytes: &[u8]) {
     let opening = Opening::read(bytes, None).expect("bytes in memory can be read");
     let (format, first_f) = (opening.format(), opening.first_f().map(str::to_owned));
+    check_untimed(bytes);
     let Some(format) = format else { return };
     let ahead: Vec<_> = opening.into_reader::<Plain>(format).ahead().collect();
     let straight: Vec<_> = Reader::<_, Plain>::of(format, bytes).collect();
@@ -21,6 +22,19 @@ fn check_detected(bytes: &[u8]) {
     assert_eq!(format!("{ahead:?}"), format!("{straight:?}"));
     assert!(first_f.is_none() || !straight.is_empty());
     check_format(format, bytes);
+}
+
+/// In a file without real time, no transaction ends before another one begins.
+fn check_untimed(bytes: &[u8]) {
+    let opening = Opening::read(bytes, None).expect("bytes in memory can be read");
+    let history = match (opening.untimed(), opening.format()) {
+        (None, _) => return,
+        (Some(_), None) => opening.read_steps(),
+        (Some(_), Some(format)) => opening.into_reader::<Txn>(format).read_completions(),
+    };
+    let attempts = history.map(|history| history.attempts).unwrap_or_default();
+    let last = attempts.last().map(|attempt| attempt.invoked);
+    assert!(attempts.iter().all(|attempt| attempt.completed > last));
 }
 
 /// Reading does not panic, errors have a valid position, and what was read can be written.

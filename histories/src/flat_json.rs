@@ -1,31 +1,38 @@
 //! A quick way to read a line as JSON.
 //!
-//! Most lines are flat objects of short texts and whole numbers. They are read here, which is faster. All others, and
-//! those with a mistake, are left to `serde_json`, which also says what is wrong.
+//! Most lines are flat objects of short texts and whole numbers, or have the [steps of a transaction](crate::flat_steps).
+//! They are read here, which is faster. All others, and those with a mistake, are left to `serde_json`, which also says
+//! what is wrong.
 
 use serde_json::Value;
 
+use crate::flat_steps::StepParser;
 use crate::json::{Actor, JsonLine, RawLine, Type};
 use crate::names::{Key, NodeId, Process};
-use crate::ops::txn;
 use crate::times::Written;
 
-/// The fields of a line, or `None` if another reader has to look at it.
-pub(crate) fn read(line: &[u8]) -> Option<JsonLine> {
+/// The fields of a line, or `None` if another reader has to look at it. With a parser, the value may be steps.
+pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<JsonLine> {
     let mut rest = Rest(str::from_utf8(line).ok()?);
     let (mut index, mut time, mut process, mut kind, mut f) = (None, None, None, None, None);
     let (mut key, mut value, mut result, mut error, mut node) = (None, None, None, None, None);
+    let mut has_steps = false;
     rest.take(b'{')?;
     loop {
         let name = rest.text()?;
         rest.take(b':')?;
         match packed(name.as_bytes()) {
             INDEX => once(&mut index, rest.number()?)?,
-            TIME => once(&mut time, Written::Whole(rest.number()?))?,
+            TIME => once(&mut time, rest.time()?)?,
             PROCESS => once(&mut process, Actor::Client(Process(rest.number()?)))?,
             TYPE => once(&mut kind, Type::named(rest.text()?)?)?,
-            F => once(&mut f, rest.text()?.to_owned())?,
+            F => once(&mut f, rest.text()?)?,
             KEY => once(&mut key, Key::new(rest.text()?))?,
+            VALUE if trim(rest.0).starts_with('[') => {
+                rest.0 = parser.as_mut()?.parse::<false>(rest.0)?;
+                once(&mut value, Value::Null)?;
+                has_steps = true;
+            }
             VALUE => once(&mut value, rest.value()?)?,
             RESULT => once(&mut result, rest.value()?)?,
             ERROR => once(&mut error, rest.text()?.to_owned())?,
@@ -40,12 +47,16 @@ pub(crate) fn read(line: &[u8]) -> Option<JsonLine> {
     if !rest.0.is_empty() {
         return None;
     }
+    let (kind, f) = (kind?, f.or(has_steps.then_some("txn"))?);
+    if has_steps && f != "txn" {
+        return None;
+    }
     let rest = RawLine {
         index: 0,
         time: 0,
         process: process?,
-        kind: kind?,
-        f: f.or_else(|| txn::implied(value.as_ref()))?,
+        kind,
+        f: f.to_owned(),
         key,
         value: value.unwrap_or(Value::Null),
         result,
@@ -53,6 +64,8 @@ pub(crate) fn read(line: &[u8]) -> Option<JsonLine> {
         node: node.flatten(),
         written: time,
         unknown: Vec::new(),
+        steps: parser.filter(|_| has_steps).map(|parser| parser.take(kind)),
+        is_ambiguous: false,
     };
     Some(JsonLine { index, rest })
 }
@@ -83,7 +96,7 @@ const fn packed(name: &[u8]) -> u64 {
 }
 
 /// Sets a field, which may occur once.
-fn once<T>(field: &mut Option<T>, value: T) -> Option<()> {
+pub(crate) fn once<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
 
@@ -127,6 +140,16 @@ impl<'a> Rest<'a> {
         Some(digits.bytes().fold(0, |number, digit| number * 10 + u64::from(digit - b'0')))
     }
 
+    /// A time, which may have a fraction.
+    fn time(&mut self) -> Option<Written> {
+        if let Some(time) = self.number() {
+            return Some(Written::Whole(time));
+        }
+        let (number, behind) = self.0.split_at(self.0.find([',', '}'])?);
+        self.0 = behind;
+        serde_json::from_str(number).ok()
+    }
+
     /// A value that contains no others.
     fn value(&mut self) -> Option<Value> {
         let text = trim(self.0);
@@ -148,7 +171,7 @@ mod tests {
 
     /// Whatever is read here is read in the same way by `serde_json`.
     fn agrees(line: &str) -> bool {
-        let Some(JsonLine { index, rest }) = read(line.as_bytes()) else { return false };
+        let Some(JsonLine { index, rest }) = read(line.as_bytes(), None) else { return false };
         let other: JsonLine = serde_json::from_str(line).unwrap_or_else(|error| panic!("{line}: {error}"));
         assert_eq!((index, format!("{rest:?}")), (other.index, format!("{:?}", other.rest)), "{line}");
         true
@@ -161,6 +184,7 @@ mod tests {
             r#" { "process" : 2 , "type" : "OK" , "f" : "read" , "value" : null } "#.trim(),
             r#"{"process":2,"type":"ok","f":"cas","value":"a b","result":false,"node":"größer"}"#,
             r#"{"process":2,"type":"info","f":"read","error":"no answer","time":9999999999999999999}"#,
+            r#"{"time": 1700000000.123456, "process":2,"type":"ok","f":"read"}"#,
         ] {
             assert!(agrees(line), "{line}");
         }

@@ -6,17 +6,17 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use crate::fields;
 use crate::names::{Key, NodeId, Process};
-use crate::ops::txn;
+use crate::ops::txn::{self, Steps};
 use crate::times::Written;
 
 /// The fields of a line, not yet interpreted as an op.
-#[derive(Debug, serde::Serialize)]
+#[derive(Clone, Debug, serde::Serialize)]
 pub(crate) struct RawLine {
     pub(crate) index: u64,
     pub(crate) time: u64,
@@ -39,6 +39,12 @@ pub(crate) struct RawLine {
     /// The names of unknown fields.
     #[serde(skip)]
     pub(crate) unknown: Vec<String>,
+    /// The steps of a transaction, if a quick parser has read them. `value` is null then.
+    #[serde(skip)]
+    pub(crate) steps: Option<Steps>,
+    /// Whether the [reading](crate::Reading) has decided what the line means.
+    #[serde(skip)]
+    pub(crate) is_ambiguous: bool,
 }
 
 /// Jepsen's types of lines.
@@ -169,6 +175,7 @@ impl<'de> Visitor<'de> for LineVisitor {
             }
         }
         let index = index.flatten().map(|LineIndex(index)| index);
+        let value = value.map(|Unique(value)| value);
         let rest = RawLine {
             index: 0,
             time: 0,
@@ -178,7 +185,7 @@ impl<'de> Visitor<'de> for LineVisitor {
             key: key.flatten(),
             value: value.unwrap_or(Value::Null),
             // `null` is an answer, and not the lack of one.
-            result: result.map(Option::unwrap_or_default),
+            result: result.map(|Unique(result)| result),
             error: error.flatten().map(|error: Value| match error {
                 Value::String(text) => text,
                 other => other.to_string(),
@@ -189,8 +196,72 @@ impl<'de> Visitor<'de> for LineVisitor {
             }),
             written: time.flatten(),
             unknown,
+            steps: None,
+            is_ambiguous: false,
         };
         Ok(JsonLine { index, rest })
+    }
+}
+
+/// A value in which no object has a name twice. `Value` would keep the last one.
+struct Unique(Value);
+
+impl<'de> Deserialize<'de> for Unique {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Unique, D::Error> {
+        from.deserialize_any(UniqueVisitor).map(Unique)
+    }
+}
+
+struct UniqueVisitor;
+
+impl<'de> Visitor<'de> for UniqueVisitor {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("any value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E>(self, bool: bool) -> Result<Value, E> {
+        Ok(bool.into())
+    }
+
+    fn visit_i64<E>(self, number: i64) -> Result<Value, E> {
+        Ok(number.into())
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<Value, E> {
+        Ok(number.into())
+    }
+
+    fn visit_f64<E>(self, number: f64) -> Result<Value, E> {
+        Ok(number.into())
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Value, E> {
+        Ok(text.into())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
+        let mut all = Vec::new();
+        while let Some(Unique(item)) = items.next_element()? {
+            all.push(item);
+        }
+        Ok(Value::Array(all))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut pairs: A) -> Result<Value, A::Error> {
+        let mut all = serde_json::Map::new();
+        while let Some((name, Unique(value))) = pairs.next_entry::<String, _>()? {
+            if all.contains_key(&name) {
+                return Err(de::Error::custom(format_args!("duplicate field `{}`", shortened(&name))));
+            }
+            all.insert(name, value);
+        }
+        Ok(Value::Object(all))
     }
 }
 
@@ -217,8 +288,12 @@ fn required<T, E: de::Error>(field: Option<T>, name: &'static str, unknown: &[St
 
 /// The message about an unknown field that resembles a known one.
 pub(crate) fn misspelt_field(unknown: &str, field: &str) -> String {
-    let shown: String = crate::printable(unknown).chars().take(64).collect();
-    format!("unknown field `{shown}`: did you mean `{field}`?")
+    format!("unknown field `{}`: did you mean `{field}`?", shortened(unknown))
+}
+
+/// The start of a text from a file, for messages.
+pub(crate) fn shortened(text: &str) -> String {
+    crate::printable(text).chars().take(64).collect()
 }
 
 impl<'de> Deserialize<'de> for Type {
@@ -319,16 +394,35 @@ pub(crate) fn inexact_number(value: &Value) -> Option<f64> {
     }
 }
 
-/// The value with each `1.0` as 1: spreadsheets and data frames write all numbers of a column in one form.
-pub(crate) fn with_whole_numbers(value: Value) -> Value {
+/// Whether a value says something else than the one that it should repeat. What only one of them has does not count, nor
+/// does a text in place of the whole value: Jepsen's clients put the error there.
+pub(crate) fn contradicts(repeated: &Value, original: &Value) -> bool {
+    let differs = |one: &Value, other: &Value| match (one, other) {
+        (Value::String(one), Value::String(other)) => one != other,
+        _ => contradicts(one, other),
+    };
+    match (repeated, original) {
+        (Value::Number(one), Value::Number(other)) => one != other,
+        (Value::Array(one), Value::Array(other)) => {
+            one.iter().zip(other).any(|(one, other)| differs(one, other))
+        }
+        (Value::Object(one), Value::Object(other)) => {
+            one.iter().any(|(name, one)| other.get(name).is_some_and(|other| differs(one, other)))
+        }
+        _ => false,
+    }
+}
+
+/// Replaces each `1.0` by 1: spreadsheets and data frames write all numbers of a column in one form.
+pub(crate) fn make_numbers_whole(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {
-            number.as_f64().and_then(whole_number).map_or(Value::Number(number), Value::from)
+            if let Some(whole) = number.as_f64().and_then(whole_number) {
+                *number = whole.into();
+            }
         }
-        Value::Array(all) => all.into_iter().map(with_whole_numbers).collect(),
-        Value::Object(pairs) => {
-            pairs.into_iter().map(|(name, value)| (name, with_whole_numbers(value))).collect()
-        }
-        other => other,
+        Value::Array(all) => all.iter_mut().for_each(make_numbers_whole),
+        Value::Object(pairs) => pairs.values_mut().for_each(make_numbers_whole),
+        _ => {}
     }
 }

@@ -19,7 +19,8 @@
 //! [`Plain`], which accepts any op.
 //!
 //! Histories of other tools are read, too: [`Format`] is how they are written, [`Reading`] how ambiguous
-//! lines are interpreted. [`Writer::edn`] and [`write_porcupine`] export histories.
+//! lines are interpreted. Some files of transactions have no real time: see [`Untimed`]. [`Writer::edn`] and
+//! [`write_porcupine`] export histories.
 //!
 //! Not here: Jepsen's binary files (`test.jepsen`), which hold the same ops as the `history.edn` beside them;
 //! and reading back the JSON written for Porcupine, which lacks the errors and the nemesis.
@@ -28,11 +29,14 @@
 mod ahead;
 mod attempt;
 mod fields;
+mod flat_edn;
 mod flat_json;
+mod flat_steps;
 mod formats;
 mod input;
 mod interner;
 mod json;
+mod keys;
 mod lines;
 mod names;
 mod observation;
@@ -42,6 +46,7 @@ mod reader;
 mod records;
 mod rules;
 mod times;
+mod untimed;
 mod writer;
 
 pub use attempt::{Attempt, History, Pairing, Torn};
@@ -58,9 +63,11 @@ pub use observation::{Kind, Line, NemesisOp, Observation, Outcome};
 pub use ops::mutex::{MutexDone, MutexOp};
 pub use ops::plain::Plain;
 pub use ops::txn::{MicroOp, Seen, Txn, TxnRead};
+pub use ops::values::{show_value, value_number};
 pub use ops::{Answered, Asked, Operation, Unreadable};
 pub use printable::{printable, printable_lines};
 pub use reader::{Flaw, MixedKeys, ReadError, Reader};
 pub use rules::Breach;
 pub use times::TimeUnit;
+pub use untimed::Untimed;
 pub use writer::{WriteError, Writer};

@@ -6,9 +6,12 @@
 //! reported by [`Reader::torn`].
 //!
 //! Some things are no errors and still affect a verdict: see [`Reader::unknown_fields`],
-//! [`Reader::mixed_keys`] and [`Reader::unended`].
+//! [`Reader::mixed_keys`], [`Reader::unended`] and [`Reader::remarks`].
 
-use std::collections::{BTreeSet, HashSet};
+mod completions;
+mod ops;
+
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, BufRead};
 use std::num::NonZero;
@@ -16,17 +19,20 @@ use std::thread;
 
 use crate::attempt::{History, Pairing, Torn};
 use crate::fields;
+use crate::flat_steps::StepParser;
 use crate::formats::detect::Format;
 use crate::formats::line::NotALine;
-use crate::formats::reading::Reading;
+use crate::formats::reading::{CasErrors, Reading};
 use crate::json::{Actor, RawLine, Type, misspelt_field};
+use crate::keys::Keys;
 use crate::names::{Key, NodeId, Process};
 use crate::observation::{Kind, Line, NemesisOp, Observation};
-use crate::ops::{Answered, Asked, Operation, Unreadable};
+use crate::ops::{Operation, Unreadable};
 use crate::printable::printable;
 use crate::records::Records;
 use crate::rules::{Breach, Open, Rules};
 use crate::times::{Began, TimeUnit, Times, Written};
+use ops::Invocation;
 
 /// Yields the lines of a history. After an error it yields nothing more.
 #[derive(Debug)]
@@ -34,8 +40,10 @@ pub struct Reader<R, O> {
     records: Records<R>,
     rules: Rules<Begun<O>>,
     /// All keys so far; lines with the same key share its text.
-    keys: HashSet<Key>,
+    keys: Keys,
     unknown: BTreeSet<String>,
+    has_ambiguous_lines: bool,
+    cas_errors: CasErrors,
     times: Times,
     /// Whether the lines may be in any order, since they are about to be sorted by time.
     any_order: bool,
@@ -57,7 +65,7 @@ pub struct MixedKeys {
 /// What the line that ends an op must match.
 #[derive(Clone, Debug)]
 struct Begun<O> {
-    op: O,
+    invocation: Invocation<O>,
     f: String,
     node: Option<NodeId>,
     key: Option<Key>,
@@ -121,11 +129,15 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     /// Reads a file in this format.
     pub fn of(format: Format, from: R) -> Reader<R, O> {
+        let (mut records, keys) = (Records::of(format, from), Keys::new());
+        records.parser = O::TXN.map(|_| StepParser::new(keys.clone()));
         Reader {
-            records: Records::of(format, from),
+            records,
             rules: Rules::new(),
-            keys: HashSet::new(),
+            keys,
             unknown: BTreeSet::new(),
+            has_ambiguous_lines: false,
+            cas_errors: CasErrors::default(),
             times: Times::default(),
             any_order: false,
             keyed: None,
@@ -149,8 +161,21 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     /// Uses all cores, by reading many lines before they are asked for. Not for a history that is still being recorded.
     #[must_use]
-    pub fn ahead(mut self) -> Reader<R, O> {
-        self.records.read_ahead(thread::available_parallelism().map_or(1, NonZero::get));
+    pub fn ahead(self) -> Reader<R, O> {
+        self.ahead_on(thread::available_parallelism().map_or(1, NonZero::get))
+    }
+
+    /// Like [`ahead`](Reader::ahead), with so many threads.
+    #[must_use]
+    pub fn ahead_on(mut self, threads: usize) -> Reader<R, O> {
+        self.records.read_ahead(threads);
+        self
+    }
+
+    /// Leaves all steps of transactions to the general parser.
+    #[cfg(test)]
+    pub(crate) fn without_step_parser(mut self) -> Reader<R, O> {
+        self.records.parser = None;
         self
     }
 
@@ -163,6 +188,26 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     /// The unit that the times so far suggest, if [none](Reader::in_unit) was named.
     pub fn guessed_unit(&self) -> Option<TimeUnit> {
         self.times.guessed()
+    }
+
+    /// Another unit than the [guessed](Reader::guessed_unit) one that fits the duration of the ops so far, too.
+    pub fn other_unit(&self) -> Option<TimeUnit> {
+        self.times.other_unit()
+    }
+
+    /// Whether any line so far had a time.
+    pub fn has_times(&self) -> bool {
+        self.times.has_any
+    }
+
+    /// Whether the [`Reading`] has decided the meaning of any line so far.
+    pub fn has_ambiguous_lines(&self) -> bool {
+        self.has_ambiguous_lines
+    }
+
+    /// Sentences about guesses that a verdict depends on.
+    pub fn remarks(&self) -> Vec<String> {
+        self.cas_errors.remarks()
     }
 
     /// Why the times so far do not say how much time has passed, if so. The order of the lines is known all the same.
@@ -201,6 +246,11 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(History { torn: self.torn(), ..pairing.finish() })
     }
 
+    /// An error on the last line.
+    fn error(&self, what: Flaw) -> ReadError {
+        ReadError { line: self.records.line, column: self.records.column, what }
+    }
+
     fn read_line(&mut self) -> Result<Option<Line<O, O::Ret>>, Flaw> {
         let raw = self.records.next(self.rules.next())?;
         raw.map(|raw| self.interpret(raw)).transpose()
@@ -224,15 +274,9 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         }
         let (index, time) = (raw.index, raw.time);
         let line = match raw.process {
-            Actor::Nemesis => Line::Nemesis(NemesisOp {
-                index: raw.index,
-                time,
-                f: raw.f,
-                value: raw.value,
-                error: raw.error,
-            }),
+            Actor::Nemesis => nemesis(raw),
             Actor::Client(process) => {
-                self.check_fields(&raw)?;
+                self.prepare(&mut raw)?;
                 Line::Client(if raw.kind == Type::Invoke {
                     self.begin(process, raw, given)?
                 } else {
@@ -242,6 +286,18 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         };
         self.rules.added(index, time);
         Ok(line)
+    }
+
+    /// What comes first for each line of a client.
+    fn prepare(&mut self, raw: &mut RawLine) -> Result<(), Flaw> {
+        self.has_ambiguous_lines |= raw.is_ambiguous;
+        if self.records.reads_refusals() {
+            self.cas_errors.add(raw);
+        }
+        if O::TXN.is_some() {
+            ops::split_tuple(raw);
+        }
+        self.check_fields(raw)
     }
 
     /// Refuses an unknown field that resembles one that the line lacks.
@@ -267,55 +323,43 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(())
     }
 
-    /// Keys occur on many lines, and the whole history is held in memory.
-    fn share_key(&mut self, key: Key) -> Key {
-        if let Some(known) = self.keys.get(&key) {
-            return known.clone();
-        }
-        self.keys.insert(key.clone());
-        key
-    }
-
     /// `at` is the time of the line, if it has one.
     fn begin(
         &mut self,
         process: Process,
-        raw: RawLine,
+        mut raw: RawLine,
         at: Option<u64>,
     ) -> Result<Observation<O, O::Ret>, Flaw> {
         self.rules.check_invoke(process)?;
-        let RawLine { index, time, f, key, value, node, .. } = raw;
-        let key = key.map(|key| self.share_key(key));
-        let asked = Asked { f, value };
-        let op = O::read_ask(&asked)?;
+        let (op, invocation) = Invocation::read(&mut raw, &mut self.keys)?;
+        let RawLine { index, time, f, key, node, .. } = raw;
+        let key = key.map(|key| self.keys.named(key.as_str()));
         let first = if key.is_some() { &mut self.keyed } else { &mut self.keyless };
         first.get_or_insert(self.records.line);
         let began = self.times.began(at, index);
-        self.rules.began(index, process, Begun { op: op.clone(), f: asked.f, node, key: key.clone(), began });
+        self.rules.began(index, process, Begun { invocation, f, node, key: key.clone(), began });
         Ok(Observation { index, time, process, node, key, kind: Kind::Invoke(op) })
     }
 
     fn end(
         &mut self,
         process: Process,
-        raw: RawLine,
+        mut raw: RawLine,
         at: Option<u64>,
     ) -> Result<Observation<O, O::Ret>, Flaw> {
         let open = self.rules.check_end(process)?;
         open.check_matches(&raw)?;
-        let Begun { op, node, key, began, .. } = &open.data;
+        let Begun { invocation, node, key, began, .. } = &open.data;
         let (node, key) = (*node, key.clone());
-        let why = raw.error.unwrap_or_else(|| "no reason given".to_owned());
-        let kind = match raw.kind {
-            Type::Ok => {
-                if let Some(other) = self.times.answered(*began, at).filter(|_| !self.any_order) {
-                    return Err(Breach::OutOfOrder { other }.into());
-                }
-                let answered = Answered { value: raw.value, result: raw.result };
-                Kind::Ok(op.read_answer(&answered).or_else(|why| op.read_impossible(&answered).ok_or(why))?)
+        let kind = if raw.kind == Type::Ok {
+            if let Some(other) = self.times.answered(*began, at).filter(|_| !self.any_order) {
+                return Err(Breach::OutOfOrder { other }.into());
             }
-            Type::Fail => Kind::Fail(why),
-            Type::Info | Type::Invoke => Kind::Info(why),
+            Kind::Ok(invocation.read_answer(&mut raw)?)
+        } else {
+            invocation.check_unanswered(&mut raw)?;
+            let why = raw.error.unwrap_or_else(|| "no reason given".to_owned());
+            if raw.kind == Type::Fail { Kind::Fail(why) } else { Kind::Info(why) }
         };
         self.rules.ended(raw.index, process, matches!(kind, Kind::Info(_)));
         Ok(Observation { index: raw.index, time: raw.time, process, node, key, kind })
@@ -341,6 +385,10 @@ impl<O> Open<Begun<O>> {
     }
 }
 
+fn nemesis<Op, Ret>(RawLine { index, time, f, value, error, .. }: RawLine) -> Line<Op, Ret> {
+    Line::Nemesis(NemesisOp { index, time, f, value, error })
+}
+
 fn text_or_none(name: Option<&impl ToString>) -> String {
     name.map_or_else(|| "none".to_owned(), ToString::to_string)
 }
@@ -354,7 +402,6 @@ impl<R: BufRead, O: Operation> Iterator for Reader<R, O> {
         }
         let line = self.read_line();
         self.done = !matches!(line, Ok(Some(_)));
-        let Records { line: number, column, .. } = self.records;
-        line.map_err(|what| ReadError { line: number, column, what }).transpose()
+        line.map_err(|what| self.error(what)).transpose()
     }
 }

@@ -5,11 +5,14 @@
 
 use std::io::BufRead;
 
+use serde::de::IgnoredAny;
+
 use crate::ahead::Ahead;
 use crate::attempt::Torn;
-use crate::flat_json;
+use crate::flat_steps::StepParser;
 use crate::formats::detect::Format;
-use crate::formats::edn::stream::{DatumStream, Place, StreamError};
+use crate::formats::edn::Edn;
+use crate::formats::edn::stream::{DatumStream, Place, StreamError, parse_edn};
 use crate::formats::jepsen_edn::Decoder;
 use crate::formats::jepsen_log::Log;
 use crate::formats::line::NotALine;
@@ -19,6 +22,7 @@ use crate::input::Input;
 use crate::json::{self, Actor, JsonLine, RawLine};
 use crate::lines::{MOST_BYTES, read_line};
 use crate::reader::Flaw;
+use crate::{flat_edn, flat_json};
 
 /// Yields the fields of each line of a history.
 #[derive(Debug)]
@@ -26,6 +30,8 @@ pub(crate) struct Records<R> {
     from: Source<R>,
     format: Format,
     reading: Option<Reading>,
+    /// The quick parser for steps, if the ops are transactions.
+    pub(crate) parser: Option<StepParser>,
     /// The number of the last line read, from 1.
     pub(crate) line: u64,
     /// The position on it, if the error concerns a part of the line.
@@ -59,7 +65,16 @@ impl<R: BufRead> Records<R> {
             Format::JepsenEdn => Source::Edn { from: DatumStream::new(from), decoder: Decoder::default() },
             _ => Source::Lines { from, bytes: Vec::new(), ahead: Ahead::default(), log: Log::default() },
         };
-        Records { from, format, reading: None, line: 0, column: None, torn: None, unended: false }
+        Records {
+            from,
+            format,
+            reading: None,
+            parser: None,
+            line: 0,
+            column: None,
+            torn: None,
+            unended: false,
+        }
     }
 
     /// Interprets ambiguous lines in this way.
@@ -90,6 +105,16 @@ impl<R: BufRead> Records<R> {
         self.format == Format::JsonLines
     }
 
+    /// Whether a failed compare-and-set may be an answer.
+    pub(crate) fn reads_refusals(&self) -> bool {
+        matches!(self.format, Format::JepsenEdn | Format::JepsenLog) && self.reading() == Reading::Literal
+    }
+
+    /// Whether the last line does not name its process.
+    pub(crate) fn lacks_process(&self) -> bool {
+        matches!(&self.from, Source::Edn { decoder, .. } if decoder.lacks_process)
+    }
+
     /// Whether indexes may have gaps, because lines were filtered out.
     pub(crate) fn may_skip_indexes(&self) -> bool {
         self.format == Format::JepsenEdn
@@ -98,25 +123,22 @@ impl<R: BufRead> Records<R> {
     /// The fields of the next line. If it has no index, it gets `next`.
     pub(crate) fn next(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
         self.column = None;
-        let raw = match &self.from {
+        let mut found = match &self.from {
             Source::Lines { .. } => self.next_line(next),
             Source::Edn { .. } => self.next_map(next),
             Source::Json(_) => self.next_object(next),
             Source::Ended => Ok(None),
-        }?;
-        if let Some(raw) = raw.as_ref().filter(|raw| raw.process != Actor::Nemesis)
-            && let Some(number) = json::inexact_number(&raw.value)
-                .or_else(|| raw.result.as_ref().and_then(json::inexact_number))
-        {
-            return Err(Flaw::Malformed(format!(
-                "the number {number} has more than 64 bits: put it in quotes"
-            )));
+        };
+        if let Ok(Some(raw)) = &mut found {
+            for value in std::iter::once(&mut raw.value).chain(&mut raw.result) {
+                if let Some(number) = json::inexact_number(value).filter(|_| raw.process != Actor::Nemesis) {
+                    let why = format!("the number {number} has more than 64 bits: put it in quotes");
+                    return Err(Flaw::Malformed(why));
+                }
+                json::make_numbers_whole(value);
+            }
         }
-        Ok(raw.map(|mut raw| {
-            raw.value = json::with_whole_numbers(raw.value);
-            raw.result = raw.result.map(json::with_whole_numbers);
-            raw
-        }))
+        found
     }
 
     /// Reads lines until one belongs to the history.
@@ -126,7 +148,7 @@ impl<R: BufRead> Records<R> {
             let Source::Lines { from, bytes, ahead, .. } = &mut self.from else { return Ok(None) };
             self.line += 1;
             // The first line shows whether each object has a line of its own.
-            if !first && let Some(line) = ahead.next(from) {
+            if !first && let Some(line) = ahead.next(from, self.parser.as_ref()) {
                 match line {
                     Ok(None) => continue,
                     Ok(Some(line)) => return Ok(Some(line.with_index(next))),
@@ -164,7 +186,9 @@ impl<R: BufRead> Records<R> {
         let text = || str::from_utf8(bytes).map_err(|_| NotALine::NotText);
         let decoded = match format {
             _ if bytes.len() > MOST_BYTES => return Err(foreign(NotALine::TooLong).1),
-            Format::JsonLines => decode_json(bytes).map(|line| Some(line.with_index(next))),
+            Format::JsonLines => {
+                decode_json(bytes, self.parser.as_mut()).map(|line| Some(line.with_index(next)))
+            }
             Format::PorcupineKv => {
                 text().and_then(porcupine_kv::read).map(|found| Some(found.at(next))).map_err(foreign)
             }
@@ -178,7 +202,7 @@ impl<R: BufRead> Records<R> {
                 self.unended = !ended && raw.is_some() && format == Format::JepsenLog;
                 Ok(raw)
             }
-            Err(_) if !ended => {
+            Err(_) if !ended && !is_complete(format, bytes) => {
                 self.torn = Some(Torn { line: self.line, bytes: bytes.len() });
                 Ok(None)
             }
@@ -205,12 +229,16 @@ impl<R: BufRead> Records<R> {
 
     fn next_map(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
         let reading = self.reading();
-        let Source::Edn { from, .. } = &mut self.from else { return Ok(None) };
-        let (found, torn) = (from.next(), from.torn());
-        let Some(datum) = self.locate(found, torn)? else { return Ok(None) };
-        let Source::Edn { decoder, .. } = &mut self.from else { return Ok(None) };
-        let raw = decoder.read(datum, next, reading);
-        raw.map(Some).map_err(|why| Flaw::Foreign { format: self.format, why })
+        let Source::Edn { from, decoder } = &mut self.from else { return Ok(None) };
+        let found = from.next_with(|text| {
+            let quick = self.parser.as_mut().and_then(|parser| flat_edn::read(text, parser));
+            match quick.and_then(|map| decoder.read_txn(map, next)) {
+                Some(raw) => Ok(Some(Ok(raw))),
+                None => Ok(parse_edn(text)?.map(|datum| decoder.read(datum, next, reading))),
+            }
+        });
+        let torn = from.torn();
+        self.locate(found, torn)?.transpose().map_err(|why| Flaw::Foreign { format: self.format, why })
     }
 
     /// Stores the position of a datum or of an error.
@@ -235,6 +263,9 @@ impl<R: BufRead> Records<R> {
                 Err(match stopped {
                     StreamError::Io(error) => Flaw::Io(error),
                     StreamError::NotJson(why) => Flaw::Malformed(why),
+                    StreamError::Invalid(why @ NotALine::NotText) if self.format == Format::JsonLines => {
+                        Flaw::Malformed(why.to_string())
+                    }
                     StreamError::Invalid(why) => Flaw::Foreign { format: self.format, why },
                 })
             }
@@ -248,17 +279,36 @@ fn spans_lines(line: &[u8]) -> bool {
     line.starts_with(b"[") || line == b"{"
 }
 
+/// Whether a last line without a line end is certainly complete, so that its error is not caused by a cut.
+fn is_complete(format: Format, line: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(line);
+    let is_closed = text.trim_end().ends_with('}');
+    match format {
+        Format::JsonLines => is_closed && serde_json::from_str::<IgnoredAny>(&text).is_ok(),
+        Format::PorcupineKv => is_closed && Edn::read_all(&text).is_ok(),
+        Format::JepsenLog | Format::JepsenEdn => false,
+    }
+}
+
 /// The fields of a line, or what is wrong with it, and in which column.
-pub(crate) fn decode_json(line: &[u8]) -> Result<JsonLine, (Option<u64>, Flaw)> {
+pub(crate) fn decode_json(
+    line: &[u8],
+    parser: Option<&mut StepParser>,
+) -> Result<JsonLine, (Option<u64>, Flaw)> {
     // Without its newline, so that serde reports the column on this line. A comma remains where lines were
     // copied out of an array.
     let line = line.trim_ascii_end();
     let line = line.strip_suffix(b",").unwrap_or(line);
-    if let Some(line) = flat_json::read(line) {
+    if let Some(line) = flat_json::read(line, parser) {
         return Ok(line);
     }
-    serde_json::from_slice(line)
-        .map_err(|error| (Some(error.column().max(1) as u64), Flaw::Malformed(without_position(&error))))
+    serde_json::from_slice(line).map_err(|error| {
+        let (column, why) = match str::from_utf8(line) {
+            Ok(_) => (error.column().max(1), without_position(&error)),
+            Err(error) => (error.valid_up_to() + 1, NotALine::NotText.to_string()),
+        };
+        (Some(column as u64), Flaw::Malformed(why))
+    })
 }
 
 fn parse_json(text: &str) -> Result<Option<JsonLine>, (usize, StreamError)> {

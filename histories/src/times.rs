@@ -4,7 +4,10 @@
 //! file, and the files were joined one after the other. Some checks also need to know how much time has passed.
 //!
 //! Unless the user names the [unit](TimeUnit), times are nanoseconds if all are whole numbers, and seconds if any has a
-//! fraction. Some programs write `5000.0` for 5000, and others `6` for 6.0.
+//! fraction. Some programs write `5000.0` for 5000, and others `6` for 6.0. How long the ops took shows whether another
+//! unit is plausible, too.
+
+use std::ops::Range;
 
 /// The unit of the times in a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,7 +23,8 @@ pub enum TimeUnit {
 }
 
 impl TimeUnit {
-    fn nanoseconds(self) -> u32 {
+    /// Its length in nanoseconds.
+    pub fn nanoseconds(self) -> u32 {
         match self {
             TimeUnit::Nanoseconds => 1,
             TimeUnit::Microseconds => 1_000,
@@ -40,19 +44,31 @@ pub(crate) enum Written {
 /// Ops shorter than this suggest that the unit is wrong, in nanoseconds. No server answers sooner.
 const SHORTEST: u64 = 5_000;
 
+/// Ops shorter than this are rare enough that their times may be microseconds instead of nanoseconds.
+const QUICK: u64 = 50_000;
+
+/// The years 2001 to 2096, in nanoseconds since 1970.
+const THIS_CENTURY: Range<u64> = 1_000_000_000_000_000_000..4_000_000_000_000_000_000;
+
+/// Ops are counted by whether they were shorter than each of these. The last two are too short if the times are
+/// milliseconds or microseconds, and were read as seconds.
+const LIMITS: [u64; 4] = [SHORTEST, QUICK, SHORTEST * 1_000, SHORTEST * 1_000_000];
+
 /// What the times of a file have shown so far.
 #[derive(Debug, Default)]
 pub(crate) struct Times {
     /// The unit that the user has named.
     pub(crate) unit: Option<TimeUnit>,
+    /// Whether any line had a time.
+    pub(crate) has_any: bool,
     has_fractions: bool,
     /// Whether there was a whole number, except 0, before any with a fraction.
     has_whole: bool,
     /// Of the ops that have ended, the one that began last: its time, and the index of its first line.
     latest: Option<Begin>,
-    /// How many ops have ended, how many of them were very short, and how many had no times.
+    /// How many ops have ended, how many of them were shorter than each of the [`LIMITS`], and how many had no times.
     ended: u64,
-    short: u64,
+    shorter: [u64; LIMITS.len()],
     timeless: u64,
 }
 
@@ -88,6 +104,7 @@ impl Times {
             }
             None => TimeUnit::Seconds,
         };
+        self.has_any = true;
         self.has_fractions |= !is_whole;
         let time = match written {
             Written::Whole(time) => time.checked_mul(unit.nanoseconds().into()),
@@ -102,7 +119,12 @@ impl Times {
                 (time < 1.8e19).then_some(time.round() as u64)
             }
         };
-        time.ok_or_else(|| "its time is too large".to_owned())
+        time.ok_or_else(|| match self.unit {
+            None if self.has_fractions => {
+                "its time is too large for seconds: name the unit (--time-unit)".to_owned()
+            }
+            _ => "its time is too large".to_owned(),
+        })
     }
 
     /// The unit that the numbers suggest, if the user has named none.
@@ -112,6 +134,23 @@ impl Times {
             None if self.has_whole => Some(TimeUnit::Nanoseconds),
             _ => None,
         }
+    }
+
+    /// The plausible unit that differs most from the guessed one, if there is one.
+    pub(crate) fn other_unit(&self) -> Option<TimeUnit> {
+        let [_, are_quick, too_short_in_milliseconds, too_short_in_microseconds] = self.mostly_shorter();
+        let (last, _) = self.latest?;
+        match self.guessed()? {
+            TimeUnit::Nanoseconds => are_quick.then_some(TimeUnit::Microseconds),
+            _ if THIS_CENTURY.contains(&last) || too_short_in_milliseconds => None,
+            _ if too_short_in_microseconds => Some(TimeUnit::Milliseconds),
+            _ => Some(TimeUnit::Microseconds),
+        }
+    }
+
+    /// Whether most ops were shorter than each of the [`LIMITS`].
+    fn mostly_shorter(&self) -> [bool; LIMITS.len()] {
+        self.shorter.map(|count| count > self.ended / 2)
     }
 
     /// An op begins.
@@ -127,16 +166,19 @@ impl Times {
             self.timeless += 1;
             return None;
         };
-        self.short += u64::from(at.saturating_sub(begin.0) < SHORTEST);
+        for (count, limit) in self.shorter.iter_mut().zip(LIMITS) {
+            *count += u64::from(at.saturating_sub(begin.0) < limit);
+        }
         self.latest = self.latest.max(Some(begin));
         began.after.filter(|(later, _)| at < *later).map(|(_, index)| index)
     }
 
     /// Why they do not say how much time has passed, if so.
     pub(crate) fn doubt(&self) -> Option<&'static str> {
+        let [too_short, ..] = self.mostly_shorter();
         if self.timeless > 0 {
             Some("some of its lines have no time")
-        } else if self.unit.is_none() && self.short > self.ended / 2 {
+        } else if self.unit.is_none() && too_short {
             Some(
                 "most of its ops took less than 5 µs if its times are nanoseconds: name their unit (--time-unit)",
             )
@@ -153,6 +195,26 @@ mod tests {
     fn read(unit: Option<TimeUnit>, times: &[Written]) -> Result<Vec<u64>, String> {
         let mut all = Times { unit, ..Times::default() };
         times.iter().map(|time| all.in_nanoseconds(*time)).collect()
+    }
+
+    #[test]
+    fn other_unit_follows_from_the_duration_of_ops() {
+        use Written::{Float, Whole};
+        for (begin, end, other) in [
+            (Float(1.5), Float(1.502), None),
+            (Float(1.5), Float(1.9), Some(TimeUnit::Milliseconds)),
+            (Float(1.5), Float(400.0), Some(TimeUnit::Microseconds)),
+            (Float(1.7e9 + 0.5), Float(1.7e9 + 0.9), None),
+            (Whole(1), Whole(8_000), Some(TimeUnit::Microseconds)),
+            (Whole(1), Whole(400_000), None),
+        ] {
+            for unit in [None, Some(TimeUnit::Seconds)] {
+                let mut times = Times { unit, ..Times::default() };
+                let (begin, end) = (times.in_nanoseconds(begin).ok(), times.in_nanoseconds(end).ok());
+                times.answered(times.began(begin, 0), end);
+                assert_eq!(times.other_unit(), other.filter(|_| unit.is_none()), "{begin:?} to {end:?}");
+            }
+        }
     }
 
     #[test]

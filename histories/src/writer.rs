@@ -161,6 +161,8 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
             node: None,
             written: None,
             unknown: Vec::new(),
+            steps: None,
+            is_ambiguous: false,
         }
     }
 

@@ -11,15 +11,18 @@ use std::io::{self, BufRead, Chain, Cursor, Read};
 
 use serde_json::Value;
 
+use crate::attempt::History;
 use crate::formats::edn::Edn;
 use crate::formats::reading::Reading;
-use crate::formats::{jepsen_log, porcupine_kv};
+use crate::formats::{jepsen_log, porcupine_kv, step_lines};
 use crate::input::Input;
 use crate::json::{Actor, Type};
 use crate::lines::read_line;
 use crate::ops::Operation;
-use crate::reader::Reader;
+use crate::ops::txn::{self, Txn, TxnRead};
+use crate::reader::{ReadError, Reader};
 use crate::records::Records;
+use crate::untimed::Untimed;
 
 /// The format of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,6 +118,7 @@ pub struct Opening<R> {
     reading: Option<Reading>,
     first_f: Option<String>,
     begins: Option<String>,
+    untimed: Option<Untimed>,
 }
 
 /// The fields of a client's line that help to recognize the workload.
@@ -147,6 +151,7 @@ impl<R: BufRead> Opening<R> {
         let start = first_lines(&mut Input::new(&mut rest))?;
         let format = format.or_else(|| Format::of_line(&start));
         let (mut first_f, mut reading) = (None, None);
+        let mut untimed = (format.is_none() && step_lines::matches(&start)).then_some(Untimed::Steps);
         if let Some(format) = format {
             let seen = std::mem::take(&mut rest.seen);
             let mut records = Records::of(format, Cursor::new(seen.as_slice()).chain(&mut rest));
@@ -154,6 +159,9 @@ impl<R: BufRead> Opening<R> {
             while let Ok(Some(raw)) = records.next(0) {
                 if raw.process == Actor::Nemesis {
                     continue;
+                }
+                if first_f.is_none() && raw.kind != Type::Invoke && txn::is_txn(&raw.f, &raw.value) {
+                    untimed = Some(Untimed::Completions);
                 }
                 first_f.get_or_insert_with(|| raw.f.clone());
                 let (answered, result) = (raw.kind == Type::Ok, raw.result.as_ref());
@@ -168,7 +176,7 @@ impl<R: BufRead> Opening<R> {
         let line = start.trim_ascii_start().split(|&byte| byte == b'\n').next();
         let begins = line.filter(|line| !line.is_empty());
         let begins = begins.map(|line| String::from_utf8_lossy(line).chars().take(SHOWN).collect());
-        Ok(Opening { bytes: rest.seen, rest: rest.from, format, reading, first_f, begins })
+        Ok(Opening { bytes: rest.seen, rest: rest.from, format, reading, first_f, begins, untimed })
     }
 
     /// The format. None if no format matches, or if the file is blank.
@@ -189,6 +197,17 @@ impl<R: BufRead> Opening<R> {
     /// The start of the first line that is not blank, for messages.
     pub fn begins(&self) -> Option<String> {
         self.begins.clone()
+    }
+
+    /// The kind of file, if it has transactions without their order in real time. Such a file cannot be read line by line.
+    pub fn untimed(&self) -> Option<Untimed> {
+        self.untimed
+    }
+
+    /// Reads the whole history from lines like `w(key,value,session,txn)`. All its transactions overlap, and each
+    /// begins at the index that is the number of its first line.
+    pub fn read_steps(self) -> Result<History<Txn, TxnRead>, ReadError> {
+        step_lines::read(Cursor::new(self.bytes).chain(self.rest))
     }
 
     /// Reads the whole history, from its start, in this format.

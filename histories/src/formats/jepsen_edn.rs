@@ -21,26 +21,30 @@
 //!   written.
 //! - **Versions.** Jepsen's test of etcd writes `[version value]`, with nil for the version in the invocation. The
 //!   version is left out.
-//! - **Reads have no argument.** Knossos fills the answer into the invocation of a read; it is removed.
+//! - **The value of a read is its answer**, unless it is the steps of a transaction. Knossos fills the answer into the
+//!   invocation; it is removed there, and must be the same at the end. A read that has an argument has it in `:asked`.
 //! - **Refused compare-and-sets and nils** depend on the [`Reading`]; the default is [`Reading::Knossos`].
 //! - Without `:process`, all lines are of one process. Without `:f`, a vector of vectors is a `txn`, and the
 //!   line that ends an op has the `f` of its invocation. A line whose `:f` is nil is no op, and is kept like
-//!   a line of the nemesis.
+//!   a line of the nemesis, unless it invokes or answers something with a value.
 //!
 //! Export writes one map per line. An op that was answered with *false* becomes a `:fail`, as in Jepsen's
 //! clients, so that other tools check it correctly; `:result false` marks it for our own reader. In the same
-//! way `:absent true` marks a `nil` that was read as an answer.
+//! way `:absent true` marks a `nil` that was read as an answer, and `:refused false` a compare-and-set that failed
+//! for another reason than the value.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::flat_edn::TxnMap;
 use crate::formats::edn::Edn;
 use crate::formats::edn::fields::Fields;
 use crate::formats::line::{LineFields, NotALine, client};
 use crate::formats::reading::{self, Reading};
 use crate::json::{Actor, RawLine, Type};
 use crate::names::{Key, NodeId, Process};
+use crate::ops::txn;
 use crate::times::Written;
 
 /// What must be remembered from one map to the next.
@@ -50,6 +54,8 @@ pub(crate) struct Decoder {
     index: Option<i128>,
     /// The open op of each process.
     open: BTreeMap<Process, Begun>,
+    /// Whether the last map had no `:process`.
+    pub(crate) lacks_process: bool,
 }
 
 /// What the map that ends an op may omit.
@@ -60,6 +66,8 @@ struct Begun {
     tuple: bool,
     /// Whether its value includes the version of the register.
     versioned: bool,
+    /// The answer that the invocation of a read has filled in.
+    announced: Option<Value>,
 }
 
 impl Decoder {
@@ -77,6 +85,25 @@ impl Decoder {
         let node = fields.take("node")?.and_then(|node| NodeId::named(node.name()?));
         let found = self.read_op(&mut fields, reading)?;
         Ok(RawLine { written, node, unknown: fields.unknown(), ..found.at(index) })
+    }
+
+    /// The same for a map that the quick parser has read. None if the map has to be [read](Decoder::read) in full.
+    pub(crate) fn read_txn(&mut self, map: TxnMap, next: u64) -> Option<RawLine> {
+        let TxnMap { index, time, process, kind, steps, error } = map;
+        let is_plain = |begun: &Begun| begun.f == "txn" && !begun.tuple;
+        if !self.open.get(&process).is_none_or(is_plain) {
+            return None;
+        }
+        let index = self.index(index.map(|index| Edn::Integer(index.into())), next).ok()?;
+        self.lacks_process = false;
+        if kind == Type::Invoke {
+            let begun = Begun { f: "txn".to_owned(), tuple: false, versioned: false, announced: None };
+            self.open.insert(process, begun);
+        } else {
+            self.open.remove(&process);
+        }
+        let raw = LineFields::of_client(process, kind, "txn".to_owned()).at(index);
+        Some(RawLine { written: time.map(Written::Whole), steps: Some(steps), error, ..raw })
     }
 
     /// The index of this line: its own where possible, so that it can be found in the file.
@@ -97,13 +124,16 @@ impl Decoder {
     }
 
     pub(crate) fn read_op(&mut self, fields: &mut Fields, reading: Reading) -> Result<LineFields, NotALine> {
-        let process = match fields.take("process")? {
+        let process = fields.take("process")?;
+        self.lacks_process = matches!(process, None | Some(Edn::Nil));
+        let process = match process {
             None if fields.misspells("process") => return Err(NotALine::Missing { field: "process" }),
             None | Some(Edn::Nil) => Some(Process(0)),
             Some(process) => client(&as_keyword(process))?,
         };
         let kind = Type::from_edn(&as_keyword(fields.take_required("type")?))?;
-        let value = fields.take("value")?.unwrap_or(Edn::Nil);
+        let value = if process.is_some() { fields.take_data("value") } else { fields.take("value") };
+        let value = value?.unwrap_or(Edn::Nil);
         let f = fields.take("f")?;
         let error = fields.error()?;
         let Some(process) = process else {
@@ -118,14 +148,14 @@ impl Decoder {
             None | Some(Edn::Nil) if begun.is_some() => {
                 begun.as_ref().map_or_else(String::new, |it| it.f.clone())
             }
-            None | Some(Edn::Nil) if is_txn(&value) => "txn".to_owned(),
-            Some(Edn::Nil) => {
+            None | Some(Edn::Nil) if is_txn(&value) || has_key_tuple("txn", &value) => "txn".to_owned(),
+            Some(Edn::Nil) if kind == Type::Info || value == Edn::Nil => {
                 return Ok(LineFields {
                     error,
                     ..LineFields::of_nemesis(kind, fault_name(None), value.into_json())
                 });
             }
-            None => return Err(NotALine::Missing { field: "f" }),
+            None | Some(Edn::Nil) => return Err(NotALine::Missing { field: "f" }),
             Some(f) => f.name().ok_or_else(|| NotALine::wrong("f", "a keyword", &f))?.to_owned(),
         };
         let key = fields.take("key")?;
@@ -141,21 +171,60 @@ impl Decoder {
         let versioned =
             !is_plain && begun.as_ref().map_or_else(|| has_version(&f, &value), |begun| begun.versioned);
         let value = if versioned { without_version(value) } else { value };
-        if kind == Type::Invoke {
-            let tuple = key.is_some();
-            self.open.insert(process, Begun { f: f.clone(), tuple, versioned });
+        if let Some(set) = set_in_steps(&value) {
+            return Err(NotALine::wrong("value", "steps that read lists, in their order, and no sets", set));
         }
-        let result = fields.take("result")?.map(Edn::into_json);
-        let absent = fields.take("absent")?.is_some_and(|absent| absent == Edn::Bool(true));
-        let found = LineFields {
-            key,
-            value: value.into_json(),
-            result,
-            error,
-            ..LineFields::of_client(process, kind, f)
-        };
-        Ok(interpret(found, absent, reading))
+        let tuple = !is_plain && key.is_some();
+        let result = fields.take_data("result")?.map(Edn::into_json);
+        let value = value.into_json();
+        let mut found = LineFields { key, value, result, error, ..LineFields::of_client(process, kind, f) };
+        if kind == Type::Invoke {
+            let announced = take_announced(&mut found, fields)?;
+            self.open.insert(process, Begun { f: found.f.clone(), tuple, versioned, announced });
+        } else if let Some(announced) = begun.and_then(|begun| begun.announced) {
+            check_announced(&found, &announced)?;
+        }
+        interpret(found, fields, reading)
     }
+}
+
+/// Replaces the value in the invocation of a read by its argument. Returns the value, unless it is only a placeholder.
+fn take_announced(found: &mut LineFields, fields: &mut Fields) -> Result<Option<Value>, NotALine> {
+    if found.f != "read" || txn::is_txn(&found.f, &found.value) {
+        return Ok(None);
+    }
+    let argument = fields.take_data("asked")?.map_or(Value::Null, Edn::into_json);
+    let value = std::mem::replace(&mut found.value, argument);
+    Ok(Some(value).filter(|value| !is_placeholder(value)))
+}
+
+/// Whether a value holds nothing but nils.
+fn is_placeholder(value: &Value) -> bool {
+    match value {
+        Value::Array(all) => all.iter().all(is_placeholder),
+        Value::Object(pairs) => pairs.values().all(is_placeholder),
+        other => other.is_null(),
+    }
+}
+
+/// Checks that the value which was removed from the invocation of a read was its answer.
+fn check_announced(end: &LineFields, announced: &Value) -> Result<(), NotALine> {
+    let has_result = end.result.as_ref().is_some_and(|result| !result.is_null() && result != announced);
+    if end.kind == Type::Ok && (end.value != *announced || has_result) {
+        let expected = "nil or the answer in the invocation of a read (an argument belongs in :asked)";
+        return Err(NotALine::wrong("value", expected, &Edn::from_json(announced)));
+    }
+    Ok(())
+}
+
+/// A set of several elements that a step of a transaction has read.
+fn set_in_steps(value: &Edn) -> Option<&Edn> {
+    items(value)?.iter().find_map(|step| match items(step)? {
+        [Edn::Keyword(name), _, set @ Edn::Set(all)] if matches!(&**name, "r" | "read") && all.len() > 1 => {
+            Some(set)
+        }
+        _ => None,
+    })
 }
 
 /// The checker stores indexes in 32 bits.
@@ -178,14 +247,12 @@ fn split_tuple(value: Edn) -> (Option<Key>, Edn) {
 }
 
 /// Interprets the end of an op.
-fn interpret(found: LineFields, absent: bool, reading: Reading) -> LineFields {
-    let refused = found.result == Some(Value::Bool(false));
-    match found.kind {
-        Type::Invoke if found.f == "read" => LineFields { value: Value::Null, ..found },
-        Type::Fail if refused => LineFields { kind: Type::Ok, ..found },
-        Type::Fail if found.f == "cas" && says_refused(found.error.as_deref()) && found.value.is_array() => {
-            reading::refused_cas(found, reading)
-        }
+fn interpret(found: LineFields, fields: &mut Fields, reading: Reading) -> Result<LineFields, NotALine> {
+    let absent = fields.take("absent")? == Some(Edn::Bool(true));
+    let may_be_refusal = fields.take("refused")? != Some(Edn::Bool(false));
+    Ok(match found.kind {
+        Type::Fail if is_refusal(&found.f, found.result.as_ref()) => LineFields { kind: Type::Ok, ..found },
+        Type::Fail if found.f == "cas" && may_be_refusal => failed_cas(found, reading),
         Type::Ok if found.f == "cas" && found.result.is_none() => {
             LineFields { result: Some(Value::Bool(true)), ..found }
         }
@@ -193,12 +260,22 @@ fn interpret(found: LineFields, absent: bool, reading: Reading) -> LineFields {
             reading::read_nil(found, reading)
         }
         _ => found,
-    }
+    })
 }
 
-/// Whether this is the error of a compare-and-set that found another value, or no reason at all.
-fn says_refused(error: Option<&str>) -> bool {
-    error.is_none_or(|why| ["match", "not-found", "precondition"].iter().any(|word| why.contains(word)))
+/// Whether an op with this result was answered with *false*. A transaction has no such answer.
+fn is_refusal(f: &str, result: Option<&Value>) -> bool {
+    f != "txn" && result == Some(&Value::Bool(false))
+}
+
+/// Interprets a compare-and-set that failed.
+fn failed_cas(mut found: LineFields, reading: Reading) -> LineFields {
+    // Some clients put the error in place of the value.
+    if let Value::String(why) = &mut found.value {
+        found.error.get_or_insert(std::mem::take(why));
+        found.value = Value::Null;
+    }
+    if reading::may_be_refusal(found.error.as_deref()) { reading::refused_cas(found, reading) } else { found }
 }
 
 /// Whether the invocation of an op on a register asks for its version, too: `[nil 3]`, `[nil [3 4]]`, `[nil nil]`.
@@ -230,8 +307,16 @@ fn key_named(key: &Edn) -> Key {
     Key::new(key.name().map_or_else(|| key.to_string(), str::to_owned))
 }
 
+/// The items of a vector or a list.
+fn items(datum: &Edn) -> Option<&[Edn]> {
+    match datum {
+        Edn::Vector(all) | Edn::List(all) => Some(all),
+        _ => None,
+    }
+}
+
 fn is_txn(value: &Edn) -> bool {
-    matches!(value, Edn::Vector(all) if !all.is_empty() && all.iter().all(|one| matches!(one, Edn::Vector(_))))
+    items(value).is_some_and(|all| !all.is_empty() && all.iter().all(|one| items(one).is_some()))
 }
 
 /// Whether the value of this op is a tuple of a key and the actual value.
@@ -250,13 +335,17 @@ fn has_key_tuple(f: &str, value: &Edn) -> bool {
 
 /// A line as one map, with its newline.
 pub(crate) fn write(raw: &RawLine) -> Vec<u8> {
-    let refused = raw.kind == Type::Ok && raw.result == Some(Value::Bool(false));
+    let refused = raw.kind == Type::Ok && is_refusal(&raw.f, raw.result.as_ref());
     let kind = if refused { Type::Fail } else { raw.kind };
-    let value = match raw.f.as_str() {
-        "read" if raw.kind != Type::Ok && raw.process != Actor::Nemesis => Edn::Nil,
-        "txn" => micro_ops(&raw.value),
-        _ => Edn::from_json(&raw.value),
+    let (value, asked) = if txn::is_txn(&raw.f, &raw.value) {
+        (micro_ops(&raw.value), None)
+    } else if raw.f == "read" && raw.kind != Type::Ok && raw.process != Actor::Nemesis {
+        let has_argument = raw.kind == Type::Invoke && !raw.value.is_null();
+        (Edn::Nil, has_argument.then(|| Edn::from_json(&raw.value)))
+    } else {
+        (Edn::from_json(&raw.value), None)
     };
+    let failed_otherwise = raw.kind == Type::Fail && raw.f == "cas";
     let absent = raw.kind == Type::Ok && raw.f == "read" && raw.value.is_null();
     let process = match raw.process {
         Actor::Client(process) => Edn::Integer(process.0.into()),
@@ -276,6 +365,8 @@ pub(crate) fn write(raw: &RawLine) -> Vec<u8> {
         ("f", Some(Edn::keyword_or_text(&raw.f))),
         ("key", key),
         ("value", Some(value)),
+        ("asked", asked),
+        ("refused", failed_otherwise.then_some(Edn::Bool(false))),
         ("absent", absent.then_some(Edn::Bool(true))),
         ("result", result.map(Edn::from_json)),
         ("error", raw.error.clone().map(Edn::Text)),

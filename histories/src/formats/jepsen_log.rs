@@ -114,12 +114,19 @@ impl Log {
                 let op = if op.starts_with("nemesis") { format!(":{op}") } else { op.to_owned() };
                 match columns(&op)? {
                     Some(columns) => columns,
-                    None => return Ok(None),
+                    None => return misspelt_type(&op).map_or(Ok(None), Err),
                 }
             }
         };
         self.decoder.read_op(&mut Fields(columns), reading).map(|found| Some(found.at(index)))
     }
+}
+
+/// The error for a line that begins with a process and a keyword, which is no type. Skipping it would drop an answer.
+fn misspelt_type(mut line: &str) -> Option<NotALine> {
+    next_word(&mut line).parse::<u64>().ok()?;
+    let kind = next_word(&mut line).strip_prefix(':')?;
+    Type::from_edn(&Edn::Keyword(kind.to_owned())).err()
 }
 
 /// The columns of a line as the fields of a map; none if it does not begin like an op.

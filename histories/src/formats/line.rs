@@ -21,13 +21,25 @@ pub(crate) struct LineFields {
     pub(crate) error: Option<String>,
     /// The names of unknown fields.
     pub(crate) unknown: Vec<String>,
+    /// Whether the [reading](crate::Reading) has decided what the line means.
+    pub(crate) is_ambiguous: bool,
 }
 
 impl LineFields {
     pub(crate) fn of_client(process: Process, kind: Type, f: String) -> LineFields {
         let process = Actor::Client(process);
         let (value, unknown) = (Value::Null, Vec::new());
-        LineFields { process, kind, f, key: None, value, result: None, error: None, unknown }
+        LineFields {
+            process,
+            kind,
+            f,
+            key: None,
+            value,
+            result: None,
+            error: None,
+            unknown,
+            is_ambiguous: false,
+        }
     }
 
     pub(crate) fn of_nemesis(kind: Type, f: String, value: Value) -> LineFields {
@@ -36,9 +48,24 @@ impl LineFields {
 
     /// Adds the index.
     pub(crate) fn at(self, index: u64) -> RawLine {
-        let LineFields { process, kind, f, key, value, result, error, unknown } = self;
-        let (node, written) = (None, None);
-        RawLine { index, time: 0, process, kind, f, key, value, result, error, node, written, unknown }
+        let LineFields { process, kind, f, key, value, result, error, unknown, is_ambiguous } = self;
+        let (node, written, steps) = (None, None, None);
+        RawLine {
+            index,
+            time: 0,
+            process,
+            kind,
+            f,
+            key,
+            value,
+            result,
+            error,
+            node,
+            written,
+            unknown,
+            steps,
+            is_ambiguous,
+        }
     }
 }
 
@@ -46,7 +73,9 @@ impl LineFields {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotALine {
     /// It is not valid UTF-8.
-    #[error("it is not UTF-8")]
+    #[error(
+        "it is not UTF-8: if the file is in Windows-1252, Latin-1 or another code page, save it as UTF-8"
+    )]
     NotText,
     /// It has no newline, in a format in which only that shows that a line is complete.
     #[error("it has no newline")]

@@ -41,7 +41,7 @@ pub(crate) fn read(line: &str) -> Result<LineFields, NotALine> {
     let kind = Type::from_edn(&fields.take_required("type")?)?;
     let f = fields.take_required("f")?;
     let f = f.keyword().ok_or_else(|| NotALine::wrong("f", "a keyword", &f))?.to_owned();
-    let value = fields.take("value")?.unwrap_or(Edn::Nil);
+    let value = fields.take_data("value")?.unwrap_or(Edn::Nil);
     let Some(process) = process else {
         return Ok(LineFields::of_nemesis(kind, f, value.into_json()));
     };
@@ -50,5 +50,7 @@ pub(crate) fn read(line: &str) -> Result<LineFields, NotALine> {
         other => return Err(NotALine::wrong("key", "a text", &other)),
     };
     let error = fields.error()?;
-    Ok(LineFields { key, value: value.into_json(), error, ..LineFields::of_client(process, kind, f) })
+    let result = fields.take_data("result")?.map(Edn::into_json);
+    let (value, unknown) = (value.into_json(), fields.unknown());
+    Ok(LineFields { key, value, result, error, unknown, ..LineFields::of_client(process, kind, f) })
 }

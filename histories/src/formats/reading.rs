@@ -5,10 +5,12 @@
 //! the register held another value, then the line is evidence. And a `nil` that was read may mean that there
 //! was no value, or that there was no answer.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use crate::formats::line::LineFields;
-use crate::json::Type;
+use crate::json::{RawLine, Type, shortened};
 
 /// How to interpret a refused compare-and-set, and a `nil` that was read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,12 +38,43 @@ impl Reading {
     }
 }
 
+/// Parts of errors that name another cause than the value of the register. Clients have too many names for a refusal to
+/// list those instead.
+const OTHER_CAUSES: [&str; 21] = [
+    "abort",
+    "busy",
+    "closed",
+    "connect",
+    "deadlock",
+    "leader",
+    "master",
+    "network",
+    "overload",
+    "primary",
+    "quorum",
+    "retry",
+    "rollback",
+    "serializ",
+    "shutdown",
+    "socket",
+    "time-out",
+    "timed",
+    "timeout",
+    "unavailable",
+    "unreachable",
+];
+
+/// Whether a compare-and-set that failed with this error may have found another value.
+pub(crate) fn may_be_refusal(error: Option<&str>) -> bool {
+    let error = error.unwrap_or_default().to_lowercase();
+    !OTHER_CAUSES.iter().any(|cause| error.contains(cause))
+}
+
 /// A compare-and-set that was refused, without another reason.
 pub(crate) fn refused_cas(found: LineFields, reading: Reading) -> LineFields {
+    let found = LineFields { is_ambiguous: true, ..found };
     match reading {
-        Reading::Literal => {
-            LineFields { kind: Type::Ok, result: Some(Value::Bool(false)), error: None, ..found }
-        }
+        Reading::Literal => LineFields { kind: Type::Ok, result: Some(Value::Bool(false)), ..found },
         Reading::Knossos => {
             let error = found.error.or_else(|| Some("refused".to_owned()));
             LineFields { kind: Type::Fail, error, ..found }
@@ -51,6 +84,7 @@ pub(crate) fn refused_cas(found: LineFields, reading: Reading) -> LineFields {
 
 /// A read that was answered with `nil`.
 pub(crate) fn read_nil(found: LineFields, reading: Reading) -> LineFields {
+    let found = LineFields { is_ambiguous: true, ..found };
     match reading {
         Reading::Literal => found,
         Reading::Knossos => LineFields {
@@ -58,5 +92,41 @@ pub(crate) fn read_nil(found: LineFields, reading: Reading) -> LineFields {
             error: Some("read nil, which may stand for any value".to_owned()),
             ..found
         },
+    }
+}
+
+/// How many different errors are named in a remark.
+const MOST_NAMED: usize = 8;
+
+/// The errors of failed compare-and-sets under the [literal](Reading::Literal) reading. Their names are all that tells a
+/// refusal from another failure, so the user has to see how they were sorted.
+#[derive(Debug, Default)]
+pub(crate) struct CasErrors {
+    refusals: BTreeSet<String>,
+    others: BTreeSet<String>,
+}
+
+impl CasErrors {
+    pub(crate) fn add(&mut self, raw: &RawLine) {
+        let errors = match raw.kind {
+            Type::Ok if raw.is_ambiguous => &mut self.refusals,
+            Type::Fail => &mut self.others,
+            _ => return,
+        };
+        if raw.f == "cas" && errors.len() < MOST_NAMED {
+            errors.extend(raw.error.as_deref().map(shortened));
+        }
+    }
+
+    pub(crate) fn remarks(&self) -> Vec<String> {
+        let meanings = [
+            (&self.refusals, "are taken to have found another value"),
+            (&self.others, "are taken to have failed for another reason, and are not checked"),
+        ];
+        let remark = |(errors, meaning): (&BTreeSet<String>, &str)| {
+            let errors: Vec<&str> = errors.iter().map(String::as_str).collect();
+            format!("compare-and-sets with these errors {meaning}: {}", errors.join(", "))
+        };
+        meanings.into_iter().filter(|(errors, _)| !errors.is_empty()).map(remark).collect()
     }
 }

@@ -3,8 +3,11 @@
 pub(crate) mod mutex;
 pub(crate) mod plain;
 pub(crate) mod txn;
+pub(crate) mod values;
 
 use serde_json::Value;
+
+use txn::AsTxn;
 
 /// The ops of a workload, and their answers.
 ///
@@ -14,6 +17,10 @@ use serde_json::Value;
 pub trait Operation: Sized + Clone {
     /// The answer to an op that happened.
     type Ret: Clone;
+
+    /// Set only by [`Txn`](crate::Txn): readers parse its steps without the detour through JSON values.
+    #[doc(hidden)]
+    const TXN: Option<AsTxn<Self>> = None;
 
     /// The fields of this op.
     fn ask(&self) -> Asked;

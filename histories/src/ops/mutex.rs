@@ -37,28 +37,32 @@ impl Operation for MutexOp {
     }
 
     fn read_ask(asked: &Asked) -> Result<MutexOp, Unreadable> {
-        match asked.f.as_str() {
-            "acquire" => Ok(MutexOp::Acquire),
-            "release" => Ok(MutexOp::Release),
-            other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "acquire, release" }),
+        let op = match asked.f.as_str() {
+            "acquire" => MutexOp::Acquire,
+            "release" => MutexOp::Release,
+            other => return Err(Unreadable::UnknownF { f: other.to_owned(), known: "acquire, release" }),
+        };
+        // A name here may be that of one of several mutexes.
+        if !(asked.value.is_null() || asked.value.is_number() || asked.value == "anyone") {
+            let expected =
+                "null, a number or \"anyone\" (the name of a mutex has a field of its own: \"key\")";
+            return Err(op.bad("value", expected, &asked.value));
         }
+        Ok(op)
     }
 
     fn answer(&self, _: &MutexDone) -> Answered {
         Answered { value: Value::Null, result: None }
     }
 
-    /// Other data in the value, such as a lease, is skipped, and so is a token in the result.
+    /// Other data in the answer, such as a lease or a token, is skipped.
     fn read_answer(&self, Answered { value, result }: &Answered) -> Result<MutexDone, Unreadable> {
-        let refusal = |field, expected, found: &Value| {
-            Err(Unreadable::BadValue { field, f: self.ask().f, expected, found: found.to_string() })
-        };
         if *value == false {
-            return refusal(
+            return Err(self.bad(
                 "value",
                 "anything but false (an op that was turned down ends with `fail`)",
                 value,
-            );
+            ));
         }
         match result {
             None | Some(Value::Bool(true)) => Ok(MutexDone),
@@ -66,9 +70,18 @@ impl Operation for MutexOp {
             Some(Value::Null) if *self == MutexOp::Release => Ok(MutexDone),
             Some(Value::String(word)) if word.eq_ignore_ascii_case("ok") => Ok(MutexDone),
             Some(token) if token.as_u64().is_some_and(|token| token > 0) => Ok(MutexDone),
-            Some(other) => {
-                refusal("result", "true or left out (an op that was turned down ends with `fail`)", other)
-            }
+            Some(Value::Object(lease)) if lease.values().all(|field| *field != false) => Ok(MutexDone),
+            Some(other) => Err(self.bad(
+                "result",
+                "true or left out (an op that was turned down ends with `fail`)",
+                other,
+            )),
         }
+    }
+}
+
+impl MutexOp {
+    fn bad(self, field: &'static str, expected: &'static str, found: &Value) -> Unreadable {
+        Unreadable::BadValue { field, f: self.ask().f, expected, found: found.to_string() }
     }
 }

@@ -10,17 +10,22 @@
 //! | read either | `["r",9,null]` | `["r",9,[1,2]]` of a list, `["r",9,1]` of a register, `["r",9,null]` if the key is absent |
 //!
 //! As JSON: `"f":"txn","value":[["append",9,1],["r",9,null]]`.
+//!
+//! What other tools write is read, too: steps named `read` and `write`, a read without its `null`, steps under an `f` of
+//! `read` or `write`, and [values that are not numbers](crate::value_number).
 
 use serde_json::{Value, json};
 
+use crate::keys::Keys;
 use crate::names::Key;
+use crate::ops::values::{self, value_number};
 use crate::ops::{Answered, Asked, Operation, Unreadable};
 
 /// A transaction: its micro-ops in order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Txn(pub Vec<MicroOp>);
 
-/// A step of a transaction.
+/// A step of a transaction. A number may stand for a text: see [`show_value`](crate::show_value).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum MicroOp {
     /// Appends this element to the list.
@@ -46,8 +51,18 @@ pub enum Seen {
     List(Vec<i64>),
 }
 
+/// Converts between transactions and the ops of a reader, which are the same type.
+#[derive(Debug)]
+pub struct AsTxn<O: Operation> {
+    pub(crate) op: fn(Txn) -> O,
+    pub(crate) txn: fn(&O) -> &Txn,
+    pub(crate) ret: fn(TxnRead) -> O::Ret,
+}
+
 impl Operation for Txn {
     type Ret = TxnRead;
+
+    const TXN: Option<AsTxn<Txn>> = Some(AsTxn { op: |txn| txn, txn: |txn| txn, ret: |reads| reads });
 
     fn is_write(&self) -> bool {
         self.0.iter().any(|step| !matches!(step, MicroOp::Read(_)))
@@ -67,15 +82,7 @@ impl Operation for Txn {
     }
 
     fn read_ask(asked: &Asked) -> Result<Txn, Unreadable> {
-        if asked.f != "txn" {
-            return Err(Unreadable::UnknownF { f: asked.f.clone(), known: "txn" });
-        }
-        let parts = parts(&asked.value)?;
-        parts
-            .into_iter()
-            .map(|part| part.op().ok_or_else(|| malformed(part.whole)))
-            .collect::<Result<_, _>>()
-            .map(Txn)
+        Steps::asked(&asked.f, &asked.value).map(|steps| steps.txn)
     }
 
     fn answer(&self, ret: &TxnRead) -> Answered {
@@ -88,28 +95,101 @@ impl Operation for Txn {
     }
 
     fn read_answer(&self, answered: &Answered) -> Result<TxnRead, Unreadable> {
-        let parts = parts(&answered.value)?;
-        if parts.len() != self.0.len() {
-            return Err(malformed(&answered.value));
-        }
-        let mut all = Vec::new();
-        for (op, part) in self.0.iter().zip(parts) {
-            if part.op().as_ref() != Some(op) {
-                return Err(malformed(part.whole));
+        self.answered_by(Steps::of(&answered.value), answered.result.as_ref())
+    }
+}
+
+impl Txn {
+    /// What was read, from the steps and the result of the `ok` line.
+    pub(crate) fn answered_by(
+        &self,
+        steps: Result<Steps, Unreadable>,
+        result: Option<&Value>,
+    ) -> Result<TxnRead, Unreadable> {
+        match result {
+            None | Some(Value::Null | Value::Bool(true)) => {}
+            Some(refusal @ Value::Bool(false)) => {
+                let expected = "absent or true (a transaction that did not commit ends with `fail`)";
+                return Err(bad("result", expected, refusal));
             }
-            if let MicroOp::Read(_) = op {
-                all.push(seen(part.value).ok_or_else(|| malformed(part.whole))?);
+            Some(copy) if steps.is_ok() && Steps::of(copy) == steps => {}
+            Some(other) => {
+                return Err(bad("result", "absent or true (what was read belongs in `value`)", other));
             }
         }
-        Ok(TxnRead(all))
+        let Steps { txn, reads } = steps?;
+        if txn != *self {
+            return Err(bad(
+                "value",
+                "the steps of its invocation, with what was read",
+                &txn.answer(&reads).value,
+            ));
+        }
+        Ok(reads)
+    }
+
+    /// Checks the steps of a `fail` or `info` line. They may stop early.
+    pub(crate) fn check_repeated(&self, repeated: &Txn) -> Result<(), Unreadable> {
+        if self.0.starts_with(&repeated.0) {
+            return Ok(());
+        }
+        Err(bad("value", "the steps of its invocation", &repeated.ask().value))
+    }
+
+    /// Checks the reads that an invocation has filled in against those of the answer.
+    pub(crate) fn check_announced(&self, announced: &TxnRead, reads: &TxnRead) -> Result<(), Unreadable> {
+        let is_blank = |seen: &Seen| *seen == Seen::Nothing || *seen == Seen::List(Vec::new());
+        if announced.0.iter().zip(&reads.0).all(|(announced, seen)| is_blank(announced) || announced == seen)
+        {
+            return Ok(());
+        }
+        let expected = "the same as in its invocation, where a read has a value there instead of null";
+        Err(bad("value", expected, &self.answer(reads).value))
+    }
+
+    /// Replaces each key by the copy that the history shares.
+    pub(crate) fn share_keys(&mut self, keys: &mut Keys) {
+        for MicroOp::Append(key, _) | MicroOp::Write(key, _) | MicroOp::Read(key) in &mut self.0 {
+            *key = keys.named(key.as_str());
+        }
+    }
+}
+
+/// The value of a line.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Steps {
+    pub(crate) txn: Txn,
+    /// The value of each read. It may be empty instead if the line is not `ok`, and no read has a value.
+    pub(crate) reads: TxnRead,
+}
+
+impl Steps {
+    /// The steps of an op with this name.
+    pub(crate) fn asked(f: &str, value: &Value) -> Result<Steps, Unreadable> {
+        if !is_txn(f, value) {
+            return Err(Unreadable::UnknownF { f: f.to_owned(), known: "txn" });
+        }
+        Steps::of(value)
+    }
+
+    pub(crate) fn of(value: &Value) -> Result<Steps, Unreadable> {
+        let all = value.as_array().ok_or_else(|| malformed(value))?;
+        let (mut ops, mut reads) = (Vec::with_capacity(all.len()), Vec::new());
+        for whole in all {
+            let (op, seen) = step(whole).ok_or_else(|| malformed(whole))?;
+            ops.push(op);
+            reads.extend(seen);
+        }
+        reads.shrink_to_fit();
+        Ok(Steps { txn: Txn(ops), reads: TxnRead(reads) })
     }
 }
 
 impl MicroOp {
     fn to_json(&self, seen: &Seen) -> Value {
         match self {
-            MicroOp::Append(key, element) => json!(["append", key_as_json(key), element]),
-            MicroOp::Write(key, value) => json!(["w", key_as_json(key), value]),
+            MicroOp::Append(key, element) => json!(["append", key_as_json(key), values::to_json(*element)]),
+            MicroOp::Write(key, value) => json!(["w", key_as_json(key), values::to_json(*value)]),
             MicroOp::Read(key) => json!(["r", key_as_json(key), seen.to_json()]),
         }
     }
@@ -119,59 +199,72 @@ impl Seen {
     fn to_json(&self) -> Value {
         match self {
             Seen::Nothing => Value::Null,
-            Seen::Value(value) => json!(value),
-            Seen::List(all) => json!(all),
+            Seen::Value(value) => values::to_json(*value),
+            Seen::List(all) => all.iter().copied().map(values::to_json).collect(),
         }
     }
+}
+
+/// Whether an op with this name and value is a transaction.
+pub(crate) fn is_txn(f: &str, value: &Value) -> bool {
+    f == "txn" || matches!(f, "read" | "write") && has_steps(value)
+}
+
+/// Whether this is a list of at least one step, by their names.
+fn has_steps(value: &Value) -> bool {
+    let is_step = |step: &Value| matches!(step[0].as_str(), Some("append" | "w" | "write" | "r" | "read"));
+    value.as_array().is_some_and(|all| !all.is_empty() && all.iter().all(is_step))
 }
 
 /// The `f` of a line without one, as Elle's histories have them: their values are lists of micro-ops.
 pub(crate) fn implied(value: Option<&Value>) -> Option<String> {
-    let is_txn = value.and_then(Value::as_array).is_some_and(|all| all.iter().all(|one| part(one).is_some()));
-    is_txn.then(|| "txn".to_owned())
+    let value = value?;
+    let is_list = value.as_array().is_some_and(|all| all.iter().all(|step| step[0].is_string()));
+    (is_list || tuple_key(value).is_some()).then(|| "txn".to_owned())
 }
 
-/// A micro-op as written.
-struct Part<'a> {
-    whole: &'a Value,
-    f: &'a str,
-    key: Key,
-    value: &'a Value,
+/// The key of one of Jepsen's independent tuples around steps: `[key, steps]`.
+pub(crate) fn tuple_key(value: &Value) -> Option<Key> {
+    let [key, steps] = value.as_array()?.as_slice() else { return None };
+    let is_empty = steps.as_array().is_some_and(Vec::is_empty);
+    if is_empty || has_steps(steps) { key_of(key) } else { None }
 }
 
-impl Part<'_> {
-    fn op(&self) -> Option<MicroOp> {
-        let key = self.key.clone();
-        match self.f {
-            "append" => Some(MicroOp::Append(key, self.value.as_i64()?)),
-            "w" => Some(MicroOp::Write(key, self.value.as_i64()?)),
-            "r" => Some(MicroOp::Read(key)),
-            _ => None,
-        }
+/// A step, and for a read its value.
+fn step(whole: &Value) -> Option<(MicroOp, Option<Seen>)> {
+    let (name, key, value) = match whole.as_array()?.as_slice() {
+        [name, key] => (name, key, &Value::Null),
+        [name, key, value] => (name, key, value),
+        _ => return None,
+    };
+    let key = key_of(key)?;
+    match name.as_str()? {
+        "append" => Some((MicroOp::Append(key, value_number(value)?), None)),
+        "w" | "write" => Some((MicroOp::Write(key, value_number(value)?), None)),
+        "r" | "read" => Some((MicroOp::Read(key), Some(seen(value)?))),
+        _ => None,
     }
 }
 
-fn parts(value: &Value) -> Result<Vec<Part<'_>>, Unreadable> {
-    let all = value.as_array().ok_or_else(|| malformed(value))?;
-    let part = |whole| part(whole).ok_or_else(|| malformed(whole));
-    all.iter().map(part).collect()
-}
-
-fn part(whole: &Value) -> Option<Part<'_>> {
-    let [f, key, value] = whole.as_array()?.as_slice() else { return None };
-    let key = match key {
-        Value::String(name) => Key::new(name.as_str()),
-        Value::Number(number) => Key::new(number.to_string()),
-        _ => return None,
-    };
-    Some(Part { whole, f: f.as_str()?, key, value })
+fn key_of(key: &Value) -> Option<Key> {
+    match key {
+        Value::String(name) => Some(Key::new(name.as_str())),
+        Value::Number(number) => Some(Key::new(number.to_string())),
+        _ => None,
+    }
 }
 
 fn seen(value: &Value) -> Option<Seen> {
     match value {
         Value::Null => Some(Seen::Nothing),
-        Value::Array(all) => all.iter().map(Value::as_i64).collect::<Option<_>>().map(Seen::List),
-        other => other.as_i64().map(Seen::Value),
+        Value::Array(all) => {
+            let mut elements = Vec::with_capacity(all.len());
+            for element in all {
+                elements.push(value_number(element)?);
+            }
+            Some(Seen::List(elements))
+        }
+        other => value_number(other).map(Seen::Value),
     }
 }
 
@@ -182,10 +275,11 @@ fn key_as_json(key: &Key) -> Value {
 }
 
 fn malformed(found: &Value) -> Unreadable {
-    Unreadable::BadValue {
-        field: "value",
-        f: "txn".to_owned(),
-        expected: "micro-ops such as [\"append\",9,1], [\"w\",9,1] or [\"r\",9,null], the same in the answer",
-        found: found.to_string(),
-    }
+    let expected =
+        "micro-ops such as [\"append\",9,1], [\"w\",9,1] or [\"r\",9,null], the same in the answer";
+    bad("value", expected, found)
+}
+
+fn bad(field: &'static str, expected: &'static str, found: &Value) -> Unreadable {
+    Unreadable::BadValue { field, f: "txn".to_owned(), expected, found: found.to_string() }
 }

@@ -69,11 +69,25 @@ fn reading_literal_takes_refusals_and_nils_as_answers() {
 }
 
 #[test]
-fn refusal_with_a_reason_is_never_an_answer() {
-    let text = "{:process 0 :type :invoke :f :cas :value [1 2]}
-                {:process 0 :type :fail :f :cas :value [1 2] :error :no-leader}";
-    let reader = Reader::<_, Plain>::of(Format::JepsenEdn, text.as_bytes()).by(Reading::Literal);
-    assert_eq!(ops(&reader.read_all().unwrap())[0][4], json!({ "fail": "no-leader" }));
+fn failed_cas_is_an_answer_unless_it_names_another_cause() {
+    let literal = |end: &str| {
+        let text = format!("{{:type :invoke :f :cas :value [1 2]}} {{:type :fail :f :cas {end}}}");
+        let mut reader = Reader::<_, Plain>::of(Format::JepsenEdn, text.as_bytes()).by(Reading::Literal);
+        let Some(Ok(Line::Client(end))) = reader.nth(1) else { panic!("{text}") };
+        (matches!(end.kind, history::Kind::Ok(_)), reader.remarks().concat())
+    };
+    for error in [":did-not-match", ":cas-failed", "\"ConditionalCheckFailed\"", "[:wrong-value 3]"] {
+        for end in [format!(":value [1 2] :error {error}"), format!(":error {error}")] {
+            let (is_answer, remark) = literal(&end);
+            assert!(is_answer && remark.contains("taken to have found another value"), "{end}: {remark}");
+        }
+    }
+    assert!(literal(":value :stale").0);
+    for end in [":error :no-leader", ":error :leader-not-found", ":error \"Timeout\"", ":value :timed-out"] {
+        let (is_answer, remark) = literal(end);
+        assert!(!is_answer && remark.contains("are not checked"), "{end}: {remark}");
+    }
+    assert_eq!(literal(":value [1 2]"), (true, String::new()));
 }
 
 #[test]
@@ -355,7 +369,7 @@ fn record<W: std::io::Write>(
     (written, writer.into_inner())
 }
 
-/// What EDN omits: the result of a successful compare-and-set, and the argument of a read.
+/// What EDN omits: the result of a successful compare-and-set.
 fn after_edn(line: &Line<Plain, Answered>, f: &str) -> Line<Plain, Answered> {
     let mut line = line.clone();
     if let Line::Client(seen) = &mut line
@@ -364,12 +378,6 @@ fn after_edn(line: &Line<Plain, Answered>, f: &str) -> Line<Plain, Answered> {
         && answered.result.is_none()
     {
         answered.result = Some(json!(true));
-    }
-    if let Line::Client(seen) = &mut line
-        && let history::Kind::Invoke(op) = &mut seen.kind
-        && f == "read"
-    {
-        op.0.value = Value::Null;
     }
     line
 }

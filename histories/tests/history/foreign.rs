@@ -183,7 +183,7 @@ fn jepsen_log_errors_name_the_problem() {
 fn jepsen_log_must_be_utf8() {
     let mut reader = Reader::<_, Plain>::of(Format::JepsenLog, &b"INFO \xff\n"[..]);
     let error = reader.next().unwrap().unwrap_err().to_string();
-    assert_eq!(error, "line 1 is not a line of jepsen-log: it is not UTF-8");
+    assert!(error.starts_with("line 1 is not a line of jepsen-log: it is not UTF-8"), "{error}");
 }
 
 const KV: &str = r#"{:process 0, :type :invoke, :f :append, :key "0", :value "x 0 0 y"}

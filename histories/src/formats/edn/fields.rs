@@ -1,5 +1,7 @@
 //! The fields of a line that is an EDN map.
 
+use std::collections::HashSet;
+
 use crate::fields;
 use crate::formats::edn::Edn;
 use crate::formats::line::NotALine;
@@ -23,6 +25,15 @@ impl Fields {
         self.take(field)?.ok_or(NotALine::Missing { field })
     }
 
+    /// Removes and returns a field that becomes JSON, whose objects cannot have a name twice.
+    pub(crate) fn take_data(&mut self, field: &'static str) -> Result<Option<Edn>, NotALine> {
+        let datum = self.take(field)?;
+        match datum.as_ref().and_then(map_with_repeated_key) {
+            Some(map) => Err(NotALine::wrong(field, "free of maps that have a key twice", map)),
+            None => Ok(datum),
+        }
+    }
+
     /// The reason why an op ended with `:fail` or `:info`.
     pub(crate) fn error(&mut self) -> Result<Option<String>, NotALine> {
         let why = self.take("error")?.filter(|why| *why != Edn::Nil);
@@ -37,5 +48,21 @@ impl Fields {
     /// Whether a remaining field has a name that resembles this one.
     pub(crate) fn misspells(&self, field: &'static str) -> bool {
         self.unknown().iter().any(|name| fields::meant_by(name, &[field]).is_some())
+    }
+}
+
+fn map_with_repeated_key(datum: &Edn) -> Option<&Edn> {
+    match datum {
+        Edn::List(all) | Edn::Vector(all) | Edn::Set(all) => all.iter().find_map(map_with_repeated_key),
+        Edn::Tagged(_, inner) => map_with_repeated_key(inner),
+        Edn::Map(pairs) => {
+            let name = |key: &Edn| key.name().map_or_else(|| key.to_string(), str::to_owned);
+            let names: HashSet<String> = pairs.iter().map(|(key, _)| name(key)).collect();
+            if names.len() < pairs.len() {
+                return Some(datum);
+            }
+            pairs.iter().find_map(|(_, value)| map_with_repeated_key(value))
+        }
+        _ => None,
     }
 }

@@ -42,6 +42,10 @@ impl Place {
     pub(crate) const START: Place = Place { line: 1, column: 1 };
 
     fn past(self, bytes: &[u8]) -> Place {
+        // Most data are on one line, and `contains` looks at many bytes at a time.
+        if !bytes.contains(&b'\n') {
+            return Place { column: self.column + bytes.len() as u64, ..self };
+        }
         let lines = bytes.split(|&byte| byte == b'\n').count() as u64 - 1;
         let tail = bytes.iter().rposition(|&byte| byte == b'\n').map(|newline| bytes.len() - newline);
         let column = tail.map_or(self.column + bytes.len() as u64, |tail| tail as u64);
@@ -69,9 +73,9 @@ pub(crate) enum StreamError {
 }
 
 /// A datum; none if it was discarded by `#_`. An error comes with its position in the text.
-type Parsed<T> = Result<Option<T>, (usize, StreamError)>;
+pub(crate) type Parsed<T> = Result<Option<T>, (usize, StreamError)>;
 
-fn parse_edn(text: &str) -> Parsed<Edn> {
+pub(crate) fn parse_edn(text: &str) -> Parsed<Edn> {
     let mut parser = Parser::new(text);
     parser.next().map_err(|why| match why {
         // Where the missing bracket belongs is unknown, so the error is reported at the start.
@@ -96,15 +100,10 @@ impl<R: BufRead> DatumStream<R> {
         self.torn
     }
 
-    /// The next datum of EDN with its position, or an error with its position.
-    pub(crate) fn next(&mut self) -> Result<Option<(Place, Edn)>, (Place, StreamError)> {
-        self.next_with(parse_edn)
-    }
-
-    /// The next datum, parsed by `parse`.
+    /// The next datum with its position, parsed by `parse`, or an error with its position.
     pub(crate) fn next_with<T>(
         &mut self,
-        parse: fn(&str) -> Parsed<T>,
+        mut parse: impl FnMut(&str) -> Parsed<T>,
     ) -> Result<Option<(Place, T)>, (Place, StreamError)> {
         loop {
             let at = |place: Place| move |stopped| (place, stopped);
@@ -131,7 +130,7 @@ impl<R: BufRead> DatumStream<R> {
                         self.outer = Outer::None;
                     }
                     let place = self.place;
-                    if let Some(datum) = self.datum(parse)? {
+                    if let Some(datum) = self.datum(&mut parse)? {
                         return Ok(Some((place, datum)));
                     }
                     if self.torn.is_some() {
@@ -192,7 +191,7 @@ impl<R: BufRead> DatumStream<R> {
     }
 
     /// The datum at the current position. None if it is discarded, or incomplete.
-    fn datum<T>(&mut self, parse: fn(&str) -> Parsed<T>) -> Result<Option<T>, (Place, StreamError)> {
+    fn datum<T>(&mut self, parse: impl FnOnce(&str) -> Parsed<T>) -> Result<Option<T>, (Place, StreamError)> {
         let place = self.place;
         let mut scanner = DatumScanner::default();
         let mut seen = 0;
@@ -326,7 +325,7 @@ mod tests {
         let mut data = DatumStream::new(BufReader::with_capacity(piece, text.as_bytes()));
         let mut all = Vec::new();
         loop {
-            match data.next() {
+            match data.next_with(parse_edn) {
                 Ok(Some((place, datum))) => all.push(format!("{}:{} {datum}", place.line, place.column)),
                 Ok(None) => return Ok((all, data.torn())),
                 Err((place, StreamError::Invalid(why))) => {

@@ -1,0 +1,170 @@
+//! The text format of PolySI, Plume and IsoVista: one line for each step of a transaction on registers.
+//!
+//! ```text
+//! w(1,7,0,0)
+//! r(1,7,1,1)
+//! r(2,0,1,1)
+//! ```
+//!
+//! The numbers are the key, the value, the session and the transaction. The transactions of a session are in the order of
+//! their first lines. There is [no real time](crate::untimed).
+//!
+//! - The transaction -1 stands for all that were aborted. Only their writes matter.
+//! - Registers begin with 0, so a read of 0 is a read of nothing. Some files spell that out with a transaction that only
+//!   writes zeros, and is the first one or has the number 0. It is left out. Any other committed write of 0 is refused:
+//!   a read could not tell it from the first value.
+//! - An incomplete last line is refused, since the rest of its transaction is missing, too.
+
+use std::collections::{HashMap, HashSet};
+use std::io::BufRead;
+
+use crate::attempt::{Attempt, History};
+use crate::input::Input;
+use crate::keys::Keys;
+use crate::lines::read_line;
+use crate::names::{Moment, Process};
+use crate::observation::Outcome;
+use crate::ops::txn::{MicroOp, Seen, Txn, TxnRead};
+use crate::ops::values::value_number;
+use crate::reader::{Flaw, ReadError};
+use crate::untimed;
+
+/// The number of transactions that were aborted.
+const ABORTED: i64 = -1;
+
+/// No line of four numbers is longer.
+const LONGEST_LINE: usize = 1 << 10;
+
+/// Whether a file that begins like this has this format.
+pub(crate) fn matches(start: &[u8]) -> bool {
+    matches!(start.trim_ascii_start(), [b'r' | b'w', b'(', ..])
+}
+
+/// The fields of a line.
+struct Step {
+    is_write: bool,
+    key: i64,
+    value: i64,
+    session: Process,
+    txn: i64,
+}
+
+impl Step {
+    fn parse(line: &[u8]) -> Option<Step> {
+        let (name, rest) = str::from_utf8(line).ok()?.trim().split_once('(')?;
+        let mut numbers = rest.strip_suffix(')')?.split(',').map(|number| number.trim().parse::<i64>());
+        let mut next = || numbers.next()?.ok();
+        let (key, value, session, txn) = (next()?, next()?, next()?, next()?);
+        if numbers.next().is_some() || !matches!(name, "r" | "w") || txn < ABORTED {
+            return None;
+        }
+        let (value, session) = (value_number(&value.into())?, Process(session.try_into().ok()?));
+        Some(Step { is_write: name == "w", key, value, session, txn })
+    }
+}
+
+/// The transactions so far.
+struct Transactions {
+    attempts: Vec<Attempt<Txn, TxnRead>>,
+    /// The position of each committed transaction, by its number.
+    places: HashMap<i64, usize>,
+    keys: Keys,
+}
+
+/// Reads the whole file. Each transaction begins at the index that is the number of its first line.
+pub(crate) fn read(from: impl BufRead) -> Result<History<Txn, TxnRead>, ReadError> {
+    let mut all = Transactions { attempts: Vec::new(), places: HashMap::new(), keys: Keys::new() };
+    let (mut from, mut bytes, mut line) = (Input::new(from), Vec::new(), 0);
+    let error = |line, what| ReadError { line, column: None, what };
+    loop {
+        bytes.clear();
+        let length = read_line(&mut from, &mut bytes, LONGEST_LINE);
+        if length.map_err(|why| error(line + 1, Flaw::Io(why)))? == 0 {
+            break;
+        }
+        line += 1;
+        if !bytes.trim_ascii().is_empty() {
+            all.add(&bytes, line).map_err(|why| error(line, Flaw::Malformed(why)))?;
+        }
+    }
+    let attempts = all.without_initial_values().map_err(|line| {
+        let why = "its transaction writes 0, which reads cannot tell from the first value of a register";
+        error(line, Flaw::Malformed(why.to_owned()))
+    })?;
+    let mut history = History { attempts, lines: line + 1, ..History::default() };
+    untimed::overlap(&mut history).map_err(|what| error(line, what))?;
+    end_evenly(&mut history.attempts);
+    Ok(history)
+}
+
+/// If the file has one session after the other, lets the sessions advance side by side instead. The order of the ends says
+/// nothing, but a search tries it first.
+fn end_evenly(attempts: &mut [Attempt<Txn, TxnRead>]) {
+    let mut committed: Vec<_> = attempts.iter_mut().filter(|attempt| !attempt.failed()).collect();
+    let (mut sessions, mut progress) = (HashSet::new(), Vec::with_capacity(committed.len()));
+    for session in committed.chunk_by(|one, next| one.process == next.process) {
+        if !sessions.insert(session[0].process) {
+            return;
+        }
+        // How far the session has come, as a fraction of 2^32.
+        let count = session.len() as u64;
+        progress.extend((0..count).map(|done| (done << 32) / count));
+    }
+    let ends: Vec<Option<Moment>> = committed.iter().map(|attempt| attempt.completed).collect();
+    let mut order: Vec<usize> = (0..committed.len()).collect();
+    order.sort_by_key(|place| progress[*place]);
+    for (place, end) in order.into_iter().zip(ends) {
+        committed[place].completed = end;
+    }
+}
+
+impl Transactions {
+    fn add(&mut self, text: &[u8], line: u64) -> Result<(), String> {
+        let expected = "expected r(key,value,session,txn) or w(key,value,session,txn), with whole numbers";
+        let Step { is_write, key, value, session, txn } = Step::parse(text).ok_or(expected)?;
+        let key = self.keys.named(&key.to_string());
+        if txn == ABORTED {
+            // A read of 0 is explained by the first value, so an aborted write of 0 shows nothing.
+            if is_write && value != 0 {
+                let (op, outcome) = (MicroOp::Write(key, value), Outcome::Fail("aborted".to_owned()));
+                self.attempts.push(Attempt { op: Txn(vec![op]), outcome, ..empty(session, line) });
+            }
+            return Ok(());
+        }
+        let place = *self.places.entry(txn).or_insert_with(|| {
+            self.attempts.push(empty(session, line));
+            self.attempts.len() - 1
+        });
+        let Attempt { process, op, invoked, outcome, .. } = &mut self.attempts[place];
+        if *process != session {
+            return Err(format!("transaction {txn} belongs to session {process} in line {}", invoked.index));
+        }
+        if is_write {
+            op.0.push(MicroOp::Write(key, value));
+        } else if let Outcome::Ok(reads) = outcome {
+            op.0.push(MicroOp::Read(key));
+            reads.0.push(if value == 0 { Seen::Nothing } else { Seen::Value(value) });
+        }
+        Ok(())
+    }
+
+    /// Removes the transaction that sets the registers to 0. The error is the first line of another one that writes 0.
+    fn without_initial_values(mut self) -> Result<Vec<Attempt<Txn, TxnRead>>, u64> {
+        let writes_zero = |op: &MicroOp| matches!(op, MicroOp::Write(_, 0));
+        let mut candidates = self.places.get(&0).into_iter().chain(self.places.values().min());
+        if let Some(&place) = candidates.find(|&&place| self.attempts[place].op.0.iter().all(writes_zero)) {
+            self.attempts.remove(place);
+        }
+        match self.attempts.iter().find(|attempt| attempt.op.0.iter().any(writes_zero)) {
+            Some(attempt) => Err(attempt.invoked.index),
+            None => Ok(self.attempts),
+        }
+    }
+}
+
+/// A committed transaction without steps, which begins in this line.
+fn empty(process: Process, line: u64) -> Attempt<Txn, TxnRead> {
+    let (op, outcome) = (Txn(Vec::new()), Outcome::Ok(TxnRead(Vec::new())));
+    let invoked = Moment { index: line, time: line };
+    Attempt { process, node: None, key: None, op, invoked, completed: None, outcome }
+}

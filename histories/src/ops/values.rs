@@ -1,0 +1,76 @@
+//! The values of transactions as numbers of 64 bits.
+//!
+//! Checkers only compare values. So a whole number stands for itself, and any other value gets a number from a
+//! reserved range. A whole number within that range is treated like a text, so no two values share a number.
+//!
+//! Clients often write 3 and read "3", since many systems store texts. So a text of digits equals its number.
+
+use std::ops::Range;
+
+use serde_json::Value;
+
+use crate::interner::Interner;
+use crate::printable::printable;
+
+/// The values that do not stand for themselves, as JSON.
+static OTHERS: Interner = Interner::new();
+
+/// Their numbers. All have 19 digits.
+const RESERVED: Range<i64> = -0x5A7A_0000_0000_0000..-0x5A79_0000_0000_0000;
+
+/// The number that stands for this value in a [`MicroOp`](crate::MicroOp) or a [`Seen`](crate::Seen). None for null,
+/// arrays and objects.
+pub fn value_number(value: &Value) -> Option<i64> {
+    let digits = match value {
+        Value::Null | Value::Array(_) | Value::Object(_) => return None,
+        Value::String(text) => whole_number(text),
+        Value::Bool(_) | Value::Number(_) => None,
+    };
+    let value = digits.as_ref().unwrap_or(value);
+    match value.as_i64() {
+        Some(number) if !RESERVED.contains(&number) => Some(number),
+        _ => RESERVED.start.checked_add_unsigned(OTHERS.number(&value.to_string()) as u64),
+    }
+}
+
+/// The value that a number in a transaction stands for, for people: `7` or `"a-1"`. Control characters are escaped.
+pub fn show_value(number: i64) -> String {
+    printable(&to_json(number).to_string()).into_owned()
+}
+
+/// The value that a number stands for.
+pub(crate) fn to_json(number: i64) -> Value {
+    if !RESERVED.contains(&number) {
+        return number.into();
+    }
+    let text = usize::try_from(number - RESERVED.start).ok().and_then(|place| OTHERS.text(place));
+    text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_else(|| number.into())
+}
+
+/// The number that is written exactly like this text.
+fn whole_number(text: &str) -> Option<Value> {
+    let number = serde_json::Number::from_i128(text.parse().ok()?)?;
+    (number.to_string() == text).then_some(Value::Number(number))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn different_values_have_different_numbers() {
+        let values =
+            json!([0, -1, i64::MIN, u64::MAX, RESERVED.start, 1.5, true, "true", "a", "", "07", "+7", 7]);
+        let values = values.as_array().unwrap();
+        for one in values {
+            let number = value_number(one).unwrap();
+            assert_eq!(&to_json(number), one);
+            assert_eq!(values.iter().filter(|other| value_number(other) == Some(number)).count(), 1, "{one}");
+        }
+        assert_eq!(value_number(&json!("-7")), Some(-7));
+        assert_eq!(value_number(&json!([7])), None);
+        assert_eq!(show_value(value_number(&json!("a\u{9b}")).unwrap()), r#""a\u009b""#);
+    }
+}

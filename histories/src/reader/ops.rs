@@ -1,0 +1,109 @@
+//! Makes ops and answers of the fields of lines, and refuses what would be dropped on the way.
+//!
+//! An op is what its invocation says, and its answer what the `ok` line says. Recorders may put more on either line. If
+//! that contradicts the other line, it is unknown which of the two is true.
+
+use std::mem::take;
+
+use serde_json::Value;
+
+use crate::json::{RawLine, Type, contradicts};
+use crate::keys::Keys;
+use crate::ops::txn::{self, Steps, TxnRead};
+use crate::ops::{Answered, Asked, Operation, Unreadable};
+
+/// What the line that invokes an op has said.
+#[derive(Clone, Debug)]
+pub(super) struct Invocation<O> {
+    op: O,
+    /// The argument as it was written; null for a transaction.
+    value: Value,
+    /// The values in the reads of a transaction. Some recorders fill in the answers.
+    announced: TxnRead,
+    has_result: bool,
+}
+
+impl<O: Operation> Invocation<O> {
+    /// The op that a line invokes, and what is kept until it ends.
+    pub(super) fn read(raw: &mut RawLine, keys: &mut Keys) -> Result<(O, Invocation<O>), Unreadable> {
+        let (op, value, announced) = if let Some(as_txn) = O::TXN {
+            let Steps { txn, reads } = if let Some(steps) = raw.steps.take() {
+                steps
+            } else {
+                let mut steps = Steps::asked(&raw.f, &raw.value)?;
+                steps.txn.share_keys(keys);
+                steps
+            };
+            ((as_txn.op)(txn), Value::Null, reads)
+        } else {
+            let asked = Asked { f: take(&mut raw.f), value: raw.value.take() };
+            let op = O::read_ask(&asked)?;
+            raw.f = asked.f;
+            (op, asked.value, TxnRead(Vec::new()))
+        };
+        let has_result = raw.result.as_ref().is_some_and(|result| !result.is_null());
+        Ok((op.clone(), Invocation { op, value, announced, has_result }))
+    }
+
+    /// The answer on an `ok` line.
+    pub(super) fn read_answer(&self, raw: &mut RawLine) -> Result<O::Ret, Unreadable> {
+        if self.has_result && raw.result.is_none() {
+            return Err(bad(
+                raw,
+                "result",
+                "on the line that ends the op, not only on its invocation",
+                &Value::Null,
+            ));
+        }
+        let Some(as_txn) = O::TXN else {
+            let answered = Answered { value: raw.value.take(), result: raw.result.take() };
+            return self
+                .op
+                .read_answer(&answered)
+                .or_else(|why| self.op.read_impossible(&answered).ok_or(why));
+        };
+        let txn = (as_txn.txn)(&self.op);
+        let reads = txn.answered_by(take_steps(raw), raw.result.as_ref())?;
+        txn.check_announced(&self.announced, &reads)?;
+        Ok((as_txn.ret)(reads))
+    }
+
+    /// Checks a `fail` or `info` line, of which only the type and the error are kept.
+    pub(super) fn check_unanswered(&self, raw: &mut RawLine) -> Result<(), Unreadable> {
+        if raw.kind == Type::Fail && raw.result == Some(Value::Bool(true)) {
+            return Err(bad(
+                raw,
+                "result",
+                "absent on a `fail` line: the op did not happen",
+                &Value::Bool(true),
+            ));
+        }
+        if let Some(as_txn) = O::TXN {
+            // The value may also be missing, or be the error.
+            let Ok(repeated) = take_steps(raw) else { return Ok(()) };
+            return (as_txn.txn)(&self.op).check_repeated(&repeated.txn);
+        }
+        if contradicts(&raw.value, &self.value) {
+            return Err(bad(raw, "value", "the same as in its invocation, or null", &raw.value));
+        }
+        Ok(())
+    }
+}
+
+/// Moves the key of one of Jepsen's independent tuples around a transaction into its field.
+pub(super) fn split_tuple(raw: &mut RawLine) {
+    if raw.key.is_none()
+        && let Some(key) = txn::tuple_key(&raw.value)
+    {
+        raw.key = Some(key);
+        raw.value = raw.value[1].take();
+    }
+}
+
+fn take_steps(raw: &mut RawLine) -> Result<Steps, Unreadable> {
+    raw.steps.take().map_or_else(|| Steps::of(&raw.value), Ok)
+}
+
+fn bad(raw: &RawLine, field: &'static str, expected: &'static str, found: &Value) -> Unreadable {
+    Unreadable::BadValue { field, f: raw.f.clone(), expected, found: found.to_string() }
+}
