@@ -139,6 +139,21 @@ impl Default for Budget {
     }
 }
 
+/// Why the verdict of a checker on a history cannot be taken as it is.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Caveat {
+    /// The ops break an assumption of the checker, so neither *valid* nor *invalid* means anything.
+    #[error("{0}")]
+    Unfit(String),
+    /// Some answers could not be checked. *Invalid* holds, and *valid* does not.
+    #[error("{0}")]
+    Unchecked(String),
+}
+
+/// Finds the [`Caveat`] of a whole history, if it has one.
+pub type Audit<Op, Ret> = fn(&History<Op, Ret>) -> Option<Caveat>;
+
 /// Checks histories of one kind.
 pub trait Checker<Op, Ret>: Send + Sync {
     /// The name of the data type, for reports.
@@ -175,5 +190,21 @@ pub trait Checker<Op, Ret>: Send + Sync {
         let verdict = self.check(&pairing.finish(), budget);
         indexes.into_iter().for_each(checked);
         verdict
+    }
+
+    /// The same, with remarks for people.
+    fn watch_with_remarks(
+        &self,
+        lines: &mut dyn Iterator<Item = Line<Op, Ret>>,
+        budget: &Budget,
+        checked: &mut dyn FnMut(u64),
+    ) -> (Verdict, Vec<String>) {
+        (self.watch(lines, budget, checked), Vec::new())
+    }
+
+    /// The test of what this checker assumes about the ops, if it assumes anything. Our workloads keep these
+    /// assumptions; a history that was recorded elsewhere may not.
+    fn audit(&self) -> Option<Audit<Op, Ret>> {
+        None
     }
 }

@@ -4,7 +4,8 @@
 //! verdict on it is *unknown*, never *valid*. The same rule holds for real runs, simulated ones and recorded
 //! histories. It requires:
 //!
-//! * An acknowledged op. If clients asked for writes, an acknowledged write; the same for reads.
+//! * An acknowledged op. If clients asked for writes, an acknowledged write; the same for reads. An op that was
+//!   answered with a refusal is neither, and a transaction is what its steps are: see [`Operation::is_write`].
 //! * If clients have hidden events of an event store, an answered read of all events, which shows them.
 //! * If faults lasted while clients were active, an op that was acknowledged during one of them. All service
 //!   may stop during faults that together leave no quorum, that last no longer than an election may take, or
@@ -13,6 +14,8 @@
 //! The times of faults are read from the nemesis lines that our runs write. For other histories only the
 //! first two conditions apply.
 
+mod excerpt;
+
 use std::collections::BTreeSet;
 
 use history::{Attempt, History, NemesisOp, Operation};
@@ -20,14 +23,15 @@ use nemesis::{Fault, NodeId, Nodes, leave_quorum};
 use serde_json::Value;
 
 use crate::events::ALL;
+pub use excerpt::Excerpt;
 
 /// Why a history without a contradiction proves nothing; `None` if it could have shown one.
 pub fn unproven<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     let mut tally = Tally::default();
     for attempt in &history.attempts {
         tally.asked(&attempt.op);
-        if attempt.ret().is_some_and(|ret| !is_refused_lock(&attempt.op, ret)) {
-            tally.acknowledged(&attempt.op);
+        if let Some(ret) = attempt.ret() {
+            tally.answered(&attempt.op, ret);
         }
         if tally.is_complete() {
             break;
@@ -51,57 +55,76 @@ fn hidden_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     Some(format!("`{change}` can hide events, and no read of `{ALL}` was answered, which shows them"))
 }
 
-/// Whether a client did not get a lock, which shows nothing.
-fn is_refused_lock<O: Operation>(op: &O, ret: &O::Ret) -> bool {
-    op.ask().f == "acquire" && op.answer(ret).result == Some(Value::Bool(false))
+/// Which sorts of ops there are.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+struct Sorts {
+    any: bool,
+    read: bool,
+    write: bool,
+}
+
+impl Sorts {
+    fn add<O: Operation>(&mut self, op: &O) {
+        self.any = true;
+        self.read = self.read || op.is_read();
+        self.write = self.write || op.is_write();
+    }
 }
 
 /// Which kinds of ops clients asked for, and which were acknowledged. This part of the rule can be applied
-/// line by line.
+/// line by line; for the whole rule, see [`Excerpt`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
-    asked: [bool; 2],
-    acknowledged: [bool; 2],
+    asked: Sorts,
+    acknowledged: Sorts,
+    /// Answered, but with a refusal.
+    refused: Sorts,
 }
 
 impl Tally {
     /// Counts an op that a client asks for.
     pub fn asked<O: Operation>(&mut self, op: &O) {
-        self.asked[usize::from(is_write(op))] = true;
+        self.asked.add(op);
     }
 
     /// Counts an op that was acknowledged.
     pub fn acknowledged<O: Operation>(&mut self, op: &O) {
-        self.acknowledged[usize::from(is_write(op))] = true;
+        self.acknowledged.add(op);
+    }
+
+    fn answered<O: Operation>(&mut self, op: &O, ret: &O::Ret) {
+        if op.is_refused(ret) { self.refused.add(op) } else { self.acknowledged(op) }
     }
 
     /// Whether more ops make no difference.
     fn is_complete(self) -> bool {
-        self.acknowledged == [true; 2]
+        self.acknowledged.read && self.acknowledged.write
     }
 
     /// The reason why ops acknowledged so far prove nothing, if there is one.
     pub fn missing(self) -> Option<String> {
-        let what = match (self.asked, self.acknowledged) {
-            ([false, false], _) => "the history has no op of any client",
-            (_, [false, false]) => "no op was acknowledged",
-            ([true, _], [false, _]) => "no read was answered",
-            ([_, true], [_, false]) => "no write was answered",
-            _ => return None,
+        let Tally { asked, acknowledged, refused } = self;
+        let what = if !asked.any {
+            "the history has no op of any client"
+        } else if !acknowledged.any && !refused.any {
+            "no op was acknowledged"
+        } else if asked.read && !acknowledged.read {
+            if refused.read { "no read has shown anything" } else { "no read was answered" }
+        } else if asked.write && !acknowledged.write {
+            if refused.write { "every write that was answered was refused" } else { "no write was answered" }
+        } else if !asked.read && !asked.write {
+            "no op changes or shows anything"
+        } else {
+            return None;
         };
         Some(format!("nothing to check: {what}"))
     }
 }
 
-/// The line that acknowledges this op, and whether the op is a write.
+/// The line that answers this op, and whether the op has written.
 fn acknowledged<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<(u64, bool)> {
-    let at = attempt.ret().and(attempt.completed)?;
-    Some((at.index, is_write(&attempt.op)))
-}
-
-/// Every op not called a read may change the state.
-fn is_write<O: Operation>(op: &O) -> bool {
-    !matches!(op.ask().f.as_str(), "read" | "get" | "query" | "losses" | "watch")
+    let (ret, at) = attempt.ret().zip(attempt.completed)?;
+    Some((at.index, attempt.op.is_write() && !attempt.op.is_refused(ret)))
 }
 
 /// A fault that took effect on line `from`, and whose end was requested on line `to`.
@@ -201,11 +224,13 @@ pub(crate) fn fault(line: &NemesisOp) -> Option<Fault> {
 
 #[cfg(test)]
 mod tests {
-    use history::{Outcome, Pairing, Process, Writer};
+    use history::{Line, MicroOp, Outcome, Pairing, Process, Seen, Txn, TxnRead, Writer};
+    use rand::{RngExt as _, SeedableRng as _};
     use serde_json::json;
 
     use super::*;
     use crate::register::{Op, Ret};
+    use crate::testing::random::history;
 
     /// Ops and faults one after the other.
     #[derive(Clone, Copy)]
@@ -223,27 +248,120 @@ mod tests {
 
     /// The reason for events that are `apart` nanoseconds from each other.
     fn reason_for_events_apart(events: &[Event], apart: u64) -> String {
+        reason_with(events, apart, |event| match event {
+            Wrote(_) => (Op::Write(1), Ret::Written),
+            _ => (Op::Read, Ret::Value(Some(1))),
+        })
+    }
+
+    /// The same, where `op_of` says which op and answer stand for a write and for a read.
+    fn reason_with<O: Operation>(
+        events: &[Event],
+        apart: u64,
+        op_of: impl Fn(Event) -> (O, O::Ret),
+    ) -> String {
         let (mut writer, mut pairing) = (Writer::new(std::io::sink()), Pairing::default());
         for (event, process) in events.iter().zip(0..) {
             let (process, node, time) = (Process(process), "n1".parse().ok(), process * apart);
-            let (op, ret, ok) = match event {
-                Wrote(ok) => (Op::Write(1), Ret::Written, ok),
-                Read(ok) => (Op::Read, Ret::Value(Some(1)), ok),
+            let ((op, ret), ok) = match event {
+                Wrote(ok) | Read(ok) => (op_of(*event), ok),
                 Begin(nodes) | End(nodes) => {
                     let f = if matches!(event, Begin(_)) { "kill" } else { "heal-kill" };
                     for evidence in [json!({ "nodes": nodes }), json!({ "nodes": nodes, "evidence": {} })] {
-                        pairing
-                            .push(history::Line::Nemesis(writer.nemesis(time, f, evidence, None).unwrap()));
+                        pairing.push(Line::Nemesis(writer.nemesis(time, f, evidence, None).unwrap()));
                     }
                     continue;
                 }
             };
             let outcome = if *ok { Outcome::Ok(ret) } else { Outcome::Info("timeout".to_owned()) };
-            pairing.push(history::Line::Client(writer.invoke(time, process, node, None, op).unwrap()));
-            pairing.push(history::Line::Client(writer.complete(time, process, outcome).unwrap()));
+            pairing.push(Line::Client(writer.invoke(time, process, node, None, op).unwrap()));
+            pairing.push(Line::Client(writer.complete(time, process, outcome).unwrap()));
         }
-        let history: History<Op, Ret> = pairing.finish();
+        let history: History<O, O::Ret> = pairing.finish();
         unproven(&history).unwrap_or_default()
+    }
+
+    #[test]
+    fn transaction_counts_as_what_its_steps_are() {
+        let reason = |lines: &str| unproven(&history::<Txn>(lines)).unwrap_or_default();
+        let (read, write) = (r#"[["r",1,null]]"#, r#"[["w",1,2]]"#);
+        let both = r#"[["r",1,null],["append",2,3]]"#;
+        let then = |done: &str, other: &str, end: &str| {
+            reason(&format!("0 txn {done}\n0 ! {done}\n0 txn {other}\n0 {end}"))
+        };
+        assert_eq!(then(read, write, "x"), "nothing to check: no write was answered");
+        assert_eq!(then(read, both, "?"), "nothing to check: no write was answered");
+        assert_eq!(then(write, both, "x"), "nothing to check: no read was answered");
+        assert_eq!(then("[]", "[]", "x"), "nothing to check: no op changes or shows anything");
+        assert_eq!(then(both, write, "x"), "");
+        assert_eq!(then(read, read, "x"), "");
+    }
+
+    #[test]
+    fn only_ops_that_wrote_show_the_end_of_an_outage() {
+        let outage = [Wrote(true), Begin(&["n1"]), Wrote(false), End(&["n1"]), Read(true)];
+        let key = || history::Key::new("x");
+        let as_txn = |event| match event {
+            Wrote(_) => (Txn(vec![MicroOp::Append(key(), 1)]), TxnRead(Vec::new())),
+            _ => (Txn(vec![MicroOp::Read(key())]), TxnRead(vec![Seen::Nothing])),
+        };
+        let with_refusals = |event| match event {
+            Wrote(_) => (Op::Write(1), Ret::Written),
+            _ => (Op::Cas { from: 7, to: 8 }, Ret::Swapped(false)),
+        };
+        for reason in [reason_with(&outage, 1, as_txn), reason_with(&outage, 1, with_refusals)] {
+            assert!(reason.contains("and no write after it"), "{reason}");
+        }
+    }
+
+    #[test]
+    fn excerpt_has_the_same_reason_as_its_history() {
+        let mut rng = rand_chacha::ChaCha8Rng::seed_from_u64(1);
+        let (mut reasons, mut left_out) = (BTreeSet::new(), 0);
+        for _ in 0..2000 {
+            let lines = random_lines(&mut rng);
+            let (mut pairing, mut excerpt) = (Pairing::default(), Excerpt::small());
+            for line in lines {
+                excerpt.push(&line);
+                pairing.push(line);
+            }
+            let (history, excerpt) = (pairing.finish(), excerpt.finish());
+            assert_eq!(unproven(&excerpt), unproven(&history), "{history:?}");
+            reasons.insert(unproven(&history));
+            left_out += history.attempts.len() - excerpt.attempts.len();
+        }
+        assert!(reasons.len() > 10 && left_out > 1000, "{left_out} ops were left out; {reasons:?}");
+    }
+
+    /// Ops of three clients that overlap each other and the faults. Few of them are answered.
+    fn random_lines(rng: &mut rand_chacha::ChaCha8Rng) -> Vec<Line<Op, Ret>> {
+        let (mut writer, mut lines) = (Writer::new(std::io::sink()), Vec::new());
+        let (mut open, mut is_down) = ([None; 3], [false; 3]);
+        let mut time = 0;
+        for _ in 0..rng.random_range(0..60) {
+            time += ELECTION_TIME / 4;
+            let slot = rng.random_range(0..3_usize);
+            let (process, node) = (Process(slot as u64), format!("n{}", slot + 1));
+            if rng.random_bool(0.08) {
+                is_down[slot] = !is_down[slot];
+                let f = if is_down[slot] { "kill" } else { "heal-kill" };
+                lines.push(Line::Nemesis(writer.nemesis(time, f, json!({ "nodes": [node] }), None).unwrap()));
+                continue;
+            }
+            let line = if let Some(ret) = open[slot].take() {
+                let outcome =
+                    if rng.random_bool(0.3) { Outcome::Ok(ret) } else { Outcome::Fail(String::new()) };
+                writer.complete(time, process, outcome)
+            } else {
+                let refused = (Op::Cas { from: 1, to: 2 }, Ret::Swapped(false));
+                let ops = [(Op::Read, Ret::Value(None)), (Op::Write(1), Ret::Written), refused];
+                let (op, ret) = ops[rng.random_range(0..3)];
+                open[slot] = Some(ret);
+                writer.invoke(time, process, node.parse().ok(), None, op)
+            };
+            lines.push(Line::Client(line.unwrap()));
+        }
+        lines
     }
 
     #[test]

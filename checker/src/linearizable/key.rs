@@ -49,6 +49,19 @@ pub(super) enum Decision<S> {
     },
 }
 
+impl<S> Decision<S> {
+    fn of(ruling: Ruling) -> Option<Decision<S>> {
+        match ruling {
+            Ruling::Declined => None,
+            Ruling::Order(order) => Some(Decision::Order(order)),
+            Ruling::Contradiction(Clash { bad, earliest, .. }) => {
+                let stuck = if earliest { bad } else { 0 };
+                Some(Decision::NoOrder { stuck, bad, states: Vec::new() })
+            }
+        }
+    }
+}
+
 impl<'a, M: Model> KeyCheck<'a, M> {
     pub(super) fn run(&self) -> KeyOutcome {
         let spans = self.spans(u64::MAX);
@@ -84,6 +97,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         meter: &Meter,
     ) -> Result<(By, Decision<M::State>), Stop> {
         let Linearizable { model, setup, .. } = self.checker;
+        let initial = [self.checker.initial()];
         if setup.engine == Choice::Auto {
             for rule in self.checker.rules() {
                 let ruling = match (rule.decide)(model, spans, meter, setup.mutant) {
@@ -91,18 +105,16 @@ impl<'a, M: Model> KeyCheck<'a, M> {
                     Err(Stop::Budget(Why::OutOfMemory)) => Ruling::Declined,
                     ruling => ruling?,
                 };
-                let decision = match ruling {
-                    Ruling::Declined => continue,
-                    Ruling::Order(order) => Decision::Order(order),
-                    Ruling::Contradiction(Clash { bad, earliest, .. }) => {
-                        let stuck = if earliest { bad } else { 0 };
-                        Decision::NoOrder { stuck, bad, states: Vec::new() }
-                    }
-                };
-                return Ok((rule.by(), decision));
+                if let Some(decision) = Decision::of(ruling) {
+                    return Ok((rule.by(), decision));
+                }
+            }
+            if let Some(search) = &self.checker.own_search
+                && let Some(decision) = Decision::of((search.decide)(model, &initial[0], spans, meter))
+            {
+                return Ok((search.by.clone(), decision));
             }
         }
-        let initial = [self.checker.initial()];
         let task = Task { model, spans, initial: &initial, setup: *setup, meter, turn: self.turn };
         let decision = match engine::search(&task)? {
             Found::Order(order) => Decision::Order(order),

@@ -17,7 +17,7 @@ use history::{History, Line};
 
 use self::key::{KeyCheck, KeyOutcome};
 use crate::engine::meter::Meter;
-use crate::engine::rules::Rule;
+use crate::engine::rules::{OwnSearch, Rule};
 use crate::engine::setup::Setup;
 use crate::interface::{Budget, Checker, Model, RetOf};
 use crate::span::by_key;
@@ -29,6 +29,7 @@ pub struct Linearizable<M: Model + 'static> {
     name: &'static str,
     model: M,
     rules: &'static [Rule<M>],
+    own_search: Option<OwnSearch<M>>,
     setup: Setup,
     /// What every key holds before the first op, if it is not what the model says.
     initial: Option<M::State>,
@@ -37,7 +38,7 @@ pub struct Linearizable<M: Model + 'static> {
 impl<M: Model> Linearizable<M> {
     /// A checker for this model. `name` is the data type's name in reports.
     pub fn new(name: &'static str, model: M) -> Linearizable<M> {
-        Linearizable { name, model, rules: &[], setup: Setup::default(), initial: None }
+        Linearizable { name, model, rules: &[], own_search: None, setup: Setup::default(), initial: None }
     }
 
     /// Which engine and which reductions it uses.
@@ -76,6 +77,12 @@ impl<M: Model> Linearizable<M> {
     #[must_use]
     pub(crate) fn ruled_by(self, rules: &'static [Rule<M>]) -> Linearizable<M> {
         Linearizable { rules, ..self }
+    }
+
+    /// The same checker, which tries this search before the general one.
+    #[must_use]
+    pub(crate) fn searching_by(self, search: OwnSearch<M>) -> Linearizable<M> {
+        Linearizable { own_search: Some(search), ..self }
     }
 }
 

@@ -30,9 +30,9 @@ use serde_json::{Value, json};
 
 use crate::evidence::explain::witness_op;
 use crate::evidence::proof;
-use crate::interface::{Budget, Checker};
-use crate::models::bad_value;
+use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::models::interned::{self, Shown};
+use crate::models::{bad_value, fields, unique_values};
 use crate::span::{Span, by_key};
 use crate::verdict::{By, Verdict, Witness};
 
@@ -105,7 +105,13 @@ impl Operation for Op {
         Answered { value, result: None }
     }
 
-    fn read_answer(&self, Answered { value, .. }: &Answered) -> Result<Ret, Unreadable> {
+    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
+        let value = &answered.value;
+        match self {
+            Op::Add(_) => fields::no_result("add", answered)?,
+            Op::Read => fields::answer_in_value("read", answered)?,
+            Op::Losses => fields::answer_in_value("losses", answered)?,
+        }
         let read = match self {
             Op::Add(asked) => {
                 (value.is_null() || interned::number(value) == Some(*asked)).then_some(Ret::Added)
@@ -126,6 +132,11 @@ impl Operation for Op {
             Op::Losses => r#"like {"writes":2,"unknown":0,"window":100}"#,
         };
         read.ok_or_else(|| bad_value(&self.ask().f, expected, value))
+    }
+
+    /// The count of losses shows no set.
+    fn is_read(&self) -> bool {
+        *self == Op::Read
     }
 }
 
@@ -167,6 +178,31 @@ impl Checker<Op, Ret> for AsyncSet {
         };
         Verdict::Invalid { witness: Box::new(witness) }
     }
+
+    fn audit(&self) -> Option<Audit<Op, Ret>> {
+        Some(audit)
+    }
+}
+
+/// Each element must be added once. If clients ask for the losses, they must be told once.
+fn audit(history: &History<Op, Ret>) -> Option<Caveat> {
+    let repeated = unique_values::repeated(history, "an element", |attempt| match attempt.op {
+        Op::Add(element) => Some((attempt.key.as_ref(), element)),
+        Op::Read | Op::Losses => None,
+    });
+    if repeated.is_some() {
+        return repeated;
+    }
+    let asked: Vec<&Attempted> = history.attempts.iter().filter(|attempt| attempt.op == Op::Losses).collect();
+    let told: Vec<&Ret> = asked.iter().filter_map(|attempt| attempt.ret()).collect();
+    let why = if told.is_empty() && !asked.is_empty() {
+        "no `losses` was answered, so it is not checked how many adds are lost"
+    } else if told.windows(2).any(|pair| pair[0] != pair[1]) {
+        "`losses` has different answers, and only the last one is checked: ask once, after the last reads"
+    } else {
+        return None;
+    };
+    Some(Caveat::Unchecked(why.to_owned()))
 }
 
 /// A contradiction: a sentence, and the ops that it names.
@@ -225,10 +261,14 @@ fn check_set<'a>(
     window: Option<(u64, u64)>,
     missing: &mut Missing<'a>,
 ) -> Result<(), Clash<'a>> {
-    let adds: HashMap<u64, &Attempted> = attempts
-        .iter()
-        .filter_map(|attempt| if let Op::Add(value) = attempt.op { Some((value, *attempt)) } else { None })
-        .collect();
+    let mut adds: HashMap<u64, &Attempted> = HashMap::new();
+    for attempt in attempts {
+        if let Op::Add(value) = attempt.op
+            && unique_values::replaces(attempt, adds.get(&value).copied())
+        {
+            adds.insert(value, attempt);
+        }
+    }
     let reads = || attempts.iter().filter_map(|attempt| Some((*attempt, elements(attempt)?)));
     let Some((last, left)) = reads().next_back() else {
         // Without a read, each of them can be lost.

@@ -15,8 +15,10 @@ use nemesis::{Fault, Kind};
 use super::register::{Op, Ret};
 use crate::evidence::explain::index;
 use crate::evidence::proof;
-use crate::interface::{Budget, Checker};
+use crate::interface::{Audit, Budget, Checker};
+use crate::models::interned::Shown;
 use crate::models::ordered::{self, Clash};
+use crate::models::unique_values;
 use crate::span::Span;
 use crate::verdict::Verdict;
 
@@ -51,6 +53,15 @@ impl Checker<Op, Ret> for CachedReads {
                 keys.values().filter_map(|ops| outdated(spans, ops, &clock, most).err()).collect();
             clashes.sort_by_key(|clash| clash.ops.clone());
             clashes.into_iter().next()
+        })
+    }
+
+    fn audit(&self) -> Option<Audit<Op, Ret>> {
+        Some(|history| {
+            unique_values::repeated(history, "a value", |attempt| match attempt.op {
+                Op::Write(value) => Some((attempt.key.as_ref(), value)),
+                Op::Read | Op::Cas { .. } => None,
+            })
         })
     }
 }
@@ -114,7 +125,9 @@ fn outdated(spans: &[Span<'_, Op>], ops: &[usize], clock: &Clock, most: u64) -> 
     for number in ops {
         let span = &spans[*number];
         let Op::Write(value) = span.attempt.op else { continue };
-        writes.insert(value, *number);
+        if unique_values::replaces(span.attempt, writes.get(&value).map(|earlier| spans[*earlier].attempt)) {
+            writes.insert(value, *number);
+        }
         if let Some(Moment { time, .. }) = span.when().to {
             ended.push(Ended { time: clock.at(time), latest: (span.from(), *number) });
         }
@@ -129,19 +142,23 @@ fn outdated(spans: &[Span<'_, Op>], ops: &[usize], clock: &Clock, most: u64) -> 
         let span = &spans[*number];
         let Some(Ret::Value(value)) = span.ret() else { continue };
         let says = |why: String, others: Vec<usize>| {
-            let shown = value.map_or("nothing".to_owned(), |value| value.to_string());
+            let shown = value.map_or("nothing".to_owned(), |value| Shown(value).to_string());
             let sentence = format!("process {} read {shown} {}, {why}", span.attempt.process, index(span));
             Err(Clash { sentence, ops: others.into_iter().chain([*number]).collect() })
         };
         let written = match value {
             None => None,
             Some(value) => match writes.get(value) {
-                // Some of the ops are also checked alone, to find out which of them contradict each other.
-                None if writes.is_empty() => continue,
                 None => return says("but no client wrote that".to_owned(), vec![]),
                 Some(write) if spans[*write].attempt.failed() => {
                     return says(
                         format!("but that write had failed {}", index(&spans[*write])),
+                        vec![*write],
+                    );
+                }
+                Some(write) if spans[*write].from() > span.end() => {
+                    return says(
+                        format!("but its write began later {}", index(&spans[*write])),
                         vec![*write],
                     );
                 }

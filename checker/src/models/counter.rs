@@ -25,7 +25,7 @@ use crate::evidence::explain::{Explanation, Refuted, in_general, index, place};
 use crate::evidence::explain_states::few_ops_or_states;
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;
-use crate::models::bad_value;
+use crate::models::{bad_value, fields};
 use crate::span::Span;
 use crate::testing::Mutant;
 
@@ -78,7 +78,12 @@ impl Operation for Op {
         Answered { value, result: None }
     }
 
-    fn read_answer(&self, Answered { value, .. }: &Answered) -> Result<Ret, Unreadable> {
+    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
+        let value = &answered.value;
+        match self {
+            Op::Add(_) => fields::no_result("add", answered)?,
+            Op::Read => fields::answer_in_value("read", answered)?,
+        }
         match self {
             Op::Add(_) if value.is_null() || *value == self.ask().value => Ok(Ret::Added),
             Op::Add(_) => Err(bad_value("add", "the same as in its invocation, or null", value)),
@@ -87,6 +92,14 @@ impl Operation for Op {
                 None => Err(bad_value("read", "a whole number", value)),
             },
         }
+    }
+
+    fn is_write(&self) -> bool {
+        !matches!(self, Op::Read | Op::Add(0))
+    }
+
+    fn is_read(&self) -> bool {
+        *self == Op::Read
     }
 }
 

@@ -43,6 +43,16 @@ pub(crate) fn value(number: u64) -> Value {
     other.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_else(|| number.into())
 }
 
+/// A number that no value has. It stands for a second occurrence of this one in a list.
+pub(crate) fn again(number: u64) -> u64 {
+    FIRST + OTHERS.number(&json!([number]).to_string()) as u64
+}
+
+/// The reverse of [`again`]; `None` for the number of a value.
+pub(crate) fn repeated(number: u64) -> Option<u64> {
+    value(number).get(0)?.as_u64()
+}
+
 /// The value of a number as text for people.
 #[derive(Clone, Copy)]
 pub(crate) struct Shown(pub(crate) u64);

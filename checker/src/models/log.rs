@@ -20,9 +20,9 @@ use serde_json::{Value, json};
 use crate::engine::rules;
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;
-use crate::models::bad;
 use crate::models::interned::{self, Shown};
 use crate::models::set::is_list;
+use crate::models::{bad, fields};
 
 /// An op on a log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -97,10 +97,11 @@ impl Operation for Op {
     }
 
     fn is_impossible(&self, answered: &Answered) -> bool {
-        answered.result.as_ref().is_some_and(|result| match self {
+        let is_of_the_system = answered.result.as_ref().is_some_and(|result| match self {
             Op::Append(_) => result.is_i64(),
             Op::Read { .. } => is_list(result),
-        })
+        });
+        is_of_the_system && fields::same_argument(self, answered).is_ok()
     }
 }
 

@@ -5,6 +5,7 @@ pub mod bank;
 pub mod cached;
 pub mod counter;
 pub mod events;
+mod fields;
 pub(crate) mod interned;
 pub mod kv;
 pub mod lock;
@@ -14,7 +15,10 @@ pub(crate) mod ordered;
 pub mod projection;
 pub mod register;
 pub mod set;
+#[cfg(test)]
+mod tests;
 pub mod unique_ids;
+mod unique_values;
 pub mod watch;
 
 use history::Unreadable;

@@ -18,9 +18,9 @@ use history::{Answered, Asked, History, Key, Operation, Unreadable};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Value, json};
 
-use crate::interface::{Budget, Checker};
-use crate::models::bad;
+use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::models::ordered::{self, Clash, EVERY};
+use crate::models::{bad, fields, unique_values};
 use crate::span::Span;
 use crate::verdict::Verdict;
 
@@ -139,11 +139,13 @@ impl Operation for Op {
             position.ok_or_else(|| bad("result", &self.ask().f, r#"like {"position":19}"#, result))
         };
         if let Op::Transfer(_) = self {
+            fields::same_argument(self, answered)?;
             return Ok(Ret::Appended { position: position()? });
         }
         if let Some(balance) = value.as_i64() {
             return Ok(Ret::Balance { balance, position: position()? });
         }
+        fields::answer_in_value("query", answered)?;
         let one = |row: &Value| match &row.as_array()?[..] {
             [position, event, from, to, amount] => {
                 Some((position.as_u64()?, transfer(event, from, to, amount)?))
@@ -168,6 +170,53 @@ impl Checker<Op, Ret> for Projection {
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
         ordered::check(history, EVERY, |spans| contradiction(spans).err())
     }
+
+    fn audit(&self) -> Option<Audit<Op, Ret>> {
+        Some(|history| {
+            let repeated = unique_values::repeated(history, "an event", |attempt| match &attempt.op {
+                Op::Transfer(transfer) => Some(transfer.event),
+                Op::Query { .. } => None,
+            });
+            repeated.or_else(|| unchecked_balance(history))
+        })
+    }
+}
+
+/// A balance is compared with the transfers only if it has an account, and a read of all transfers includes them.
+fn unchecked_balance(history: &History<Op, Ret>) -> Option<Caveat> {
+    // How far reads of all transfers have got, and the line on which the last one began.
+    let mut covered: Option<(u64, u64)> = None;
+    for attempt in &history.attempts {
+        if let Some(Ret::Transfers(all)) = attempt.ret() {
+            let last = all.last().map_or(0, |(position, _)| *position);
+            covered = Some((last.max(covered.map_or(0, |(known, _)| known)), attempt.invoked.index));
+        }
+    }
+    history.attempts.iter().find_map(|attempt| {
+        let Some(Ret::Balance { position, .. }) = attempt.ret() else { return None };
+        let line = attempt.completed?.index;
+        if attempt.key.is_none() {
+            return Some(Caveat::Unfit(format!("the `query` at index {line} needs its account as its key")));
+        }
+        let is_covered = covered.is_some_and(|(last, from)| last >= *position || from > line);
+        (!is_covered).then(|| {
+            Caveat::Unchecked(format!(
+                "the balance at index {line} is not checked: no `query` of `{ALL}` shows its transfers; let one be the last op"
+            ))
+        })
+    })
+}
+
+/// The op that made each transfer, by its event.
+fn made_by(spans: &[Span<'_, Op>]) -> FxHashMap<u64, usize> {
+    let mut made_by: FxHashMap<u64, usize> = FxHashMap::default();
+    for (number, span) in spans.iter().enumerate() {
+        let Op::Transfer(Transfer { event, .. }) = &span.attempt.op else { continue };
+        if unique_values::replaces(span.attempt, made_by.get(event).map(|earlier| spans[*earlier].attempt)) {
+            made_by.insert(*event, number);
+        }
+    }
+    made_by
 }
 
 /// The line of an answer.
@@ -186,13 +235,7 @@ fn contradiction(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
 
 /// Collects the positions of all transfers, if all answers agree.
 fn order<'a>(spans: &[Span<'a, Op>]) -> Result<Order<'a>, Clash> {
-    let asked: FxHashMap<u64, usize> = (0..)
-        .zip(spans)
-        .filter_map(|(number, span)| match &span.attempt.op {
-            Op::Transfer(transfer) => Some((transfer.event, number)),
-            Op::Query { .. } => None,
-        })
-        .collect();
+    let asked = made_by(spans);
     let mut order: FxHashMap<u64, (&Transfer, usize)> = FxHashMap::default();
     let mut position_of: FxHashMap<u64, (u64, usize)> = FxHashMap::default();
     let mut add = |position: u64, transfer: &'a Transfer, by: usize| {
@@ -237,8 +280,6 @@ fn order<'a>(spans: &[Span<'a, Op>]) -> Result<Order<'a>, Clash> {
                     let (event, line) = (transfer.event, index(span));
                     let attempt = asked.get(&event).map(|by| (*by, spans[*by].attempt));
                     let why = match attempt {
-                        // Some of the ops are also checked alone, to find out which of them contradict each other.
-                        None if asked.is_empty() => continue,
                         None => "no client made it".to_owned(),
                         Some((_, attempt)) if attempt.failed() => {
                             format!("it had failed (index {})", attempt.invoked.index)
@@ -320,13 +361,7 @@ fn shown(spans: &[Span<'_, Op>]) -> Vec<(u64, u64, usize)> {
 
 /// Checks each balance against the transfers up to its position.
 fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Result<(), Clash> {
-    let begun: FxHashMap<u64, (usize, u64)> = (0..)
-        .zip(spans)
-        .filter_map(|(number, span)| match &span.attempt.op {
-            Op::Transfer(transfer) => Some((transfer.event, (number, span.from()))),
-            Op::Query { .. } => None,
-        })
-        .collect();
+    let made_by = made_by(spans);
     let mut asked: Vec<(u64, usize, i64)> = (0..)
         .zip(spans)
         .filter_map(|(number, span)| match span.ret() {
@@ -344,8 +379,8 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
         while let Some((_, transfer, _)) = transfers.next_if(|(at, ..)| *at <= position) {
             *sums.entry(&transfer.from).or_default() -= i64::from(transfer.amount);
             *sums.entry(&transfer.to).or_default() += i64::from(transfer.amount);
-            if let Some((by, from)) = begun.get(&transfer.event) {
-                latest = latest.max(Some((*from, *by, transfer.event)));
+            if let Some(by) = made_by.get(&transfer.event) {
+                latest = latest.max(Some((spans[*by].from(), *by, transfer.event)));
             }
         }
         let (span, line) = (&spans[number], index(&spans[number]));

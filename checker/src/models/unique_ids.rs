@@ -20,8 +20,8 @@ use crate::engine::rules::{Clash, Rule, Ruling};
 use crate::evidence::explain::{Explanation, Refuted, in_general, index, place};
 use crate::interface::{Budget, Checker, Interval, Model};
 use crate::linearizable::Linearizable;
-use crate::models::bad_value;
 use crate::models::interned::{self, Shown};
+use crate::models::{bad_value, fields};
 use crate::span::Span;
 use crate::testing::Mutant;
 use crate::verdict::Verdict;
@@ -54,12 +54,13 @@ impl Operation for Generate {
     }
 
     fn read_answer(&self, answered: &Answered) -> Result<Id, Unreadable> {
+        fields::answer_in_value("generate", answered)?;
         let id = interned::number(&answered.value).map(Id);
         id.ok_or_else(|| bad_value("generate", "a number or a text", &answered.value))
     }
 
     fn is_impossible(&self, answered: &Answered) -> bool {
-        answered.value.is_null()
+        answered.value.is_null() && fields::answer_in_value("generate", answered).is_ok()
     }
 }
 
@@ -137,20 +138,17 @@ impl Checker<Generate, Id> for Once {
     ) -> Verdict {
         let mut pairing = Pairing::default();
         let mut given = FxHashSet::default();
-        for (index, line) in (0..).zip(lines) {
-            let id = match &line {
+        for line in lines {
+            // Each key gives out ids of its own.
+            let (index, is_repeated) = match &line {
                 Line::Client(seen) => {
-                    if let Kind::Ok(id) = seen.kind {
-                        Some(id)
-                    } else {
-                        None
-                    }
+                    (seen.index, matches!(seen.kind, Kind::Ok(id) if !given.insert((seen.key.clone(), id))))
                 }
-                Line::Nemesis(_) => None,
+                Line::Nemesis(op) => (op.index, false),
             };
             pairing.push(line);
             verdict_of(index);
-            if id.is_some_and(|id| !given.insert(id)) {
+            if is_repeated {
                 break;
             }
         }

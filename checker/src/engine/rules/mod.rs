@@ -18,7 +18,7 @@ mod values;
 mod zone;
 pub(crate) mod zones;
 
-pub(crate) use self::rule::{Clash, Rule, Ruling};
+pub(crate) use self::rule::{Clash, OwnSearch, Rule, Ruling};
 use crate::kv::Kv;
 use crate::log::Log;
 use crate::register::Register;

@@ -59,5 +59,17 @@ pub(crate) struct Rule<M: Model> {
     pub decide: Decide<M>,
 }
 
+/// A search that knows its data type. It comes after the rules and before the general search, and may decline.
+///
+/// Unlike a rule, it starts from any state, and may take long. So it is not used to reduce a contradiction.
+#[derive(Debug)]
+pub(crate) struct OwnSearch<M: Model> {
+    pub by: By,
+    pub decide: DecideFrom<M>,
+}
+
+/// Takes the model, the first state, one key's ops, and the remaining budget.
+type DecideFrom<M> = fn(&M, &<M as Model>::State, &[Span<'_, <M as Model>::Op>], &Meter) -> Ruling;
+
 /// Takes the model, one key's ops, and the remaining budget.
 type Decide<M> = fn(&M, &[Span<'_, <M as Model>::Op>], &Meter, Mutant) -> Result<Ruling, Stop>;

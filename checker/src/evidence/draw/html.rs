@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::evidence::draw::bands::faults;
 use crate::evidence::draw::charts::{charts, start};
-use crate::evidence::draw::text::{label, shortened};
+use crate::evidence::draw::text::{abridged, label, shortened};
 use crate::evidence::draw::words::{capitalized, details, escaped, facts, footer, grouped, pairs, sentence};
 use crate::evidence::explain::witness_op;
 use crate::span::Span;
@@ -79,8 +79,8 @@ pub fn run_page<O: Operation>(
     let parts = [
         ("{{title}}", escaped(title)),
         ("{{word}}", escaped(word)),
-        ("{{sentence}}", escaped(&headline(verdict, run))),
-        ("{{facts}}", escaped(&facts(history, verdict))),
+        ("{{sentence}}", escaped(&abridged(&headline(verdict, run)))),
+        ("{{facts}}", escaped(&abridged(&facts(history, verdict)))),
         ("{{about}}", about(verdict, run)),
         ("{{below}}", witness.map_or_else(String::new, details)),
         ("{{faults}}", run.sent() + &run.described_faults()),
@@ -109,7 +109,7 @@ fn about(verdict: &Verdict, run: &RunSummary) -> String {
     let remarks = run.remarks.iter().map(|remark| capitalized(remark));
     let program = program.map(|program| format!("Tested: {program}"));
     let lines = program.into_iter().chain(alone).chain(remarks).chain(untested);
-    lines.fold(String::new(), |out, line| out + "<p class=\"facts\">" + &escaped(&line) + "</p>\n")
+    lines.fold(String::new(), |out, line| out + "<p class=\"facts\">" + &escaped(&abridged(&line)) + "</p>\n")
 }
 
 /// Escapes characters that are invisible or change the direction of text, in all texts of the data.

@@ -9,8 +9,10 @@
 //! → process 0 at n1                          ├─read 1─┤    6 to 7
 //! ```
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use history::printable;
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
@@ -28,6 +30,12 @@ const OF_TRANSACTION: usize = 48;
 const BESIDE: usize = 10;
 /// How many characters of a result are shown in any case.
 const RESULT: usize = 40;
+/// How many characters of the name of a node or an op are shown.
+const NAME: usize = 24;
+
+/// How many characters of a sentence are shown from its start, and from its end.
+const SENTENCE_START: usize = 1500;
+const SENTENCE_END: usize = 500;
 
 /// Draws the ops of a witness. Marks the op whose answer cannot be explained (`→`), and the others that are
 /// needed to contradict it (`•`).
@@ -159,7 +167,7 @@ fn mark(witness: &Witness, op: &WitnessOp) -> char {
 
 fn process_of(witness: &Witness, op: &WitnessOp, labels: Labels) -> String {
     let name = witness.name_of(op).map_or_else(String::new, |name| format!("{name}, "));
-    let at = op.node.map_or_else(String::new, |node| format!(" at {node}"));
+    let at = op.node.map_or_else(String::new, |node| format!(" at {}", shortened(&node.to_string(), NAME)));
     match labels {
         Labels::InBars => format!("{name}process {}{at}", op.process),
         Labels::Beside if !name.is_empty() => format!("{name}process {}{at}", op.process),
@@ -193,7 +201,7 @@ pub(crate) fn label(op: &WitnessOp, most: usize) -> String {
     let result = op.result.as_ref().map_or_else(String::new, |result| {
         format!(" = {}", shortened(&result.to_string(), most.max(RESULT)))
     });
-    format!("{}{value}{result}", op.f)
+    format!("{}{value}{result}", shortened(&op.f, NAME))
 }
 
 /// A step of a transaction. Of a long list, only the end is shown.
@@ -208,11 +216,26 @@ fn step(step: &Value) -> String {
     format!("{} {}{value}", text(f), text(key))
 }
 
-/// The text, without its middle if it is longer than `most`.
+/// A sentence for people. If it is longer than anyone reads, its middle is replaced by the number of characters.
+pub fn abridged(sentence: &str) -> Cow<'_, str> {
+    let mut places = sentence.char_indices().map(|(place, _)| place);
+    let (Some(from), Some(to)) = (places.nth(SENTENCE_START), places.nth_back(SENTENCE_END - 1)) else {
+        return Cow::Borrowed(sentence);
+    };
+    let left_out = sentence[from..to].chars().count();
+    let note = format!(" … ({left_out} characters are left out) … ");
+    if note.len() >= left_out {
+        return Cow::Borrowed(sentence);
+    }
+    Cow::Owned([&sentence[..from], &note, &sentence[to..]].concat())
+}
+
+/// The text on one line, without its middle if it is longer than `most`.
 pub(crate) fn shortened(text: &str, most: usize) -> String {
+    let text = printable(text);
     let length = text.chars().count();
     if length <= most {
-        return text.to_owned();
+        return text.into_owned();
     }
     let start: String = text.chars().take(most / 3).collect();
     let end: String = text.chars().skip(length - (most - most / 3 - 1)).collect();
@@ -281,6 +304,25 @@ mod tests {
     fn transaction_is_described_by_its_steps() {
         let steps = json!([["r", "x", [1, 2, 3]], ["append", 9, 4], ["r", "y", null], ["r", "z", [5]]]);
         assert_eq!(label(&op(0, "txn", steps, 0, Some(1)), 80), "r x [… 3], append 9 4, r y, r z [5]");
+    }
+
+    #[test]
+    fn names_and_keys_take_one_short_row() {
+        let mut steps = op(0, "txn", json!([["r", "a\nb", null], ["w", "\u{202e}", "\u{9b}"]]), 0, Some(1));
+        steps.node = NodeId::named(&"n\n".repeat(1000));
+        let picture = draw(&witness(vec![steps], None));
+        assert!(picture.contains(r#"r a\u000ab, w \u202e "\u009b""#), "{picture}");
+        assert!(picture.lines().count() == 1 && picture.chars().count() <= WIDTH + 1, "{picture}");
+    }
+
+    #[test]
+    fn long_sentence_says_how_much_is_left_out() {
+        let (start, end) = ("ä".repeat(SENTENCE_START), "z".repeat(SENTENCE_END));
+        let with_middle = |length| format!("{start}{}{end}", "é".repeat(length));
+        assert_eq!(abridged(&with_middle(9000)), format!("{start} … (9000 characters are left out) … {end}"));
+        for length in [0, 1, 30] {
+            assert_eq!(abridged(&with_middle(length)), with_middle(length));
+        }
     }
 
     #[test]

@@ -1,14 +1,16 @@
 //! Explains in words what contradicts the answers of a bank.
 
-use super::{Bank, Op, Ret, sum};
+use super::{Bank, Op, Ret, sum, unanswered};
 use crate::evidence::explain::{Explanation, Refuted, in_general, index, place};
 use crate::evidence::explain_states::few_ops_or_states;
+use crate::interface::Model as _;
 use crate::span::Span;
 
 /// Explains why no order explains the answers of a bank.
 pub(super) fn explain(refuted: &Refuted<'_, Bank>) -> Explanation {
     impossible_balances(refuted)
         .or_else(|| other_total(refuted))
+        .or_else(|| out_of_reach(refuted))
         .or_else(|| few_ops_or_states(refuted, statement))
         .unwrap_or_else(|| in_general(refuted))
 }
@@ -43,6 +45,23 @@ fn other_total(refuted: &Refuted<'_, Bank>) -> Option<Explanation> {
             statement(&refuted.spans[other])
         ),
         named: vec![refuted.culprit, other],
+    })
+}
+
+/// Explains a read that no choice of many unanswered transfers leads to.
+fn out_of_reach(refuted: &Refuted<'_, Bank>) -> Option<Explanation> {
+    let earlier = unanswered::unreachable_from(refuted)?;
+    let start = match earlier {
+        Some(read) => statement(&refuted.spans[read]),
+        None => format!("the bank began with {}", refuted.model.show(&refuted.initial)),
+    };
+    Some(Explanation {
+        sentence: format!(
+            "{}, but {start}, and the transfers in between cannot make the difference, whichever of the \
+             unanswered ones happened",
+            statement(refuted.culprit())
+        ),
+        named: [refuted.culprit].into_iter().chain(earlier).collect(),
     })
 }
 

@@ -4,7 +4,8 @@
 //! never changes. That is the oldest test of transactions, and it needs no search: a read with a wrong total
 //! is wrong whatever other ops did. But it is not enough. A read of old balances, or one without an
 //! acknowledged transfer, also has the right total. So bank histories are checked against the whole model,
-//! and the total is a rule that runs before the search.
+//! and the total is a rule that runs before the search. Histories with many unanswered transfers have a search
+//! of their own: see `unanswered`.
 //!
 //! A transfer that would overdraw an account is answered with `false`. That answer is checked, too, like that
 //! of a compare-and-set that found another value.
@@ -27,6 +28,7 @@
 mod explain;
 #[cfg(test)]
 mod tests;
+mod unanswered;
 
 use std::sync::Arc;
 
@@ -34,13 +36,14 @@ use history::{Answered, Asked, Operation, Unreadable};
 use serde_json::{Value, json};
 
 use crate::engine::meter::{Meter, Stop};
-use crate::engine::rules::{Clash, Rule, Ruling};
+use crate::engine::rules::{Clash, OwnSearch, Rule, Ruling};
 use crate::evidence::explain::{Explanation, Refuted};
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;
-use crate::models::bad;
+use crate::models::{bad, fields};
 use crate::span::Span;
 use crate::testing::Mutant;
+use crate::verdict::By;
 
 /// An op on a bank.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -116,7 +119,7 @@ impl Operation for Op {
                 other => Err(bad("result", "transfer", "true or false", &json!(other))),
             },
             Op::Read => match balances(value) {
-                Some(balances) => Ok(Ret::Balances(balances)),
+                Some(balances) => fields::answer_in_value("read", answered).map(|()| Ret::Balances(balances)),
                 None => {
                     Err(bad("value", "read", "the balance of each account, numbered from 0 to 4095", value))
                 }
@@ -124,14 +127,27 @@ impl Operation for Op {
         }
     }
 
-    fn is_impossible(&self, Answered { value, .. }: &Answered) -> bool {
+    fn is_impossible(&self, answered: &Answered) -> bool {
         let number_or_null = |balance: &Value| balance.is_number() || balance.is_null();
         *self == Op::Read
-            && match value {
+            && fields::answer_in_value("read", answered).is_ok()
+            && match &answered.value {
                 Value::Array(all) => all.iter().all(number_or_null),
                 Value::Object(all) => all.values().all(number_or_null),
                 _ => false,
             }
+    }
+
+    fn is_write(&self) -> bool {
+        matches!(*self, Op::Transfer { from, to, amount } if from != to && amount > 0)
+    }
+
+    fn is_read(&self) -> bool {
+        *self == Op::Read
+    }
+
+    fn is_refused(&self, ret: &Ret) -> bool {
+        *ret == Ret::Moved(false)
     }
 }
 
@@ -360,7 +376,10 @@ impl Model for Bank {
 
 /// Checks a bank.
 pub fn bank(bank: Bank) -> Linearizable<Bank> {
-    Linearizable::new("bank", bank).ruled_by(&RULES)
+    let by = By { engine: "flows".into(), since: "many transfers are unanswered".into() };
+    Linearizable::new("bank", bank)
+        .ruled_by(&RULES)
+        .searching_by(OwnSearch { by, decide: unanswered::decide })
 }
 
 static RULES: [Rule<Bank>; 1] = [Rule { name: "sums", assumes: "transfers do not change the total", decide }];

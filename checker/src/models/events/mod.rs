@@ -26,6 +26,7 @@
 //!
 //! No search is needed, since the positions are the order; see `order`, and `deletions` for streams that clients delete.
 
+mod audit;
 mod deletions;
 mod facts;
 mod order;
@@ -38,9 +39,8 @@ use std::sync::Arc;
 use history::{Answered, Asked, History, Key, Operation, Unreadable};
 use serde_json::{Value, json};
 
-use crate::interface::{Budget, Checker};
-use crate::models::bad;
-use crate::models::ordered;
+use crate::interface::{Audit, Budget, Checker};
+use crate::models::{bad, fields, ordered};
 use crate::verdict::Verdict;
 
 pub(crate) use crate::models::ordered::Clash;
@@ -119,8 +119,11 @@ impl Metadata {
         all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), Value::from(value?)))).collect()
     }
 
-    /// `None` if one of the values is no number.
+    /// `None` if one of the values is no number, or a name is misspelt.
     fn read(value: &Value) -> Option<Metadata> {
+        if fields::is_misspelt(value, &["event", "$tb", "$maxCount", "$maxAge"]) {
+            return None;
+        }
         let number = |name: &str| match &value[name] {
             Value::Null => Some(None),
             value => value.as_u64().map(Some),
@@ -251,6 +254,49 @@ fn recorded(value: &Value) -> Option<u64> {
     value["event"].as_u64().filter(|event| *event > 0)
 }
 
+/// A read of the last events, or a subscription. `None` if it has fields of both.
+fn partial_read(value: &Value) -> Option<Op> {
+    if fields::is_misspelt(value, &["last", "after", "prefix"]) {
+        return None;
+    }
+    match (&value["last"], value.get("after"), &value["prefix"]) {
+        (
+            Value::Null,
+            Some(after @ (Value::Null | Value::Number(_))),
+            prefix @ (Value::Null | Value::String(_)),
+        ) => {
+            let after = if after.is_null() { None } else { Some(after.as_u64()?) };
+            Some(Op::Follow { after, prefix: prefix.as_str().map(Arc::from) })
+        }
+        (last, None, Value::Null) => Some(Op::Read { last: Some(last.as_u64().filter(|last| *last > 0)?) }),
+        _ => None,
+    }
+}
+
+/// The answer to an op that adds events. `None` unless it says exactly one thing.
+fn outcome_of_change(op: &Op, result: &Value) -> Option<Ret> {
+    let is_gone = match &result["deleted"] {
+        Value::Null => false,
+        deleted => deleted.as_bool()?,
+    };
+    let (revision, position) = (&result["revision"], &result["position"]);
+    if position.is_null() {
+        return match result.get("last") {
+            _ if is_gone => Some(Ret::Gone),
+            Some(Value::Null) => Some(Ret::Refused { last: None }),
+            last => Some(Ret::Refused { last: Some(last?.as_u64()?) }),
+        };
+    }
+    if is_gone || !result["last"].is_null() {
+        return None;
+    }
+    let position = position.as_u64()?;
+    if revision.is_null() && matches!(op, Op::Delete { .. }) {
+        return Some(Ret::Changed { position });
+    }
+    Some(Ret::Appended { revision: revision.as_u64()?, position })
+}
+
 fn seen(value: &Value) -> Result<Arc<Vec<Seen>>, Unreadable> {
     let events = value.as_array().and_then(|events| events.iter().map(Seen::read).collect());
     events.map(Arc::new).ok_or_else(|| bad("value", "read", "a list of [position,revision,event]", value))
@@ -295,14 +341,8 @@ impl Operation for Op {
             }
             "read" if value.is_null() => Ok(Op::Read { last: None }),
             "read" => {
-                let after = value.get("after").filter(|after| after.is_null() || after.is_u64());
-                let follow = after.map(|after| Op::Follow {
-                    after: after.as_u64(),
-                    prefix: value["prefix"].as_str().map(Arc::from),
-                });
-                let last = value["last"].as_u64().map(|last| Op::Read { last: Some(last) });
                 let like = r#"null or like {"last":5} or {"after":7} in its invocation"#;
-                follow.or(last).ok_or_else(|| bad("value", "read", like, value))
+                partial_read(value).ok_or_else(|| bad("value", "read", like, value))
             }
             "delete" => {
                 let (event, is_final) = (recorded(value), value["final"].as_bool());
@@ -349,33 +389,37 @@ impl Operation for Op {
         match self {
             Op::Append { .. } | Op::Delete { .. } | Op::SetMetadata { .. } => {
                 let result = answered.result.as_ref().unwrap_or(&Value::Null);
-                let position = result["position"].as_u64();
-                let appended = result["revision"].as_u64().zip(position);
-                match (appended, result.get("last")) {
-                    _ if result["deleted"] == true => Ok(Ret::Gone),
-                    (None, None) if position.is_some() && matches!(self, Op::Delete { .. }) => {
-                        Ok(Ret::Changed { position: position.unwrap_or(0) })
-                    }
-                    (Some((revision, position)), _) => Ok(Ret::Appended { revision, position }),
-                    (None, Some(last)) if last.is_null() || last.is_u64() => {
-                        Ok(Ret::Refused { last: last.as_u64() })
-                    }
-                    _ => {
-                        let like = r#"like {"revision":4,"position":19} or {"last":3}"#;
-                        Err(bad("result", &self.ask().f, like, result))
-                    }
-                }
+                fields::same_argument(self, answered)?;
+                let like = r#"like {"revision":4,"position":19} or {"last":3}"#;
+                outcome_of_change(self, result).ok_or_else(|| bad("result", &self.ask().f, like, result))
             }
-            Op::Read { .. } => seen(&answered.value).map(Ret::Events),
+            Op::Read { .. } => {
+                fields::answer_in_value("read", answered)?;
+                seen(&answered.value).map(Ret::Events)
+            }
             Op::Follow { .. } => {
                 let events = seen(&answered.value)?;
                 let result = answered.result.as_ref().unwrap_or(&Value::Null);
-                let caught_up = result["caught-up"].as_bool();
+                let is_clear = (result["upto"].is_null() || result["upto"].is_u64())
+                    && !fields::is_misspelt(result, &["upto", "caught-up"]);
+                let caught_up = result["caught-up"].as_bool().filter(|_| is_clear);
                 let subscription =
                     |caught_up| Ret::Followed { events, upto: result["upto"].as_u64(), caught_up };
                 let like = r#"like {"upto":9,"caught-up":true}"#;
                 caught_up.map(subscription).ok_or_else(|| bad("result", "read", like, result))
             }
+        }
+    }
+
+    fn is_write(&self) -> bool {
+        !matches!(self, Op::Read { .. } | Op::Follow { .. })
+    }
+
+    fn is_refused(&self, ret: &Ret) -> bool {
+        match ret {
+            Ret::Refused { .. } | Ret::Gone => true,
+            Ret::Followed { events, upto, caught_up } => events.is_empty() && upto.is_none() && !caught_up,
+            Ret::Appended { .. } | Ret::Changed { .. } | Ret::Events(_) => false,
         }
     }
 }
@@ -391,5 +435,9 @@ impl Checker<Op, Ret> for Events {
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
         ordered::check(history, ordered::EVERY, order::contradiction)
+    }
+
+    fn audit(&self) -> Option<Audit<Op, Ret>> {
+        Some(audit::audit)
     }
 }

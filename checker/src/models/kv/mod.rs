@@ -29,7 +29,7 @@ use crate::engine::setup::Setup;
 use crate::evidence::explain::{Explanation, Refuted};
 use crate::interface::{Budget, Checker, Interval, Model};
 use crate::linearizable::Linearizable;
-use crate::models::bad_value;
+use crate::models::{bad_value, fields};
 use crate::span::Span;
 use crate::verdict::Verdict;
 
@@ -91,14 +91,27 @@ impl Operation for Op {
         let value = &answered.value;
         match self {
             Op::Get => match value.as_str() {
-                Some(text) => Ok(Ret::Value(text.into())),
+                Some(text) => fields::answer_in_value("get", answered).map(|()| Ret::Value(text.into())),
                 None => Err(bad_value("get", "a text", value)),
             },
             _ if !value.is_null() && *value != self.ask().value => {
                 Err(bad_value(&self.ask().f, "the same as in its invocation, or null", value))
             }
-            Op::Put(_) | Op::Append(_) => Ok(Ret::Done),
+            Op::Put(_) => fields::no_result("put", answered).map(|()| Ret::Done),
+            Op::Append(_) => fields::no_result("append", answered).map(|()| Ret::Done),
         }
+    }
+
+    fn is_write(&self) -> bool {
+        match self {
+            Op::Get => false,
+            Op::Put(_) => true,
+            Op::Append(text) => !text.is_empty(),
+        }
+    }
+
+    fn is_read(&self) -> bool {
+        *self == Op::Get
     }
 }
 

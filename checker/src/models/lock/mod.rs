@@ -29,10 +29,10 @@ use history::{Answered, Asked, Attempt, History, Key, Operation, Unreadable};
 use serde_json::Value;
 
 use crate::evidence::explain::index;
-use crate::interface::{Budget, Checker};
+use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::linearizable::Linearizable;
 use crate::models::ordered::{self, Clash};
-use crate::models::{bad, bad_value};
+use crate::models::{bad, bad_value, fields};
 use crate::span::Span;
 use crate::verdict::Verdict;
 
@@ -100,7 +100,15 @@ impl Operation for Op {
     /// Other data in the answer, such as a lease, is skipped.
     fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
         if answered.value == Value::Bool(false) {
-            return Ok(Ret::Refused);
+            return match &answered.result {
+                None | Some(Value::Null | Value::Bool(false)) => Ok(Ret::Refused),
+                Some(result) => {
+                    Err(bad("result", &self.ask().f, "false like its value, or left out", result))
+                }
+            };
+        }
+        if matches!(self, Op::Write(_)) && answered.value != true {
+            fields::same_argument(self, answered)?;
         }
         match (self, &answered.result) {
             (_, None) | (Op::Release(_) | Op::Write(_), Some(Value::Null)) => Ok(Ret::Done),
@@ -111,6 +119,15 @@ impl Operation for Op {
             },
             (_, Some(result)) => Err(bad("result", &self.ask().f, "true or false", result)),
         }
+    }
+
+    /// Releases and writes show nothing unless a client has got the lock.
+    fn is_write(&self) -> bool {
+        matches!(self, Op::Acquire(_))
+    }
+
+    fn is_read(&self) -> bool {
+        false
     }
 }
 
@@ -147,6 +164,23 @@ impl Checker<Op, Ret> for Lock {
             other => other,
         }
     }
+
+    fn audit(&self) -> Option<Audit<Op, Ret>> {
+        Some(writes_without_numbers)
+    }
+}
+
+/// Writes are checked only for locks whose holders get numbers.
+fn writes_without_numbers(history: &History<Op, Ret>) -> Option<Caveat> {
+    let numbered = history.attempts.iter().filter(|one| matches!(one.ret(), Some(Ret::Token(_))));
+    let numbered: HashSet<Option<&Key>> = numbered.map(|one| one.key.as_ref()).collect();
+    let mut writes =
+        history.attempts.iter().filter(|one| matches!(one.op, Op::Write(_)) && one.ret().is_some());
+    let unchecked = writes.find(|write| !numbered.contains(&write.key.as_ref()))?;
+    Some(Caveat::Unchecked(format!(
+        "the `write` at index {} is not checked: no `acquire` of its lock has the number of the holder as its result",
+        unchecked.invoked.index
+    )))
 }
 
 /// The same for clients that use a lock at most for this time from when they asked for it, since its lease may end then.

@@ -25,8 +25,8 @@ use crate::engine::rules;
 use crate::evidence::explain::{Explanation, Refuted};
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;
-use crate::models::bad;
 use crate::models::interned::{self, Shown};
+use crate::models::{bad, fields};
 use crate::span::Span;
 
 /// An op on a register.
@@ -94,6 +94,9 @@ impl Operation for Op {
 
     fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
         let Answered { value, result } = answered;
+        if *self == Op::Read {
+            fields::answer_in_value("read", answered)?;
+        }
         match self {
             Op::Read if value.is_null() => Ok(Ret::Value(None)),
             Op::Read => match interned::number(value) {
@@ -103,13 +106,29 @@ impl Operation for Op {
             _ if !self.repeats(value) => {
                 Err(bad("value", &self.ask().f, "the same as in its invocation, or null", value))
             }
-            Op::Write(_) => Ok(Ret::Written),
+            Op::Write(_) => fields::no_result("write", answered).map(|()| Ret::Written),
             Op::Cas { .. } => match result {
                 Some(Value::Bool(swapped)) => Ok(Ret::Swapped(*swapped)),
                 None | Some(Value::Null) => Ok(Ret::Swapped(true)),
                 other => Err(bad("result", "cas", "true or false", &json!(other))),
             },
         }
+    }
+
+    fn is_write(&self) -> bool {
+        match *self {
+            Op::Read => false,
+            Op::Write(_) => true,
+            Op::Cas { from, to } => from != to,
+        }
+    }
+
+    fn is_read(&self) -> bool {
+        *self == Op::Read
+    }
+
+    fn is_refused(&self, ret: &Ret) -> bool {
+        *ret == Ret::Swapped(false)
     }
 }
 

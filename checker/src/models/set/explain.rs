@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use crate::evidence::explain::{Explanation, Refuted, among_themselves, in_general, index, place};
-use crate::models::interned::Shown;
-use crate::set::{Op, Ret, Set};
+use crate::models::interned::{self, Shown};
+use crate::set::{Op, Ret, Set, listed};
 use crate::span::Span;
 
 type Prefix<'r, 'a> = &'r Refuted<'a, Set>;
@@ -16,7 +16,8 @@ type Prefix<'r, 'a> = &'r Refuted<'a, Set>;
 /// Explains why no order explains what was read.
 pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
     let Some(Ret::Elements(shown)) = refuted.culprit().ret() else { return in_general(refuted) };
-    never_asked(refuted, shown)
+    listed_twice(refuted, shown)
+        .or_else(|| never_asked(refuted, shown))
         .or_else(|| lost(refuted, shown))
         .or_else(|| unordered(refuted, shown))
         .or_else(|| skipped(refuted, shown))
@@ -25,6 +26,14 @@ pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
 }
 
 // --- the contradictions ---------------------------------------------------------------------------
+
+/// The read shows a value more than once.
+fn listed_twice(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
+    let value = Shown(shown.iter().copied().find_map(interned::repeated)?);
+    let answer = statement(refuted.culprit());
+    let sentence = format!("{answer}, with {value} more than once, but a set has each value once");
+    Some(Explanation { sentence, named: vec![refuted.culprit] })
+}
 
 /// The read shows a value that no op can have added.
 fn never_asked(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
@@ -150,7 +159,8 @@ pub(crate) fn shown(elements: &BTreeSet<u64>) -> String {
         return "nothing".to_owned();
     }
     let hidden = elements.len().saturating_sub(SHOWN);
-    let last: Vec<String> = elements.iter().skip(hidden).map(|&value| Shown(value).to_string()).collect();
+    let last: Vec<String> =
+        elements.iter().skip(hidden).map(|&value| Shown(listed(value)).to_string()).collect();
     let before = if hidden == 0 { String::new() } else { format!("{hidden} values, ") };
     format!("{{{before}{}}}", last.join(", "))
 }

@@ -31,8 +31,7 @@ use crate::engine::meter::{Meter, Reserved, Stop};
 use crate::engine::rules::{Clash, Rule, Ruling};
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;
-use crate::models::bad_value;
-use crate::models::interned;
+use crate::models::{bad_value, fields, interned};
 use crate::span::Span;
 use crate::testing::Mutant;
 use crate::{Explanation, Refuted};
@@ -81,12 +80,17 @@ impl Operation for Op {
     fn answer(&self, ret: &Ret) -> Answered {
         let value = match ret {
             Ret::Added => self.ask().value,
-            Ret::Elements(elements) => elements.iter().copied().map(interned::value).collect(),
+            Ret::Elements(elements) => elements.iter().copied().map(listed).map(interned::value).collect(),
         };
         Answered { value, result: None }
     }
 
-    fn read_answer(&self, Answered { value, .. }: &Answered) -> Result<Ret, Unreadable> {
+    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
+        let value = &answered.value;
+        match self {
+            Op::Add(_) => fields::no_result("add", answered)?,
+            Op::Read => fields::answer_in_value("read", answered)?,
+        }
         match self {
             Op::Add(asked) if value.is_null() || interned::number(value) == Some(*asked) => Ok(Ret::Added),
             Op::Add(_) => Err(bad_value("add", "the same as in its invocation, or null", value)),
@@ -98,8 +102,25 @@ impl Operation for Op {
     }
 
     fn is_impossible(&self, answered: &Answered) -> bool {
-        *self == Op::Read && is_list(&answered.value)
+        *self == Op::Read && is_list(&answered.value) && fields::answer_in_value("read", answered).is_ok()
     }
+
+    /// The second occurrence of a value becomes an element of its own, which no op can have added.
+    fn read_impossible(&self, answered: &Answered) -> Option<Ret> {
+        let mut elements = BTreeSet::new();
+        for value in answered.value.as_array().filter(|_| self.is_impossible(answered))? {
+            let number = interned::number(value)?;
+            if !elements.insert(number) {
+                elements.insert(interned::again(number));
+            }
+        }
+        Some(Ret::Elements(Arc::new(elements)))
+    }
+}
+
+/// The value that a read has listed for this element.
+fn listed(element: u64) -> u64 {
+    interned::repeated(element).unwrap_or(element)
 }
 
 /// A list of plain values, and of nulls.
@@ -107,7 +128,7 @@ pub(super) fn is_list(value: &Value) -> bool {
     value.as_array().is_some_and(|all| !all.iter().any(|one| one.is_array() || one.is_object()))
 }
 
-/// A list that contains a value twice is refused, since it may not be meant as a set.
+/// `None` unless it is a list that contains no value twice.
 fn elements(value: &Value) -> Option<BTreeSet<u64>> {
     let listed = value.as_array()?;
     let elements: BTreeSet<u64> = listed.iter().map(interned::number).collect::<Option<_>>()?;
@@ -419,8 +440,17 @@ mod tests {
     }
 
     #[test]
-    fn list_with_duplicates_is_refused() {
-        let answered = Answered { value: json!([1, 1]), result: None };
-        assert!(Op::Read.read_answer(&answered).is_err());
+    fn value_that_is_listed_twice_is_a_contradiction() {
+        let answered = Answered { value: json!([1, 2, 1]), result: None };
+        assert!(Op::Read.read_answer(&answered).is_err() && Op::Read.is_impossible(&answered));
+        let ret = Op::Read.read_impossible(&answered).unwrap();
+        assert_eq!(Op::Read.answer(&ret), answered);
+        for adds in ["0 add 1\n0 ! 1\n0 add 2\n0 ! 2", "0 add 1\n0 ! 1\n0 add 1\n0 ?\n2 add 2\n2 ?"] {
+            let mut history = history::<Op>(&format!("{adds}\n1 read\n1 ! [1,2]"));
+            history.attempts.last_mut().unwrap().outcome = history::Outcome::Ok(ret.clone());
+            let sentence = verdict_of(&set(), &history);
+            assert!(sentence.starts_with("process 1 read {1, 2, 1}"), "{sentence}");
+            assert!(sentence.ends_with("with 1 more than once, but a set has each value once"), "{sentence}");
+        }
     }
 }

@@ -7,6 +7,7 @@ use history::Key;
 use super::{Change, Event, Op, Received, Ret};
 use crate::evidence::explain::index;
 use crate::models::ordered::Clash;
+use crate::models::unique_values::replaces;
 use crate::span::Span;
 
 /// What an op has shown of a change.
@@ -33,7 +34,10 @@ pub(super) fn check(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
     let mut claims = Claims { spans, changes, by_value, by_revision, by_group };
     for (op, span) in spans.iter().enumerate() {
         if let Op::Change(change) = &span.attempt.op {
-            claims.changes.insert(change.value, (change, op));
+            let earlier = claims.changes.get(&change.value).map(|(_, by)| spans[*by].attempt);
+            if replaces(span.attempt, earlier) {
+                claims.changes.insert(change.value, (change, op));
+            }
             if let Some(&Ret::Changed { revision, deleted }) = span.ret() {
                 claims.note(Fact { revision, value: change.value, deleted }, op)?;
             }

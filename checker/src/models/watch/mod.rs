@@ -23,8 +23,8 @@ use history::{Answered, Asked, History, Operation, Unreadable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::interface::{Budget, Checker};
-use crate::models::{bad, bad_value, ordered};
+use crate::interface::{Audit, Budget, Checker};
+use crate::models::{bad, bad_value, fields, ordered, unique_values};
 use crate::verdict::Verdict;
 
 /// A put, and perhaps a deletion, in one revision.
@@ -120,7 +120,8 @@ impl Operation for Op {
                 return Err(Unreadable::UnknownF { f: other.to_owned(), known: "change, watch, compact" });
             }
         };
-        op.map_err(|_| bad_value(f, expected, value))
+        let op = op.ok().filter(|_| !fields::is_misspelt(value, &["put", "value", "delete"]));
+        op.ok_or_else(|| bad_value(f, expected, value))
     }
 
     fn answer(&self, ret: &Ret) -> Answered {
@@ -129,14 +130,39 @@ impl Operation for Op {
 
     fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
         let result = answered.result.as_ref().unwrap_or(&Value::Null);
-        match (self, Ret::deserialize(result)) {
-            (Op::Compact(_), _) => Ok(Ret::Done),
-            (Op::Change(_), Ok(ret @ Ret::Changed { .. }))
-            | (Op::Watch(_), Ok(ret @ (Ret::Received(_) | Ret::Compacted { .. }))) => Ok(ret),
+        fields::same_argument(self, answered)?;
+        let is_unclear = match self {
+            Op::Change(_) => fields::is_misspelt(result, &["revision", "deleted"]),
+            Op::Watch(_) => {
+                let says_both = !result["compacted"].is_null() && !result["events"].is_null();
+                says_both || fields::is_misspelt(result, &["from", "events", "progress"])
+            }
+            Op::Compact(_) => false,
+        };
+        match (self, Ret::deserialize(result).ok().filter(|_| !is_unclear)) {
+            (Op::Compact(_), _) => fields::no_result("compact", answered).map(|()| Ret::Done),
+            (Op::Change(_), Some(ret @ Ret::Changed { .. }))
+            | (Op::Watch(_), Some(ret @ (Ret::Received(_) | Ret::Compacted { .. }))) => Ok(ret),
             (Op::Change(_), _) => Err(bad("result", "change", "an object with revision and deleted", result)),
             (Op::Watch(_), _) => {
                 Err(bad("result", "watch", "an object with from and events, or with compacted", result))
             }
+        }
+    }
+
+    fn is_write(&self) -> bool {
+        matches!(self, Op::Change(_))
+    }
+
+    fn is_read(&self) -> bool {
+        matches!(self, Op::Watch(_))
+    }
+
+    fn is_refused(&self, ret: &Ret) -> bool {
+        match ret {
+            Ret::Received(received) => received.events.is_empty() && received.progress.is_none(),
+            Ret::Compacted { .. } => true,
+            Ret::Changed { .. } | Ret::Done => false,
         }
     }
 }
@@ -152,5 +178,14 @@ impl Checker<Op, Ret> for Watch {
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
         ordered::check(history, "every change has a revision", |spans| claims::check(spans).err())
+    }
+
+    fn audit(&self) -> Option<Audit<Op, Ret>> {
+        Some(|history| {
+            unique_values::repeated(history, "a value", |attempt| match &attempt.op {
+                Op::Change(change) => Some(change.value),
+                Op::Watch(_) | Op::Compact(_) => None,
+            })
+        })
     }
 }

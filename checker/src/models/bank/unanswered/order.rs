@@ -1,0 +1,424 @@
+//! Builds an order, with unanswered transfers only directly before the answers that need them.
+//!
+//! The search places answered ops while they fit. Where one does not, the cause may be the order of the ops just
+//! before it, or unanswered transfers: a *repair*. With many of these, almost any wrong order can be repaired, but that
+//! uses up transfers which later answers need. So the search is best-first: a repair counts like several ops less of
+//! progress, and a large one like more. Once an order has got further than all others, its repairs are forgiven.
+//!
+//! Left out: most of the repairs that lead to the same balances. So a search that finds no order proves nothing.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::rc::Rc;
+
+use rand::SeedableRng as _;
+use rand::seq::SliceRandom as _;
+use rand_chacha::ChaCha8Rng;
+use rustc_hash::FxHashSet;
+use smallvec::SmallVec;
+
+use super::choice::{Choice, Class, Steps, Wanted};
+use crate::bank::{Balances, Bank, Gain, Op, Ret};
+use crate::engine::meter::{Meter, Reserved, Stop};
+use crate::evidence::certificate::small;
+use crate::interface::Model as _;
+use crate::span::Span;
+
+/// The result of a search.
+pub(super) enum Searched {
+    /// Indexes into the spans.
+    Order(Vec<u32>),
+    /// All answers before this line have an order.
+    Stuck(u64),
+}
+
+/// How many ops of progress each level of a repair costs.
+const PENALTY: usize = 6;
+/// Where the repairs of each level are looked for, in turn: among how many of the latest unanswered transfers, and with
+/// how many of them. A transfer that takes effect at all usually does so soon after its invocation.
+const LEVELS: [&[(usize, usize)]; 4] =
+    [&[(ALL, 1)], &[(ALL, 2)], &[(12, ALL), (ALL, 3)], &[(24, 6), (ALL, ALL)]];
+const ALL: usize = usize::MAX;
+/// How many repairs are tried that let a transfer succeed or be refused. Only a later read tells which is right.
+const ALTERNATIVES: usize = 32;
+/// About how many bytes a node takes besides its balances.
+const NODE_BYTES: usize = 400;
+
+/// How far an order has got.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Place {
+    /// The answered ops that may come next: no op that is still missing had ended before they began.
+    ready: SmallVec<[u32; 8]>,
+    /// How many answered ops are placed or ready.
+    reached: usize,
+    balances: Balances,
+}
+
+/// The beginning of an order.
+struct Node {
+    place: Place,
+    /// How many unanswered transfers of each class it has used.
+    used: Rc<Vec<u32>>,
+    /// The levels of its repairs that are not forgiven.
+    debt: usize,
+    /// The node that it continues, and the ops that it adds.
+    parent: Option<usize>,
+    added: SmallVec<[u32; 2]>,
+}
+
+/// Work for later: its priority; the node; and the level of repairs, with 0 for the ops that fit as they are.
+type Task = (i64, usize, usize);
+
+struct Search<'s, 'a> {
+    bank: Bank,
+    spans: &'s [Span<'a, Op>],
+    /// The answered ops, in the order of their invocations.
+    answered: Vec<u32>,
+    /// The classes of unanswered transfers, and their ops in the order of the invocations.
+    classes: Vec<Class>,
+    members: Vec<Vec<u32>>,
+    /// The lines on which all of these began, in order.
+    lost: Vec<u64>,
+    nodes: Vec<Node>,
+    seen: FxHashSet<Place>,
+    tasks: BinaryHeap<Task>,
+    /// The node with the most progress, and how many steps were taken when it was found.
+    best: (usize, u64),
+    effort: u64,
+    steps: Steps<'s>,
+    memory: Reserved<'s>,
+}
+
+/// Gives up after `effort` steps without progress. Each `round` prefers other transfers.
+pub(super) fn search(
+    bank: Bank,
+    initial: &Balances,
+    spans: &[Span<'_, Op>],
+    round: u64,
+    effort: u64,
+    meter: &Meter,
+) -> Result<Searched, Stop> {
+    let (classes, members) = classes(bank, initial, spans, round);
+    let mut lost: Vec<u64> = members.iter().flatten().map(|op| spans[*op as usize].from()).collect();
+    lost.sort_unstable();
+    let answered = (0..spans.len()).filter(|op| !spans[*op].is_open()).map(small).collect();
+    let (nodes, seen, tasks) = Default::default();
+    let (best, steps, memory) = ((0, 0), Steps::new(meter), Reserved::none(meter));
+    let search = Search {
+        bank,
+        spans,
+        answered,
+        classes,
+        members,
+        lost,
+        nodes,
+        seen,
+        tasks,
+        best,
+        effort,
+        steps,
+        memory,
+    };
+    search.run(initial)
+}
+
+/// The unanswered transfers by class, in the order of preference.
+fn classes(
+    bank: Bank,
+    initial: &Balances,
+    spans: &[Span<'_, Op>],
+    round: u64,
+) -> (Vec<Class>, Vec<Vec<u32>>) {
+    let accounts = match initial {
+        Balances::Known(balances) if !bank.is_unknown() => balances.len(),
+        Balances::Known(_) | Balances::Gained(_) => usize::MAX,
+    };
+    let mut members: BTreeMap<Class, Vec<u32>> = BTreeMap::new();
+    for (op, span) in (0..).zip(spans).filter(|(_, span)| span.is_open()) {
+        if let Some(class) = Class::of(span.attempt.op).filter(|class| class.from.max(class.to) < accounts) {
+            members.entry(class).or_default().push(op);
+        }
+    }
+    let mut all: Vec<(Class, Vec<u32>)> = members.into_iter().collect();
+    if round == 0 {
+        all.sort_by_key(|(_, ops)| Reverse(ops[0]));
+    } else {
+        all.shuffle(&mut ChaCha8Rng::seed_from_u64(round));
+    }
+    all.into_iter().unzip()
+}
+
+impl Place {
+    fn progress(&self) -> usize {
+        self.reached - self.ready.len()
+    }
+}
+
+impl<'a> Search<'_, 'a> {
+    fn run(mut self, initial: &Balances) -> Result<Searched, Stop> {
+        let place = self.filled(Place { ready: SmallVec::new(), reached: 0, balances: initial.clone() });
+        let used = Rc::new(vec![0; self.classes.len()]);
+        self.add(Node { place, used, debt: 0, parent: None, added: SmallVec::new() })?;
+        loop {
+            let (best, found_at) = self.best;
+            if self.nodes[best].place.ready.is_empty() {
+                return Ok(Searched::Order(self.order_of(best)));
+            }
+            let Some((_, node, level)) =
+                self.tasks.pop().filter(|_| self.steps.taken - found_at < self.effort)
+            else {
+                return Ok(Searched::Stuck(self.deadline(&self.nodes[best].place)));
+            };
+            self.work(node, level)?;
+        }
+    }
+
+    fn span(&self, op: u32) -> &Span<'a, Op> {
+        &self.spans[op as usize]
+    }
+
+    /// The first line on which an op ends that is not placed. Only ops that began before it can come next.
+    fn deadline(&self, place: &Place) -> u64 {
+        place.ready.iter().map(|op| self.span(*op).end()).min().unwrap_or(u64::MAX)
+    }
+
+    /// The place with all ops that are ready.
+    fn filled(&self, mut place: Place) -> Place {
+        while let Some(&op) = self.answered.get(place.reached)
+            && self.span(op).from() < self.deadline(&place)
+        {
+            place.ready.push(op);
+            place.reached += 1;
+        }
+        place
+    }
+
+    fn order_of(&self, last: usize) -> Vec<u32> {
+        let nodes = std::iter::successors(Some(last), |node| self.nodes[*node].parent);
+        let mut order: Vec<u32> =
+            nodes.flat_map(|node| self.nodes[node].added.iter().rev().copied()).collect();
+        order.reverse();
+        order
+    }
+
+    /// Adds a node unless its place is known.
+    fn add(&mut self, mut node: Node) -> Result<(), Stop> {
+        self.steps.take()?;
+        if !self.seen.insert(node.place.clone()) {
+            return Ok(());
+        }
+        let own_counts = if node.added.len() > 1 { size_of_val(&node.used[..]) } else { 0 };
+        self.memory.charge(NODE_BYTES + self.bank.heap(&node.place.balances) + own_counts)?;
+        let number = self.nodes.len();
+        if self.nodes.get(self.best.0).is_none_or(|best| best.place.progress() < node.place.progress()) {
+            node.debt = 0;
+            self.best = (number, self.steps.taken);
+        }
+        self.nodes.push(node);
+        self.schedule(number, 0);
+        Ok(())
+    }
+
+    fn schedule(&mut self, number: usize, level: usize) {
+        let node = &self.nodes[number];
+        let signed = |number| i64::from(small(number));
+        let priority = signed(node.place.progress()) - signed(PENALTY * (node.debt + level));
+        self.tasks.push((priority, number, level));
+    }
+
+    /// Continues a node by each op that is ready, with repairs of this level.
+    fn work(&mut self, number: usize, level: usize) -> Result<(), Stop> {
+        let place = &self.nodes[number].place;
+        let (mut fitting, unfit): (Vec<u32>, Vec<u32>) =
+            place.ready.iter().partition(|op| self.apply(&mut place.balances.clone(), **op));
+        if level > 0 {
+            for op in unfit.iter().copied() {
+                self.repair(number, op, level)?;
+            }
+        } else {
+            // An op that changes nothing is best placed at once.
+            let only_looks = |op: &u32| self.span(*op).ret() != Some(&Ret::Moved(true));
+            if matches!(place.balances, Balances::Known(_))
+                && let Some(op) = fitting.iter().copied().find(only_looks)
+            {
+                return self.extend(number, op, &[], 0);
+            }
+            // Of equally good nodes the last is continued first, and that should be the op that ends first.
+            fitting.sort_by_key(|op| Reverse(self.span(*op).end()));
+            for op in fitting {
+                self.extend(number, op, &[], 0)?;
+            }
+        }
+        if level < LEVELS.len() && !unfit.is_empty() {
+            self.schedule(number, level + 1);
+        }
+        Ok(())
+    }
+
+    /// Applies an op, and returns whether it can have given its answer.
+    fn apply(&self, balances: &mut Balances, op: u32) -> bool {
+        let span = self.span(op);
+        self.bank.advance(balances, &span.attempt.op, span.ret(), span.when()) == Some(true)
+    }
+
+    /// Continues a node by transfers of these classes and an answered op, if that fits.
+    fn extend(&mut self, number: usize, op: u32, repair: &[usize], level: usize) -> Result<(), Stop> {
+        let Node { place, used, debt, .. } = &self.nodes[number];
+        let (mut place, mut used, debt) = (place.clone(), Rc::clone(used), debt + level);
+        let mut added: SmallVec<[u32; 2]> = SmallVec::new();
+        for &class in repair {
+            let count = &mut Rc::make_mut(&mut used)[class];
+            added.push(self.members[class][*count as usize]);
+            *count += 1;
+        }
+        added.push(op);
+        if !added.iter().all(|op| self.apply(&mut place.balances, *op)) {
+            return Ok(());
+        }
+        place.ready.retain(|ready| *ready != op);
+        self.add(Node { place: self.filled(place), used, debt, parent: Some(number), added })
+    }
+
+    /// Looks for unanswered transfers after which an op fits.
+    fn repair(&mut self, number: usize, op: u32, level: usize) -> Result<(), Stop> {
+        let node = &self.nodes[number];
+        let Some(goal) = Goal::of(self.bank, &node.place.balances, self.span(op), &self.classes) else {
+            return Ok(());
+        };
+        let most = if self.span(op).attempt.op == Op::Read { 1 } else { ALTERNATIVES };
+        let mut repairs = Vec::new();
+        for &(latest, size) in LEVELS[level - 1] {
+            let effort = self.effort / if (latest, size) == (ALL, ALL) { 2 } else { 16 };
+            let choice = Choice::new(&self.classes, self.available(node, latest), goal.wanted.clone());
+            choice.search(size, effort, &mut self.steps, &mut |chosen| {
+                // Smaller ones were found at the lower levels.
+                if chosen.len() >= level {
+                    repairs.extend(goal.in_order(&self.classes, chosen));
+                }
+                repairs.len() >= most
+            })?;
+            if !repairs.is_empty() {
+                break;
+            }
+        }
+        repairs.iter().rev().try_for_each(|repair| self.extend(number, op, repair, level))
+    }
+
+    /// How many transfers of each class can come next, of so many that began last.
+    fn available(&self, node: &Node, latest: usize) -> Vec<u32> {
+        let deadline = self.deadline(&node.place);
+        let all_begun = self.lost.partition_point(|from| *from < deadline);
+        let since = all_begun.checked_sub(latest).map_or(0, |first| self.lost[first]);
+        let count = |(ops, used): (&Vec<u32>, &u32)| {
+            let before = |line| small(ops.partition_point(|op| self.span(*op).from() < line));
+            before(deadline) - before(since).max(*used)
+        };
+        self.members.iter().zip(node.used.iter()).map(count).collect()
+    }
+}
+
+/// What a repair must achieve.
+struct Goal {
+    wanted: Vec<Wanted>,
+    funds: Funds,
+}
+
+/// What the accounts have to pay with.
+enum Funds {
+    /// Their balances before the repair.
+    Before(Vec<i128>),
+    /// Their balances after it: the first read of an unknown bank tells only these.
+    After(Vec<i128>),
+    /// They may be overdrawn.
+    Unlimited,
+}
+
+impl Goal {
+    /// `None` if no transfers can help.
+    fn of(bank: Bank, balances: &Balances, span: &Span<'_, Op>, classes: &[Class]) -> Option<Goal> {
+        let shown: &[i64] = if let Ret::Balances(shown) = span.ret()? { shown } else { &[] };
+        let known = match balances {
+            Balances::Known(known) => known.len(),
+            Balances::Gained(gains) => gains.len(),
+        };
+        let named = classes.iter().map(|class| class.from.max(class.to) + 1);
+        let accounts = named.fold(known.max(shown.len()), usize::max);
+        let widened = |balances: &[i64]| -> Vec<i128> {
+            (0..accounts).map(|account| balances.get(account).copied().unwrap_or(0).into()).collect()
+        };
+        let shown = widened(shown);
+        let (wanted, funds) = match balances {
+            Balances::Known(known) => {
+                let known = widened(known);
+                (Goal::in_known_bank(bank, &known, span, &shown)?, Funds::Before(known))
+            }
+            Balances::Gained(gains) => (Goal::before_first_read(gains, &shown), Funds::After(shown)),
+        };
+        Some(Goal { wanted, funds: if bank.overdraft { Funds::Unlimited } else { funds } })
+    }
+
+    fn in_known_bank(bank: Bank, known: &[i128], span: &Span<'_, Op>, shown: &[i128]) -> Option<Vec<Wanted>> {
+        let Op::Transfer { from, amount, .. } = span.attempt.op else {
+            return Some(
+                shown.iter().zip(known).map(|(shown, known)| Wanted::exactly(shown - known)).collect(),
+            );
+        };
+        if bank.overdraft {
+            return None;
+        }
+        // No account may be overdrawn. The one that pays must have enough, or too little.
+        let mut wanted: Vec<Wanted> =
+            known.iter().map(|known| Wanted { least: -known, ..Wanted::ANY }).collect();
+        let payer = wanted.get_mut(usize::from(from))?;
+        if span.ret() == Some(&Ret::Moved(true)) {
+            payer.least += i128::from(amount);
+        } else {
+            payer.most = payer.least + i128::from(amount) - 1;
+        }
+        Some(wanted)
+    }
+
+    /// The opening balances that follow from the read must fit the transfers and refusals so far.
+    fn before_first_read(gains: &[Gain], shown: &[i128]) -> Vec<Wanted> {
+        let wanted = |(account, shown): (usize, &i128)| {
+            let Gain { now, least, below } = gains.get(account).copied().unwrap_or_default();
+            let opening = shown - i128::from(now);
+            Wanted {
+                least: below.map_or(Wanted::ANY.least, |below| opening - i128::from(below) + 1),
+                most: opening + i128::from(least),
+            }
+        };
+        shown.iter().enumerate().map(wanted).collect()
+    }
+
+    /// These transfers in an order that overdraws no account, if one is found.
+    fn in_order(&self, classes: &[Class], chosen: &[usize]) -> Option<Vec<usize>> {
+        let mut funds = match &self.funds {
+            Funds::Unlimited => return Some(chosen.to_vec()),
+            Funds::Before(funds) | Funds::After(funds) => funds.clone(),
+        };
+        let mut owed = vec![0; funds.len()];
+        for &Class { from, to, amount } in chosen.iter().map(|class| &classes[*class]) {
+            owed[from] += amount;
+            if matches!(self.funds, Funds::After(_)) {
+                funds[from] += amount;
+                funds[to] -= amount;
+            }
+        }
+        let (mut rest, mut order) = (chosen.to_vec(), Vec::new());
+        while !rest.is_empty() {
+            // An account that can pay all it owes does no harm by paying. Otherwise the money goes where it helps.
+            let urgency =
+                |Class { from, to, amount }: Class| (funds[from] >= owed[from], owed[to] > funds[to], amount);
+            let affordable =
+                (0..rest.len()).filter(|at| funds[classes[rest[*at]].from] >= classes[rest[*at]].amount);
+            let class = rest.swap_remove(affordable.max_by_key(|at| urgency(classes[rest[*at]]))?);
+            let Class { from, to, amount } = classes[class];
+            funds[from] -= amount;
+            funds[to] += amount;
+            owed[from] -= amount;
+            order.push(class);
+        }
+        Some(order)
+    }
+}
