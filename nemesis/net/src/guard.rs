@@ -2,14 +2,16 @@
 //!
 //! When a parent dies, the kernel kills the node, but not the processes that the node has started. So each
 //! harness has a small helper process that reads from a pipe which groups exist. When the pipe closes, the
-//! harness has ended, and the helper kills the remaining groups.
+//! harness has ended, and the helper kills the remaining groups. It also deletes the sockets that nodes leave behind.
 
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Each line is the number of a new group, or of an ended one after a minus sign.
+/// Each line is the number of a new group, or of an ended one after a minus sign. The argument is the folder
+/// with sockets, if there is one.
 const SCRIPT: &str = "\
 groups=' '
 while read -r line; do
@@ -18,31 +20,28 @@ while read -r line; do
         *) groups=\"$groups$line \" ;;
     esac
 done
-for group in $groups; do kill -s KILL -- \"-$group\" \"$group\" 2>/dev/null; done";
+for group in $groups; do kill -s KILL -- \"-$group\" \"$group\" 2>/dev/null; done
+[ -z \"$1\" ] || exec find \"$1\" -xdev -type s -delete";
 
 /// Knows all groups. Clones share one helper process.
 #[derive(Clone, Debug)]
 pub(crate) struct Guard(Arc<Mutex<Watcher>>);
 
 #[derive(Debug)]
-struct Watcher {
-    child: Child,
-    groups: ChildStdin,
-}
+struct Watcher(Child);
 
 impl Guard {
-    pub(crate) fn start() -> io::Result<Guard> {
+    pub(crate) fn start(socket_folder: Option<&Path>) -> io::Result<Guard> {
         let mut command = Command::new("/bin/sh");
         // In its own group, so Ctrl-C does not reach it.
         command
-            .args(["-c", SCRIPT])
+            .args(["-c", SCRIPT, "guard"])
+            .args(socket_folder.map(std::path::absolute).transpose()?)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .process_group(0);
-        let mut child = command.spawn()?;
-        let groups = child.stdin.take().expect("it was piped");
-        Ok(Guard(Arc::new(Mutex::new(Watcher { child, groups }))))
+        Ok(Guard(Arc::new(Mutex::new(Watcher(command.spawn()?)))))
     }
 
     /// Adds a new group.
@@ -59,7 +58,8 @@ impl Guard {
     /// only logged.
     fn send(&self, line: &str) {
         let mut watcher = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = watcher.groups.write_all(line.as_bytes()) {
+        let groups = watcher.0.stdin.as_mut().expect("it was piped");
+        if let Err(error) = groups.write_all(line.as_bytes()) {
             tracing::warn!(%error, "the helper that kills process groups after a crash has ended");
         }
     }
@@ -67,9 +67,8 @@ impl Guard {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        // Every process holds a clone, so none is left.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        // Every process holds a clone, so none is left. This closes the pipe first.
+        let _ = self.0.wait();
     }
 }
 

@@ -23,7 +23,7 @@
 //! Those of `postgres` notice that their parent has ended. And a node that is paused while it starts a process may wait
 //! for it uninterruptibly, while that process is stopped, too. Then it is not seen as stopped, and the pause fails.
 
-use std::ffi::OsString;
+use std::ffi::{CStr, OsString};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -35,12 +35,13 @@ use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
+use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::stat::Mode;
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
-use nix::unistd::{Pid, geteuid, getpid, getppid, write};
+use nix::unistd::{Pid, getegid, geteuid, getpid, getppid, write};
 
 use crate::cores::Cores;
 use crate::group::followers;
@@ -108,7 +109,38 @@ struct SpawnRequest {
     launch: Launch,
     /// Whether standard input and output are pipes to the harness.
     piped: bool,
+    /// The thread keeps no guard of its own, so the guard has finished when the last supervisor or process is dropped.
+    guard: Guard,
     reply: mpsc::SyncSender<Started>,
+}
+
+/// What holds for all processes of a [`Supervisor`].
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    cores: Option<Cores>,
+    socket_folder: Option<PathBuf>,
+    own_shared_memory: bool,
+}
+
+impl Settings {
+    /// The processes use only these cores; by default all.
+    pub fn on(cores: Option<Cores>) -> Settings {
+        Settings { cores, ..Settings::default() }
+    }
+
+    /// All sockets below this folder are deleted after the supervisor and its processes have ended, even if the harness
+    /// is killed. Many programs that copy or pack a folder fail at a socket.
+    #[must_use]
+    pub fn deleting_sockets_in(self, folder: PathBuf) -> Settings {
+        Settings { socket_folder: Some(folder), ..self }
+    }
+
+    /// Each process gets shared memory of its own, which the kernel frees when the process and its descendants have
+    /// ended. On a machine that allows no user namespaces, it uses that of the machine.
+    #[must_use]
+    pub fn with_own_shared_memory(self) -> Settings {
+        Settings { own_shared_memory: true, ..self }
+    }
 }
 
 /// Starts processes, all from one thread. Clones share that thread.
@@ -126,22 +158,31 @@ impl Supervisor {
 
     /// The same, but its processes use only these cores. They inherit that from the thread.
     pub fn start_on(cores: Option<Cores>) -> Result<Supervisor, LaunchError> {
+        Supervisor::start_with(Settings::on(cores))
+    }
+
+    /// The same, with more settings.
+    pub fn start_with(settings: Settings) -> Result<Supervisor, LaunchError> {
+        let Settings { cores, socket_folder, own_shared_memory } = settings;
         let (requests, received) = mpsc::sync_channel::<SpawnRequest>(0);
-        let guard = Guard::start().map_err(LaunchError::Supervisor)?;
-        let known = guard.clone();
+        let guard = Guard::start(socket_folder.as_deref()).map_err(LaunchError::Supervisor)?;
         let work = move || {
             let restricted = cores.map_or(Ok(()), Cores::restrict_thread);
-            for SpawnRequest { launch, piped, reply } in received {
+            for SpawnRequest { launch, piped, guard, reply } in received {
                 let spawned = match &restricted {
-                    Ok(()) => spawn(&launch, piped),
+                    // Some machines refuse only a later step, so only an attempt tells.
+                    Ok(()) if own_shared_memory => {
+                        spawn(&launch, piped, true).or_else(|_| spawn(&launch, piped, false))
+                    }
+                    Ok(()) => spawn(&launch, piped, false),
                     Err(error) => Err(LaunchError::Cores(error.kind().into())),
                 };
                 if let Ok(child) = &spawned {
-                    known.watch(child.id());
+                    guard.watch(child.id());
                 }
                 // If the caller has gone, the child is returned in the error, and must be killed.
                 if let Err(mpsc::SendError(Ok(child))) = reply.send(spawned) {
-                    drop(Process::new(child, None, known.clone()));
+                    drop(Process::new(child, None, guard));
                 }
             }
         };
@@ -165,13 +206,15 @@ impl Supervisor {
     fn request(&self, launch: Launch, piped: bool) -> Result<Process, LaunchError> {
         let ended = || LaunchError::Supervisor(io::ErrorKind::BrokenPipe.into());
         let (reply, answer) = mpsc::sync_channel(1);
-        self.requests.send(SpawnRequest { launch, piped, reply }).map_err(|_| ended())?;
+        self.requests
+            .send(SpawnRequest { launch, piped, guard: self.guard.clone(), reply })
+            .map_err(|_| ended())?;
         let child = answer.recv().map_err(|_| ended())??;
         Ok(Process::new(child, Some(self.requests.clone()), self.guard.clone()))
     }
 }
 
-fn spawn(launch: &Launch, piped: bool) -> Started {
+fn spawn(launch: &Launch, piped: bool, own_shared_memory: bool) -> Started {
     let mut command = Command::new(&launch.program);
     if let Some(name) = &launch.name {
         command.arg0(name);
@@ -193,13 +236,18 @@ fn spawn(launch: &Launch, piped: bool) -> Started {
     }
     command.stderr(appending(&launch.stderr)?);
     command.process_group(0);
-    if launch.refuses_root && geteuid().is_root() {
-        hide_root(&mut command);
+    let hides_root = launch.refuses_root && geteuid().is_root();
+    if hides_root {
+        enter_user_namespace(&mut command, UNPRIVILEGED, UNPRIVILEGED);
+    } else if own_shared_memory {
+        enter_user_namespace(&mut command, geteuid().as_raw(), getegid().as_raw());
+    }
+    if own_shared_memory {
+        separate_shared_memory(&mut command, launch);
     }
     die_with_parent(&mut command);
     command.spawn().map_err(|source| {
-        let source = if launch.refuses_root && geteuid().is_root() && source.kind() != io::ErrorKind::NotFound
-        {
+        let source = if hides_root && source.kind() != io::ErrorKind::NotFound {
             let why = "it refuses to run as root, and this machine allows no user namespace to hide that";
             io::Error::new(source.kind(), format!("{why} ({source}): run the harness as another user"))
         } else {
@@ -214,16 +262,20 @@ fn appending(path: &Path) -> Result<File, LaunchError> {
     open.map_err(|source| LaunchError::Output { path: path.to_owned(), source })
 }
 
-/// Lets the child be user 1000 in a user namespace. Outside, and for its files, it stays the same user.
+/// The user and group that a program sees in place of root.
+const UNPRIVILEGED: u32 = 1000;
+
+/// Lets the child be this user and group in a user namespace. Outside, and for its files, it stays the same user.
 #[expect(unsafe_code, reason = "only code that runs between fork and exec can change the namespace")]
-fn hide_root(command: &mut Command) {
-    let enter = || {
+fn enter_user_namespace(command: &mut Command, user: u32, group: u32) {
+    let (users, groups) = (format!("{user} {} 1", geteuid()), format!("{group} {} 1", getegid()));
+    let enter = move || {
         unshare(CloneFlags::CLONE_NEWUSER)?;
         // Without the second line, the kernel refuses the third.
         for (file, content) in [
-            (c"/proc/self/uid_map", "1000 0 1"),
+            (c"/proc/self/uid_map", users.as_str()),
             (c"/proc/self/setgroups", "deny"),
-            (c"/proc/self/gid_map", "1000 0 1"),
+            (c"/proc/self/gid_map", groups.as_str()),
         ] {
             write(&open(file, OFlag::O_WRONLY, Mode::empty())?, content.as_bytes())?;
         }
@@ -232,6 +284,25 @@ fn hide_root(command: &mut Command) {
     // SAFETY: as in `die_with_parent`. Here the calls are unshare, open, write and close.
     unsafe {
         command.pre_exec(enter);
+    }
+}
+
+/// Gives the child its own shared memory of both kinds: System V and POSIX. It must have entered a user namespace.
+#[expect(unsafe_code, reason = "only code that runs between fork and exec can change the namespace")]
+fn separate_shared_memory(command: &mut Command, launch: &Launch) {
+    // A run may keep its files there, and these must stay visible.
+    let mut files = launch.folder.iter().chain([&launch.program]);
+    let covers_folder = !files.any(|path| path.starts_with("/dev/shm"));
+    let separate = move || {
+        unshare(CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWNS)?;
+        if covers_folder {
+            mount(Some(c"tmpfs"), c"/dev/shm", Some(c"tmpfs"), MsFlags::empty(), None::<&CStr>)?;
+        }
+        Ok(())
+    };
+    // SAFETY: as in `die_with_parent`. Here the calls are unshare and mount.
+    unsafe {
+        command.pre_exec(separate);
     }
 }
 
