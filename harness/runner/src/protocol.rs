@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 use checker::WitnessOp;
@@ -62,6 +63,30 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
+    /// Why the prepared nodes cannot be tested with this plan, if so. Then the run ends as with wrong input.
+    fn obstacle<'a>(
+        &'a self,
+        _nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        _plan: &'a Plan,
+    ) -> BoxFuture<'a, Option<String>> {
+        ready(None).boxed()
+    }
+
+    /// Removes what [`prepare`](Protocol::prepare) has created outside the folder of the run, before the nodes stop. The
+    /// error says what is left.
+    fn clean_up<'a>(
+        &'a self,
+        _nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        _run_folder: &'a Path,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        ready(Ok(())).boxed()
+    }
+
+    /// A remark for a history that is invalid, if the plan checks more than such servers promise.
+    fn caveat(&self, _plan: &Plan) -> Option<String> {
+        None
+    }
+
     /// What a client has sent for this op, for people; empty if the op says it all.
     fn sent(&self, _op: &WitnessOp, _plan: &Plan) -> Vec<String> {
         Vec::new()
@@ -75,8 +100,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Compares the nodes' data at the end of a run, and describes the first difference. Only for systems whose
-    /// nodes must hold the same data by then.
+    /// Compares the nodes' data at the end of a run, and describes the first difference, or what they have lost.
+    /// Only for systems whose nodes must hold the same data by then.
     fn disagreement<'a>(
         &'a self,
         _addresses: &'a BTreeMap<NodeId, SocketAddr>,

@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! start all nodes ─ wait until each serves
+//! create what clients need                   the time of the history begins after that
 //! clients and faults are active              until the time limit
 //! heal all faults ─ wait until each serves   with a deadline: TCP and elections need a moment
 //! clients continue for half a second         only a later write shows that the system works again
 //! wait until the nodes agree                 with a deadline: replicas need a moment
 //! read every key once more                   some workloads: kill all nodes, start them, read again
-//! stop all nodes ─ check the history
+//! clean up ─ stop all nodes ─ check the history
 //! ```
 //!
 //! A verdict is *valid* only if the run could have found something: if faults were requested, one must have had
@@ -54,13 +55,13 @@ use crate::probe::Leadership;
 use crate::progress::{Live, Phase, Progress};
 use crate::protocol::NoAgreement;
 use crate::recorder::Recorder;
-use crate::report::{Program, Report, Sent};
+use crate::report::{Check, Program, Report, Sent};
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
 use crate::system::programs::is_file;
 
 /// How long it may take to create what clients need.
-const PREPARATION: Duration = Duration::from_secs(30);
+const PREPARATION: Duration = Duration::from_mins(2);
 /// How long a healed cluster may take to serve clients again.
 const RECOVERY: Duration = Duration::from_secs(30);
 /// How long clients continue after the heal.
@@ -123,10 +124,20 @@ impl Run {
         let mut record = RunRecord::default();
         record.write(&self.plan, &self.folder)?;
         self.progress.phase(Phase::Starting);
-        let cluster = tokio::select! {
+        let mut cluster = tokio::select! {
             started = Cluster::start(Arc::clone(&self.system), &self.plan, &self.folder) => Some(started?),
             () = self.cancel.cancelled() => None,
         };
+        if let Some(cluster) = &mut cluster {
+            record.nodes = table(cluster);
+            record.write(&self.plan, &self.folder)?;
+            if let Some(Err(error)) = self.cancel.run_until_cancelled(self.prepare(cluster)).await {
+                if let Err(left) = self.stop(cluster).await {
+                    tracing::warn!("{left}");
+                }
+                return Err(error);
+            }
+        }
         let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
         let mut ops = ops_of(&self.plan, &recorder);
         if let Some(cluster) = cluster {
@@ -136,12 +147,17 @@ impl Run {
         }
         self.progress.phase(Phase::Checking);
         let excuse = self.ending.played.excuse.as_ref();
-        let checked = ops.check(self.online, excuse.map(|(_, from)| *from), self.ending.agreed_from);
+        let mut checked = ops.check(self.online, excuse.map(|(_, from)| *from), self.ending.agreed_from);
+        let protocol = self.system.protocol();
+        for check in &mut checked.checks {
+            if matches!(check.verdict, Verdict::Invalid { .. }) && check.name != Check::DURABILITY {
+                check.remarks.extend(protocol.caveat(&self.plan));
+            }
+        }
         let shown = checked.checks.iter().find_map(|check| match &check.verdict {
             Verdict::Invalid { witness } => Some(witness),
             _ => None,
         });
-        let protocol = self.system.protocol();
         for (witness, op) in
             shown.into_iter().flat_map(|witness| witness.ops.iter().map(move |op| (witness, op)))
         {
@@ -149,6 +165,32 @@ impl Run {
             self.report.sent.extend((!requests.is_empty()).then(|| Sent::of(witness, op, requests)));
         }
         conclude(self.report, &self.plan, &self.folder, &recorder, self.ending, checked)
+    }
+
+    /// Creates what clients need, and refuses a cluster that cannot be tested.
+    async fn prepare(&self, cluster: &Cluster) -> Result<(), Error> {
+        let (protocol, nodes) = (self.system.protocol(), cluster.addresses());
+        let prepared = timeout(PREPARATION, protocol.prepare(&nodes)).await;
+        if let Err(why) = prepared.unwrap_or_else(|_| Err(format!("not done within {PREPARATION:?}"))) {
+            let error = Error::Machine { what: "creating the tables", source: io::Error::other(why) };
+            return Err(if self.system.is_user_defined() {
+                Error::OwnSystem(Box::new(error))
+            } else {
+                error
+            });
+        }
+        match protocol.obstacle(&nodes, &self.plan).await {
+            Some(obstacle) => Err(Error::Plan(obstacle)),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes what would outlive the run, and stops the nodes. The error says what is left.
+    async fn stop(&self, cluster: &mut Cluster) -> Result<(), String> {
+        self.progress.phase(Phase::Stopping);
+        let cleaned = self.system.protocol().clean_up(&cluster.addresses(), self.folder.path()).await;
+        block_in_place(|| cluster.stop());
+        cleaned
     }
 
     /// All that needs the cluster. Stops it at the end.
@@ -159,8 +201,6 @@ impl Run {
         recorder: &Arc<Recorder>,
         record: &mut RunRecord,
     ) -> Result<(), Error> {
-        record.nodes = table(&cluster);
-        record.write(&self.plan, &self.folder)?;
         let program = cluster.table().next().map(|node| self.system.program(node.launch));
         self.report.program.path = if is_file(&self.plan.system) {
             Some(PathBuf::from(&self.plan.system))
@@ -179,22 +219,14 @@ impl Run {
         let clock = Arc::clone(recorder);
         let leaders = Leaders::record(leadership.clone(), move || clock.time());
 
-        let addresses = cluster.addresses();
-        let prepared = tokio::select! {
-            prepared = timeout(PREPARATION, self.system.protocol().prepare(&addresses)) => prepared,
-            () = self.cancel.cancelled() => Ok(Ok(())),
-        };
-        let prepared = prepared.unwrap_or_else(|_| Err(format!("not done within {PREPARATION:?}")));
-        prepared
-            .map_err(|why| Error::Machine { what: "creating the tables", source: io::Error::other(why) })?;
         let mut cluster = self.work(cluster, ops, recorder, &leadership).await?;
         self.report.leaders = leaders.changes();
         self.ending.leader_changes = leadership.borrow().changes;
         self.report.failings.ended.extend(cluster.unexpected_exits());
         self.report.failings.stuck.extend(cluster.doubts());
         self.report.notes.extend(cluster.losses());
-        self.progress.phase(Phase::Stopping);
-        block_in_place(|| cluster.stop());
+        let left = self.stop(&mut cluster).await.err();
+        self.report.notes.extend(left);
         self.report.notes.append(&mut cluster.network_notes);
         record.binary = binary.await.expect("reading a file does not panic");
         record.write(&self.plan, &self.folder)

@@ -5,44 +5,60 @@ use std::collections::BTreeMap;
 use itertools::Itertools as _;
 use nemesis::NodeId;
 
+use super::dialect::Dialect;
 use super::session::{Failure, Session};
+use super::tables::Tables;
 
-/// Each table, and how many of its columns are the primary key.
-const TABLES: [(&str, usize); 7] =
-    [("registers", 1), ("counters", 1), ("sets", 2), ("accounts", 2), ("lists", 1), ("locks", 1), ("ids", 1)];
-
-/// The other columns of each row, by table and primary key.
-pub(super) type Rows = BTreeMap<(&'static str, String), String>;
+/// The other columns of each row, by table and primary key. A table that the node does not have has no entry.
+pub(super) type Rows<'a> = BTreeMap<&'a str, BTreeMap<String, String>>;
 
 /// All rows of a node.
-pub(super) async fn rows(session: &mut dyn Session) -> Result<Rows, Failure> {
-    let mut rows = Rows::new();
-    for (table, key) in TABLES {
-        for row in session.run(&format!("SELECT * FROM {table}")).await?.rows {
+pub(super) async fn rows<'a>(
+    session: &mut dyn Session,
+    dialect: Dialect,
+    tables: &'a Tables,
+) -> Result<Rows<'a>, Failure> {
+    let mut all = Rows::new();
+    for table in tables.definitions(dialect) {
+        let select = dialect.with_long_timeout(&format!("SELECT * FROM {}", table.name));
+        let answer = match session.run(&select).await {
+            Err(failure) if dialect.is_missing_table(&failure) => continue,
+            answer => answer?,
+        };
+        let rows = answer.rows.iter().map(|row| {
             let mut columns = row.iter().map(|column| column.as_deref().unwrap_or("NULL").trim());
-            rows.insert((table, columns.by_ref().take(key).join(", ")), columns.join(", "));
-        }
+            (columns.by_ref().take(table.key_columns).join(", "), columns.join(", "))
+        });
+        all.insert(table.name, rows.collect());
     }
-    Ok(rows)
+    Ok(all)
 }
 
-/// The first row that differs between two nodes.
-pub(super) fn difference(nodes: &[(NodeId, Rows)]) -> Option<String> {
+/// The first table or row that differs between two nodes.
+pub(super) fn difference(nodes: &[(NodeId, Rows<'_>)]) -> Option<String> {
     nodes.iter().tuple_windows().find_map(|((one, here), (other, there))| {
-        let row = here.keys().chain(there.keys()).find(|row| here.get(*row) != there.get(*row))?;
-        let shown = |rows: &Rows| match rows.get(row).map(String::as_str) {
+        let table = first_difference(here, there)?;
+        let (here, there) = match (here.get(table), there.get(table)) {
+            (Some(here), Some(there)) => (here, there),
+            (Some(_), None) => return Some(format!("{one} has the table {table}, and {other} has lost it")),
+            (None, _) => return Some(format!("{other} has the table {table}, and {one} has lost it")),
+        };
+        let row = first_difference(here, there)?;
+        let [here, there] = [here, there].map(|rows| match rows.get(row).map(String::as_str) {
             None => "missing".to_owned(),
             Some("") => "present".to_owned(),
             Some(values) => format!("`{values}`"),
-        };
-        Some(format!(
-            "row `{}` of {} is {} on {one}, and {} on {other}",
-            row.1,
-            row.0,
-            shown(here),
-            shown(there)
-        ))
+        });
+        Some(format!("row `{row}` of {table} is {here} on {one}, and {there} on {other}"))
     })
+}
+
+/// The first key that has different values, or that only one of the maps has.
+fn first_difference<'a, K: Ord, V: PartialEq>(
+    here: &'a BTreeMap<K, V>,
+    there: &'a BTreeMap<K, V>,
+) -> Option<&'a K> {
+    here.keys().chain(there.keys()).find(|key| here.get(*key) != there.get(*key))
 }
 
 #[cfg(test)]
@@ -52,8 +68,8 @@ mod tests {
     #[test]
     fn first_row_that_differs_is_named() {
         let node = |number, lists: &[(&str, &str)]| {
-            let rows = lists.iter().map(|(key, value)| (("lists", (*key).to_owned()), (*value).to_owned()));
-            (NodeId(number), rows.collect())
+            let rows = lists.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+            (NodeId(number), Rows::from([("lists", rows.collect())]))
         };
         let with_third =
             |third| difference(&[node(1, &[("a", "1 2")]), node(2, &[("a", "1 2")]), node(3, third)]);
@@ -62,6 +78,20 @@ mod tests {
         assert_eq!(
             with_third(&[("a", "1 2"), ("b", "3")]).unwrap(),
             "row `b` of lists is missing on n2, and `3` on n3"
+        );
+    }
+
+    #[test]
+    fn missing_table_differs_from_an_empty_one() {
+        let empty = |number| (NodeId(number), Rows::from([("lists", BTreeMap::new())]));
+        let missing = |number| (NodeId(number), Rows::new());
+        assert_eq!(
+            difference(&[empty(1), missing(2)]).unwrap(),
+            "n1 has the table lists, and n2 has lost it"
+        );
+        assert_eq!(
+            difference(&[missing(1), empty(2)]).unwrap(),
+            "n2 has the table lists, and n1 has lost it"
         );
     }
 }

@@ -2,6 +2,8 @@
 
 use workload::Isolation;
 
+use super::session::Failure;
+
 /// The SQL of a database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Dialect {
@@ -10,9 +12,6 @@ pub(crate) enum Dialect {
     /// MySQL and MariaDB, and databases with their protocol.
     MySql,
 }
-
-/// The harness's own code for a transaction that it has rolled back itself.
-pub(super) const EXPECTED_OTHER: &str = "EXPECTED OTHER";
 
 /// A row that is written whether it exists or not.
 pub(super) struct Upsert<'a> {
@@ -28,43 +27,56 @@ pub(super) struct Upsert<'a> {
 }
 
 impl Dialect {
-    /// Creates the tables of all workloads.
-    pub(super) fn tables(self) -> [&'static str; 7] {
-        [
-            "CREATE TABLE IF NOT EXISTS registers (id VARCHAR(64) PRIMARY KEY, value BIGINT NOT NULL)",
-            "CREATE TABLE IF NOT EXISTS counters (id VARCHAR(64) PRIMARY KEY, value BIGINT NOT NULL)",
-            "CREATE TABLE IF NOT EXISTS sets (id VARCHAR(64), element BIGINT, PRIMARY KEY (id, element))",
-            "CREATE TABLE IF NOT EXISTS accounts \
-             (id VARCHAR(64), account INT, value BIGINT NOT NULL, PRIMARY KEY (id, account))",
-            "CREATE TABLE IF NOT EXISTS lists (id VARCHAR(64) PRIMARY KEY, value TEXT NOT NULL)",
-            "CREATE TABLE IF NOT EXISTS locks \
-             (id VARCHAR(64) PRIMARY KEY, holder BIGINT NOT NULL, expires BIGINT NOT NULL, token BIGINT NOT NULL)",
-            match self {
-                Dialect::Postgres => "CREATE TABLE IF NOT EXISTS ids (id BIGSERIAL PRIMARY KEY)",
-                Dialect::MySql => "CREATE TABLE IF NOT EXISTS ids (id BIGINT AUTO_INCREMENT PRIMARY KEY)",
-            },
-        ]
-    }
-
-    /// Sets the level of all later transactions of a session.
-    pub(super) fn isolation(self, level: Isolation) -> String {
-        let level = match level {
-            Isolation::ReadCommitted => "READ COMMITTED",
-            Isolation::RepeatableRead | Isolation::SnapshotIsolation => "REPEATABLE READ",
-            Isolation::Serializable | Isolation::StrictSerializable => "SERIALIZABLE",
-        };
+    /// Begins a transaction at this level.
+    ///
+    /// A level that is set once for a connection would not hold behind a pooler, which may lend another connection to the
+    /// server for each transaction.
+    pub(super) fn begin(self, level: Isolation) -> String {
+        let level = level_name(level);
         match self {
-            Dialect::Postgres => {
-                format!("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL {level}")
-            }
-            Dialect::MySql => format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}"),
+            Dialect::Postgres => format!("BEGIN ISOLATION LEVEL {level}"),
+            Dialect::MySql => format!("SET TRANSACTION ISOLATION LEVEL {level}; START TRANSACTION"),
         }
     }
 
-    pub(super) fn begin(self) -> &'static str {
+    /// A statement as a transaction of its own at this level, in one request.
+    pub(super) fn single(self, level: Isolation, sql: &str) -> String {
+        let level = level_name(level);
         match self {
-            Dialect::Postgres => "BEGIN",
-            Dialect::MySql => "START TRANSACTION",
+            Dialect::Postgres => format!("BEGIN ISOLATION LEVEL {level}; {sql}; COMMIT"),
+            Dialect::MySql => format!("SET TRANSACTION ISOLATION LEVEL {level}; {sql}"),
+        }
+    }
+
+    /// Restores the defaults of a new session that decide when a transaction ends. The server may have others.
+    pub(super) fn session_defaults(self) -> &'static [&'static str] {
+        match self {
+            Dialect::Postgres => &[],
+            Dialect::MySql => &["SET autocommit = 1", "SET completion_type = 'NO_CHAIN'"],
+        }
+    }
+
+    /// A statement that the server does not cancel as early as those of clients.
+    pub(super) fn with_long_timeout(self, sql: &str) -> String {
+        match self {
+            Dialect::Postgres => format!("SET LOCAL statement_timeout = '1min'; {sql}"),
+            Dialect::MySql => sql.to_owned(),
+        }
+    }
+
+    /// Asks for the folder with the files of the server.
+    pub(super) fn data_folder(self) -> &'static str {
+        match self {
+            Dialect::Postgres => "SHOW data_directory",
+            Dialect::MySql => "SELECT @@datadir",
+        }
+    }
+
+    /// The column of an id that the database chooses.
+    pub(super) fn generated_id(self) -> &'static str {
+        match self {
+            Dialect::Postgres => "id BIGSERIAL PRIMARY KEY",
+            Dialect::MySql => "id BIGINT AUTO_INCREMENT PRIMARY KEY",
         }
     }
 
@@ -84,11 +96,11 @@ impl Dialect {
         }
     }
 
-    /// Inserts a row whose id the database chooses, and then returns that id.
-    pub(super) fn new_id(self) -> &'static [&'static str] {
+    /// Inserts a row whose id the database chooses. The answer contains that id.
+    pub(super) fn new_id(self, table: &str) -> String {
         match self {
-            Dialect::Postgres => &["INSERT INTO ids DEFAULT VALUES RETURNING id"],
-            Dialect::MySql => &["INSERT INTO ids VALUES ()", "SELECT LAST_INSERT_ID()"],
+            Dialect::Postgres => format!("INSERT INTO {table} DEFAULT VALUES RETURNING id"),
+            Dialect::MySql => format!("INSERT INTO {table} VALUES ()"),
         }
     }
 
@@ -105,11 +117,13 @@ impl Dialect {
     pub(super) fn is_definite(self, code: &str) -> bool {
         let known: &[&str] = match self {
             Dialect::Postgres => &[
+                "0A000", // not supported, such as the level serializable at a replica
                 "23505", // another row has this key
                 "25006", // read-only: a replica
                 "25P02", // the transaction had failed before
                 "40001", // not serializable
                 "40P01", // deadlock
+                "42501", // the user lacks a privilege
                 "42P01", // no such table
                 "53200", // no memory for another lock
                 "53300", // too many connections
@@ -121,10 +135,12 @@ impl Dialect {
                 "1040", // too many connections
                 "1047", // not part of the cluster
                 "1062", // another row has this key
+                "1142", // the user lacks a privilege
                 "1146", // no such table
                 "1205", // a lock was not free in time
                 "1213", // deadlock, or another node was first
                 "1290", // read-only
+                "1792", // the transaction is read-only
                 "1836", // read-only
             ],
         };
@@ -134,9 +150,27 @@ impl Dialect {
     /// Whether this error only means that another transaction was in the way.
     pub(super) fn is_conflict(self, code: &str) -> bool {
         match self {
-            Dialect::Postgres => ["40001", "40P01", EXPECTED_OTHER].contains(&code),
+            Dialect::Postgres => ["40001", "40P01"].contains(&code),
             Dialect::MySql => ["1020", "1205", "1213"].contains(&code),
         }
+    }
+
+    /// Whether the server says that a table does not exist.
+    pub(super) fn is_missing_table(self, failure: &Failure) -> bool {
+        let known: &[&str] = match self {
+            Dialect::Postgres => &["42P01"],
+            // With the second code, only the definition of the table is left.
+            Dialect::MySql => &["1146", "1932"],
+        };
+        matches!(failure, Failure::Refused { code, .. } if known.contains(&code.as_str()))
+    }
+}
+
+fn level_name(level: Isolation) -> &'static str {
+    match level {
+        Isolation::ReadCommitted => "READ COMMITTED",
+        Isolation::RepeatableRead | Isolation::SnapshotIsolation => "REPEATABLE READ",
+        Isolation::Serializable | Isolation::StrictSerializable => "SERIALIZABLE",
     }
 }
 

@@ -45,7 +45,7 @@ impl Style {
             }
             _ => Reads::Plain,
         };
-        // A single step is sent without a transaction around it, so it is one statement.
+        // A single step is sent as one request, so it is one statement.
         Style { reads, updates: value % 4 == 2 && steps.len() > 1 }
     }
 }
@@ -73,39 +73,36 @@ impl Known {
 }
 
 /// Appends an element. Each statement is sent only if those before it have changed no row.
-pub(super) fn append(dialect: Dialect, style: Style, key: &str, element: &Value) -> Vec<String> {
+pub(super) fn append(dialect: Dialect, table: &str, style: Style, key: &str, element: &Value) -> Vec<String> {
+    let row = quoted(key);
     let update = style
         .updates
-        .then(|| format!("UPDATE lists SET value = CONCAT(value, ' {element}') WHERE id = {}", quoted(key)));
-    update.into_iter().chain([upsert(dialect, key, element)]).collect()
-}
-
-/// Appends an element to a list, new or not.
-fn upsert(dialect: Dialect, key: &str, element: &Value) -> String {
-    dialect.upsert(&Upsert {
-        table: "lists",
+        .then(|| format!("UPDATE {table} SET value = CONCAT(value, ' {element}') WHERE id = {row}"));
+    let upsert = dialect.upsert(&Upsert {
+        table,
         key: "id",
-        row: &quoted(key),
+        row: &row,
         new: &format!("' {element}'"),
-        changed: &format!("CONCAT(lists.value, ' {element}')"),
-    })
+        changed: &format!("CONCAT({table}.value, ' {element}')"),
+    });
+    update.into_iter().chain([upsert]).collect()
 }
 
 /// Reads a list.
-pub(super) fn read(key: &str, reads: Reads) -> String {
+pub(super) fn read(table: &str, key: &str, reads: Reads) -> String {
     match reads {
-        Reads::Scanning => format!("SELECT value FROM lists WHERE id LIKE {}", quoted(&format!("%{key}"))),
-        Reads::Locking => format!("SELECT value FROM lists WHERE id = {} FOR UPDATE", quoted(key)),
-        Reads::Plain | Reads::Comparing => format!("SELECT value FROM lists WHERE id = {}", quoted(key)),
+        Reads::Scanning => format!("SELECT value FROM {table} WHERE id LIKE {}", quoted(&format!("%{key}"))),
+        Reads::Locking => format!("SELECT value FROM {table} WHERE id = {} FOR UPDATE", quoted(key)),
+        Reads::Plain | Reads::Comparing => format!("SELECT value FROM {table} WHERE id = {}", quoted(key)),
     }
 }
 
 /// Changes no row if the list has these elements.
-pub(super) fn compare(key: &str, text: &str) -> String {
+pub(super) fn compare(table: &str, key: &str, text: &str) -> String {
     let (key, text) = (quoted(key), quoted(text));
     format!(
-        "INSERT INTO lists (id, value) VALUES ({key}, '') \
-         ON CONFLICT (id) DO UPDATE SET value = lists.value WHERE lists.value <> {text}"
+        "INSERT INTO {table} (id, value) VALUES ({key}, '') \
+         ON CONFLICT (id) DO UPDATE SET value = {table}.value WHERE {table}.value <> {text}"
     )
 }
 
@@ -114,36 +111,37 @@ pub(super) fn key_of(step: &Value) -> String {
     step[1].as_str().map_or_else(|| step[1].to_string(), str::to_owned)
 }
 
-/// The statements of a transaction that has committed, with its results, for people.
+/// The requests of a transaction that has committed, with its results, for people.
 pub(super) fn statements(
     dialect: Dialect,
+    table: &str,
     level: Isolation,
     steps: &[Value],
     stays_open: u32,
 ) -> Vec<String> {
     let style = Style::of(dialect, steps);
-    let mut all = vec![dialect.isolation(level)];
     let is_single = steps.len() == 1;
-    all.extend((!is_single).then(|| dialect.begin().to_owned()));
+    let request = |sql: String| if is_single { dialect.single(level, &sql) } else { sql };
+    let mut all = Vec::new();
+    all.extend((!is_single).then(|| dialect.begin(level)));
     let mut waits = !is_single && stays_open > 0;
     for step in steps {
         let key = key_of(step);
         if step[0] == "append" {
-            let ways = append(dialect, style, &key, &step[2]).into_iter().enumerate();
-            all.extend(
-                ways.map(|(way, sql)| if way == 0 { sql } else { format!("{sql} -- if there was no row") }),
-            );
+            let mut ways = append(dialect, table, style, &key, &step[2]).into_iter().map(request);
+            all.extend(ways.next());
+            all.extend(ways.map(|sql| format!("{sql} -- if there was no row")));
             continue;
         }
         let elements =
             step[2].as_array().map(|all| itertools::join(all, " ")).filter(|text| !text.is_empty());
-        all.push(match (&elements, style.reads) {
+        let (sql, result) = match (elements.as_deref(), style.reads) {
             (Some(elements), Reads::Comparing) => {
-                format!("{} -- changes nothing", compare(&key, &format!(" {elements}")))
+                (compare(table, &key, &format!(" {elements}")), "changes nothing")
             }
-            (Some(elements), reads) => format!("{} -- {elements}", read(&key, reads)),
-            (None, reads) => format!("{} -- no row", read(&key, reads)),
-        });
+            (elements, reads) => (read(table, &key, reads), elements.unwrap_or("no row")),
+        };
+        all.push(format!("{} -- {result}", request(sql)));
         if std::mem::take(&mut waits) {
             all.push(format!("-- stays open while others commit, {stays_open} at most"));
         }

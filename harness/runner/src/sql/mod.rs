@@ -1,6 +1,6 @@
 //! SQL databases: PostgreSQL, MySQL, and databases with the protocol of one of them.
 //!
-//! An op is one transaction, at the isolation level that the run asks for. Its statements are sent as text, one after the
+//! An op is one transaction, which names the isolation level that the run asks for. Its statements are sent as text, one after the
 //! other, and none is repeated. Until the client has sent `COMMIT`, a transaction has certainly changed nothing; after that,
 //! only a [closed list](dialect::Dialect::is_definite) of errors means that.
 //!
@@ -16,13 +16,16 @@ mod ops;
 mod postgres;
 mod probe;
 mod session;
+mod setup;
 mod shared;
 pub(crate) mod systems;
+mod tables;
 mod transaction;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use checker::{Standing, WitnessOp};
@@ -31,7 +34,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 use history::{Asked, Operation as _, Txn};
 use nemesis::NodeId;
 use serde_json::Value;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use workload::{Isolation, ListAppend, Name, PATIENCE, Workload as _};
 
 use self::dialect::Dialect;
@@ -39,6 +42,7 @@ use self::postgres::Connection;
 use self::probe::Probe;
 pub(crate) use self::session::Login;
 use self::session::{Failure, Session};
+use self::setup::{Server, within};
 use self::shared::Shared;
 use self::transaction::{Stop, Transaction};
 use crate::plan::{Plan, Reads};
@@ -60,18 +64,23 @@ const WORKLOADS: [Name; 8] = [
 /// How long a node may take to read all of its rows.
 const READ_ALL: Duration = Duration::from_secs(10);
 
-/// The protocol of a SQL database.
+/// The protocol of a SQL database, with the tables of one run.
 pub(crate) struct Sql {
     dialect: Dialect,
     login: Login,
     shared: Arc<Shared>,
+    server: Mutex<Option<Server>>,
 }
 
 impl Sql {
     /// The protocol of this name, with this login.
     pub(crate) fn named(name: &str, login: Login) -> Sql {
         let dialect = if name == "mysql" { Dialect::MySql } else { Dialect::Postgres };
-        Sql { dialect, login, shared: Arc::default() }
+        Sql { dialect, login, shared: Arc::default(), server: Mutex::default() }
+    }
+
+    fn probe_of(&self, node: NodeId, address: SocketAddr) -> Probe {
+        Probe { node, dialect: self.dialect, address, login: self.login.clone() }
     }
 }
 
@@ -120,7 +129,7 @@ impl Protocol for Sql {
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
-        Arc::new(Probe { node, dialect: self.dialect, address: endpoints.client, login: self.login.clone() })
+        Arc::new(self.probe_of(node, endpoints.client))
     }
 
     fn sent(&self, op: &WitnessOp, plan: &Plan) -> Vec<String> {
@@ -129,10 +138,26 @@ impl Protocol for Sql {
             (Ok(txn), Value::Array(steps)) if op.standing == Standing::Acknowledged => {
                 let stays_open =
                     ListAppend { stay_open: plan.stay_open, ..ListAppend::default() }.stays_open(&txn);
-                lists::statements(self.dialect, plan.isolation, steps, stays_open)
+                lists::statements(self.dialect, &self.shared.tables.lists, plan.isolation, steps, stays_open)
             }
             _ => Vec::new(),
         }
+    }
+
+    fn caveat(&self, plan: &Plan) -> Option<String> {
+        let is_snapshot = |level| matches!(level, Isolation::RepeatableRead | Isolation::SnapshotIsolation);
+        if self.dialect != Dialect::MySql || !is_snapshot(plan.isolation) || !is_snapshot(plan.expect?) {
+            return None;
+        }
+        let promise = match self.server()?.snapshot_isolation {
+            Some(true) => return None,
+            Some(false) => "which MariaDB promises only with innodb_snapshot_isolation=ON",
+            None => "which MySQL does not promise",
+        };
+        Some(format!(
+            "REPEATABLE READ was checked as snapshot isolation, {promise}: updates and locking reads see the newest \
+             committed rows, not the snapshot. `--expect read-committed` checks a weaker level"
+        ))
     }
 
     fn agreement<'a>(
@@ -140,9 +165,10 @@ impl Protocol for Sql {
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
         let all = nodes.iter().map(async |(node, address)| {
-            let rows = async { copies::rows(&mut *open(self.dialect, *address, &self.login).await?).await };
-            let rows =
-                timeout(READ_ALL, rows).await.unwrap_or_else(|late| Err(Failure::Lost(late.to_string())));
+            let rows = async {
+                copies::rows(&mut *self.open(*address).await?, self.dialect, &self.shared.tables).await
+            };
+            let rows = within(READ_ALL, rows).await;
             Ok((*node, rows.map_err(|failure| NoAgreement::Unreadable(*node, failure.why()))?))
         });
         try_join_all(all)
@@ -150,18 +176,28 @@ impl Protocol for Sql {
             .boxed()
     }
 
-    /// Creates the tables.
+    fn disagreement<'a>(&'a self, nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Option<String>> {
+        self.lost_table(nodes).boxed()
+    }
+
     fn prepare<'a>(&'a self, nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Result<(), String>> {
-        async {
-            let Some(address) = nodes.values().next() else { return Ok(()) };
-            let mut session = open(self.dialect, *address, &self.login).await?;
-            for table in self.dialect.tables() {
-                session.run(table).await?;
-            }
-            Ok(())
-        }
-        .map(|done: Result<(), Failure>| done.map_err(Failure::why))
-        .boxed()
+        self.create_tables(nodes).boxed()
+    }
+
+    fn obstacle<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        plan: &'a Plan,
+    ) -> BoxFuture<'a, Option<String>> {
+        self.find_obstacle(nodes, plan).boxed()
+    }
+
+    fn clean_up<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        run_folder: &'a Path,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        self.drop_tables(nodes, run_folder).boxed()
     }
 }
 
@@ -185,7 +221,7 @@ impl Client {
         let deadline = Instant::now() + PATIENCE;
         let mut session = match self.session.take() {
             Some(session) => session,
-            None => match timeout_at(deadline, self.connect(terms.isolation)).await {
+            None => match timeout_at(deadline, self.connect()).await {
                 Ok(Ok(session)) => session,
                 Ok(Err(failure)) => {
                     pending.failed(format!("not connected: {}", failure.why()));
@@ -199,7 +235,7 @@ impl Client {
         };
         let (key, asked) = pending.asked();
         let key = key.map(ToString::to_string).unwrap_or_default();
-        let mut transaction = Transaction::new(&mut *session, self.dialect, deadline);
+        let mut transaction = Transaction::new(&mut *session, self.dialect, terms.isolation, deadline);
         match ops::carry_out(&mut transaction, &terms, &key, &asked, &self.shared).await {
             Ok(answered) => {
                 self.shared.committed();
@@ -212,8 +248,11 @@ impl Client {
                 if transaction.clean_up(&failure).await {
                     self.session = Some(session);
                 }
-                let is_conflict =
-                    matches!(&failure, Failure::Refused { code, .. } if self.dialect.is_conflict(code));
+                let is_conflict = match &failure {
+                    Failure::Refused { code, .. } => self.dialect.is_conflict(code),
+                    Failure::RolledBack(_) => true,
+                    Failure::Lost(_) => false,
+                };
                 let why = failure.why();
                 if is_in_doubt {
                     pending.unknown(why);
@@ -227,9 +266,12 @@ impl Client {
         }
     }
 
-    async fn connect(&self, isolation: Isolation) -> Result<Box<dyn Session>, Failure> {
+    async fn connect(&self) -> Result<Box<dyn Session>, Failure> {
         let mut session = open(self.dialect, self.address, &self.login).await?;
-        session.run(&self.dialect.isolation(isolation)).await?;
+        for sql in self.dialect.session_defaults() {
+            // Other databases with the same protocol may not have the setting.
+            probe::value(&mut *session, sql).await?;
+        }
         Ok(session)
     }
 }

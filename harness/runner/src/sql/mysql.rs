@@ -12,9 +12,20 @@ use super::session::{Answer, Failure, Login, Session};
 impl Session for Conn {
     fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>> {
         async move {
-            let rows: Vec<Row> = self.query(sql).await?;
+            let mut results = self.query_iter(sql).await?;
+            let mut rows: Vec<Row> = Vec::new();
+            while !results.is_empty() {
+                rows = results.collect().await?;
+            }
+            // The error of a statement other than the first shows only here.
+            results.drop_result().await?;
             let rows = rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect();
-            Ok(Answer { rows, changed: self.affected_rows(), ..Answer::default() })
+            Ok(Answer {
+                rows,
+                changed: self.affected_rows(),
+                generated_id: self.last_insert_id(),
+                ..Answer::default()
+            })
         }
         .boxed()
     }

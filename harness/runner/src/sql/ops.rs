@@ -5,10 +5,11 @@ use serde_json::{Value, json};
 use workload::sql::{Table, Terms};
 use workload::store::InvalidResponse;
 
-use super::dialect::{EXPECTED_OTHER, Upsert, quoted};
+use super::dialect::{Upsert, quoted};
 use super::lists::{self, Reads, Style, key_of};
 use super::session::{Answer, Failure};
 use super::shared::Shared;
+use super::tables::Tables;
 use super::transaction::{Stop, Transaction};
 
 type Outcome = Result<Answered, Stop>;
@@ -21,37 +22,40 @@ pub(super) async fn carry_out(
     asked: &Asked,
     shared: &Shared,
 ) -> Outcome {
+    let tables = &shared.tables;
     match (terms.table, &*asked.f) {
-        (Table::Registers, _) => register(on, key, asked).await,
+        (Table::Registers, _) => register(on, &tables.registers, key, asked).await,
         (Table::Lists, _) => transaction(on, asked, shared, terms.stays_open).await,
         (Table::Counters, "read") => {
-            let value = one(&on.run(&select("counters", key)).await?)?;
+            let value = one(&on.run(&select(&tables.counters, key)).await?)?;
             read(value.unwrap_or(0).into())
         }
         (Table::Counters, _) => {
             let number = &asked.value;
-            let changed = format!("counters.value + {number}");
-            on.alone(&upsert(on, "counters", key, &number.to_string(), &changed)).await?;
+            let changed = format!("{}.value + {number}", tables.counters);
+            on.alone(&upsert(on, &tables.counters, key, &number.to_string(), &changed)).await?;
             done(asked, true)
         }
         (Table::Sets, "read") => {
-            let sql = format!("SELECT element FROM sets WHERE id = {} ORDER BY element", quoted(key));
+            let sql =
+                format!("SELECT element FROM {} WHERE id = {} ORDER BY element", tables.sets, quoted(key));
             read(numbers(&on.run(&sql).await?)?.into_iter().map(|row| row[0]).collect())
         }
         (Table::Sets, _) => {
-            on.alone(&format!("INSERT INTO sets VALUES ({}, {})", quoted(key), asked.value)).await?;
+            on.alone(&format!("INSERT INTO {} VALUES ({}, {})", tables.sets, quoted(key), asked.value))
+                .await?;
             done(asked, true)
         }
         (Table::Ids, _) => {
-            let mut answer = Answer::default();
-            for sql in on.dialect.new_id() {
-                answer = on.alone(sql).await?;
+            let answer = on.alone(&on.dialect.new_id(&tables.ids)).await?;
+            match answer.generated_id {
+                Some(id) => read(id.into()),
+                None => read(one(&answer)?.into()),
             }
-            read(one(&answer)?.into())
         }
         (Table::Accounts(bank), "read") => {
             let mut balances = vec![i64::from(bank.opening); bank.accounts.into()];
-            for (account, balance) in accounts(on, key).await? {
+            for (account, balance) in accounts(on, &tables.accounts, key).await? {
                 *usize::try_from(account)
                     .ok()
                     .and_then(|account| balances.get_mut(account))
@@ -63,7 +67,7 @@ pub(super) async fn carry_out(
             let [from, to, amount] =
                 ["from", "to", "amount"].map(|name| asked.value[name].as_i64().unwrap_or(0));
             on.begin().await?;
-            let known = accounts(on, key).await?;
+            let known = accounts(on, &tables.accounts, key).await?;
             let balance = |account| {
                 known.iter().find(|row| row.0 == account).map_or(i64::from(bank.opening), |row| row.1)
             };
@@ -72,7 +76,7 @@ pub(super) async fn carry_out(
                 for (account, balance) in [(from, balance(from) - amount), (to, balance(to) + amount)] {
                     let (row, balance) = (format!("{}, {account}", quoted(key)), balance.to_string());
                     let upsert = Upsert {
-                        table: "accounts",
+                        table: &tables.accounts,
                         key: "id, account",
                         row: &row,
                         new: &balance,
@@ -84,34 +88,35 @@ pub(super) async fn carry_out(
             on.commit().await?;
             done(asked, moves)
         }
-        (Table::Locks { expiry_ms, fencing }, _) => lock(on, key, asked, expiry_ms, fencing).await,
+        (Table::Locks { expiry_ms, fencing }, _) => lock(on, tables, key, asked, expiry_ms, fencing).await,
     }
 }
 
-async fn register(on: &mut Transaction<'_>, key: &str, asked: &Asked) -> Outcome {
+async fn register(on: &mut Transaction<'_>, table: &str, key: &str, asked: &Asked) -> Outcome {
     match &*asked.f {
-        "read" => read(one(&on.run(&select("registers", key)).await?)?.into()),
+        "read" => read(one(&on.run(&select(table, key)).await?)?.into()),
         "cas" => {
             let (from, to, key) = (&asked.value[0], &asked.value[1], quoted(key));
-            let sql = format!("UPDATE registers SET value = {to} WHERE id = {key} AND value = {from}");
+            let sql = format!("UPDATE {table} SET value = {to} WHERE id = {key} AND value = {from}");
             let changed = on.alone(&sql).await?.changed;
             done(asked, changed > 0)
         }
         _ => {
             let value = asked.value.to_string();
-            on.alone(&upsert(on, "registers", key, &value, &value)).await?;
+            on.alone(&upsert(on, table, key, &value, &value)).await?;
             done(asked, true)
         }
     }
 }
 
-/// Carries out the steps of a transaction in their order. A single step needs no `BEGIN`.
+/// Carries out the steps of a transaction in their order. A single step is one request.
 async fn transaction(on: &mut Transaction<'_>, asked: &Asked, shared: &Shared, stays_open: u32) -> Outcome {
     let mut steps = asked.value.as_array().cloned().unwrap_or_default();
     let style = Style::of(on.dialect, &steps);
+    let table = &shared.tables.lists;
     if let [only] = &mut steps[..] {
         if only[0] == "append" {
-            append(on, only, style, true).await?;
+            append(on, table, only, style, true).await?;
         } else {
             read_list(on, only, style.reads, shared).await?;
         }
@@ -121,7 +126,7 @@ async fn transaction(on: &mut Transaction<'_>, asked: &Asked, shared: &Shared, s
     let mut waits = stays_open > 0;
     for step in &mut steps {
         if step[0] == "append" {
-            append(on, step, style, false).await?;
+            append(on, table, step, style, false).await?;
         } else {
             read_list(on, step, style.reads, shared).await?;
             if std::mem::take(&mut waits) {
@@ -139,8 +144,14 @@ async fn transaction(on: &mut Transaction<'_>, asked: &Asked, shared: &Shared, s
     read(steps.into())
 }
 
-async fn append(on: &mut Transaction<'_>, step: &Value, style: Style, is_alone: bool) -> Result<(), Stop> {
-    for sql in lists::append(on.dialect, style, &key_of(step), &step[2]) {
+async fn append(
+    on: &mut Transaction<'_>,
+    table: &str,
+    step: &Value,
+    style: Style,
+    is_alone: bool,
+) -> Result<(), Stop> {
+    for sql in lists::append(on.dialect, table, style, &key_of(step), &step[2]) {
         let answer = if is_alone { on.alone(&sql).await? } else { on.run(&sql).await? };
         if answer.changed > 0 {
             break;
@@ -155,16 +166,16 @@ async fn read_list(
     reads: Reads,
     shared: &Shared,
 ) -> Result<(), Stop> {
-    let key = key_of(step);
+    let (table, key) = (&shared.tables.lists, key_of(step));
     let expected = shared.lists.get(&key).filter(|_| reads == Reads::Comparing);
     let is_expected = match &expected {
-        Some(text) => on.run(&lists::compare(&key, text)).await?.changed == 0,
+        Some(text) => on.run(&lists::compare(table, &key, text)).await?.changed == 0,
         None => false,
     };
     let found = if is_expected {
         expected.clone()
     } else {
-        text(&on.run(&lists::read(&key, reads)).await?).map(str::to_owned)
+        text(&on.run(&lists::read(table, &key, reads)).await?).map(str::to_owned)
     };
     if let Some(text) = found.filter(|text| !text.is_empty()) {
         let list: Result<Vec<i64>, _> = text.split_whitespace().map(str::parse).collect();
@@ -173,28 +184,35 @@ async fn read_list(
     }
     if reads == Reads::Comparing && !is_expected {
         // So that all that commit have read in the same way.
-        let message = "the list has changed since a client last read it".to_owned();
-        return Err(Failure::Refused { code: EXPECTED_OTHER.to_owned(), message }.into());
+        return Err(Failure::RolledBack("the list was not as the client expected").into());
     }
     Ok(())
 }
 
-async fn lock(on: &mut Transaction<'_>, key: &str, asked: &Asked, expiry_ms: u64, fencing: bool) -> Outcome {
+async fn lock(
+    on: &mut Transaction<'_>,
+    tables: &Tables,
+    key: &str,
+    asked: &Asked,
+    expiry_ms: u64,
+    fencing: bool,
+) -> Outcome {
+    let Tables { locks, registers, .. } = tables;
     let (id, number, now) = (quoted(key), &asked.value, on.dialect.now());
     match &*asked.f {
         "acquire" => {
             on.begin().await?;
             let expires = format!("{now} + {expiry_ms}");
             let taken = format!(
-                "UPDATE locks SET holder = {number}, expires = {expires}, token = token + 1 \
+                "UPDATE {locks} SET holder = {number}, expires = {expires}, token = token + 1 \
                  WHERE id = {id} AND expires <= {now}"
             );
             let mut changed = on.run(&taken).await?.changed;
             if changed == 0 {
-                let new = on.dialect.insert_new("locks", &format!("{id}, {number}, {expires}, 1"));
+                let new = on.dialect.insert_new(locks, &format!("{id}, {number}, {expires}, 1"));
                 changed = on.run(&new).await?.changed;
             }
-            let token = on.run(&format!("SELECT token FROM locks WHERE id = {id}")).await?;
+            let token = on.run(&format!("SELECT token FROM {locks} WHERE id = {id}")).await?;
             on.commit().await?;
             if changed == 0 || !fencing {
                 return done(asked, changed > 0);
@@ -202,18 +220,18 @@ async fn lock(on: &mut Transaction<'_>, key: &str, asked: &Asked, expiry_ms: u64
             Ok(Answered { value: asked.value.clone(), result: Some(one(&token)?.into()) })
         }
         "release" => {
-            let sql = format!("UPDATE locks SET expires = 0 WHERE id = {id} AND holder = {number}");
+            let sql = format!("UPDATE {locks} SET expires = 0 WHERE id = {id} AND holder = {number}");
             let changed = on.alone(&sql).await?.changed;
             done(asked, changed > 0)
         }
         _ => {
             let id = quoted(&format!("{key}-register"));
             // In this order, since a row is never deleted: so the second statement decides alone.
-            let new = on.dialect.insert_new("registers", &format!("{id}, {number}"));
+            let new = on.dialect.insert_new(registers, &format!("{id}, {number}"));
             let mut changed = on.alone(&new).await?.changed;
             if changed == 0 {
                 let write =
-                    format!("UPDATE registers SET value = {number} WHERE id = {id} AND value <= {number}");
+                    format!("UPDATE {registers} SET value = {number} WHERE id = {id} AND value <= {number}");
                 changed = on.alone(&write).await?.changed;
             }
             done(asked, changed > 0)
@@ -221,8 +239,8 @@ async fn lock(on: &mut Transaction<'_>, key: &str, asked: &Asked, expiry_ms: u64
     }
 }
 
-async fn accounts(on: &mut Transaction<'_>, key: &str) -> Result<Vec<(i64, i64)>, Stop> {
-    let sql = format!("SELECT account, value FROM accounts WHERE id = {}", quoted(key));
+async fn accounts(on: &mut Transaction<'_>, table: &str, key: &str) -> Result<Vec<(i64, i64)>, Stop> {
+    let sql = format!("SELECT account, value FROM {table} WHERE id = {}", quoted(key));
     let rows = numbers(&on.run(&sql).await?)?;
     Ok(rows.into_iter().filter_map(|row| Some((*row.first()?, *row.get(1)?))).collect())
 }

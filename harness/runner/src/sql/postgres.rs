@@ -1,6 +1,6 @@
 //! A connection to PostgreSQL, or to a database with the same protocol. The crate `postgres-protocol` knows its messages.
 //!
-//! Statements are sent as text, one at a time, without a preparation: so each is sent at most once, and what was not sent
+//! Requests are sent as text, one at a time, without a preparation: so each is sent at most once, and what was not sent
 //! certainly did not happen.
 
 use std::collections::BTreeMap;
@@ -92,17 +92,24 @@ impl Connection {
         }
     }
 
-    /// Sends one statement, and reads its whole answer.
+    /// Sends one request, and reads its whole answer.
     async fn query(&mut self, sql: &str) -> Result<Answer, Failure> {
         self.send(|out| frontend::query(sql, out)).await?;
         let mut answer = Answer::default();
         let mut refused = None;
         loop {
-            match self.receive().await? {
+            let message = match self.receive().await {
+                Ok(message) => message,
+                Err(error) => return Err(refused.map_or_else(|| error.into(), closed_after)),
+            };
+            match message {
                 Message::DataRow(row) => answer.rows.push(texts(&row)?),
                 Message::CommandComplete(body) => {
                     let tag = body.tag()?;
-                    answer.changed = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0);
+                    // `BEGIN` and `COMMIT` have no count.
+                    if let Some(count) = tag.rsplit(' ').next().and_then(|count| count.parse().ok()) {
+                        answer.changed = count;
+                    }
                     // The answer to a `COMMIT` of a transaction that had failed already.
                     answer.is_rollback = tag == "ROLLBACK";
                 }
@@ -138,6 +145,11 @@ impl Connection {
             }
         }
     }
+}
+
+/// A server that closes the connection may say why. That does not tell what became of the request.
+fn closed_after(refusal: Failure) -> Failure {
+    Failure::Lost(format!("the server closed the connection: {}", refusal.why()))
 }
 
 fn unexpected() -> Failure {

@@ -35,7 +35,7 @@ impl Probe {
     }
 
     /// A replica has no term.
-    async fn version_and_term(&self) -> Result<(String, Option<u64>), Failure> {
+    pub(super) async fn version_and_term(&self) -> Result<(String, Option<u64>), Failure> {
         if self.dialect == Dialect::Postgres {
             let mut connection = Connection::open(self.address, &self.login).await?;
             let timeline = value(&mut connection, TIMELINE).await?;
@@ -57,7 +57,7 @@ impl Probe {
 }
 
 /// The last value of the answer. Other databases with the same protocol may refuse the statement.
-async fn value(session: &mut dyn Session, sql: &str) -> Result<Option<String>, Failure> {
+pub(super) async fn value(session: &mut dyn Session, sql: &str) -> Result<Option<String>, Failure> {
     match session.run(sql).await {
         Err(Failure::Refused { .. }) => Ok(None),
         answer => Ok(answer?.rows.into_iter().flatten().flatten().next_back()),

@@ -6,6 +6,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::lists::Known;
+use super::tables::Tables;
 
 /// The longest time without a commit of others after which a transaction goes on.
 const QUIET: Duration = Duration::from_millis(100);
@@ -16,6 +17,7 @@ pub(super) struct Shared {
     /// How many transactions all of them have committed.
     commits: watch::Sender<u64>,
     pub(super) lists: Known,
+    pub(super) tables: Tables,
 }
 
 impl Shared {

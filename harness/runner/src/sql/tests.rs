@@ -52,6 +52,8 @@ async fn change_failed_only_if_the_server_says_so() {
     for (op, answer, expected, session_stays) in [
         (Op::Write(1), refused("40001"), "fail", true),
         (Op::Write(1), refused("57014"), "info", true), // cancelled: perhaps while it waited for a replica
+        (Op::Write(1), refused("0A000"), "fail", true), // a replica was asked for the level serializable
+        (Op::Write(1), refused("42501"), "fail", true),
         (Op::Write(1), lost(), "info", false),
         (
             Op::Write(1),
@@ -83,20 +85,17 @@ async fn value_that_no_client_wrote_is_a_violation() {
     assert!(matches!(ask().await, Err(ClientError::InvalidResponse(_))));
 }
 
-/// The outcome of a transaction with these answers: `Ok`, or whether it is in doubt.
-async fn transaction(answers: impl Into<Script>) -> (Result<Answered, bool>, Vec<String>) {
-    let (client, statements) = client(Dialect::Postgres, answers);
-    let mut session = client.session.unwrap();
-    let mut transaction = Transaction::new(&mut *session, Dialect::Postgres, Instant::now() + PATIENCE);
-    let terms = Terms { table: Table::Lists, isolation: Isolation::Serializable, stays_open: 0 };
-    let asked = Asked { f: "txn".to_owned(), value: json!([["r", "x", null], ["append", "y", 4]]) };
+/// Carries out a transaction with these steps. Returns its outcome: `Ok`, or the failure and whether it is in doubt.
+async fn transaction(client: &mut Client, steps: Value) -> Result<Answered, (Failure, bool)> {
+    let (session, level) = (client.session.as_deref_mut().unwrap(), Isolation::Serializable);
+    let mut transaction = Transaction::new(session, client.dialect, level, Instant::now() + PATIENCE);
+    let terms = Terms { table: Table::Lists, isolation: level, stays_open: 0 };
+    let asked = Asked { f: "txn".to_owned(), value: steps };
     let done = ops::carry_out(&mut transaction, &terms, "", &asked, &client.shared).await;
-    let done = done.map_err(|stop| match stop {
-        Stop::Failure(failure) => transaction.is_in_doubt(&failure),
+    done.map_err(|stop| match stop {
+        Stop::Failure(failure) => (failure.clone(), transaction.is_in_doubt(&failure)),
         Stop::Invalid(response) => panic!("{response:?}"),
-    });
-    let statements = statements.lock().unwrap().clone();
-    (done, statements)
+    })
 }
 
 #[tokio::test]
@@ -112,20 +111,82 @@ async fn transaction_is_in_doubt_only_from_its_commit_on() {
         (vec![fine(), fine(), fine(), refused("XX000")], true),
         (vec![fine(), fine(), fine(), rolled_back], false),
     ] {
-        assert_eq!(transaction(answers.clone()).await.0, Err(in_doubt), "{answers:?}");
+        let (mut client, _) = client(Dialect::Postgres, answers.clone());
+        let done = transaction(&mut client, json!([["r", "x", null], ["append", "y", 4]])).await;
+        assert_eq!(done.unwrap_err().1, in_doubt, "{answers:?}");
     }
 }
 
 #[tokio::test]
 async fn reports_show_the_statements_that_were_sent() {
-    let list = Answer { rows: vec![vec![Some(" 1 2".to_owned())]], ..Answer::default() };
-    let (done, sent) = transaction([Ok(Answer::default()), Ok(list)]).await;
-    let answered = done.unwrap().value;
-    assert_eq!(answered, json!([["r", "x", [1, 2]], ["append", "y", 4]]));
-    let shown =
-        lists::statements(Dialect::Postgres, Isolation::Serializable, answered.as_array().unwrap(), 0);
-    let without_comments: Vec<&str> =
-        shown.iter().skip(1).map(|line| line.split(" -- ").next().unwrap()).collect();
-    assert_eq!(without_comments, sent);
-    assert!(shown[2].ends_with("-- 1 2"), "{}", shown[2]);
+    let list = Ok(Answer { rows: vec![vec![Some(" 1 2".to_owned())]], ..Answer::default() });
+    for dialect in [Dialect::Postgres, Dialect::MySql] {
+        for steps in [
+            json!([["r", "x", null], ["append", "y", 4]]),
+            json!([["append", "y", 2], ["r", "x", null]]),
+            json!([["r", "x", null]]),
+            json!([["append", "y", 4]]),
+        ] {
+            let (mut client, sent) = client(dialect, vec![list.clone(); 5]);
+            let answered = transaction(&mut client, steps).await.unwrap().value;
+            let (table, steps) = (&client.shared.tables.lists, answered.as_array().unwrap());
+            let shown = lists::statements(dialect, table, Isolation::Serializable, steps, 0);
+            let without_comments: Vec<&str> =
+                shown.iter().map(|line| line.split(" -- ").next().unwrap()).collect();
+            assert_eq!(without_comments, *sent.lock().unwrap());
+            assert!(shown[0].contains("ISOLATION LEVEL SERIALIZABLE"), "{shown:?}");
+            let mut reads = shown.iter().filter(|line| line.contains("SELECT"));
+            assert!(reads.all(|line| line.ends_with("-- 1 2")), "{shown:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn single_statement_names_its_level_and_rolls_back() {
+    for dialect in [Dialect::Postgres, Dialect::MySql] {
+        for op in [Op::Read, Op::Write(1), Op::Cas { from: 1, to: 2 }] {
+            let (mut client, sent) = client(dialect, [refused("40001")]);
+            execution::ask(&mut client, &Registers::cas_register(), None, &op).await.unwrap();
+            let sent = sent.lock().unwrap();
+            assert!(sent[0].contains("ISOLATION LEVEL SERIALIZABLE; "), "{sent:?}");
+            assert_eq!(sent[1..], ["ROLLBACK"]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn rollback_by_the_client_has_no_error_code() {
+    // With this value, the read compares the list with what clients saw last, and none has seen it.
+    let (mut client, _) = client(Dialect::Postgres, []);
+    let done = transaction(&mut client, json!([["r", "x", null], ["append", "y", 3]])).await;
+    let (failure, is_in_doubt) = done.unwrap_err();
+    assert_eq!(failure.why(), "rolled back: the list was not as the client expected");
+    assert!(!is_in_doubt);
+}
+
+#[test]
+fn no_two_runs_share_a_table() {
+    let (one, other) = (tables::Tables::default(), tables::Tables::default());
+    assert_ne!(one.prefix, other.prefix);
+    assert!(one.definitions(Dialect::Postgres).iter().all(|table| table.name.starts_with(&one.prefix)));
+}
+
+#[test]
+fn caveat_says_what_the_server_promises() {
+    let caveat = |protocol, snapshot_isolation, isolation, expect| {
+        let sql = Sql::named(protocol, Login::usual(protocol).unwrap());
+        *sql.server.lock().unwrap() = Some(Server { data_folder: None, snapshot_isolation });
+        sql.caveat(&Plan { isolation, expect: Some(expect), ..Plan::default() })
+    };
+    let (repeatable, serializable) = (Isolation::RepeatableRead, Isolation::Serializable);
+    let of_mysql = caveat("mysql", None, repeatable, repeatable).unwrap();
+    assert!(of_mysql.contains("checked as snapshot isolation, which MySQL does not promise"), "{of_mysql}");
+    let of_mariadb = caveat("mysql", Some(false), repeatable, Isolation::SnapshotIsolation).unwrap();
+    assert!(of_mariadb.contains("only with innodb_snapshot_isolation=ON"), "{of_mariadb}");
+
+    // These servers promise what was checked, so nothing excuses an anomaly.
+    assert_eq!(caveat("mysql", Some(true), repeatable, repeatable), None);
+    assert_eq!(caveat("mysql", None, serializable, repeatable), None);
+    assert_eq!(caveat("mysql", None, repeatable, Isolation::ReadCommitted), None);
+    assert_eq!(caveat("postgres", None, repeatable, repeatable), None);
 }

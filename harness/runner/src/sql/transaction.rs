@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
-use workload::PATIENCE;
 use workload::store::InvalidResponse;
+use workload::{Isolation, PATIENCE};
 
 use super::dialect::Dialect;
 use super::session::{Answer, Failure, Session};
@@ -14,6 +14,7 @@ use super::session::{Answer, Failure, Session};
 pub(super) struct Transaction<'a> {
     session: &'a mut dyn Session,
     pub(super) dialect: Dialect,
+    level: Isolation,
     /// When the client gives up.
     deadline: Instant,
     /// Whether the server was asked to commit a change.
@@ -36,8 +37,13 @@ impl From<Failure> for Stop {
 }
 
 impl<'a> Transaction<'a> {
-    pub(super) fn new(session: &'a mut dyn Session, dialect: Dialect, deadline: Instant) -> Transaction<'a> {
-        Transaction { session, dialect, deadline, may_have_committed: false, is_open: false }
+    pub(super) fn new(
+        session: &'a mut dyn Session,
+        dialect: Dialect,
+        level: Isolation,
+        deadline: Instant,
+    ) -> Transaction<'a> {
+        Transaction { session, dialect, level, deadline, may_have_committed: false, is_open: false }
     }
 
     /// The client waits on purpose.
@@ -47,11 +53,22 @@ impl<'a> Transaction<'a> {
 
     pub(super) async fn begin(&mut self) -> Result<(), Failure> {
         self.is_open = true;
-        self.run(self.dialect.begin()).await.map(drop)
+        self.send(&self.dialect.begin(self.level)).await.map(drop)
     }
 
     /// Runs a statement. If it changes something, a transaction must be open.
     pub(super) async fn run(&mut self, sql: &str) -> Result<Answer, Failure> {
+        if self.is_open {
+            return self.send(sql).await;
+        }
+        // An error skips the rest of the request, which may leave its transaction open.
+        self.is_open = true;
+        let answer = self.send(&self.dialect.single(self.level, sql)).await?;
+        self.is_open = false;
+        Ok(answer)
+    }
+
+    async fn send(&mut self, sql: &str) -> Result<Answer, Failure> {
         let late = |_| Failure::Lost(format!("no answer within {PATIENCE:?}"));
         timeout_at(self.deadline, self.session.run(sql)).await.map_err(late)?
     }
@@ -72,8 +89,7 @@ impl<'a> Transaction<'a> {
         self.is_open = false;
         if answer.is_rollback {
             self.may_have_committed = false;
-            let message = "the transaction was rolled back".to_owned();
-            return Err(Failure::Refused { code: "ROLLBACK".to_owned(), message });
+            return Err(Failure::RolledBack("the transaction had failed before its commit"));
         }
         Ok(())
     }
@@ -86,6 +102,6 @@ impl<'a> Transaction<'a> {
 
     /// Ends what is open. Returns whether the session can be used again.
     pub(super) async fn clean_up(mut self, failure: &Failure) -> bool {
-        matches!(failure, Failure::Refused { .. }) && (!self.is_open || self.run("ROLLBACK").await.is_ok())
+        !matches!(failure, Failure::Lost(_)) && (!self.is_open || self.send("ROLLBACK").await.is_ok())
     }
 }

@@ -89,6 +89,12 @@ pub trait System: Send + Sync {
         false
     }
 
+    /// Whether a node that is killed leaves shared memory behind. Then it gets shared memory of its own, which ends with
+    /// it, if the machine allows user namespaces.
+    fn leaves_shared_memory(&self) -> bool {
+        false
+    }
+
     /// How long it takes to replace a member, if that is longer than other faults last.
     fn replacement(&self) -> Duration {
         Duration::ZERO

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever, ids};
-use nemesis_net::{Launch, LaunchError, Process, Supervisor};
+use nemesis_net::{Launch, LaunchError, Process, Supervisor, process};
 use private_net::{HELPER, Settings, address, on_host, variable_on_host};
 
 use super::Network;
@@ -42,7 +42,8 @@ impl Private {
         let mut hosts = BTreeMap::new();
         for node in nodes {
             let (at, folder) = (|port| SocketAddr::from((address(node), port)), folder.node(node)?);
-            let supervisor = network.within(node, || Supervisor::start_on(plan.cores)).map_err(failed)??;
+            let settings = process::Settings::on(plan.cores).deleting_sockets_in(folder.clone());
+            let supervisor = network.within(node, || Supervisor::start_with(settings)).map_err(failed)??;
             hosts.insert(node, (supervisor, folder.clone()));
             let peer = at(if system.one_port() { ports.client } else { ports.peer });
             map.nodes.insert(

@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, Sever, ids};
+use nemesis_net::process::Settings;
 use nemesis_net::{Launch, LaunchError, Port, Process, Supervisor};
 
 use super::Network;
@@ -63,7 +64,10 @@ impl Proxies {
             Some(url) if !plan.direct => Some(Toxiproxy::open(url, &map.token, &own, links).await?),
             _ => None,
         };
-        Ok(Proxies { supervisor: Supervisor::start_on(plan.cores)?, own, toxiproxy, _ports: ports })
+        let settings = Settings::on(plan.cores).deleting_sockets_in(folder.file("nodes"));
+        let settings =
+            if system.leaves_shared_memory() { settings.with_own_shared_memory() } else { settings };
+        Ok(Proxies { supervisor: Supervisor::start_with(settings)?, own, toxiproxy, _ports: ports })
     }
 }
 

@@ -14,7 +14,7 @@ use crate::system::addresses::ClusterMap;
 use crate::system::interface::{System, refuses_bugs_and_lossy_disks};
 use crate::system::programs::{find_program_of, found, is_installed, needs_program, refuses_missing_program};
 
-/// MariaDB 10 or later, or MySQL 8.
+/// MariaDB 10 or later, or MySQL 8 or later.
 pub(crate) struct MariaDb(Sql);
 
 impl Default for MariaDb {
@@ -41,7 +41,7 @@ if ! [ -e mysql ]; then
     fi
 fi
 printf '%s\\n' 'CREATE DATABASE IF NOT EXISTS test;' 'CREATE USER IF NOT EXISTS root;' 'GRANT ALL ON *.* TO root;' >../init.sql
-exec \"$0\" --no-defaults --datadir=. --init-file=\"$PWD/../init.sql\" --socket=socket --pid-file=pid \"$@\"";
+exec \"$0\" --no-defaults --datadir=\"$PWD\" --init-file=\"$PWD/../init.sql\" --socket= --pid-file=pid \"$@\"";
 
 impl System for MariaDb {
     fn name(&self) -> &'static str {
@@ -103,6 +103,9 @@ pub(super) fn launch(
     let own = [
         ("bind-address", endpoints.client.ip().to_string()),
         ("port", endpoints.client.port().to_string()),
+        // The X Plugin of MySQL ignores `bind-address`, and would offer root to the whole network. With `loose`, MariaDB
+        // accepts the flag, too.
+        ("loose-mysqlx", "OFF".to_owned()),
         ("max-connections", (2 * plan.concurrency() + 10).to_string()),
         ("innodb-buffer-pool-size", "64M".to_owned()),
         // As long as clients wait; less is not possible.
@@ -111,4 +114,20 @@ pub(super) fn launch(
     let own = own.iter().map(|(name, value)| (*name, value.as_str()));
     let settings = own.chain(more.iter().copied()).chain(plan.settings_of(node));
     by_script(script, program, settings.map(|(name, value)| format!("--{name}={value}")), endpoints)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::system::addresses::Endpoints;
+
+    /// Only MySQL has that plugin, and Debian has no package of it.
+    #[test]
+    fn x_plugin_is_switched_off() {
+        let nodes = [(NodeId(1), Endpoints::at(([127, 0, 0, 1], 3306).into()))].into();
+        let (token, dial, second_ports) = Default::default();
+        let map = ClusterMap { token, nodes, dial, second_ports };
+        let launch = MariaDb::default().launch(NodeId(1), &map, &Plan::default());
+        assert!(launch.arguments.contains(&"--loose-mysqlx=OFF".into()), "{launch:?}");
+    }
 }

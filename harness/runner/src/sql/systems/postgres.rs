@@ -71,6 +71,10 @@ impl System for Postgres {
         1
     }
 
+    fn leaves_shared_memory(&self) -> bool {
+        true
+    }
+
     fn check(&self, plan: &Plan) -> Result<(), Error> {
         if plan.nodes > 1 {
             return Err(Error::Plan("postgres runs as one node".to_owned()));
