@@ -10,6 +10,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::time::Duration;
 
+use history::printable;
 use nemesis::Kinds;
 use runner::{Keep, Plan, Report};
 use serde_json::Value;
@@ -28,15 +29,16 @@ pub(super) fn report(plan: &Plan, report: &Report) -> (String, Exit) {
         format!("{} of {}: started, and it serves\n", count(plan.nodes.into(), "node"), report.program);
     let ops = ops(&report.folder.join("history.jsonl"));
     for (f, nodes) in &ops {
-        let works = nodes.values().any(|attempts| attempts.works);
+        let works = nodes.values().any(Attempts::works);
         let _ = write!(out, "{f}: {}", if works { "works" } else { "does not work" });
         // A replica may refuse writes, so one node is enough.
-        for (node, Attempts { error, .. }) in nodes.iter().filter(|(_, attempts)| !attempts.works) {
-            let _ = write!(out, "; {node} answered: {}", error.as_deref().unwrap_or("nothing"));
+        for (node, attempts) in nodes.iter().filter(|(_, attempts)| !attempts.works()) {
+            let _ =
+                write!(out, "; {node} answered: {}", printable(attempts.usual_error().unwrap_or("nothing")));
         }
         out.push('\n');
     }
-    let works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(|attempts| attempts.works));
+    let works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
     let can = if works { "can" } else { "cannot" };
     let _ = writeln!(out, "{} {can} be tested with {}", plan.system, plan.workload);
     (out, if works { Exit::Valid } else { Exit::Wrong })
@@ -45,9 +47,38 @@ pub(super) fn report(plan: &Plan, report: &Report) -> (String, Exit) {
 /// The result of one kind of op at one node.
 #[derive(Default)]
 struct Attempts {
-    works: bool,
-    /// The first error.
-    error: Option<String>,
+    has_read: bool,
+    has_written: bool,
+    /// How often each error occurred.
+    errors: BTreeMap<String, u64>,
+}
+
+impl Attempts {
+    /// Counts a line of the history.
+    fn add(&mut self, line: &Value) {
+        if let Some(error) = line["error"].as_str() {
+            *self.errors.entry(error.to_owned()).or_default() += 1;
+        }
+        if line["type"] != "ok" {
+            return;
+        }
+        match line["value"].as_array().filter(|_| line["f"] == "txn") {
+            Some(steps) => {
+                self.has_read |= steps.iter().any(|step| step[0] == "r");
+                self.has_written |= steps.iter().any(|step| step[0] != "r");
+            }
+            None => (self.has_read, self.has_written) = (true, true),
+        }
+    }
+
+    /// Transactions work only if both reads and writes do. For other ops, one success is enough.
+    fn works(&self) -> bool {
+        self.has_read && self.has_written
+    }
+
+    fn usual_error(&self) -> Option<&str> {
+        self.errors.iter().max_by_key(|(_, count)| **count).map(|(error, _)| error.as_str())
+    }
 }
 
 /// The results by kind of op and node.
@@ -57,11 +88,29 @@ fn ops(history: &Path) -> BTreeMap<String, BTreeMap<String, Attempts>> {
     for line in BufReader::new(file).lines().map_while(Result::ok) {
         let Ok(line) = serde_json::from_str::<Value>(&line) else { continue };
         let (Some(f), Some(node)) = (line["f"].as_str(), line["node"].as_str()) else { continue };
-        let attempts = ops.entry(f.to_owned()).or_default().entry(node.to_owned()).or_default();
-        attempts.works |= line["type"] == "ok";
-        if let (None, Some(error)) = (&attempts.error, line["error"].as_str()) {
-            attempts.error = Some(error.to_owned());
-        }
+        ops.entry(f.to_owned()).or_default().entry(node.to_owned()).or_default().add(&line);
     }
     ops
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn transactions_work_only_if_they_read_and_write() {
+        let (read, append) = (json!(["r", "x", null]), json!(["append", "x", 1]));
+        let works = |outcomes: &[(&str, &Value)]| {
+            let mut attempts = Attempts::default();
+            for (outcome, step) in outcomes {
+                attempts.add(&json!({ "f": "txn", "type": outcome, "value": [step] }));
+            }
+            attempts.works()
+        };
+        assert!(works(&[("ok", &read), ("fail", &append), ("ok", &append)]));
+        assert!(!works(&[("ok", &read), ("fail", &append), ("info", &append)]));
+        assert!(!works(&[("fail", &read), ("ok", &append)]));
+    }
 }
