@@ -34,11 +34,11 @@ fn process_state(pid: u32) -> Option<(char, u32)> {
 }
 
 /// Whether a process runs. A zombie does not.
-fn runs(pid: u32) -> bool {
+pub(super) fn runs(pid: u32) -> bool {
     process_state(pid).is_some_and(|(state, _)| !matches!(state, 'Z' | 'X'))
 }
 
-fn children(parent: u32) -> Vec<u32> {
+pub(super) fn children(parent: u32) -> Vec<u32> {
     let names = fs::read_dir("/proc").unwrap().map(|entry| entry.unwrap().file_name());
     let pids = names.filter_map(|name| name.to_str()?.parse().ok());
     pids.filter(|pid| process_state(*pid).is_some_and(|(_, found)| found == parent)).collect()

@@ -18,6 +18,7 @@ mod cleanup;
 mod detections;
 mod disks;
 mod etcd;
+mod footprint;
 mod links;
 mod manual;
 mod other_systems;
@@ -25,6 +26,7 @@ mod private_network;
 mod raft_node;
 mod searches;
 mod sql;
+mod sql_deployments;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples");
 

@@ -143,6 +143,7 @@ fn mariadb_loses_updates_at_repeatable_read() {
     let Some(run) = finding("--system mariadb --isolation repeatable-read --fail-fast") else { return };
     let remarks = run.report["checks"][0]["remarks"].to_string();
     assert!(remarks.contains("snapshot") || remarks.contains("read-committed"), "{remarks}");
+    assert!(remarks.contains("REPEATABLE READ was checked as snapshot isolation"), "{remarks}");
 }
 
 /// Galera does not keep this level even without faults.

@@ -1,0 +1,194 @@
+//! What a run opens on its machine, and what it leaves there.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::RwLockReadGuard;
+
+use tempfile::TempDir;
+
+use super::cleanup::{becomes_true, children, runs};
+use super::{command, folder, has_namespaces, is_installed, run, share_machine};
+
+/// A run whose clients have begun. It is killed when it is dropped.
+struct LongRun {
+    harness: Child,
+    _machine: RwLockReadGuard<'static, ()>,
+}
+
+impl LongRun {
+    fn begin(folder: &TempDir, flags: &str) -> LongRun {
+        let machine = share_machine();
+        let mut command = command(folder.path(), &format!("{flags} --time-limit 600 --rate 50"));
+        let harness = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let run = LongRun { harness, _machine: machine };
+        let history = folder.path().join("latest/history.jsonl");
+        let has_begun = || fs::read_to_string(&history).is_ok_and(|history| history.contains("\"ok\""));
+        assert!(becomes_true(|| has_begun() || !runs(run.harness.id())) && has_begun(), "{flags}");
+        run
+    }
+
+    /// The harness and its descendants.
+    fn processes(&self) -> BTreeSet<u32> {
+        let (mut all, mut next) = (BTreeSet::new(), vec![self.harness.id()]);
+        while let Some(pid) = next.pop() {
+            all.insert(pid);
+            next.extend(children(pid));
+        }
+        all
+    }
+
+    /// The addresses of the machine at which they accept TCP or UDP.
+    fn listeners(&self) -> Vec<String> {
+        let owners: Vec<String> = self.processes().iter().map(|pid| format!("pid={pid},")).collect();
+        let mut ss = Command::new("ss");
+        ss.args(["--no-header", "--listening", "--numeric", "--processes", "--tcp", "--udp"]);
+        let table = String::from_utf8(ss.output().unwrap().stdout).unwrap();
+        let own = table.lines().filter(|line| owners.iter().any(|owner| line.contains(owner)));
+        own.map(|line| line.split_whitespace().nth(4).unwrap().to_owned()).collect()
+    }
+}
+
+impl Drop for LongRun {
+    fn drop(&mut self) {
+        let processes = self.processes();
+        let _ = self.harness.kill().and_then(|()| self.harness.wait());
+        becomes_true(|| !processes.iter().any(|pid| runs(*pid)));
+    }
+}
+
+/// Asserts that each of these runs listens on loopback, and nowhere else.
+fn assert_only_loopback(variants: &[&str]) {
+    if !is_installed("ss") {
+        return;
+    }
+    for flags in variants {
+        let folder = folder(&[]);
+        let listeners = LongRun::begin(&folder, flags).listeners();
+        let is_local = |address: &String| address.parse().is_ok_and(|at: SocketAddr| at.ip().is_loopback());
+        assert!(!listeners.is_empty() && listeners.iter().all(is_local), "{flags}: {listeners:?}");
+    }
+}
+
+#[test]
+fn bundled_systems_listen_only_on_loopback() {
+    assert_only_loopback(&["--system raft", "--system cache", "--system event-store"]);
+}
+
+#[test]
+fn etcd_listens_only_on_loopback() {
+    if is_installed("etcd") {
+        assert_only_loopback(&["--system etcd", "--system examples/own-system/etcd.toml"]);
+    }
+}
+
+#[test]
+fn redis_and_sentinel_listen_only_on_loopback() {
+    if is_installed("redis-server") {
+        assert_only_loopback(&["--system redis --nodes 3"]);
+    }
+}
+
+#[test]
+fn postgres_listens_only_on_loopback() {
+    if has_postgres() {
+        assert_only_loopback(&["--system postgres"]);
+    }
+}
+
+#[test]
+fn mariadb_listens_only_on_loopback() {
+    if is_installed("mariadbd") {
+        assert_only_loopback(&["--system mariadb", "--system examples/own-system/mariadb.toml"]);
+    }
+}
+
+#[test]
+fn example_server_listens_only_on_loopback() {
+    if is_installed("python3") {
+        assert_only_loopback(&["--system examples/own-system/replicated.toml"]);
+    }
+}
+
+/// The servers of this example listen on all interfaces of their hosts.
+#[test]
+fn private_network_opens_no_port_of_the_machine() {
+    if is_installed("ss") && is_installed("redis-server") && has_namespaces() {
+        let folder = folder(&[]);
+        let run = LongRun::begin(&folder, "--system examples/redis-sentinel/system.toml");
+        assert_eq!(run.listeners(), [""; 0]);
+    }
+}
+
+#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
+fn has_postgres() -> bool {
+    let has = Path::new("/usr/lib/postgresql").exists();
+    if !has {
+        println!("skipped: the test needs PostgreSQL from Debian");
+    }
+    has
+}
+
+#[test]
+fn killed_harness_leaves_no_shared_memory() {
+    if !has_postgres() || !has_namespaces() {
+        return;
+    }
+    let folder = folder(&[]);
+    let run = LongRun::begin(&folder, "--system postgres");
+    let lock_file = fs::read_to_string(folder.path().join("latest/nodes/n1/data/postmaster.pid")).unwrap();
+    let server = lock_file.lines().next().unwrap();
+    let maps = fs::read_to_string(format!("/proc/{server}/maps")).unwrap();
+    drop(run);
+
+    let files: Vec<&str> = maps.split_whitespace().filter(|word| word.starts_with("/dev/shm/")).collect();
+    assert!(!files.is_empty() && !files.iter().any(|file| Path::new(file).exists()), "{files:?}");
+    // The fifth column is the process that created a segment.
+    let segments = fs::read_to_string("/proc/sysvipc/shm").unwrap();
+    assert!(segments.lines().all(|line| line.split_whitespace().nth(4) != Some(server)), "{segments}");
+}
+
+/// A system that opens a socket in its data folder, and then runs this line of Python.
+fn system_with_socket(then: &str) -> TempDir {
+    let script = format!(
+        "import os, socket, sys\nos.chdir(sys.argv[1])\nsocket.socket(socket.AF_UNIX).bind('socket')\n{then}\n"
+    );
+    let system =
+        "protocol = \"redis\"\nnodes = 1\nstart = [\"python3\", \"node.py\", \"{data}\", \"{port}\"]";
+    folder(&[("node.py", &script), ("system.toml", system)])
+}
+
+fn has_socket(folder: &TempDir) -> bool {
+    let about = fs::symlink_metadata(folder.path().join("latest/nodes/n1/data/socket"));
+    about.is_ok_and(|about| about.file_type().is_socket())
+}
+
+#[test]
+fn run_that_fails_leaves_no_socket() {
+    if !is_installed("python3") {
+        return;
+    }
+    let folder = system_with_socket("sys.exit(3)");
+    let networks = if has_namespaces() { &["proxy", "private"][..] } else { &["proxy"] };
+    for network in networks {
+        let run = run(&folder, &format!("--system system.toml --network {network}"));
+        assert!(run.stderr.contains("n1 ended while it started (exit 3)"), "{run}");
+        assert!(!has_socket(&folder), "{network}");
+    }
+}
+
+#[test]
+fn killed_harness_leaves_no_socket() {
+    if !is_installed("python3") || !is_installed("redis-server") {
+        return;
+    }
+    let redis = "os.execvp('redis-server', ['redis-server', '--bind', '127.0.0.1', '--port', sys.argv[2]])";
+    let folder = system_with_socket(redis);
+    let run = LongRun::begin(&folder, "--system system.toml");
+    assert!(has_socket(&folder));
+    drop(run);
+    assert!(!has_socket(&folder));
+}
