@@ -4,6 +4,7 @@ use history::Process;
 
 use crate::graph::{Node, Why};
 use crate::isolation::Isolation;
+use crate::search::Argument;
 
 /// The kinds of anomalies, by the names of Adya and Elle.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -67,13 +68,15 @@ pub(crate) struct Anomaly {
 pub(crate) enum Evidence {
     /// Each comes before the next, and the last before the first.
     Cycle(Vec<Step>),
-    /// Both wrote this key, and each comes before the other.
-    Writers { key: u32, writers: [Node; 2], cycle: Vec<Step> },
+    /// Every possible order of some writes leads to a cycle. The first argument is the contradiction.
+    Cases(Vec<Argument>),
+    /// A list has this element without one before it that the same transaction appended earlier.
+    Partial { key: u32, element: i64, reader: Node, writer: Node },
     /// Reads of this key. The first is the one that must not be.
     Reads {
         key: u32,
         /// An element that the sentence names.
-        element: i64,
+        element: Option<i64>,
         transactions: Vec<Node>,
     },
 }
@@ -152,12 +155,19 @@ impl Kind {
             _ => Cycle::GNonadjacent,
         };
         let process = |place| process(step(place).transaction);
-        let mut in_time = places.filter(|place| step(*place).why == Why::Time).peekable();
+        let mut in_time =
+            places.filter(|place| matches!(step(*place).why, Why::Session | Why::Time)).peekable();
         if in_time.peek().is_some() {
             let is_process = in_time.all(|place| process(place) == process(place + 1));
             return if is_process { Kind::Process(kind) } else { Kind::RealTime(kind) };
         }
         kind.into()
+    }
+
+    /// What it has besides the order in time, if it is a cycle.
+    pub(crate) fn cycle(self) -> Option<Cycle> {
+        let all = [Cycle::G0, Cycle::G1c, Cycle::GSingle, Cycle::GNonadjacent, Cycle::G2Item];
+        all.into_iter().find(|cycle| Kind::from(*cycle) == self.without_time())
     }
 
     /// The same kind of cycle that needs no order in time.

@@ -25,10 +25,11 @@ struct Search {
 }
 
 /// The paths of which a cycle refutes an isolation level, the weakest first; and the searches for these cycles.
-const CLASSES: [(Paths, &[Search]); 4] = [
+const CLASSES: [(Paths, &[Search]); 5] = [
     (Paths::Upto(Why::Read), &[G0, G1C]),
-    (Paths::Apart, &[G_SINGLE, G_NONADJACENT]),
+    (Paths::Apart(Why::Replaced), &[G_SINGLE, G_NONADJACENT]),
     (Paths::Upto(Why::Replaced), &[G2_ITEM]),
+    (Paths::Upto(Why::Session), &[IN_SESSION]),
     (Paths::Upto(Why::Time), &[IN_TIME]),
 ];
 
@@ -52,32 +53,29 @@ const G2_ITEM: Search = Search {
         if layer == 0 { (why == Why::Replaced).then_some(1) } else { upto(Why::Replaced, why).map(|_| 1) }
     },
 };
-/// Any kind that needs the order in time. All of them refute the same level.
+/// Any kind that needs the order within a process, and any that needs the order in real time.
+const IN_SESSION: Search =
+    Search { first: Why::Session, layers: [0; 2], step: |_, why| upto(Why::Session, why) };
 const IN_TIME: Search = Search { first: Why::Time, layers: [0; 2], step: |_, why| upto(Why::Time, why) };
 
 fn upto(last: Why, why: Why) -> Option<u8> {
     (why <= last).then_some(0)
 }
 
-/// A short cycle of each kind; and an order of the transactions that fits all edges, if possible also those of time.
-pub(crate) fn find(graph: &Graph, transactions: &[Transaction]) -> (Vec<Anomaly>, Option<Vec<Node>>) {
-    let in_order =
-        |order: Vec<State>| order.into_iter().rev().filter(|node| *node < graph.transactions).collect();
+/// A short cycle of each kind.
+pub(crate) fn find(graph: &Graph, transactions: &[&Transaction]) -> Vec<Anomaly> {
     let everywhere = vec![true; graph.nodes() as usize];
-    let (all, order) = graph.components(Paths::Upto(Why::Time), &everywhere);
+    let (all, _) = graph.components(Paths::Upto(Why::Time), &everywhere);
     if all.is_empty() {
-        return (Vec::new(), Some(in_order(order)));
+        return Vec::new();
     }
     // All other cycles are in these components, too.
     let mut within = vec![false; everywhere.len()];
     all.into_iter().flatten().for_each(|node| within[node as usize] = true);
-    let (mut found, mut without_time) = (Vec::<Anomaly>::new(), None);
+    let mut found: Vec<Anomaly> = Vec::new();
     for (paths, searches) in CLASSES {
         let (components, _) = graph.components(paths, &within);
         if components.is_empty() {
-            if paths == Paths::Upto(Why::Replaced) {
-                without_time = Some(in_order(graph.components(paths, &everywhere).1));
-            }
             continue;
         }
         let mut cycles: Vec<Vec<Step>> =
@@ -90,12 +88,21 @@ pub(crate) fn find(graph: &Graph, transactions: &[Transaction]) -> (Vec<Anomaly>
             let kind = Kind::of(&cycle, |node| transactions[node as usize].process);
             let like = kind.without_time();
             // The order in time adds nothing if there is a cycle as bad without it.
-            if like == kind || found.iter().all(|known| like < known.kind) {
+            if like == kind || found.iter().all(|known| like < known.kind.without_time()) {
                 found.push(Anomaly { kind, evidence: Evidence::Cycle(cycle) });
             }
         }
     }
-    (found, without_time)
+    found
+}
+
+/// A cycle among these paths. There must be one.
+pub(crate) fn among(paths: Paths, graph: &Graph, transactions: &[&Transaction]) -> Anomaly {
+    let (components, _) = graph.components(paths, &vec![true; graph.nodes() as usize]);
+    let smallest = components.iter().min_by_key(|component| component.len()).expect("there is a cycle");
+    let cycle = any(graph, smallest, paths);
+    let kind = Kind::of(&cycle, |node| transactions[node as usize].process);
+    Anomaly { kind, evidence: Evidence::Cycle(cycle) }
 }
 
 impl Search {

@@ -40,7 +40,8 @@ pub fn lost_commit(history: &History<Txn, TxnRead>, from: u64) -> Option<Witness
         })
     });
     let (both, key, element) = lost.next()?;
-    Some(explain::lost_commit(both, key, element, 1 + lost.count(), &history.attempts))
+    let transactions: Vec<_> = history.attempts.iter().collect();
+    Some(explain::lost_commit(both, key, element, 1 + lost.count(), &transactions))
 }
 
 #[cfg(test)]

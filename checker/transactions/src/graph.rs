@@ -14,6 +14,8 @@ pub(crate) enum Why {
     Read,
     /// The first read a version that the second replaced (`rw`).
     Replaced,
+    /// The same process ran the first before the second.
+    Session,
     /// The first ended before the second began.
     Time,
     /// Behind an auxiliary node: the same as in front of it.
@@ -135,11 +137,13 @@ impl BeforeEach {
 pub(crate) enum Paths {
     /// Only edges up to this one, in the order of [`Why`].
     Upto(Why),
-    /// Of two neighbouring edges, at most one is [`Why::Replaced`]: what snapshot isolation forbids to be a cycle.
-    Apart,
+    /// The same, and of two neighbouring edges at most one is [`Why::Replaced`]: what snapshot isolation forbids to be a
+    /// cycle.
+    Apart(Why),
 }
 
-/// A node, and whether the path has reached it by [`Why::Replaced`], as far as that counts.
+/// A node, and whether the path has reached it by [`Why::Replaced`], as far as that counts. The two states of a transaction
+/// can be read as its start and its commit: a read precedes only the commit of the write that replaces its version.
 pub(crate) type State = u32;
 
 impl Graph {
@@ -155,23 +159,26 @@ impl Graph {
         self.first[node as usize] as usize..self.first[node as usize + 1] as usize
     }
 
-    fn states(&self, paths: Paths) -> u32 {
-        if paths == Paths::Apart { 2 * self.nodes() } else { self.nodes() }
+    pub(crate) fn edge_count(&self) -> usize {
+        self.edges.len()
+    }
+
+    pub(crate) fn states(&self, paths: Paths) -> u32 {
+        if let Paths::Apart(_) = paths { 2 * self.nodes() } else { self.nodes() }
     }
 
     pub(crate) fn node_of(state: State, paths: Paths) -> Node {
-        if paths == Paths::Apart { state / 2 } else { state }
+        if let Paths::Apart(_) = paths { state / 2 } else { state }
     }
 
     /// The state behind an edge, if the path may use it.
     pub(crate) fn follow(state: State, edge: &Edge, paths: Paths) -> Option<State> {
         match paths {
             Paths::Upto(last) => (edge.why <= last || edge.why == Why::Same).then_some(edge.to),
-            Paths::Apart => match edge.why {
-                Why::Write | Why::Read => Some(2 * edge.to),
+            Paths::Apart(last) => match edge.why {
                 Why::Replaced => state.is_multiple_of(2).then_some(2 * edge.to + 1),
                 Why::Same => Some(2 * edge.to + state % 2),
-                Why::Time => None,
+                why => (why <= last).then_some(2 * edge.to),
             },
         }
     }

@@ -1,43 +1,120 @@
-//! What reads and writes say about the order of transactions.
+//! What reads and writes say about the order of transactions, without any search.
 
 use history::{Key, MicroOp, Seen};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::Transaction;
 use crate::anomaly::{Anomaly, Evidence, Kind};
 use crate::graph::{Edges, Node};
+use crate::{Transaction, lists, registers, time};
 
 /// What follows from the ops of a history.
 pub(crate) struct Inferred<'a> {
+    /// The names of the keys, by their numbers.
     pub(crate) keys: Vec<&'a Key>,
     pub(crate) edges: Edges,
     pub(crate) anomalies: Vec<Anomaly>,
-    /// Which transactions took effect, as far as that is known.
-    pub(crate) committed: Vec<bool>,
-    /// For each key, the transactions whose writes no read shows, if there are several.
-    pub(crate) unseen: Vec<(u32, Vec<Node>)>,
-    /// The keys and values that were written more than once. What depends on them is not checked.
+    /// The keys and values of which a read does not show the writer, since there are several.
     pub(crate) ambiguous: FxHashSet<(u32, i64)>,
+    pub(crate) accesses: Accesses<'a>,
+}
+
+/// What the [search](crate::search) needs beside the edges.
+#[derive(Default)]
+pub(crate) struct Accesses<'a> {
+    /// Which transactions certainly committed.
+    pub(crate) committed: Vec<bool>,
+    /// The reads that not every order which fits the edges explains.
+    pub(crate) reads: Vec<Read>,
+    /// What each transaction that did not fail leaves in each key that it writes.
+    pub(crate) writes: Vec<Write>,
+    /// The longest read of each list whose reads the search has to explain, without the initial ones.
+    pub(crate) lists: FxHashMap<u32, &'a [i64]>,
+    /// The value of every register before the first write.
+    pub(crate) initial: Option<i64>,
+}
+
+/// A transaction needs a key to have a certain version.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Read {
+    pub(crate) by: Node,
+    pub(crate) key: u32,
+    pub(crate) version: Version,
+    /// Whether the transaction appends to this version. Then it must be the latest one at every level.
+    pub(crate) extends: bool,
+    /// Where the version comes from, if only one source is possible.
+    pub(crate) source: Option<Source>,
+}
+
+/// A version of a key.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Version {
+    /// A register with this value, or with none.
+    Value(Option<i64>),
+    /// A list with so many elements of its longest read.
+    Prefix(usize),
+}
+
+/// Where a version comes from.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) enum Source {
+    /// The key had it before the first write.
+    Initial,
+    /// This transaction wrote it.
+    Writer(Node),
+}
+
+/// All writes of a transaction to a key.
+pub(crate) struct Write {
+    pub(crate) by: Node,
+    pub(crate) key: u32,
+    pub(crate) written: Written,
+}
+
+/// What a transaction leaves in a key.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Written {
+    Value(i64),
+    /// Elements of a list whose reads the search has to explain.
+    Elements(Box<[i64]>),
+    /// Elements of another list. The edges explain all reads of it.
+    Ordered,
 }
 
 impl<'a> Inferred<'a> {
-    pub(crate) fn new(keys: Vec<&'a Key>, transactions: &[Transaction]) -> Inferred<'a> {
-        Inferred {
-            keys,
+    /// What follows if every key begins with `initial`. The keys that are not among the `registers` are lists.
+    pub(crate) fn of(
+        transactions: &[&'a Transaction],
+        registers: &FxHashSet<&Key>,
+        initial: &Seen,
+    ) -> Inferred<'a> {
+        let accesses = Accesses {
+            committed: transactions.iter().map(|transaction| transaction.ret().is_some()).collect(),
+            initial: value(initial),
+            ..Accesses::default()
+        };
+        let mut inferred = Inferred {
+            keys: Vec::new(),
             edges: Edges::new(number(transactions.len())),
             anomalies: Vec::new(),
-            committed: transactions.iter().map(|attempt| attempt.ret().is_some()).collect(),
-            unseen: Vec::new(),
             ambiguous: FxHashSet::default(),
-        }
+            accesses,
+        };
+        // A read of either kind can show that a transaction committed, and the edges of both kinds depend on that.
+        let lists = lists::read(&mut inferred, transactions, registers, elements(initial));
+        let registers = registers::read(&mut inferred, transactions, registers);
+        lists.order(&mut inferred, transactions);
+        registers.order(&mut inferred);
+        time::add(&mut inferred.edges, transactions);
+        inferred.accesses.reads.sort_by_key(|read| read.by);
+        inferred.accesses.writes.sort_by_key(|write| write.by);
+        inferred
     }
 
     /// Keeps the first example of each kind.
-    pub(crate) fn found(&mut self, kind: Kind, key: u32, element: i64, transactions: Vec<Node>) {
-        if self.anomalies.iter().any(|known| known.kind == kind) {
-            return;
+    pub(crate) fn found(&mut self, kind: Kind, key: u32, element: Option<i64>, transactions: Vec<Node>) {
+        if self.anomalies.iter().all(|known| known.kind != kind) {
+            self.anomalies.push(Anomaly { kind, evidence: Evidence::Reads { key, element, transactions } });
         }
-        self.anomalies.push(Anomaly { kind, evidence: Evidence::Reads { key, element, transactions } });
     }
 }
 
@@ -54,6 +131,11 @@ pub(crate) fn key_of(op: &MicroOp) -> &Key {
 /// The elements of a list.
 pub(crate) fn elements(seen: &Seen) -> &[i64] {
     if let Seen::List(elements) = seen { elements } else { &[] }
+}
+
+/// The value of a register.
+pub(crate) fn value(seen: &Seen) -> Option<i64> {
+    if let Seen::Value(value) = seen { Some(*value) } else { None }
 }
 
 /// The steps of a transaction, and what its reads saw if that is known.

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::level::{Level, canonical};
+
 /// What a database promises about transactions that run at the same time. Each level also keeps the promises of those before
 /// it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -68,7 +70,7 @@ impl FromStr for Isolation {
 
     /// Also accepts names as SQL writes them: `READ COMMITTED`.
     fn from_str(text: &str) -> Result<Isolation, UnknownIsolation> {
-        let name = text.trim().to_ascii_lowercase().replace([' ', '_'], "-");
+        let name = canonical(text);
         let known = Isolation::ALL.into_iter().find(|level| level.name() == name);
         known.ok_or_else(|| UnknownIsolation(text.to_owned()))
     }
@@ -77,7 +79,10 @@ impl FromStr for Isolation {
 impl fmt::Display for UnknownIsolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names = Isolation::ALL.map(Isolation::name).join(", ");
-        write!(f, "{:?} is no isolation level; there are {names}", self.0)
+        if self.0.parse::<Level>().is_ok() {
+            return write!(f, "{} can only be checked in a recorded history; choose from {names}", self.0);
+        }
+        write!(f, "{:?} is not an isolation level; choose from {names}", self.0)
     }
 }
 

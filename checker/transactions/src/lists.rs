@@ -1,276 +1,305 @@
 //! Which transaction wrote each element of each list, and in which order.
 //!
-//! A read of a list shows all appends to it so far. So the longest read of a list has the order of its versions, and every other
-//! read must be a beginning of it. An element that no read shows was appended after all others.
+//! A read of a list shows all appends to it so far. So the longest read of a list has the order of its versions, and every
+//! other read must be a prefix of it. An element that no read shows was appended after all others.
+//!
+//! If an element was appended more than once, a read does not show by which transaction. The edges around that element are
+//! left out, and the [search](crate::search) decides them.
+
+use std::ops::Range;
 
 use history::{Key, MicroOp};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Transaction;
-use crate::anomaly::Kind;
+use crate::anomaly::{Anomaly, Evidence, Kind};
 use crate::graph::{BeforeEach, Node, Why};
-use crate::inferred::{Inferred, answered, elements, key_of, number};
+use crate::inferred::{self, Inferred, Source, Version, Written, answered, elements, key_of, number};
 
-const NONE: Node = Node::MAX;
-
-/// A list.
+/// A list. Its initial elements are left out everywhere.
+#[derive(Default)]
 struct List<'a> {
     /// The longest read of it, and the transaction that has it.
     order: &'a [i64],
     longest: Node,
-    /// Where each element was appended. `by` is `NONE` if that is unknown or has failed.
-    writers: Vec<Append>,
-    /// Whether an element was appended more than once. Then reads do not show what a transaction saw.
+    /// The append of each of these elements, if exactly one is possible.
+    writers: Vec<Option<Append>>,
+    /// Whether several are possible for some element.
     is_ambiguous: bool,
-    /// Where its appends begin in the list of all.
-    appends: usize,
+    /// Where its appends are in the list of all.
+    appends: Range<usize>,
 }
 
 /// An append of an element.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 struct Append {
     key: u32,
     by: Node,
     element: i64,
     /// The step of the transaction.
     step: u32,
+    /// How many elements the transaction has appended to this key before.
+    rank: u32,
     /// Whether it is the last one of the transaction to this key.
     is_last: bool,
 }
 
 /// How a transaction has used a list so far.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Use {
-    appended: usize,
+    appended: Vec<i64>,
     /// How many elements of other transactions it has seen.
     seen: Option<usize>,
 }
 
-/// A transaction that has read a list, and appends to it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Update {
-    key: u32,
-    seen: usize,
-    by: Node,
-}
-
 /// A read of a list: how many elements of other transactions it shows.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Read {
     key: u32,
     seen: usize,
     by: Node,
+    /// Whether the transaction has appended to these elements.
+    extends: bool,
 }
 
-/// What follows from all keys that are not among the registers.
-pub(crate) fn infer<'a>(transactions: &'a [Transaction], registers: &FxHashSet<&Key>) -> Inferred<'a> {
-    let mut numbers: FxHashMap<&Key, u32> = FxHashMap::default();
-    let (mut keys, mut lists, mut appends) = (Vec::new(), Vec::<List<'_>>::new(), Vec::<Append>::new());
-    // The last append of a transaction to each key.
+/// All appends to lists and all reads of them.
+#[derive(Default)]
+pub(crate) struct Lists<'a> {
+    numbers: FxHashMap<&'a Key, u32>,
+    /// By the numbers of their keys, which come before those of registers.
+    all: Vec<List<'a>>,
+    /// Sorted by key and element.
+    appends: Vec<Append>,
+    reads: Vec<Read>,
+}
+
+/// Finds the writer of each element that was read, and compares the reads with each other.
+pub(crate) fn read<'a>(
+    inferred: &mut Inferred<'a>,
+    transactions: &[&'a Transaction],
+    registers: &FxHashSet<&Key>,
+    initial: &[i64],
+) -> Lists<'a> {
+    let mut lists = Lists::default();
+    // The last append of the current transaction to each key.
     let mut last: FxHashMap<u32, usize> = FxHashMap::default();
-    for (by, attempt) in (0..).zip(transactions) {
+    for (by, transaction) in (0..).zip(transactions) {
         last.clear();
-        for (step, (op, seen)) in (0..).zip(answered(attempt)) {
-            let name = key_of(op);
-            if registers.contains(name) {
+        for (step, (op, seen)) in (0..).zip(answered(transaction)) {
+            if registers.contains(key_of(op)) {
                 continue;
             }
-            let key = *numbers.entry(name).or_insert_with(|| {
-                keys.push(name);
-                lists.push(List {
-                    order: &[],
-                    longest: NONE,
-                    writers: Vec::new(),
-                    is_ambiguous: false,
-                    appends: 0,
-                });
-                number(keys.len() - 1)
+            let key = *lists.numbers.entry(key_of(op)).or_insert_with(|| {
+                inferred.keys.push(key_of(op));
+                lists.all.push(List::default());
+                number(lists.all.len() - 1)
             });
-            match op {
-                MicroOp::Append(_, element) => {
-                    if let Some(before) = last.insert(key, appends.len()) {
-                        appends[before].is_last = false;
-                    }
-                    appends.push(Append { key, by, element: *element, step, is_last: true });
+            if let MicroOp::Append(_, element) = *op {
+                let mut rank = 0;
+                if let Some(before) = last.insert(key, lists.appends.len()) {
+                    lists.appends[before].is_last = false;
+                    rank = lists.appends[before].rank + 1;
                 }
-                MicroOp::Read(_) => {
-                    let list = &mut lists[key as usize];
-                    if let Some(elements) = seen.map(elements)
-                        && (elements.len() > list.order.len() || list.longest == NONE)
-                    {
-                        (list.order, list.longest) = (elements, by);
-                    }
-                }
-                MicroOp::Write(..) => {}
+                lists.appends.push(Append { key, by, element, step, rank, is_last: true });
+            }
+            let list = &mut lists.all[key as usize];
+            if let Some(elements) = seen.and_then(|seen| elements(seen).strip_prefix(initial))
+                && elements.len() > list.order.len()
+            {
+                list.order = elements;
+                list.longest = by;
             }
         }
     }
-    appends.sort_unstable_by_key(|append| (append.key, append.element, append.by));
-    let mut inferred = Inferred::new(keys, transactions);
-    for (key, list) in (0..).zip(&mut lists) {
-        list.appends = appends.partition_point(|append| append.key < key);
-        inferred.find_writers(key, list, &appends[list.appends..], transactions);
+    lists.appends.sort_unstable_by_key(|append| (append.key, append.element, append.by, append.step));
+    for (key, list) in (0..).zip(&mut lists.all) {
+        let from = lists.appends.partition_point(|append| append.key < key);
+        list.appends = from..lists.appends.partition_point(|append| append.key <= key);
+        list.find_writers(inferred, key, &lists.appends[list.appends.clone()], transactions);
     }
-    let reads = inferred.check_reads(&numbers, &lists, transactions);
-    inferred.order_lists(&lists, &appends, &reads);
-    inferred
+    lists.check_reads(inferred, transactions, initial);
+    lists
 }
 
-impl<'a> Inferred<'a> {
-    /// Finds the transaction behind each element. `appends` begin with those to this key.
+impl<'a> List<'a> {
+    /// Finds the append behind each element, among those to this key.
     fn find_writers(
         &mut self,
+        inferred: &mut Inferred<'a>,
         key: u32,
-        list: &mut List<'a>,
         appends: &[Append],
-        transactions: &[Transaction],
+        transactions: &[&Transaction],
     ) {
-        let appends = &appends[..appends.partition_point(|append| append.key == key)];
-        for element in list.order {
-            let from = appends.partition_point(|append| append.element < *element);
-            let all = appends[from..].iter().take_while(|append| append.element == *element);
-            let mut possible = all.clone().filter(|append| !transactions[append.by as usize].failed());
-            let writer = match (possible.next(), possible.next()) {
-                (Some(only), None) => {
-                    self.committed[only.by as usize] = true;
-                    *only
-                }
-                (Some(_), Some(_)) => {
-                    self.ambiguous.insert((key, *element));
-                    list.is_ambiguous = true;
-                    Append { by: NONE, ..appends[from] }
-                }
-                (None, _) => {
-                    let (kind, by) = match all.clone().next() {
-                        Some(failed) => (Kind::AbortedRead, Some(failed.by)),
-                        None => (Kind::Unwritten, None),
-                    };
-                    self.found(kind, key, *element, [list.longest].into_iter().chain(by).collect());
-                    Append { key, by: NONE, element: *element, step: 0, is_last: true }
-                }
-            };
-            list.writers.push(writer);
+        // For each element: how often it was read so far, and its appends that did not fail.
+        let mut known: FxHashMap<i64, (usize, Vec<Append>)> = FxHashMap::default();
+        for element in self.order.iter().copied() {
+            let from = appends.partition_point(|append| append.element < element);
+            let all = &appends[from..appends.partition_point(|append| append.element <= element)];
+            let is_possible = |append: &Append| !transactions[append.by as usize].failed();
+            let (times, possible) = known
+                .entry(element)
+                .or_insert_with(|| (0, all.iter().copied().filter(is_possible).collect()));
+            *times += 1;
+            let count = possible.len();
+            if count == 0 {
+                let failed = all.first().map(|append| append.by);
+                let kind = if failed.is_some() { Kind::AbortedRead } else { Kind::Unwritten };
+                inferred.found(kind, key, Some(element), [self.longest].into_iter().chain(failed).collect());
+            } else if *times > count {
+                inferred.found(Kind::Duplicate, key, Some(element), vec![self.longest]);
+            }
+            if count > 1 {
+                inferred.ambiguous.insert((key, element));
+                self.is_ambiguous = true;
+            }
+            let writer = possible.first().filter(|_| count == 1);
+            if let Some(writer) = writer {
+                inferred.accesses.committed[writer.by as usize] = true;
+            }
+            self.writers.push(writer.copied());
         }
     }
 
-    /// Compares each read with the longest one and with the transaction's own appends.
-    fn check_reads(
-        &mut self,
-        numbers: &FxHashMap<&Key, u32>,
-        lists: &[List<'_>],
-        transactions: &[Transaction],
-    ) -> Vec<Read> {
-        let (mut reads, mut updates) = (Vec::new(), Vec::new());
-        let mut uses: FxHashMap<u32, Use> = FxHashMap::default();
-        for (by, attempt) in (0..).zip(transactions) {
-            if attempt.ret().is_none() {
-                continue;
+    /// Adds the edges between the writers of this list. Returns the transactions whose appends no read shows.
+    fn order_writers(&self, inferred: &mut Inferred<'_>, key: u32, appends: &[Append]) -> BeforeEach {
+        let mut before: Option<Append> = None;
+        // The appends so far. Those of a transaction must come in the order in which it has made them.
+        let mut earlier = FxHashSet::default();
+        for next in self.writers.iter().flatten() {
+            if let Some(before) = before.replace(*next) {
+                inferred.edges.add(before.by, next.by, Why::Write, key);
             }
+            if next.rank > 0 && !self.is_ambiguous && !earlier.contains(&(next.by, next.rank - 1)) {
+                let evidence =
+                    Evidence::Partial { key, element: next.element, reader: self.longest, writer: next.by };
+                if inferred.anomalies.iter().all(|known| known.kind != Kind::IncompatibleOrder) {
+                    inferred.anomalies.push(Anomaly { kind: Kind::IncompatibleOrder, evidence });
+                }
+            }
+            if !next.is_last {
+                earlier.insert((next.by, next.rank));
+            }
+        }
+
+        let mut shown = self.order.to_vec();
+        shown.sort_unstable();
+        let is_unseen = |append: &&Append| {
+            inferred.accesses.committed[append.by as usize] && shown.binary_search(&append.element).is_err()
+        };
+        let mut unseen: Vec<Node> = appends.iter().filter(is_unseen).map(|append| append.by).collect();
+        unseen.sort_unstable();
+        unseen.dedup();
+        let unseen = inferred.edges.before_each(&unseen);
+        if let Some(last) = before {
+            unseen.put(&mut inferred.edges, last.by, Why::Write, key);
+        }
+        unseen
+    }
+}
+
+impl<'a> Lists<'a> {
+    /// Compares each read with the longest one and with the earlier steps of its transaction.
+    fn check_reads(&mut self, inferred: &mut Inferred<'_>, transactions: &[&Transaction], initial: &[i64]) {
+        // The reads after which the transaction appends to the list.
+        let mut updates = Vec::new();
+        let mut uses: FxHashMap<u32, Use> = FxHashMap::default();
+        for (by, transaction) in
+            (0..).zip(transactions).filter(|(_, transaction)| transaction.ret().is_some())
+        {
             uses.clear();
-            for (step, (op, seen)) in (0..).zip(answered(attempt)) {
+            for (step, (op, seen)) in (0..).zip(answered(transaction)) {
                 // Registers have no number here.
-                let Some(key) = numbers.get(key_of(op)).copied() else { continue };
+                let Some(key) = self.numbers.get(key_of(op)).copied() else { continue };
                 let used = uses.entry(key).or_default();
-                let elements = match op {
-                    MicroOp::Append(..) => {
-                        if let Use { appended: 0, seen: Some(seen) } = *used {
-                            updates.push(Update { key, seen, by });
-                        }
-                        used.appended += 1;
-                        continue;
+                if let MicroOp::Append(_, element) = op {
+                    if let Some(seen) = used.seen.filter(|_| used.appended.is_empty()) {
+                        updates.push(Read { key, seen, by, extends: true });
                     }
-                    MicroOp::Write(..) => continue,
-                    MicroOp::Read(_) => seen.map_or(&[][..], elements),
+                    used.appended.push(*element);
+                    continue;
+                }
+
+                let list = &self.all[key as usize];
+                let Some(elements) = seen.map_or(&[][..], elements).strip_prefix(initial) else {
+                    inferred.found(Kind::Unwritten, key, None, vec![by]);
+                    continue;
                 };
-                let list = &lists[key as usize];
-                if list.is_ambiguous {
+                if let Some((own, _)) = elements.iter().zip(list.order).find(|(own, longest)| own != longest)
+                {
+                    inferred.found(Kind::IncompatibleOrder, key, Some(*own), vec![by, list.longest]);
                     continue;
                 }
-                if !list.order.starts_with(elements) {
-                    let element = elements.iter().zip(list.order).find(|(own, other)| own != other);
-                    let element = element.map_or(0, |(own, _)| *own);
-                    self.found(Kind::IncompatibleOrder, key, element, vec![by, list.longest]);
+                let last_writer = list.writers[..elements.len()].last().copied().flatten();
+                if last_writer.is_some_and(|writer| writer.by == by && writer.step > step) {
+                    inferred.found(Kind::FutureRead, key, elements.last().copied(), vec![by]);
                     continue;
                 }
-                let writers = &list.writers[..elements.len()];
-                let own = writers.iter().rev().take_while(|writer| writer.by == by).count();
-                let seen = elements.len() - own;
-                if own != used.appended {
-                    let last = elements.last().copied().unwrap_or_default();
-                    if own < used.appended {
-                        self.found(Kind::LostOwnWrite, key, last, vec![by]);
-                    } else if writers[seen..].iter().any(|writer| writer.step > step) {
-                        self.found(Kind::FutureRead, key, last, vec![by]);
-                    }
+                let Some(seen) = elements.strip_suffix(&used.appended[..]).map(<[i64]>::len) else {
+                    inferred.found(Kind::LostOwnWrite, key, None, vec![by]);
                     continue;
-                }
+                };
                 if used.seen.replace(seen).is_some_and(|before| before != seen) {
-                    self.found(Kind::Internal, key, elements.last().copied().unwrap_or_default(), vec![by]);
+                    inferred.found(Kind::Internal, key, None, vec![by]);
                 }
-                reads.push(Read { key, seen, by });
+
+                self.reads.push(Read { key, seen, by, extends: !used.appended.is_empty() });
             }
         }
         updates.sort_unstable();
         for pair in updates.windows(2) {
             if (pair[0].key, pair[0].seen) == (pair[1].key, pair[1].seen) {
-                self.found(Kind::LostUpdate, pair[0].key, 0, vec![pair[0].by, pair[1].by]);
+                inferred.found(Kind::LostUpdate, pair[0].key, None, vec![pair[0].by, pair[1].by]);
             }
         }
-        reads
     }
 
     /// Adds the edges between transactions that wrote or read the same list.
-    fn order_lists(&mut self, lists: &[List<'_>], appends: &[Append], reads: &[Read]) {
-        // The transactions whose appends no read shows, for each list.
-        let mut unseen: Vec<BeforeEach> = Vec::with_capacity(lists.len());
-        for (key, list) in (0..).zip(lists) {
-            let mut before: Option<&Append> = None;
-            for next in list.writers.iter().filter(|writer| writer.by != NONE) {
-                match before {
-                    Some(before) if before.by == next.by && next.step < before.step => {
-                        self.found(Kind::IncompatibleOrder, key, next.element, vec![list.longest, next.by]);
-                    }
-                    Some(before) => self.edges.add(before.by, next.by, Why::Write, key),
-                    None => {}
-                }
-                before = Some(next);
+    pub(crate) fn order(mut self, inferred: &mut Inferred<'a>, transactions: &[&Transaction]) {
+        let mut unseen = Vec::with_capacity(self.all.len());
+        for (key, list) in (0..).zip(&self.all) {
+            let appends = &self.appends[list.appends.clone()];
+            unseen.push(list.order_writers(inferred, key, appends));
+            // The search may let an unanswered transaction commit, as the source of a repeated value of any key. No edge
+            // orders its appends.
+            let may_commit = |append: &Append| {
+                !inferred.accesses.committed[append.by as usize] && !transactions[append.by as usize].failed()
+            };
+            if list.is_ambiguous || !inferred.ambiguous.is_empty() && appends.iter().any(may_commit) {
+                inferred.accesses.lists.insert(key, list.order);
             }
-            let mut shown = list.order.to_vec();
-            shown.sort_unstable();
-            let twice = shown.windows(2).find(|pair| pair[0] == pair[1] && !list.is_ambiguous);
-            if let Some(twice) = twice {
-                self.found(Kind::Duplicate, key, twice[0], vec![list.longest]);
-            }
-            let own = appends[list.appends..].iter().take_while(|append| append.key == key);
-            let missing = own.filter(|append| {
-                self.committed[append.by as usize] && shown.binary_search(&append.element).is_err()
-            });
-            let mut missing: Vec<Node> = missing.map(|append| append.by).collect();
-            missing.sort_unstable();
-            missing.dedup();
-            if missing.len() > 1 {
-                self.unseen.push((key, missing.clone()));
-            }
-            let missing = self.edges.before_each(&missing);
-            if let Some(last) = before {
-                missing.put(&mut self.edges, last.by, Why::Write, key);
-            }
-            unseen.push(missing);
         }
-        for Read { key, seen, by } in reads.iter().copied() {
-            let list = &lists[key as usize];
-            let last = seen.checked_sub(1).map(|last| list.writers[last]);
-            if let Some(writer) = last.filter(|writer| writer.by != NONE) {
-                self.edges.add(writer.by, by, Why::Read, key);
-                if writer.by != by && !writer.is_last {
-                    self.found(Kind::IntermediateRead, key, writer.element, vec![by, writer.by]);
+        for Read { key, seen, by, extends } in self.reads {
+            if inferred.accesses.lists.contains_key(&key) {
+                let source = (seen == 0).then_some(Source::Initial);
+                let version = Version::Prefix(seen);
+                inferred.accesses.reads.push(inferred::Read { by, key, version, extends, source });
+            }
+            let list = &self.all[key as usize];
+            if let Some(Some(writer)) = list.writers[..seen].last() {
+                inferred.edges.add(writer.by, by, Why::Read, key);
+                if writer.by == by {
+                    inferred.found(Kind::FutureRead, key, Some(writer.element), vec![by]);
+                } else if !writer.is_last {
+                    inferred.found(Kind::IntermediateRead, key, Some(writer.element), vec![by, writer.by]);
                 }
             }
             match list.writers.get(seen) {
-                Some(next) if next.by != NONE => self.edges.add(by, next.by, Why::Replaced, key),
-                Some(_) => {}
-                None => unseen[key as usize].put(&mut self.edges, by, Why::Replaced, key),
+                Some(Some(next)) => inferred.edges.add(by, next.by, Why::Replaced, key),
+                Some(None) => {}
+                None => unseen[key as usize].put(&mut inferred.edges, by, Why::Replaced, key),
             }
+        }
+
+        self.appends.retain(|append| !transactions[append.by as usize].failed());
+        self.appends.sort_unstable_by_key(|append| (append.by, append.key, append.rank));
+        for appends in self.appends.chunk_by(|one, next| (one.by, one.key) == (next.by, next.key)) {
+            let Append { by, key, .. } = appends[0];
+            let written = if inferred.accesses.lists.contains_key(&key) {
+                Written::Elements(appends.iter().map(|append| append.element).collect())
+            } else {
+                Written::Ordered
+            };
+            inferred.accesses.writes.push(inferred::Write { by, key, written });
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Which transaction wrote each value that was read from a register, and what is known of the order of writes.
 //!
-//! Each value is written once to a key, so a read shows from which transaction it comes. The order of writes is known in part: a
-//! register has no value before the first one, and a transaction that reads a value and then writes the key replaces it.
+//! If a value is written once to a key, a read shows from which transaction it comes. The order of writes is known only
+//! in part: the initial version is the first, and a transaction that reads a version and then writes the key replaces it.
+//! The [search](crate::search) decides the rest.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::Transaction;
 use crate::anomaly::Kind;
 use crate::graph::{Node, Why};
-use crate::inferred::{Inferred, answered, key_of, number};
+use crate::inferred::{self, Inferred, Read, Source, Version, Written, answered, key_of, number, value};
 
 /// A write of a value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,17 +20,16 @@ struct Write {
     key: u32,
     value: i64,
     by: Node,
+    /// Whether it is the last one of the transaction to this key.
+    is_last: bool,
 }
-
-/// A version of a register: its key, and the transaction that wrote it. `None` is the absence of a value.
-type Version = (u32, Option<Node>);
 
 /// How a transaction has used a register so far.
 #[derive(Clone, Copy, Default)]
-struct Use<'a> {
+struct Use {
     written: Option<i64>,
-    /// The value that it read before it wrote one.
-    read: Option<&'a Seen>,
+    /// Its last read before its first write.
+    read: Option<Read>,
 }
 
 /// The transactions that have read a version, and those of them that have replaced it.
@@ -39,166 +39,170 @@ struct Readers {
     next: Vec<Node>,
 }
 
-/// The keys that hold one value.
-pub(crate) fn of(transactions: &[Transaction]) -> FxHashSet<&Key> {
+/// All writes and reads of registers.
+#[derive(Default)]
+pub(crate) struct Registers {
+    /// Sorted.
+    writes: Vec<Write>,
+    versions: BTreeMap<(u32, Source), Readers>,
+}
+
+/// The keys that hold one value. If keys begin with a value, that is all of them.
+pub(crate) fn of<'a>(transactions: &[&'a Transaction], initial: &Seen) -> FxHashSet<&'a Key> {
     let mut registers = FxHashSet::default();
-    for (op, seen) in transactions.iter().flat_map(answered) {
-        if matches!((op, seen), (MicroOp::Write(..), _) | (_, Some(Seen::Value(_)))) {
+    for (op, seen) in transactions.iter().copied().flat_map(answered) {
+        if matches!((op, seen), (MicroOp::Write(..), _) | (_, Some(Seen::Value(_))))
+            || value(initial).is_some()
+        {
             registers.insert(key_of(op));
         }
     }
     registers
 }
 
-/// Adds what follows from the registers.
-pub(crate) fn infer<'a>(
+/// Finds the source of each read of a register.
+pub(crate) fn read<'a>(
     inferred: &mut Inferred<'a>,
-    transactions: &'a [Transaction],
-    registers: &FxHashSet<&Key>,
-) {
-    if registers.is_empty() {
-        return;
+    transactions: &[&'a Transaction],
+    names: &FxHashSet<&Key>,
+) -> Registers {
+    let mut registers = Registers::default();
+    if names.is_empty() {
+        return registers;
     }
     let mut numbers: FxHashMap<&Key, u32> = FxHashMap::default();
-    let mut writes = Vec::new();
-    for (by, attempt) in (0..).zip(transactions) {
-        for op in attempt.op.0.iter().filter(|op| registers.contains(key_of(op))) {
+    let mut written = FxHashSet::default();
+    for (by, transaction) in (0..).zip(transactions) {
+        written.clear();
+        for op in transaction.op.0.iter().rev().filter(|op| names.contains(key_of(op))) {
             let key = *numbers.entry(key_of(op)).or_insert_with(|| {
                 inferred.keys.push(key_of(op));
                 number(inferred.keys.len() - 1)
             });
-            if let MicroOp::Write(_, value) = op {
-                writes.push(Write { key, value: *value, by });
+            let MicroOp::Write(_, value) = *op else { continue };
+            let is_last = written.insert(key);
+            registers.writes.push(Write { key, value, by, is_last });
+            if is_last && !transaction.failed() {
+                inferred.accesses.writes.push(inferred::Write { by, key, written: Written::Value(value) });
             }
         }
     }
-    writes.sort_unstable();
+    registers.writes.sort_unstable();
 
-    let mut versions: BTreeMap<Version, Readers> = BTreeMap::new();
-    let mut uses: FxHashMap<u32, Use<'_>> = FxHashMap::default();
-    for (by, attempt) in (0..).zip(transactions) {
-        if attempt.ret().is_none() {
-            continue;
-        }
+    let mut uses: FxHashMap<u32, Use> = FxHashMap::default();
+    for (by, transaction) in (0..).zip(transactions).filter(|(_, transaction)| transaction.ret().is_some()) {
         uses.clear();
-        for (op, seen) in answered(attempt) {
+        for (op, seen) in answered(transaction) {
             let Some(key) = numbers.get(key_of(op)).copied() else { continue };
             let used = uses.entry(key).or_default();
-            match op {
-                MicroOp::Write(_, value) => {
-                    if let Use { written: None, read: Some(read) } = *used
-                        && let Some(version) =
-                            inferred.version((key, value_of(read), by), &writes, transactions)
-                    {
-                        versions.entry(version).or_default().next.push(by);
+            match (op, seen) {
+                (MicroOp::Write(_, value), _) => {
+                    if let Use { written: None, read: Some(Read { source: Some(source), .. }) } = *used {
+                        registers.versions.entry((key, source)).or_default().next.push(by);
                     }
                     used.written = Some(*value);
                 }
-                MicroOp::Read(_) => {
-                    let seen = seen.unwrap_or(&Seen::Nothing);
-                    if let Seen::List(elements) = seen {
-                        // It was never written, in a register.
-                        inferred.found(
-                            Kind::Unwritten,
-                            key,
-                            elements.first().copied().unwrap_or_default(),
-                            vec![by],
-                        );
-                        continue;
-                    }
-                    let value = value_of(seen);
-                    let shown = value.unwrap_or_default();
-                    if used.written.is_some() {
-                        if used.written != value {
-                            inferred.found(Kind::LostOwnWrite, key, shown, vec![by]);
-                        }
-                    } else if used.read.replace(seen).is_some_and(|before| before != seen) {
-                        inferred.found(Kind::Internal, key, shown, vec![by]);
-                    }
-                    if used.written.is_none()
-                        && let Some(version) = inferred.version((key, value, by), &writes, transactions)
-                    {
-                        versions.entry(version).or_default().all.push(by);
-                    }
-                }
-                MicroOp::Append(..) => {}
+                (_, Some(seen)) => registers.check_read(inferred, transactions, by, key, value(seen), used),
+                (_, None) => {}
             }
         }
     }
-    inferred.order_registers(&versions, &writes);
+    registers
 }
 
-fn value_of(seen: &Seen) -> Option<i64> {
-    if let Seen::Value(value) = seen { Some(*value) } else { None }
-}
-
-impl Inferred<'_> {
-    /// The version with this value, which a transaction has read. `None` if it is not known.
-    fn version(
+impl Registers {
+    /// Compares a read with the earlier steps of its transaction, and with the writes of others.
+    fn check_read(
         &mut self,
-        (key, value, by): (u32, Option<i64>, Node),
-        writes: &[Write],
-        transactions: &[Transaction],
-    ) -> Option<Version> {
-        let Some(value) = value else { return Some((key, None)) };
-        let from = writes.partition_point(|write| (write.key, write.value) < (key, value));
-        let all = writes[from..].iter().take_while(|write| (write.key, write.value) == (key, value));
-        let mut possible = all.clone().filter(|write| !transactions[write.by as usize].failed());
-        let writer = match (possible.next(), possible.next(), all.clone().next()) {
-            (Some(only), None, _) => only.by,
-            (Some(_), Some(_), _) => {
-                self.ambiguous.insert((key, value));
-                return None;
+        inferred: &mut Inferred<'_>,
+        transactions: &[&Transaction],
+        by: Node,
+        key: u32,
+        value: Option<i64>,
+        used: &mut Use,
+    ) {
+        if used.written.is_some() {
+            if used.written != value {
+                inferred.found(Kind::LostOwnWrite, key, value, vec![by]);
             }
-            (None, _, Some(failed)) => {
-                self.found(Kind::AbortedRead, key, value, vec![by, failed.by]);
-                return None;
+            return;
+        }
+        let version = Version::Value(value);
+        match used.read {
+            Some(earlier) if earlier.version == version => return,
+            Some(_) => inferred.found(Kind::Internal, key, value, vec![by]),
+            None => {}
+        }
+
+        let writes = self.writes_of(key, value);
+        let is_possible = |write: &&Write| write.by != by && !transactions[write.by as usize].failed();
+        let writers = writes.iter().filter(is_possible).filter(|write| write.is_last);
+        let initial = (value == inferred.accesses.initial).then_some(Source::Initial);
+        let mut sources = initial.into_iter().chain(writers.map(|write| Source::Writer(write.by)));
+        let source = match (sources.next(), sources.next()) {
+            (Some(only), None) => Some(only),
+            (Some(_), Some(_)) => {
+                inferred.ambiguous.extend(value.map(|value| (key, value)));
+                None
             }
-            (None, _, None) => {
-                self.found(Kind::Unwritten, key, value, vec![by]);
-                return None;
+            (None, _) => {
+                let (kind, writer) = if let Some(overwritten) = writes.iter().find(is_possible) {
+                    (Kind::IntermediateRead, Some(overwritten.by))
+                } else if writes.iter().any(|write| write.by == by) {
+                    (Kind::FutureRead, None)
+                } else if let Some(failed) = writes.first() {
+                    (Kind::AbortedRead, Some(failed.by))
+                } else {
+                    (Kind::Unwritten, None)
+                };
+                inferred.found(kind, key, value, [by].into_iter().chain(writer).collect());
+                None
             }
         };
-        self.committed[writer as usize] = true;
-        let name = self.keys[key as usize];
-        let written = transactions[writer as usize].op.0.iter().rev();
-        let last = written.filter_map(|op| {
-            if let MicroOp::Write(to, value) = op { (to == name).then_some(*value) } else { None }
-        });
-        if writer == by {
-            self.found(Kind::FutureRead, key, value, vec![by]);
-            return None;
+
+        if let Some(source) = source {
+            self.versions.entry((key, source)).or_default().all.push(by);
         }
-        if last.take(1).any(|last| last != value) {
-            self.found(Kind::IntermediateRead, key, value, vec![by, writer]);
+        if let Some(Source::Writer(writer)) = source {
+            inferred.accesses.committed[writer as usize] = true;
         }
-        Some((key, Some(writer)))
+        let read = Read { by, key, version, extends: false, source };
+        inferred.accesses.reads.push(read);
+        used.read = Some(read);
+    }
+
+    /// The writes of this value to this key.
+    fn writes_of(&self, key: u32, value: Option<i64>) -> &[Write] {
+        let Some(value) = value else { return &[] };
+        let from = self.writes.partition_point(|write| (write.key, write.value) < (key, value));
+        let to = self.writes.partition_point(|write| (write.key, write.value) <= (key, value));
+        &self.writes[from..to]
     }
 
     /// Adds the edges between transactions that wrote or read the same version.
-    fn order_registers(&mut self, versions: &BTreeMap<Version, Readers>, writes: &[Write]) {
-        for ((key, writer), Readers { all, next }) in versions {
-            let mut next = next.clone();
+    pub(crate) fn order(self, inferred: &mut Inferred<'_>) {
+        for ((key, source), Readers { all, mut next }) in self.versions {
             if let [one, other, ..] = next[..] {
-                self.found(Kind::LostUpdate, *key, 0, vec![one, other]);
+                inferred.found(Kind::LostUpdate, key, None, vec![one, other]);
             }
-            if let Some(writer) = writer {
-                for (why, others) in [(Why::Read, all), (Why::Write, &next)] {
+            if let Source::Writer(writer) = source {
+                for (why, others) in [(Why::Read, &all), (Why::Write, &next)] {
                     for other in others {
-                        self.edges.add(*writer, *other, why, *key);
+                        inferred.edges.add(writer, *other, why, key);
                     }
                 }
             } else {
-                // Every write replaces the absence of a value.
-                let from = writes.partition_point(|write| write.key < *key);
-                let own = writes[from..].iter().take_while(|write| write.key == *key);
-                next = own.map(|write| write.by).filter(|by| self.committed[*by as usize]).collect();
+                // Every write comes after the initial version.
+                let from = self.writes.partition_point(|write| write.key < key);
+                let writers =
+                    self.writes[from..].iter().take_while(|write| write.key == key).map(|write| write.by);
+                next = writers.filter(|by| inferred.accesses.committed[*by as usize]).collect();
             }
             next.sort_unstable();
             next.dedup();
-            let next = self.edges.before_each(&next);
+            let next = inferred.edges.before_each(&next);
             for reader in all {
-                next.put(&mut self.edges, *reader, Why::Replaced, *key);
+                next.put(&mut inferred.edges, reader, Why::Replaced, key);
             }
         }
     }

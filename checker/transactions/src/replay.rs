@@ -1,145 +1,233 @@
-//! The usual case: one order of the transactions explains every read, and none comes before one that had ended when it began.
+//! Verifies the witness of a *valid*: it runs the transactions in the given order, and compares every read.
 //!
-//! Reads of a list show which version they saw, by their length, and which element each version added. So a transaction can come
-//! next if the lists are as long as it has read them, if its own elements come next in them, and if no other transaction has yet
-//! to read what it changes. Any transaction of which that is true may come next, since none of these conditions goes away.
-//! Clients wait for an answer, so only few transactions are possible at a time, and no graph is needed.
-//!
-//! If this finds no order, there may still be one that the other modules find.
+//! This is the definition of each level from read committed up. It shares no code with the modules that find an order,
+//! so a bug in them cannot make a history valid.
 
-use history::{Key, MicroOp, Seen};
-use rustc_hash::FxHashMap;
+use std::borrow::Cow;
+
+use history::{Key, MicroOp, Process, Seen};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Transaction;
 use crate::graph::Node;
-use crate::inferred::{answered, elements, key_of, number};
+use crate::inferred::{answered, key_of};
+use crate::level::{Level, Timing, Visibility};
 
-/// A list while the transactions are repeated.
-struct List<'a> {
-    /// The longest read of it.
-    order: &'a [i64],
-    /// How many elements it has now.
-    length: usize,
-    /// Where its versions begin among those of all lists.
-    versions: usize,
+/// The transactions of one database, in the order of their invocations.
+pub(crate) trait Stored {
+    /// When each one ran.
+    fn spans(&self) -> impl ExactSizeIterator<Item = Span>;
+
+    /// The whole transaction. It may have to be unpacked.
+    fn transaction(&self, node: usize) -> Cow<'_, Transaction>;
 }
 
-/// The state while the transactions are repeated.
-struct Replay<'a> {
-    numbers: FxHashMap<&'a Key, u32>,
-    lists: Vec<List<'a>>,
-    /// How many reads are left of each version of each list.
-    readers: Vec<u32>,
-    /// How many steps may still be tried.
-    budget: usize,
+/// The process of a transaction, and its lines.
+pub(crate) struct Span {
+    pub(crate) process: Process,
+    pub(crate) invoked: u64,
+    /// `None` unless it has an answer.
+    pub(crate) acknowledged: Option<u64>,
 }
 
-/// The order, if this finds one. There must be lists only.
-pub(crate) fn order(transactions: &[Transaction]) -> Option<Vec<Node>> {
-    let mut replay = Replay::new(transactions)?;
-    // Transactions that have begun, by the lines on which they end. Those without an answer can take effect at any time.
-    let mut begun: Vec<(u64, Node)> = Vec::new();
-    let mut order = Vec::new();
-    let begins = transactions.iter().map(|attempt| attempt.invoked.index).chain([u64::MAX]);
-    for (next, now) in (0..).zip(begins) {
-        while begun.first().is_some_and(|(end, _)| *end < now) {
-            let place = begun.iter().position(|(_, node)| replay.run(&transactions[*node as usize]))?;
-            order.push(begun.remove(place).1);
-        }
-        let Some(attempt) = transactions.get(next as usize) else { break };
-        let end = match (attempt.ret(), attempt.completed) {
-            (Some(_), Some(end)) => end.index,
-            _ if replay.took_effect(attempt) => u64::MAX,
-            _ => continue,
-        };
-        begun.insert(begun.partition_point(|(other, _)| *other <= end), (end, next));
+impl Stored for [&Transaction] {
+    fn spans(&self) -> impl ExactSizeIterator<Item = Span> {
+        self.iter().map(|one| Span {
+            process: one.process,
+            invoked: one.invoked.index,
+            acknowledged: one.ret().map(|_| one.completed.map_or(u64::MAX, |end| end.index)),
+        })
     }
-    Some(order)
+
+    fn transaction(&self, node: usize) -> Cow<'_, Transaction> {
+        Cow::Borrowed(self[node])
+    }
 }
 
-impl<'a> Replay<'a> {
-    /// All lists are empty. `None` if two reads of a list contradict each other.
-    fn new(transactions: &'a [Transaction]) -> Option<Replay<'a>> {
-        let (mut numbers, mut lists) = (FxHashMap::default(), Vec::<List<'_>>::new());
-        for (op, seen) in transactions.iter().filter(|attempt| !attempt.failed()).flat_map(answered) {
-            let list = *numbers.entry(key_of(op)).or_insert_with(|| {
-                lists.push(List { order: &[], length: 0, versions: 0 });
-                number(lists.len() - 1)
-            });
-            let (order, seen) = (&mut lists[list as usize].order, seen.map_or(&[][..], elements));
-            if seen.len() > order.len() {
-                *order = seen;
-            }
-        }
-        let mut versions = 0;
-        for list in &mut lists {
-            list.versions = versions;
-            versions += list.order.len() + 1;
-        }
-        let mut readers = vec![0; versions];
-        let mut budget = 1_000;
-        for (op, seen) in transactions.iter().flat_map(answered) {
-            budget += 20;
-            let Some(seen) = seen else { continue };
-            let (list, elements) = (&lists[numbers[key_of(op)] as usize], elements(seen));
-            if !list.order.starts_with(elements) {
-                return None;
-            }
-            readers[list.versions + elements.len()] += 1;
-        }
-        Some(Replay { numbers, lists, readers, budget })
-    }
-
-    /// Whether a read shows that a transaction without an answer took effect.
-    fn took_effect(&self, attempt: &Transaction) -> bool {
-        let is_shown = |op: &MicroOp| match op {
-            MicroOp::Append(key, element) => self.lists[self.numbers[key] as usize].order.contains(element),
-            _ => false,
-        };
-        !attempt.failed() && attempt.op.0.iter().any(is_shown)
-    }
-
-    /// Runs a transaction if it can come next.
-    fn run(&mut self, attempt: &Transaction) -> bool {
-        let possible = answered(attempt).take_while(|(op, seen)| self.step(op, *seen)).count();
-        if possible == attempt.op.0.len() {
-            return true;
-        }
-        for (op, seen) in answered(attempt).take(possible) {
-            let list = &mut self.lists[self.numbers[key_of(op)] as usize];
-            match seen {
-                Some(seen) => self.readers[list.versions + elements(seen).len()] += 1,
-                None => list.length -= usize::from(matches!(op, MicroOp::Append(..))),
-            }
-        }
-        false
-    }
-
-    /// Carries out a step if that is possible now.
-    fn step(&mut self, op: &MicroOp, seen: Option<&Seen>) -> bool {
-        if self.budget == 0 {
+/// Whether this order explains the transactions at this level, if every key begins with `initial`.
+///
+/// Under snapshot isolation, the order has each transaction twice: at its start, and at its commit. At other levels it
+/// has each once. A transaction that was not answered may be missing, and then did not commit.
+pub(crate) fn explains(
+    order: &[Node],
+    transactions: &(impl Stored + ?Sized),
+    level: Level,
+    initial: &Seen,
+) -> bool {
+    let mut database =
+        Database { level, initial, keys: FxHashMap::default(), versions: FxHashSet::default() };
+    // The places in the order at which each transaction starts and commits.
+    let mut starts = vec![None; transactions.spans().len()];
+    let mut commits = starts.clone();
+    for (place, node) in (0_u32..).zip(order) {
+        let node = *node as usize;
+        let transaction = &*transactions.transaction(node);
+        if transaction.failed() || commits[node].is_some() {
             return false;
         }
-        self.budget -= 1;
-        let list = &mut self.lists[self.numbers[key_of(op)] as usize];
-        let version = list.versions + list.length;
-        match (op, seen) {
-            (MicroOp::Append(_, element), _) => {
-                // After the last element that a read shows, any may come.
-                let is_next = list.order.get(list.length).is_none_or(|next| next == element);
-                let is_read = list.length <= list.order.len() && self.readers[version] > 0;
-                let is_possible = is_next && !is_read;
-                list.length += usize::from(is_possible);
-                is_possible
-            }
-            (_, Some(seen)) => {
-                let is_current = elements(seen).len() == list.length;
-                if is_current {
-                    self.readers[version] -= 1;
-                }
-                is_current
-            }
-            (_, None) => true,
+        let start = *starts[node].get_or_insert(place);
+        if start == place && !database.explains_reads(transaction) {
+            return false;
         }
+        if start < place || level.visibility != Visibility::Snapshot {
+            commits[node] = Some(place);
+            if !database.commit(transaction, start, place) {
+                return false;
+            }
+        }
+    }
+    let is_complete = transactions
+        .spans()
+        .zip(&commits)
+        .all(|(span, commit)| span.acknowledged.is_none() || commit.is_some());
+    is_complete
+        && (level.timing < Timing::Session || respects_sessions(transactions, &starts, &commits))
+        && (level.timing < Timing::RealTime || respects_real_time(transactions, &starts, &commits))
+}
+
+/// Whether each transaction starts after the earlier acknowledged ones of its process have committed.
+fn respects_sessions(
+    transactions: &(impl Stored + ?Sized),
+    starts: &[Option<u32>],
+    commits: &[Option<u32>],
+) -> bool {
+    let mut latest: FxHashMap<Process, Option<u32>> = FxHashMap::default();
+    for (node, transaction) in transactions.spans().enumerate() {
+        let latest = latest.entry(transaction.process).or_default();
+        if starts[node].is_some() && starts[node] < *latest {
+            return false;
+        }
+        if transaction.acknowledged.is_some() {
+            *latest = commits[node];
+        }
+    }
+    true
+}
+
+/// Whether each transaction starts after all that were acknowledged before its invocation have committed.
+fn respects_real_time(
+    transactions: &(impl Stored + ?Sized),
+    starts: &[Option<u32>],
+    commits: &[Option<u32>],
+) -> bool {
+    let mut ends: Vec<_> = transactions
+        .spans()
+        .zip(commits)
+        .filter_map(|(span, commit)| Some((span.acknowledged?, *commit)))
+        .collect();
+    ends.sort_unstable();
+    let mut ends = ends.into_iter().peekable();
+    let mut latest = None;
+    for (transaction, start) in transactions.spans().zip(starts) {
+        while let Some((_, commit)) = ends.next_if(|(end, _)| *end < transaction.invoked) {
+            latest = latest.max(commit);
+        }
+        if start.is_some() && *start < latest {
+            return false;
+        }
+    }
+    true
+}
+
+/// The committed state.
+struct Database<'a> {
+    level: Level,
+    initial: &'a Seen,
+    /// The content of each key that was written, and the place of the commit that wrote it last.
+    keys: FxHashMap<Key, (Seen, u32)>,
+    /// Under read committed: all values that each register has had, and all lengths that each list has had.
+    versions: FxHashSet<(Key, i64)>,
+}
+
+impl Database<'_> {
+    fn content(&self, key: &Key) -> &Seen {
+        self.keys.get(key).map_or(self.initial, |(content, _)| content)
+    }
+
+    /// Whether a transaction that starts now can read what it has read.
+    fn explains_reads(&self, transaction: &Transaction) -> bool {
+        // The keys that it has written so far, as it sees them.
+        let mut own: FxHashMap<&Key, Seen> = FxHashMap::default();
+        // Only these are copied: a long list that is only appended to would cost too much.
+        let is_read = |op: &&MicroOp| matches!(op, MicroOp::Read(_));
+        let read: FxHashSet<&Key> = transaction.op.0.iter().filter(is_read).map(key_of).collect();
+        for (op, seen) in answered(transaction).filter(|(op, _)| read.contains(key_of(op))) {
+            match (op, seen) {
+                (MicroOp::Append(key, _) | MicroOp::Write(key, _), _) => {
+                    apply(op, own.entry(key).or_insert_with(|| self.content(key).clone()));
+                }
+                (MicroOp::Read(key), Some(seen)) => {
+                    let is_explained = match own.get(key) {
+                        Some(content) => is_same(content, seen),
+                        None => is_same(self.content(key), seen) || self.was_earlier(key, seen),
+                    };
+                    if !is_explained {
+                        return false;
+                    }
+                }
+                (MicroOp::Read(_), None) => {}
+            }
+        }
+        true
+    }
+
+    /// Whether this is an earlier version of the key, and the level allows to read those.
+    fn was_earlier(&self, key: &Key, seen: &Seen) -> bool {
+        if self.level.visibility != Visibility::Committed {
+            return false;
+        }
+        let is_of_this_key = match (self.content(key), seen) {
+            (Seen::List(now), Seen::List(then)) => now.starts_with(then),
+            (now, then) => matches!((now, then), (Seen::Value(_), Seen::Value(_))),
+        };
+        is_same(self.initial, seen) || is_of_this_key && self.versions.contains(&(key.clone(), version(seen)))
+    }
+
+    /// Applies the writes of a transaction. Returns `false` if another one has written one of its keys since its start.
+    fn commit(&mut self, transaction: &Transaction, start: u32, place: u32) -> bool {
+        for op in &transaction.op.0 {
+            let (MicroOp::Append(key, _) | MicroOp::Write(key, _)) = op else { continue };
+            let (content, written) =
+                self.keys.entry(key.clone()).or_insert_with(|| (self.initial.clone(), place));
+            if start < *written && *written < place {
+                return false;
+            }
+            apply(op, content);
+            *written = place;
+        }
+        if self.level.visibility == Visibility::Committed {
+            for op in &transaction.op.0 {
+                if let MicroOp::Append(key, _) | MicroOp::Write(key, _) = op {
+                    self.versions.insert((key.clone(), version(self.content(key))));
+                }
+            }
+        }
+        true
+    }
+}
+
+fn apply(op: &MicroOp, content: &mut Seen) {
+    match (op, content) {
+        (MicroOp::Append(_, element), Seen::List(elements)) => elements.push(*element),
+        (MicroOp::Append(_, element), content) => *content = Seen::List(vec![*element]),
+        (MicroOp::Write(_, value), content) => *content = Seen::Value(*value),
+        (MicroOp::Read(_), _) => {}
+    }
+}
+
+/// Clients report an absent list either as nothing or as empty.
+fn is_same(one: &Seen, other: &Seen) -> bool {
+    match (one, other) {
+        (Seen::Nothing, Seen::List(elements)) | (Seen::List(elements), Seen::Nothing) => elements.is_empty(),
+        _ => one == other,
+    }
+}
+
+/// The value of a register, or the length of a list.
+fn version(content: &Seen) -> i64 {
+    match content {
+        Seen::Nothing => 0,
+        Seen::Value(value) => *value,
+        Seen::List(elements) => i64::try_from(elements.len()).expect("a list fits in memory"),
     }
 }

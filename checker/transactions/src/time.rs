@@ -1,20 +1,50 @@
-//! The order in which transactions ran: one that ended before another began comes first.
+//! The order in which transactions ran: one that was acknowledged before another was invoked comes first.
+//!
+//! A transaction that was not answered gets only incoming edges, which do no harm if it did not commit.
+
+use history::Process;
+use rustc_hash::FxHashMap;
 
 use crate::Transaction;
 use crate::graph::{Edges, Node, Why};
 
-/// Adds it for all transactions that took effect. A chain of auxiliary nodes saves edges: each has behind it all transactions
-/// that ended until some transaction began.
-pub(crate) fn add(edges: &mut Edges, transactions: &[Transaction], committed: &[bool]) {
-    let took_effect = || (0..).zip(transactions).filter(|(node, _): &(Node, _)| committed[*node as usize]);
-    let end =
-        |(node, attempt): (Node, &Transaction)| Some((attempt.ret().and(attempt.completed)?.index, node));
-    let mut ends: Vec<(u64, Node)> = took_effect().filter_map(end).collect();
+/// Adds the order within each process, and the order in real time.
+pub(crate) fn add(edges: &mut Edges, transactions: &[&Transaction]) {
+    let possible = (0..).zip(transactions.iter().copied()).filter(|(_, transaction)| !transaction.failed());
+    add_sessions(edges, possible.clone());
+    add_real_time(edges, &possible);
+}
+
+/// The line that acknowledges a transaction.
+fn end(transaction: &Transaction) -> Option<u64> {
+    Some(transaction.ret().and(transaction.completed)?.index)
+}
+
+fn add_sessions<'a>(edges: &mut Edges, transactions: impl Iterator<Item = (Node, &'a Transaction)>) {
+    let mut latest: FxHashMap<Process, Node> = FxHashMap::default();
+    for (node, transaction) in transactions {
+        if let Some(before) = latest.get(&transaction.process) {
+            edges.add(*before, node, Why::Session, 0);
+        }
+        if end(transaction).is_some() {
+            latest.insert(transaction.process, node);
+        }
+    }
+}
+
+/// A chain of auxiliary nodes saves edges: each follows all transactions that had ended when some transaction began.
+fn add_real_time<'a>(
+    edges: &mut Edges,
+    transactions: &(impl Iterator<Item = (Node, &'a Transaction)> + Clone),
+) {
+    let mut ends: Vec<(u64, Node)> =
+        transactions.clone().filter_map(|(node, one)| Some((end(one)?, node))).collect();
     ends.sort_unstable();
     let mut ends = ends.into_iter().peekable();
     let mut last = None;
-    for (node, attempt) in took_effect() {
-        let mut ended = std::iter::from_fn(|| ends.next_if(|(at, _)| *at < attempt.invoked.index)).peekable();
+    for (node, transaction) in transactions.clone() {
+        let mut ended =
+            std::iter::from_fn(|| ends.next_if(|(at, _)| *at < transaction.invoked.index)).peekable();
         if ended.peek().is_some() {
             let next = edges.auxiliary();
             if let Some(before) = last.replace(next) {

@@ -12,7 +12,7 @@ use checker::{Checker, Witness};
 use history::{History, Key, Kind, MicroOp, Observation, Process, Txn, TxnRead};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use transactions::{Isolation, Transactions};
+use transactions::{Check, Isolation};
 
 use crate::final_reads::FinalReads;
 use crate::generator::{Generator, Next, Now, Workload};
@@ -59,7 +59,7 @@ impl Workload for ListAppend {
     }
 
     fn checkers(&self) -> Vec<Box<dyn Checker<Txn, TxnRead>>> {
-        vec![Box::new(Transactions(self.isolation))]
+        vec![Box::new(Check::new(self.isolation))]
     }
 
     fn with_isolation(self, isolation: Isolation, stay_open: u32) -> ListAppend {

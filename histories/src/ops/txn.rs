@@ -108,6 +108,7 @@ impl Txn {
     ) -> Result<TxnRead, Unreadable> {
         match result {
             None | Some(Value::Null | Value::Bool(true)) => {}
+            Some(Value::String(word)) if word.eq_ignore_ascii_case("ok") => {}
             Some(refusal @ Value::Bool(false)) => {
                 let expected = "absent or true (a transaction that did not commit ends with `fail`)";
                 return Err(bad("result", expected, refusal));

@@ -1,0 +1,378 @@
+//! The course of a check: from the history to a verdict with its evidence.
+
+use std::collections::BTreeMap;
+
+use checker::{Budget, By, Checker, KeyOrder, Linearization, Verdict, Why as Limit};
+use history::{History, Key, Line, MicroOp, Seen, Txn, TxnRead};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::anomaly::Anomaly;
+use crate::graph::{Graph, Node};
+use crate::inferred::{Accesses, Inferred, answered, key_of, value};
+use crate::isolation::Isolation;
+use crate::level::{Level, Visibility};
+use crate::meter::Meter;
+use crate::packed::Packed;
+use crate::replay::Stored;
+use crate::search::{Outcome, Problem, search};
+use crate::{Findings, Transaction, cycles, explain, greedy, registers, replay, uncommitted, watch};
+
+/// The levels by which a report names the strongest one that is not refuted, the strongest first.
+const CHAIN: [Isolation; 4] = [
+    Isolation::StrictSerializable,
+    Isolation::Serializable,
+    Isolation::SnapshotIsolation,
+    Isolation::ReadCommitted,
+];
+
+/// A search at another level than the requested one takes at most so many steps for each step of a transaction, plus a
+/// minimum for short histories.
+const STEPS_FOR_OTHER_LEVELS: u64 = 500;
+const MIN_STEPS_FOR_OTHER_LEVELS: u64 = 1_000_000;
+
+/// Estimates of the memory of each step of a transaction: to find and verify an order at once, and for the graph.
+const BYTES_PER_STEP_GREEDY: usize = 32;
+const BYTES_PER_STEP_GRAPH: usize = 64;
+
+/// The same for a packed copy of the history.
+const BYTES_PER_STEP_PACKED: usize = 32;
+
+/// Checks whether transactions had an isolation level. Transactions with different `key`s are checked separately, as if
+/// each key were a database of its own.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Check {
+    level: Level,
+    initial: Seen,
+}
+
+impl Check {
+    /// Checks this level, for keys that are absent at first.
+    pub fn new(level: impl Into<Level>) -> Check {
+        Check { level: level.into(), initial: Seen::Nothing }
+    }
+
+    /// The same for keys that all have this content at first.
+    #[must_use]
+    pub fn starting_from(self, initial: Seen) -> Check {
+        Check { initial, ..self }
+    }
+
+    /// Why this history cannot be checked, if a key is used both as a list and as a register. Its verdict is *unknown*.
+    pub fn unfit(&self, history: &History<Txn, TxnRead>) -> Option<String> {
+        let is_list = |seen: &Seen| {
+            (*seen != Seen::Nothing && *seen != Seen::List(Vec::new())).then(|| value(seen).is_none())
+        };
+        let mut lists: FxHashMap<(&Option<Key>, &Key), bool> = FxHashMap::default();
+        for transaction in &history.attempts {
+            for (op, seen) in answered(transaction) {
+                let used_as_list = match op {
+                    MicroOp::Append(..) => Some(true),
+                    MicroOp::Write(..) => Some(false),
+                    MicroOp::Read(_) => seen.and_then(is_list),
+                };
+                let Some(used_as_list) = used_as_list else { continue };
+                let key = key_of(op);
+                let first_use = is_list(&self.initial).unwrap_or(used_as_list);
+                if *lists.entry((&transaction.key, key)).or_insert(first_use) != used_as_list {
+                    let line = transaction.invoked.index;
+                    return Some(format!("{key} is used both as a list and as a register (index {line})"));
+                }
+            }
+        }
+        None
+    }
+
+    /// The only value that reads of registers show although no transaction wrote it. Registers may have begun with it.
+    pub fn likely_initial(history: &History<Txn, TxnRead>) -> Option<i64> {
+        let steps = || history.attempts.iter().flat_map(answered);
+        let mut written = FxHashSet::default();
+        for (op, _) in steps() {
+            if let MicroOp::Write(key, value) = op {
+                written.insert((key, *value));
+            }
+        }
+        let read = steps().filter_map(|(op, seen)| Some((key_of(op), value(seen?)?)));
+        let mut unwritten = read.filter(|read| !written.contains(read)).map(|(_, value)| value);
+        let first = unwritten.next()?;
+        unwritten.all(|other| other == first).then_some(first)
+    }
+
+    /// The verdict *valid* for a history of lists that is plainly strict serializable, as most are. For others, the
+    /// history has to be [unpacked](Packed::unpack) and [checked](Check::find).
+    pub fn prove(&self, packed: &Packed, budget: &Budget) -> Option<Verdict> {
+        if self.initial != Seen::Nothing {
+            return None;
+        }
+        let mut meter = Meter::new(budget);
+        meter.reserve(packed.size() * BYTES_PER_STEP_GREEDY).ok()?;
+        let strict = Isolation::StrictSerializable.into();
+        let mut keys = Vec::new();
+        for (database, order) in packed.split(&greedy::order(packed, &mut meter)?) {
+            if !replay::explains(&order, &database, strict, &self.initial) {
+                return None;
+            }
+            keys.push(key_order(database.key, strict, &order, &database));
+        }
+        Some(Verdict::Valid { linearization: Some(Linearization { keys }) })
+    }
+
+    /// Checks a complete history.
+    pub fn find(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> Findings {
+        let mut findings = Findings {
+            verdict: Verdict::Unknown { why: Limit::OutOfTime },
+            anomalies: Vec::new(),
+            strongest: Some(Isolation::StrictSerializable),
+            ambiguous: 0,
+        };
+        if self.unfit(history).is_some() {
+            return findings;
+        }
+        let mut databases: BTreeMap<Option<&Key>, Vec<&Transaction>> = BTreeMap::new();
+        for transaction in &history.attempts {
+            databases.entry(transaction.key.as_ref()).or_default().push(transaction);
+        }
+
+        let mut meter = Meter::new(budget);
+        let mut orders = Vec::new();
+        let mut worst = Verdict::Valid { linearization: None };
+        for (key, transactions) in databases {
+            match meter.scope(|meter| self.decide(&transactions, meter, &mut findings)) {
+                Ok(Decision::Valid(level, order)) => {
+                    orders.push(key_order(key, level, &order, &transactions[..]));
+                }
+                Ok(Decision::Invalid(mut witness)) => {
+                    witness.key = key.cloned();
+                    worst = worst.and(Verdict::Invalid { witness });
+                }
+                Err(why) => worst = worst.and(Verdict::Unknown { why }),
+            }
+        }
+
+        findings.verdict = worst.and(Verdict::Valid { linearization: Some(Linearization { keys: orders }) });
+        findings.anomalies.sort_unstable();
+        findings.anomalies.dedup();
+        if let Some(worst) = findings.anomalies.first() {
+            findings.strongest = worst.refutes().weaker();
+        }
+        findings
+    }
+
+    /// Decides the transactions of one database, and adds its anomalies to the findings.
+    fn decide(
+        &self,
+        transactions: &[&Transaction],
+        meter: &mut Meter,
+        findings: &mut Findings,
+    ) -> Result<Decision, Limit> {
+        let steps: usize = transactions.iter().map(|transaction| 1 + transaction.op.0.len()).sum();
+        let registers = registers::of(transactions, &self.initial);
+
+        // Most histories of lists are strict serializable, which is shown without a graph.
+        if registers.is_empty() && self.initial == Seen::Nothing {
+            let strict = Isolation::StrictSerializable.into();
+            let order = meter.scope(|meter| {
+                meter.reserve(steps * (BYTES_PER_STEP_GREEDY + BYTES_PER_STEP_PACKED)).ok()?;
+                greedy::order(&Packed::of(transactions), meter)
+            });
+            if let Some(order) =
+                order.filter(|order| replay::explains(order, transactions, strict, &self.initial))
+            {
+                return Ok(Decision::Valid(strict, order));
+            }
+        }
+
+        // What needs no search is found even if no time is left.
+        meter.reserve(steps * BYTES_PER_STEP_GRAPH)?;
+        let Inferred { keys, edges, mut anomalies, ambiguous, accesses } =
+            Inferred::of(transactions, &registers, &self.initial);
+        let graph = edges.graph();
+        anomalies.extend(cycles::find(&graph, transactions));
+        let mut searches = Searches { check: self, transactions, keys, graph, accesses, anomalies };
+        let decision =
+            searches.decide(MIN_STEPS_FOR_OTHER_LEVELS + STEPS_FOR_OTHER_LEVELS * steps as u64, meter);
+        findings.anomalies.extend(searches.anomalies.iter().map(|anomaly| anomaly.kind));
+        findings.ambiguous += ambiguous.len();
+        decision
+    }
+
+    pub(crate) fn remarks(&self, history: &History<Txn, TxnRead>, findings: &Findings) -> Vec<String> {
+        let mut remarks = Vec::new();
+        if !findings.anomalies.is_empty() {
+            let names: Vec<&str> = findings.anomalies.iter().map(|kind| kind.name()).collect();
+            remarks.push(format!("anomalies: {}", names.join(", ")));
+            remarks.push(match findings.strongest {
+                Some(level) => format!("the strongest isolation level that is not refuted: {level}"),
+                None => "not even read-committed holds".to_owned(),
+            });
+        }
+        if let Verdict::Unknown { .. } = findings.verdict {
+            let level = self.level;
+            let undecided = format!(
+                "no anomaly was found that {level} forbids, but no order that explains every read either"
+            );
+            remarks.push(self.unfit(history).unwrap_or(undecided));
+        }
+        remarks
+    }
+}
+
+enum Decision {
+    /// An order that explains the transactions at this level, which implies the requested one.
+    Valid(Level, Vec<Node>),
+    Invalid(Box<checker::Witness>),
+}
+
+/// The searches for an order of the transactions of one database.
+struct Searches<'a> {
+    check: &'a Check,
+    transactions: &'a [&'a Transaction],
+    keys: Vec<&'a Key>,
+    graph: Graph,
+    accesses: Accesses<'a>,
+    /// All that were found so far.
+    anomalies: Vec<Anomaly>,
+}
+
+impl Searches<'_> {
+    /// Decides the requested level. Searches at other levels take at most so many steps each.
+    fn decide(&mut self, steps: u64, meter: &mut Meter) -> Result<Decision, Limit> {
+        let requested = self.check.level;
+
+        // Go down the chain until a level holds. That names the worst anomaly; and a stronger level has more edges,
+        // which make the search easier.
+        let mut limit = None;
+        for level in CHAIN.map(Level::from) {
+            if self.refutation(level).is_some() {
+                continue;
+            }
+            let is_requested = level.implies(requested) && requested.implies(level);
+            let outcome = if is_requested {
+                self.search(level, meter)
+            } else {
+                meter.share(steps, |meter| self.search(level, meter))
+            };
+            match outcome {
+                Ok(Some(order)) if level.implies(requested) => return Ok(Decision::Valid(level, order)),
+                Ok(Some(_)) => break,
+                Err(why) if is_requested => limit = Some(why),
+                Ok(None) | Err(_) => {}
+            }
+        }
+
+        if requested.visibility == Visibility::Uncommitted {
+            return self.decide_uncommitted(meter);
+        }
+        if self.refutation(requested).is_none() {
+            if let Some(why) = limit {
+                return Err(why);
+            }
+            if let Some(order) = self.search(requested, meter)? {
+                return Ok(Decision::Valid(requested, order));
+            }
+        }
+        Ok(self
+            .invalid(self.refutation(requested).expect("a search that fails finds an anomaly of its level")))
+    }
+
+    /// The worst anomaly so far that this level forbids.
+    fn refutation(&self, level: Level) -> Option<&Anomaly> {
+        self.anomalies.iter().filter(|anomaly| level.forbids(anomaly.kind)).min_by_key(|anomaly| anomaly.kind)
+    }
+
+    /// Returns a verified order, or adds the anomaly that shows that there is none.
+    fn search(&mut self, level: Level, meter: &mut Meter) -> Result<Option<Vec<Node>>, Limit> {
+        meter.tick(1)?;
+        let problem = Problem::new(self.transactions, &self.graph, &self.accesses, self.keys.len(), level);
+        match meter.scope(|meter| search(&problem, meter))? {
+            Outcome::Order(order) => {
+                let is_witness = replay::explains(&order, self.transactions, level, &self.check.initial);
+                assert!(is_witness, "the order that was found for {level} does not explain the history");
+                Ok(Some(order))
+            }
+            Outcome::Refuted(anomaly) => {
+                self.anomalies.push(anomaly);
+                Ok(None)
+            }
+        }
+    }
+
+    fn decide_uncommitted(&mut self, meter: &mut Meter) -> Result<Decision, Limit> {
+        meter.tick(1)?;
+        meter.reserve(
+            BYTES_PER_STEP_GRAPH * self.transactions.iter().map(|one| one.op.0.len()).sum::<usize>(),
+        )?;
+        let initial = &self.check.initial;
+        match uncommitted::search(self.transactions, &self.keys, initial) {
+            Outcome::Order(order) => {
+                let is_witness = uncommitted::explains(&order, self.transactions, initial);
+                assert!(
+                    is_witness,
+                    "the order that was found for read-uncommitted does not explain the history"
+                );
+                Ok(Decision::Valid(self.check.level, order))
+            }
+            Outcome::Refuted(anomaly) => {
+                let decision = self.invalid(&anomaly);
+                self.anomalies.push(anomaly);
+                Ok(decision)
+            }
+        }
+    }
+
+    fn invalid(&self, anomaly: &Anomaly) -> Decision {
+        Decision::Invalid(Box::new(explain::witness(anomaly, &self.keys, self.transactions)))
+    }
+}
+
+/// The witness for one database, with each transaction as the line that invokes it.
+fn key_order(
+    key: Option<&Key>,
+    level: Level,
+    order: &[Node],
+    transactions: &(impl Stored + ?Sized),
+) -> KeyOrder {
+    let since = match level.visibility {
+        Visibility::Uncommitted => "every read shows the committed writes in one order",
+        Visibility::Committed => "in one order of all commits, every read shows a committed version",
+        Visibility::Snapshot => "one order of all starts and commits explains every read",
+        Visibility::Serial => "one order of all transactions explains every read",
+    };
+    let by = By { engine: "the dependencies of transactions".into(), since: since.into() };
+    let lines: Vec<u64> = transactions.spans().map(|span| span.invoked).collect();
+    let order = order.iter().map(|node| lines[*node as usize]).collect();
+    KeyOrder { key: key.cloned(), by, order }
+}
+
+impl Checker<Txn, TxnRead> for Check {
+    fn name(&self) -> &'static str {
+        "transactions"
+    }
+
+    fn check(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> Verdict {
+        self.find(history, budget).verdict
+    }
+
+    fn check_with_remarks(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> (Verdict, Vec<String>) {
+        let findings = self.find(history, budget);
+        let remarks = self.remarks(history, &findings);
+        (findings.verdict, remarks)
+    }
+
+    fn watch(
+        &self,
+        lines: &mut dyn Iterator<Item = Line<Txn, TxnRead>>,
+        budget: &Budget,
+        checked: &mut dyn FnMut(u64),
+    ) -> Verdict {
+        self.watch_with_remarks(lines, budget, checked).0
+    }
+
+    fn watch_with_remarks(
+        &self,
+        lines: &mut dyn Iterator<Item = Line<Txn, TxnRead>>,
+        budget: &Budget,
+        checked: &mut dyn FnMut(u64),
+    ) -> (Verdict, Vec<String>) {
+        watch::watch(self, lines, budget, checked)
+    }
+}

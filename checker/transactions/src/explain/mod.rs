@@ -1,0 +1,213 @@
+//! Describes an anomaly in one sentence, and lists its transactions.
+
+mod cases;
+
+use checker::{By, Standing, Witness, WitnessOp};
+use history::{Key, Operation as _, show_value};
+
+use crate::Transaction;
+use crate::anomaly::{Anomaly, Evidence, Kind, Step};
+use crate::graph::{Node, Why};
+
+/// A sentence names at most so many steps of a cycle.
+const MAX_STEPS: usize = 12;
+
+/// The evidence for people.
+pub(crate) fn witness(anomaly: &Anomaly, keys: &[&Key], transactions: &[&Transaction]) -> Witness {
+    let mut names = Names::new(keys, transactions);
+    let sentence = match &anomaly.evidence {
+        Evidence::Cycle(steps) => cycle(steps, &mut names),
+        Evidence::Cases(arguments) => cases::sentence(arguments, &mut names),
+        Evidence::Partial { key, element, reader, writer } => {
+            let [reader, writer] = [reader, writer].map(|node| names.of(*node));
+            let element = show_value(*element);
+            let key = names.key(*key);
+            format!(
+                "{reader} read {element} in {key}, but not before it what {writer} had appended there earlier"
+            )
+        }
+        Evidence::Reads { key, element, transactions } => {
+            reads(anomaly.kind, *key, *element, transactions, &mut names)
+        }
+    };
+    witness_of(format!("{}: {sentence}", anomaly.kind.name()), &names)
+}
+
+/// The evidence for the first of so many lost commits.
+pub(crate) fn lost_commit(
+    writer_and_reader: [Node; 2],
+    key: &Key,
+    element: i64,
+    all: usize,
+    transactions: &[&Transaction],
+) -> Witness {
+    let mut names = Names::new(&[], transactions);
+    let element = show_value(element);
+    let [writer, reader] = writer_and_reader.map(|node| names.of(node));
+    let more = if all > 1 { format!("; {all} acknowledged commits are lost") } else { String::new() };
+    witness_of(
+        format!(
+            "lost commit: {writer} appended {element} to {key}, and the final read by {reader} does not have it{more}"
+        ),
+        &names,
+    )
+}
+
+fn witness_of(sentence: String, names: &Names<'_>) -> Witness {
+    let transactions = names.transactions;
+    let mut ops: Vec<WitnessOp> =
+        names.known.iter().map(|node| witness_op(transactions[*node as usize])).collect();
+    ops.sort_by_key(|op| op.invoked);
+    let prefix_ends = ops.iter().filter_map(|op| op.completed).max().unwrap_or_default();
+    let before = transactions.iter().filter(|attempt| attempt.invoked.index < prefix_ends).count();
+    Witness {
+        sentence,
+        key: None,
+        by: By {
+            engine: "the dependencies of transactions".into(),
+            since: "reads show which writes came before them".into(),
+        },
+        prefix_ends,
+        shortest: false,
+        others: before.saturating_sub(ops.len()),
+        ops,
+        minimal: names.is_complete,
+        since: None,
+        states: Vec::new(),
+    }
+}
+
+fn witness_op(attempt: &Transaction) -> WitnessOp {
+    let asked = attempt.op.ask();
+    WitnessOp {
+        process: attempt.process,
+        node: attempt.node,
+        f: asked.f,
+        value: attempt.ret().map_or(asked.value, |ret| attempt.op.answer(ret).value),
+        result: None,
+        invoked: attempt.invoked.index,
+        completed: attempt.completed.map(|at| at.index),
+        standing: match attempt.ret() {
+            Some(_) => Standing::Acknowledged,
+            None if attempt.failed() => Standing::Failed,
+            None => Standing::Open,
+        },
+        needed: true,
+        named: true,
+    }
+}
+
+/// Names transactions T1, T2, … in the order in which a sentence mentions them.
+struct Names<'a> {
+    known: Vec<Node>,
+    /// Whether the sentence has left out no step of its proof.
+    is_complete: bool,
+    keys: &'a [&'a Key],
+    transactions: &'a [&'a Transaction],
+}
+
+impl<'a> Names<'a> {
+    fn new(keys: &'a [&'a Key], transactions: &'a [&'a Transaction]) -> Names<'a> {
+        Names { known: Vec::new(), is_complete: true, keys, transactions }
+    }
+
+    fn of(&mut self, node: Node) -> String {
+        if let Some(place) = self.known.iter().position(|known| *known == node) {
+            return format!("T{}", place + 1);
+        }
+        self.known.push(node);
+        let attempt = self.transactions[node as usize];
+        let line = attempt.completed.unwrap_or(attempt.invoked).index;
+        format!("T{} (index {line})", self.known.len())
+    }
+
+    fn key(&self, key: u32) -> &'a str {
+        self.keys[key as usize].as_str()
+    }
+
+    /// Why the transaction of a step comes before the next one.
+    fn step(&mut self, step: Step, next: Node) -> String {
+        let [one, next] = [step.transaction, next].map(|node| self.of(node));
+        match step.why {
+            Why::Write => format!("{one} wrote {} before {next} did", self.key(step.key)),
+            Why::Read => format!("{one} wrote to {} what {next} read", self.key(step.key)),
+            Why::Replaced => format!("{one} read {} before {next} wrote it", self.key(step.key)),
+            Why::Session => format!("the same process ran {one} before {next}"),
+            Why::Time | Why::Same => format!("{one} ended before {next} began"),
+        }
+    }
+
+    /// The steps of a path that ends at this transaction.
+    fn path(&mut self, steps: &[Step], end: Node) -> String {
+        // These orders are transitive, so a sequence of such steps is one step.
+        let mut steps = steps.to_vec();
+        steps.dedup_by(|next, step| continues(*step, *next));
+        let targets = steps.iter().skip(1).map(|step| step.transaction).chain([end]);
+        let steps: Vec<(Step, Node)> = steps.iter().copied().zip(targets).collect();
+
+        let named = if steps.len() > MAX_STEPS { MAX_STEPS - 1 } else { steps.len() };
+        let mut parts: Vec<String> =
+            steps[..named].iter().map(|(step, next)| self.step(*step, *next)).collect();
+        if let Some((step, _)) = steps.get(named) {
+            self.is_complete = false;
+            let [from, to] = [step.transaction, end].map(|node| self.of(node));
+            parts.push(format!("{} more such steps lead from {from} to {to}", steps.len() - named));
+        }
+        listed(parts)
+    }
+}
+
+/// Whether two steps in a row say the same as one.
+fn continues(step: Step, next: Step) -> bool {
+    step.why == next.why && step.key == next.key && matches!(step.why, Why::Write | Why::Session | Why::Time)
+}
+
+/// `a, b, and c`
+fn listed(mut parts: Vec<String>) -> String {
+    let last = parts.pop().unwrap_or_default();
+    if parts.is_empty() { last } else { format!("{}, and {last}", parts.join(", ")) }
+}
+
+/// Begins with the transaction that began first. If all steps are alike, the last one stays a step of its own.
+fn cycle(steps: &[Step], names: &mut Names<'_>) -> String {
+    let began = |place: &usize| names.transactions[steps[*place].transaction as usize].invoked.index;
+    let first = (0..steps.len()).min_by_key(began).unwrap_or(0);
+    let mut steps = steps.to_vec();
+    steps.rotate_left(first);
+    let beginning = steps[0].transaction;
+    if steps.windows(2).all(|pair| continues(pair[0], pair[1])) {
+        let last = steps.pop().expect("a cycle has steps");
+        return listed(vec![names.path(&steps, last.transaction), names.step(last, beginning)]);
+    }
+    names.path(&steps, beginning)
+}
+
+fn reads(kind: Kind, key: u32, element: Option<i64>, transactions: &[Node], names: &mut Names<'_>) -> String {
+    let key = names.key(key);
+    let one = names.of(transactions[0]);
+    let other = transactions.get(1).map_or_else(String::new, |other| names.of(*other));
+    match (kind, element.map(show_value)) {
+        (Kind::LostOwnWrite, _) => format!("{one} wrote {key}, and its next read does not end with that"),
+        (Kind::Internal, _) => format!("{one} read {key} twice, and others changed it in between"),
+        (Kind::LostUpdate, _) => {
+            format!("{one} and {other} read the same version of {key}, and both wrote the next one")
+        }
+        (_, None) => format!("{one} read {key} without what it held at first"),
+        (Kind::AbortedRead, Some(element)) => {
+            format!("{one} read {element} in {key}, which {other} wrote, and that failed")
+        }
+        (Kind::Duplicate, Some(element)) => {
+            format!("{one} read {element} in {key} more often than it was appended")
+        }
+        (Kind::IncompatibleOrder, Some(element)) => {
+            format!("{one} and {other} read {key} in different orders, from {element} on")
+        }
+        (Kind::IntermediateRead, Some(element)) => {
+            format!("{one} read {element} in {key}, but not what {other} wrote there afterwards")
+        }
+        (Kind::FutureRead, Some(element)) => {
+            format!("{one} read {element} in {key} before it wrote that itself")
+        }
+        (_, Some(element)) => format!("{one} read {element} in {key}, which no transaction wrote"),
+    }
+}

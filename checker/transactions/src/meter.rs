@@ -1,0 +1,73 @@
+//! The remaining budget of a check.
+
+use std::time::Instant;
+
+use checker::{Budget, Why};
+
+/// The clock is read once in so many steps.
+const STRIDE: u64 = 4096;
+
+/// Counts the time, steps and memory of a check. The history itself does not count as memory.
+pub(crate) struct Meter {
+    deadline: Option<Instant>,
+    steps: u64,
+    max_steps: u64,
+    /// The step at which the clock is read next.
+    next_reading: u64,
+    free_bytes: usize,
+}
+
+impl Meter {
+    pub(crate) fn new(budget: &Budget) -> Meter {
+        Meter {
+            // A limit beyond what the clock can express is no limit.
+            deadline: Instant::now().checked_add(budget.time),
+            steps: 0,
+            max_steps: budget.steps,
+            next_reading: 0,
+            free_bytes: budget.memory,
+        }
+    }
+
+    /// Counts steps of work.
+    pub(crate) fn tick(&mut self, steps: usize) -> Result<(), Why> {
+        self.steps = self.steps.saturating_add(steps as u64);
+        if self.steps > self.max_steps {
+            return Err(Why::OutOfTime);
+        }
+        if self.steps >= self.next_reading {
+            if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return Err(Why::OutOfTime);
+            }
+            self.next_reading = self.steps + STRIDE;
+        }
+        Ok(())
+    }
+
+    /// Counts memory that is about to be used, until the end of the current [`Meter::scope`].
+    pub(crate) fn reserve(&mut self, bytes: usize) -> Result<(), Why> {
+        self.free_bytes = self.free_bytes.checked_sub(bytes).ok_or(Why::OutOfMemory)?;
+        Ok(())
+    }
+
+    /// Calls `work`. The memory that it has reserved is free again afterwards.
+    pub(crate) fn scope<T>(&mut self, work: impl FnOnce(&mut Meter) -> T) -> T {
+        let free_bytes = self.free_bytes;
+        let result = work(self);
+        self.free_bytes = free_bytes;
+        result
+    }
+
+    /// The same for work that may be in vain. It gets at most so many steps, and a third of the time that is left.
+    pub(crate) fn share<T>(&mut self, steps: u64, work: impl FnOnce(&mut Meter) -> T) -> T {
+        let max_steps = self.max_steps;
+        let deadline = self.deadline;
+        let now = Instant::now();
+        self.max_steps = max_steps.min(self.steps.saturating_add(steps));
+        self.deadline = deadline.map(|end| now + end.saturating_duration_since(now) / 3);
+        let result = self.scope(work);
+        self.max_steps = max_steps;
+        self.deadline = deadline;
+        result
+    }
+}

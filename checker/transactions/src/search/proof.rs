@@ -1,0 +1,176 @@
+//! Turns the facts of a search that has failed into a proof in terms of transactions.
+
+use rustc_hash::FxHashMap;
+
+use super::Problem;
+use super::facts::{Answer, Cases, Cause, FactId, Facts, Question, RefutationId};
+use super::order::{Link, Point};
+use crate::anomaly::{Anomaly, Cycle, Evidence, Kind, Step};
+use crate::graph::{Node, Why};
+use crate::inferred::Source;
+
+/// One step of a proof: of all alternatives that a premise leaves, some are impossible.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Argument {
+    pub(crate) premise: Premise,
+    pub(crate) impossible: Vec<Alternative>,
+    /// The only alternative that is left. `None` if none is, which is a contradiction.
+    pub(crate) conclusion: Option<Claim>,
+}
+
+/// What the history shows about a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Premise {
+    /// A transaction has read a version, or appended to it, that several transactions may have written.
+    Ambiguous { key: u32, by: Node, extends: bool },
+    /// A transaction has read a version from a source, or appended to it, and another one wrote the key, too.
+    Overwritten { key: u32, by: Node, extends: bool, source: Source, other: Node },
+    /// Under snapshot isolation, two transactions wrote the key.
+    BothWrote { key: u32, writers: [Node; 2] },
+}
+
+/// A statement about the order of transactions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Claim {
+    /// A transaction comes before this other one.
+    Before(Step, Node),
+    /// A transaction has read the initial version of a key.
+    ReadsInitial { key: u32, by: Node },
+}
+
+/// A claim that cannot be true.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Alternative {
+    pub(crate) claim: Claim,
+    pub(crate) objection: Objection,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Objection {
+    /// These steps lead from the second transaction of the claim back to the first.
+    Cycle(Vec<Step>),
+    /// If the claim is assumed, the argument with this number is a contradiction.
+    Contradiction(usize),
+}
+
+/// A part of the facts that has become an argument.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Part {
+    Fact(FactId),
+    Refutation(RefutationId),
+}
+
+struct Builder<'a> {
+    facts: &'a Facts,
+    problem: &'a Problem<'a>,
+    /// The cases behind each argument, and the answer that they leave.
+    queue: Vec<(&'a Cases, Option<Answer>)>,
+    numbers: FxHashMap<Part, usize>,
+    /// The kinds of all cycles.
+    kinds: Vec<Kind>,
+}
+
+/// The anomaly that a contradiction without assumptions shows. Its first argument is that contradiction.
+pub(super) fn anomaly(contradiction: &Cases, facts: &Facts, problem: &Problem<'_>) -> Anomaly {
+    let queue = vec![(contradiction, None)];
+    let mut builder = Builder { facts, problem, queue, numbers: FxHashMap::default(), kinds: Vec::new() };
+    let mut arguments = Vec::new();
+    while let Some((cases, answer)) = builder.queue.get(arguments.len()).copied() {
+        arguments.push(builder.argument(cases, answer));
+    }
+    let has_conflict = arguments.iter().any(|argument| matches!(argument.premise, Premise::BothWrote { .. }));
+    Anomaly { kind: combined(&builder.kinds, has_conflict), evidence: Evidence::Cases(arguments) }
+}
+
+/// The name for a proof with cycles of these kinds. A level is refuted only if it forbids all of them.
+fn combined(kinds: &[Kind], has_conflict: bool) -> Kind {
+    // Without a cycle, no sequence of appends gives the list that was read.
+    let Some(mildest) = kinds.iter().filter_map(|kind| kind.cycle()).max() else {
+        return Kind::IncompatibleOrder;
+    };
+    if kinds.iter().any(|kind| matches!(kind, Kind::RealTime(_))) {
+        Kind::RealTime(mildest)
+    } else if kinds.iter().any(|kind| matches!(kind, Kind::Process(_))) {
+        Kind::Process(mildest)
+    } else if has_conflict && mildest != Cycle::G2Item {
+        Kind::GSi
+    } else {
+        mildest.into()
+    }
+}
+
+impl<'a> Builder<'a> {
+    fn argument(&mut self, cases: &'a Cases, answer: Option<Answer>) -> Argument {
+        let premise = match cases.question {
+            Question::Source(read) => {
+                Premise::Ambiguous { key: read.key, by: read.by, extends: read.extends }
+            }
+            Question::Overwrite { read, source, other } => {
+                Premise::Overwritten { key: read.key, by: read.by, extends: read.extends, source, other }
+            }
+            Question::Conflict { key, writers } => Premise::BothWrote { key, writers },
+        };
+        let impossible = cases.refuted.iter().map(|refutation| self.alternative(*refutation)).collect();
+        for fact in &cases.premises {
+            self.justify(*fact);
+        }
+        Argument { premise, impossible, conclusion: answer.map(|answer| self.claim(answer)) }
+    }
+
+    fn alternative(&mut self, id: RefutationId) -> Alternative {
+        let refutation = &self.facts.refutations[id];
+        let claim = self.claim(refutation.answer);
+        let objection = match &refutation.cause {
+            Cause::Contradiction(cases) => {
+                Objection::Contradiction(self.enqueue(Part::Refutation(id), cases, None))
+            }
+            Cause::Cycle(path) => {
+                for fact in path.iter().filter_map(|(_, fact)| *fact) {
+                    self.justify(fact);
+                }
+                // Auxiliary nodes, and the way from a start to its commit, are no steps.
+                let links = path.iter().map(|(link, _)| *link).filter(|link| link.why != Why::Same);
+                let steps: Vec<Step> = links.map(|link| self.step(link)).collect();
+                if let Claim::Before(first, _) = claim {
+                    let cycle = [&[first], &steps[..]].concat();
+                    self.kinds
+                        .push(Kind::of(&cycle, |node| self.problem.transactions[node as usize].process));
+                }
+                Objection::Cycle(steps)
+            }
+        };
+        Alternative { claim, objection }
+    }
+
+    /// Adds the argument for a fact, unless it is an assumption.
+    fn justify(&mut self, id: FactId) {
+        let fact = &self.facts.all[id];
+        if let Some(cases) = &fact.reason {
+            self.enqueue(Part::Fact(id), cases, Some(fact.answer));
+        }
+    }
+
+    /// Returns the number of the argument.
+    fn enqueue(&mut self, part: Part, cases: &'a Cases, answer: Option<Answer>) -> usize {
+        *self.numbers.entry(part).or_insert_with(|| {
+            self.queue.push((cases, answer));
+            self.queue.len() - 1
+        })
+    }
+
+    fn claim(&self, answer: Answer) -> Claim {
+        match answer {
+            Answer { edge: Some((link, to)), .. } => Claim::Before(self.step(link), self.node(to)),
+            Answer { source: Some((read, _)), .. } => Claim::ReadsInitial { key: read.key, by: read.by },
+            _ => unreachable!("an answer has an edge or a source"),
+        }
+    }
+
+    fn step(&self, link: Link) -> Step {
+        Step { transaction: self.node(link.from), why: link.why, key: link.key }
+    }
+
+    fn node(&self, point: Point) -> Node {
+        self.problem.node(point)
+    }
+}

@@ -1,0 +1,270 @@
+//! Compares the checker with all orders of a few transactions, in both directions and at every level.
+
+use std::collections::BTreeMap;
+
+use checker::{Budget, Verdict};
+use history::{History, Key, MicroOp, Seen, Txn, TxnRead};
+
+use super::random::{self, Data, Shape};
+use crate::level::{Timing, Visibility};
+use crate::{Check, Level, Transaction, replay};
+
+/// What each key that was written holds, and which commit wrote it last.
+pub(super) type State = BTreeMap<Key, (Seen, usize)>;
+
+/// Applies a step of the commit with this number. Returns what it reads.
+pub(super) fn apply(op: &MicroOp, state: &mut State, initial: &Seen, commit: usize) -> Option<Seen> {
+    let (MicroOp::Append(key, _) | MicroOp::Write(key, _) | MicroOp::Read(key)) = op;
+    let held = state.get(key).map_or(initial, |(held, _)| held).clone();
+    let next = match (op, held) {
+        (MicroOp::Read(_), held) => return Some(held),
+        (MicroOp::Write(_, value), _) => Seen::Value(*value),
+        (MicroOp::Append(_, element), Seen::List(elements)) => {
+            Seen::List([&elements[..], &[*element]].concat())
+        }
+        (MicroOp::Append(_, element), _) => Seen::List(vec![*element]),
+    };
+    state.insert(key.clone(), (next, commit));
+    None
+}
+
+/// What a transaction reads if the others have left this state.
+pub(super) fn run(txn: &Txn, state: &State, initial: &Seen) -> Vec<Seen> {
+    let mut own = state.clone();
+    txn.0.iter().filter_map(|op| apply(op, &mut own, initial, 0)).collect()
+}
+
+/// The key that a step writes.
+fn written(op: &MicroOp) -> Option<&Key> {
+    match op {
+        MicroOp::Append(key, _) | MicroOp::Write(key, _) => Some(key),
+        MicroOp::Read(_) => None,
+    }
+}
+
+/// Tries all orders of commits, and for each transaction all states that it may have read.
+struct AllOrders<'a> {
+    transactions: Vec<&'a Transaction>,
+    level: Level,
+    initial: &'a Seen,
+    order: Vec<usize>,
+    /// The state before each commit so far, and the latest one.
+    states: Vec<State>,
+}
+
+impl AllOrders<'_> {
+    /// Whether the order can be completed.
+    fn extends(&mut self) -> bool {
+        let left: Vec<usize> = (0..self.transactions.len()).filter(|own| !self.order.contains(own)).collect();
+        // What was not answered need not have happened.
+        if left.iter().all(|own| self.transactions[*own].ret().is_none()) {
+            return self.level.visibility != Visibility::Uncommitted || self.explains_dirty_reads();
+        }
+        for own in left.iter().copied() {
+            if self.transactions[own].failed()
+                || left.iter().any(|other| self.waits_for(own, *other))
+                || !self.is_possible(own)
+            {
+                continue;
+            }
+            let mut next = self.states[self.order.len()].clone();
+            self.order.push(own);
+            for op in &self.transactions[own].op.0 {
+                apply(op, &mut next, self.initial, self.order.len());
+            }
+            self.states.push(next);
+            if self.extends() {
+                return true;
+            }
+            self.order.pop();
+            self.states.pop();
+        }
+        false
+    }
+
+    /// Whether a transaction must start after the commit of another one.
+    fn waits_for(&self, own: usize, other: usize) -> bool {
+        let [own, other] = [own, other].map(|index| self.transactions[index]);
+        let Some(end) = other.ret().and(other.completed) else { return false };
+        let in_session = own.process == other.process && other.invoked.index < own.invoked.index;
+        match self.level.timing {
+            Timing::Free => false,
+            Timing::Session => in_session,
+            Timing::RealTime => in_session || end.index < own.invoked.index,
+        }
+    }
+
+    /// Whether a transaction can commit next.
+    fn is_possible(&self, own: usize) -> bool {
+        let transaction = self.transactions[own];
+        let ops = &transaction.op.0;
+        let now = &self.states[self.order.len()];
+        let Some(TxnRead(answers)) = transaction.ret() else { return true };
+        match self.level.visibility {
+            Visibility::Uncommitted => true,
+            Visibility::Serial => run(&transaction.op, now, self.initial) == *answers,
+            Visibility::Snapshot => {
+                let earliest =
+                    self.order.iter().rposition(|other| self.waits_for(own, *other)).map_or(0, |at| at + 1);
+                self.states[earliest..].iter().any(|then| {
+                    let is_unchanged = |key: &Key| then.get(key) == now.get(key);
+                    run(&transaction.op, then, self.initial) == *answers
+                        && ops.iter().filter_map(written).all(is_unchanged)
+                })
+            }
+            Visibility::Committed => {
+                let results: Vec<Vec<Seen>> =
+                    self.states.iter().map(|then| run(&transaction.op, then, self.initial)).collect();
+                let reads = ops.iter().enumerate().filter(|(_, op)| written(op).is_none());
+                reads.enumerate().all(|(number, (step, read))| {
+                    let has_written =
+                        ops[..step].iter().filter_map(written).any(|key| *read == MicroOp::Read(key.clone()));
+                    let earliest = if has_written { results.len() - 1 } else { 0 };
+                    results[earliest..].iter().any(|result| result[number] == answers[number])
+                })
+            }
+        }
+    }
+
+    /// The rules of read uncommitted, for a complete order.
+    fn explains_dirty_reads(&self) -> bool {
+        let everything: Vec<&MicroOp> = self.transactions.iter().flat_map(|one| &one.op.0).collect();
+        let times = |op: &MicroOp| everything.iter().filter(|other| **other == op).count();
+        let acknowledged =
+            self.order.iter().map(|own| self.transactions[*own]).filter(|one| one.ret().is_some());
+        let committed: Vec<&MicroOp> = acknowledged.flat_map(|one| &one.op.0).collect();
+        let mut reads = self.transactions.iter().flat_map(|one| crate::inferred::answered(one));
+        reads.all(|(op, seen)| match (op, seen, self.initial) {
+            (_, None, _) => true,
+            (_, Some(seen), initial) if seen == initial => true,
+            (MicroOp::Read(key), Some(Seen::Value(value)), _) => {
+                times(&MicroOp::Write(key.clone(), *value)) > 0
+            }
+            (MicroOp::Read(key), Some(Seen::List(elements)), initial) => {
+                let Some(elements) = elements.strip_prefix(crate::inferred::elements(initial)) else {
+                    return false;
+                };
+                let appends: Vec<MicroOp> =
+                    elements.iter().map(|one| MicroOp::Append(key.clone(), *one)).collect();
+                let unique = appends.iter().filter(|append| times(append) == 1);
+                appends
+                    .iter()
+                    .all(|append| appends.iter().filter(|other| *other == append).count() <= times(append))
+                    && unique
+                        .filter_map(|append| committed.iter().position(|other| *other == append))
+                        .is_sorted()
+            }
+            _ => false,
+        })
+    }
+}
+
+/// Whether some order of the transactions explains all reads, by the definition of the level.
+fn has_order(history: &History<Txn, TxnRead>, level: Level, initial: &Seen) -> bool {
+    history.attempts.iter().all(|one| {
+        let is_first = history.attempts.iter().find(|other| other.key == one.key) == Some(one);
+        let transactions = history.attempts.iter().filter(|other| other.key == one.key).collect();
+        !is_first
+            || AllOrders { transactions, level, initial, order: Vec::new(), states: vec![State::new()] }
+                .extends()
+    })
+}
+
+/// How many histories of each kind are compared. `TRANSACTIONS_CASES` changes that.
+fn cases() -> u32 {
+    let usual = if std::env::var_os("HARNESS_NIGHT").is_some() { 100_000 } else { 3_000 };
+    std::env::var("TRANSACTIONS_CASES").map_or(usual, |cases| cases.parse().unwrap())
+}
+
+fn assert_agreement(data: Data, repeats_values: bool) {
+    let mut rng = random::rng();
+    let mut refuted: BTreeMap<&str, u32> = BTreeMap::new();
+    for (has_initial, has_keys) in [(false, false), (true, false), (false, true)] {
+        let shape = Shape { data, repeats_values, has_initial, has_keys };
+        for _ in 0..cases() {
+            let (history, initial) = random::history(&mut rng, shape);
+            for level in Level::ALL.iter().copied().filter(|level| level.name() != "repeatable-read") {
+                let found =
+                    Check::new(level).starting_from(initial.clone()).find(&history, &Budget::default());
+                let expected = if has_order(&history, level, &initial) { "valid" } else { "invalid" };
+                assert_eq!(
+                    found.verdict.word(),
+                    expected,
+                    "{level} from {initial:?}:\n{}{found:?}",
+                    random::show(&history)
+                );
+                assert_ne!(found.verdict, Verdict::Valid { linearization: None });
+                // No anomaly has a worse name than it deserves.
+                if let Some(worst) = found.anomalies.first().filter(|_| level.name() == "strict-serializable")
+                {
+                    let refuted = worst.refutes().into();
+                    assert!(
+                        !has_order(&history, refuted, &initial),
+                        "{worst:?}:\n{}",
+                        random::show(&history)
+                    );
+                }
+                *refuted.entry(level.name()).or_default() += u32::from(expected == "invalid");
+            }
+        }
+    }
+    // The histories tell all levels apart.
+    let mut counts: Vec<u32> = refuted.values().copied().collect();
+    counts.sort_unstable();
+    assert!(counts[0] > 0 && counts.is_sorted_by(|one, next| one < next), "{refuted:?}");
+}
+
+#[test]
+fn lists_agree_with_all_orders() {
+    assert_agreement(Data::Lists, false);
+}
+
+#[test]
+fn lists_with_repeated_elements_agree_with_all_orders() {
+    assert_agreement(Data::Lists, true);
+}
+
+#[test]
+fn registers_agree_with_all_orders() {
+    assert_agreement(Data::Registers, false);
+}
+
+#[test]
+fn registers_with_repeated_values_agree_with_all_orders() {
+    assert_agreement(Data::Registers, true);
+}
+
+#[test]
+fn lists_beside_registers_agree_with_all_orders() {
+    assert_agreement(Data::Both, true);
+}
+
+/// The search gives the verifier only right orders, so here it gets random ones.
+#[test]
+fn verifier_accepts_no_order_of_an_invalid_history() {
+    use rand::seq::SliceRandom as _;
+    let mut rng = random::rng();
+    let mut accepted = 0;
+    for _ in 0..cases() {
+        let shape = Shape { data: Data::Both, repeats_values: true, has_initial: false, has_keys: false };
+        let (history, initial) = random::history(&mut rng, shape);
+        let transactions: Vec<&Transaction> = history.attempts.iter().collect();
+        for level in Level::ALL[1..].iter().copied() {
+            let times = if level.visibility == Visibility::Snapshot { 2 } else { 1 };
+            let possible = (0..).zip(&transactions).filter(|(_, one)| !one.failed());
+            let mut order: Vec<u32> = possible.flat_map(|(node, _)| vec![node; times]).collect();
+            let is_accepted = (0..8).any(|_| {
+                order.shuffle(&mut rng);
+                replay::explains(&order, &transactions[..], level, &initial)
+                    || replay::explains(&order[order.len().min(1)..], &transactions[..], level, &initial)
+            });
+            assert!(
+                !is_accepted || has_order(&history, level, &initial),
+                "{level} {order:?}:\n{}",
+                random::show(&history)
+            );
+            accepted += u32::from(is_accepted);
+        }
+    }
+    assert!(accepted > cases(), "{accepted}");
+}

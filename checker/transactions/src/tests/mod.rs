@@ -1,0 +1,188 @@
+//! Small histories with known verdicts. `brute_force` compares random ones with all orders, and `long` has long ones.
+
+mod brute_force;
+mod long;
+mod packing;
+mod random;
+
+use checker::{Budget, Checker as _, Verdict};
+use history::{History, Reader, Seen, Txn, TxnRead};
+use serde_json::{Value, json};
+
+use crate::{Check, Findings, Isolation, Kind, Level, Transactions};
+
+/// Transactions of different processes that ran one after the other. Each has its outcome and answer.
+fn history(transactions: &[(&str, &str)]) -> History<Txn, TxnRead> {
+    let mut text = String::new();
+    for (process, (outcome, answer)) in transactions.iter().enumerate() {
+        let answer: Vec<Vec<Value>> = serde_json::from_str(answer).unwrap();
+        let mut asked = answer.clone();
+        asked.iter_mut().filter(|step| step[0] == "r").for_each(|step| step[2] = Value::Null);
+        for (kind, value) in [("invoke", &asked), (outcome, if *outcome == "ok" { &answer } else { &asked })]
+        {
+            let line = json!({ "process": process, "type": kind, "f": "txn", "value": value });
+            text.extend([line.to_string(), "\n".to_owned()]);
+        }
+    }
+    Reader::<_, Txn>::new(text.as_bytes()).read_all().unwrap()
+}
+
+fn checked(transactions: &[(&str, &str)]) -> Findings {
+    Transactions(Isolation::Serializable).find(&history(transactions))
+}
+
+/// The sentence about acknowledged transactions at this level, or the verdict if it is not *invalid*.
+fn sentence(level: &str, transactions: &[&str]) -> String {
+    let transactions: Vec<(&str, &str)> = transactions.iter().map(|steps| ("ok", *steps)).collect();
+    match Check::new(level.parse::<Level>().unwrap()).check(&history(&transactions), &Budget::default()) {
+        Verdict::Invalid { witness } => witness.sentence,
+        other => other.word().to_owned(),
+    }
+}
+
+#[test]
+fn odd_histories_are_understood() {
+    let (append, twice) = (r#"[["append","x",1]]"#, r#"[["r","x",[1,1]]]"#);
+    for (transactions, expected) in [
+        // Lists and registers in one history.
+        (
+            &[("ok", r#"[["w","y",1]]"#), ("ok", r#"[["r","x",[]],["append","x",1],["r","x",[1]]]"#)][..],
+            "valid",
+        ),
+        (
+            &[
+                ("ok", r#"[["w","z",1]]"#),
+                ("ok", r#"[["r","x",[]],["append","x",1]]"#),
+                ("ok", r#"[["r","x",[]],["append","x",2]]"#),
+                ("ok", r#"[["r","x",[1,2]]]"#),
+            ],
+            "lost update: T1 (index 3) and T2 (index 5) read the same version of x, and both wrote the next one",
+        ),
+        // An element may be appended twice.
+        (&[("ok", r#"[["append","x",1],["r","x",[1]]]"#), ("info", append)], "valid"),
+        (&[("ok", append), ("ok", append), ("ok", twice)], "valid"),
+        (
+            &[("ok", append), ("ok", twice)],
+            "duplicate element: T1 (index 3) read 1 in x more often than it was appended",
+        ),
+        (&[("ok", r#"[["r","x",5]]"#)], "garbage read: T1 (index 1) read 5 in x, which no transaction wrote"),
+        (
+            &[("ok", r#"[["append","x",1],["append","x",2]]"#), ("ok", r#"[["r","x",[2,1]]]"#)],
+            "incompatible order: T1 (index 3) read 2 in x, but not before it what T2 (index 1) had appended there earlier",
+        ),
+        (
+            &[("ok", r#"[["r","x",[1]],["append","x",1]]"#)],
+            "future read: T1 (index 1) read 1 in x before it wrote that itself",
+        ),
+        (&[("ok", "[]")], "valid"),
+        // The first two write y, so the read of c puts one before the other. Only that makes the last two a contradiction.
+        (
+            &[
+                ("ok", r#"[["append","b",1],["append","y",1],["r","c",[]]]"#),
+                ("ok", r#"[["append","c",1],["append","y",2],["r","a",[]],["append","x",1]]"#),
+                ("ok", r#"[["append","a",1],["append","x",2],["r","b",[]]]"#),
+            ],
+            "G-SI: T1 (index 3) and T2 (index 1) both wrote y, so one committed before the other began: \
+             if T1 wrote y before T2 did, there is a cycle, since T2 read c before T1 wrote it; \
+             and if T2 wrote y before T1 did, there is a cycle, since T1 wrote x before T3 (index 5) did, and T3 read b before T2 wrote it; \
+             (1) T1 wrote x before T3 did, because T1 and T3 both wrote x, so one committed before the other began: \
+             if T3 wrote x before T1 did, there is a cycle, since T1 read a before T3 wrote it",
+        ),
+    ] {
+        match checked(transactions).verdict {
+            Verdict::Invalid { witness } => assert_eq!(witness.sentence, expected),
+            other => assert_eq!(other.word(), expected),
+        }
+    }
+}
+
+#[test]
+fn blind_writes_are_refuted_by_cases() {
+    let stale = [r#"[["w","x",7]]"#, r#"[["w","x",8]]"#, r#"[["r","x",7]]"#];
+    assert_eq!(sentence("serializable", &stale), "valid");
+    assert_eq!(
+        sentence("strong-serializable", &stale),
+        "G-single-realtime: T1 (index 5) read the version of x that T2 (index 1) wrote, and T3 (index 3) also wrote x: \
+         if T3 wrote x before T2 did, there is a cycle, since T2 ended before T3 began; \
+         and if T1 read x before T3 wrote it, there is a cycle, since T3 ended before T1 began"
+    );
+
+    let half_of_each =
+        [r#"[["w","x",1],["w","y",1]]"#, r#"[["w","x",2],["w","y",2]]"#, r#"[["r","x",2],["r","y",1]]"#];
+    assert_eq!(sentence("read-committed", &half_of_each), "valid");
+    assert!(sentence("snapshot-isolation", &half_of_each).starts_with("G-single: "));
+}
+
+#[test]
+fn repeated_element_hides_no_fork() {
+    let appends = [1, 1, 2, 3].map(|element| format!(r#"[["append","x",{element}]]"#));
+    let mut transactions: Vec<&str> = appends.iter().map(String::as_str).collect();
+    transactions.extend([r#"[["r","x",[1,2,3]]]"#, r#"[["r","x",[1,3,2]]]"#]);
+    assert!(sentence("read-committed", &transactions).starts_with("incompatible order: "));
+}
+
+#[test]
+fn part_of_the_appends_of_a_transaction_is_refuted() {
+    let appends = r#"[["append","x",1],["append","x",2],["append","x",3]]"#;
+    for read in ["[2]", "[1,3]", "[2,3]", "[1,2]"] {
+        let transactions = [appends, &format!(r#"[["r","x",{read}]]"#)];
+        assert_ne!(sentence("read-committed", &transactions), "valid", "{read}");
+        assert_eq!(sentence("read-uncommitted", &transactions), "valid", "{read}");
+    }
+}
+
+#[test]
+fn long_cycle_has_a_short_sentence() {
+    // One chain of appends to a list, and one that changes its key at each step.
+    let chain = |step: &dyn Fn(usize) -> String, reads: &str| {
+        let mut all: Vec<String> = (1..=1_000).map(step).collect();
+        all.push(r#"[["append","x",1001],["r","k1000",1],["append","y",1]]"#.to_owned());
+        all.extend([r#"[["r","x",[]],["r","y",[1]]]"#.to_owned(), reads.to_owned()]);
+        sentence("serializable", &all.iter().map(String::as_str).collect::<Vec<_>>())
+    };
+    let append = |number| format!(r#"[["append","x",{number}],["w","k{number}",1]]"#);
+    let elements: Vec<usize> = (1..=1_001).collect();
+    assert_eq!(
+        chain(&append, &format!(r#"[["r","x",{elements:?}]]"#)),
+        "G-single: T1 (index 1) wrote x before T2 (index 2001) did, T2 wrote to y what T3 (index 2003) read, \
+         and T3 read x before T1 wrote it"
+    );
+
+    let copy = |number| match number {
+        1 => r#"[["append","x",1],["w","k1",1]]"#.to_owned(),
+        _ => format!(r#"[["r","k{}",1],["w","k{number}",1]]"#, number - 1),
+    };
+    let sentence = chain(&copy, r#"[["r","x",[1]]]"#);
+    assert!(sentence.len() < 1_000, "{sentence}");
+}
+
+#[test]
+fn initial_value_is_guessed_and_checked() {
+    let history = history(&[("ok", r#"[["r","x",0],["w","x",1]]"#), ("ok", r#"[["r","x",1],["r","y",0]]"#)]);
+    let check = Check::new(Isolation::StrictSerializable);
+    assert_eq!(check.find(&history, &Budget::default()).anomalies, [Kind::Unwritten]);
+    assert_eq!(Check::likely_initial(&history), Some(0));
+    assert_eq!(check.starting_from(Seen::Value(0)).check(&history, &Budget::default()).word(), "valid");
+}
+
+#[test]
+fn key_that_is_a_list_and_a_register_is_not_checked() {
+    let history = history(&[("ok", r#"[["w","x",1]]"#), ("ok", r#"[["append","x",2]]"#)]);
+    let (verdict, remarks) =
+        Check::new(Isolation::Serializable).check_with_remarks(&history, &Budget::default());
+    assert_eq!(verdict.word(), "unknown");
+    assert_eq!(remarks, ["x is used both as a list and as a register (index 2)"]);
+}
+
+#[test]
+fn order_in_time_is_named_if_a_cycle_is_worse_with_it() {
+    let skew = [("ok", r#"[["r","x",[]],["append","y",1]]"#), ("ok", r#"[["r","y",[]],["append","x",1]]"#)];
+    let half_read =
+        [("ok", r#"[["append","x",1],["append","y",1]]"#), ("ok", r#"[["r","x",[1]],["r","y",[]]]"#)];
+    for (transactions, expected) in
+        [(skew, &["G2-item", "G-single-realtime"][..]), (half_read, &["G-single"])]
+    {
+        let names: Vec<&str> = checked(&transactions).anomalies.into_iter().map(Kind::name).collect();
+        assert_eq!(names, expected);
+    }
+}
