@@ -1,6 +1,7 @@
 //! A single MariaDB or MySQL, from the machine's packages or from `--bin`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
@@ -58,6 +59,11 @@ impl System for MariaDb {
 
     fn faults(&self) -> &[Kind] {
         &[Kind::Kill, Kind::Pause, Kind::Restart]
+    }
+
+    /// The first start creates the data folder, which is slow on a busy machine.
+    fn start_time(&self) -> Duration {
+        Duration::from_mins(2)
     }
 
     fn usual_nodes(&self) -> u16 {

@@ -1,6 +1,7 @@
 //! A single PostgreSQL, from the machine's packages or from `--bin`.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
@@ -65,6 +66,11 @@ impl System for Postgres {
 
     fn faults(&self) -> &[Kind] {
         &[Kind::Kill, Kind::Pause]
+    }
+
+    /// The first start creates the data folder, which is slow on a busy machine.
+    fn start_time(&self) -> Duration {
+        Duration::from_mins(2)
     }
 
     fn usual_nodes(&self) -> u16 {
