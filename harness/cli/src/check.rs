@@ -2,8 +2,11 @@
 
 mod found;
 mod online;
+mod packed;
 mod report;
+mod time_unit;
 
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -12,18 +15,18 @@ use checker::{
     Budget, Checker, Linearizable, Model as DataType, RetOf, async_set, bank, cached, counter, events, kv,
     lock, log, mutex, projection, register, set, unique_ids,
 };
-use history::{Answered, Operation, printable};
+use history::{Answered, Operation, Seen, printable, show_value, value_number};
 use serde_json::{Value, json};
 use terminal::build_server::{Case, Outcome};
 use terminal::exit::{Exit, Refusal};
-use terminal::flags::{LONGEST, seconds, writable_file};
+use terminal::flags::{LONGEST, quote, seconds, writable_file};
 use terminal::render;
 use terminal::source::{Model, RunRecord, Source};
 use terminal::threads;
-use transactions::{Isolation, Transactions};
+use transactions::{Check, Isolation};
 
 use crate::args::CheckArgs;
-use found::{at_once, by_line};
+use found::{Findings, at_once, by_line, load, load_untimed};
 use report::Checked;
 
 /// Checks every file and prints the results. The exit code is that of the worst one.
@@ -54,7 +57,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
             Ok(checked) => {
                 objects.push(report::object(&name, &checked));
                 if !args.json {
-                    render::text(&render::without_controls(&report::text(&printable(&name), &checked)))?;
+                    render::text(&report::text(&name, &checked))?;
                 }
                 let outcome = Outcome::of(checked.word(), checked.reason().as_deref());
                 cases.push(Case {
@@ -140,8 +143,9 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
         }
         Model::Transactions => {
             let of_run = source.run.as_ref().and_then(|run| run.isolation);
-            let level = args.isolation.or(of_run).unwrap_or(Isolation::Serializable);
-            context.check(&*initial.none(Box::new(Transactions(level)))?, source, |_| true)
+            let level = args.isolation.unwrap_or_else(|| of_run.unwrap_or(Isolation::Serializable).into());
+            let check = Check::new(level).starting_from(initial.of_transactions()?);
+            context.check_transactions(&check, source)
         }
     }
 }
@@ -173,6 +177,18 @@ impl Initial<'_> {
         })
     }
 
+    /// What each key holds before the first transaction.
+    fn of_transactions(&self) -> Result<Seen, Refusal> {
+        let Some(text) = self.0 else { return Ok(Seen::Nothing) };
+        let seen = match serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)) {
+            Value::Null => Some(Seen::Nothing),
+            Value::Array(elements) => elements.iter().map(value_number).collect::<Option<_>>().map(Seen::List),
+            value => value_number(&value).map(Seen::Value),
+        };
+        let expected = "expected the value of a register, such as 0, or the elements of a list, such as [0]";
+        seen.ok_or_else(|| Refusal::wrong(format_args!("--initial {}: {expected}", printable(text))))
+    }
+
     fn none<O: Operation>(
         &self,
         checker: Box<dyn Checker<O, O::Ret>>,
@@ -197,17 +213,62 @@ impl Context<'_> {
     fn check<O: Operation>(
         &self,
         checker: &dyn Checker<O, O::Ret>,
-        mut source: Source,
+        source: Source,
         knows: impl Fn(&O) -> bool,
     ) -> Result<Checked, Refusal> {
-        let (format, reading) = (source.format, source.reading);
+        let Context { args, budget } = *self;
+        self.report(checker.name(), source, |source, run| {
+            if args.online {
+                by_line(checker, args, source, run, budget, knows)
+            } else {
+                at_once(checker, args, load(checker.name(), args, source, knows)?, run, budget)
+            }
+        })
+    }
+
+    /// Like `check`, but the file may have no real time, and a valid history may never be unpacked.
+    fn check_transactions(&self, check: &Check, source: Source) -> Result<Checked, Refusal> {
+        let Context { args, budget } = *self;
+        self.report(check.name(), source, |source, run| {
+            if args.initial.is_some() && source.begins_with_zero() {
+                return Err(Refusal::wrong("--initial: in this format, registers always begin with 0"));
+            }
+            let loaded = if source.is_untimed() {
+                load_untimed(args, source)?
+            } else if args.online {
+                return by_line(check, args, source, run, budget, |_| true);
+            } else {
+                match packed::prove_or_load(check, args, source, budget)? {
+                    ControlFlow::Break(found) => return Ok(found),
+                    ControlFlow::Continue(loaded) => loaded,
+                }
+            };
+            if let Some(why) = check.unfit(&loaded.history) {
+                return Err(terminal::source::refuse(&loaded.path, format_args!("{why}")));
+            }
+            // Our own runs begin with an empty database.
+            let may_have_initial = args.initial.is_none() && run.is_none();
+            let likely = if may_have_initial { Check::likely_initial(&loaded.history) } else { None };
+            let mut found = at_once(check, args, loaded, run, budget)?;
+            if let Some(value) = likely.map(show_value) {
+                let word = quote(&value);
+                found.notes.push(format!("if every key had the value {value} before the first op, add --initial {word}"));
+            }
+            Ok(found)
+        })
+    }
+
+    /// Adds what is known about the file to the findings of `check`.
+    fn report(
+        &self,
+        model: &'static str,
+        mut source: Source,
+        check: impl FnOnce(Source, Option<&RunRecord>) -> Result<Findings, Refusal>,
+    ) -> Result<Checked, Refusal> {
+        let (format, format_name, reading) = (source.format, source.format_name(), source.reading);
         let run = source.run.take();
-        let found = if self.args.online {
-            by_line(checker, self.args, source, self.budget, knows)?
-        } else {
-            at_once(checker, self.args, source, run.as_ref(), self.budget, knows)?
-        };
+        let found = check(source, run.as_ref())?;
         let page = self.args.html.clone();
-        Ok(Checked { model: checker.name(), found, format, reading, page, run })
+        Ok(Checked { found, format, format_name, reading, model, page, run })
     }
 }

@@ -22,6 +22,7 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
             "standard output is redirected into this file; choose another one",
         ));
     }
+    source.require_real_time("converted")?;
     let (path, format) = (source.path.clone(), source.format);
     let mut reader: Reader<_, Plain> = source.reader();
     let mut out = BufWriter::new(io::stdout().lock());
@@ -38,15 +39,13 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
             Err(Refusal::broken(format_args!("standard output: {error}")))
         }
         _ => {
-            if let Some(torn) = reader.torn() {
+            let torn = reader.torn();
+            let torn = torn.map(|torn| {
+                format!("line {} is incomplete and was skipped ({} bytes)", torn.line, torn.bytes)
+            });
+            for note in source::notes(&reader).into_iter().chain(torn) {
                 // If standard error is closed, the written lines are still complete.
-                let _ = writeln!(
-                    io::stderr(),
-                    "harness: {}: line {} is incomplete and was skipped ({} bytes)",
-                    printable(&path.display().to_string()),
-                    torn.line,
-                    torn.bytes
-                );
+                let _ = writeln!(io::stderr(), "harness: {}: {note}", printable(&path.display().to_string()));
             }
             Ok(Exit::Valid)
         }

@@ -2,9 +2,10 @@
 
 mod infer;
 mod options;
+mod remarks;
 mod together;
+mod untimed;
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
@@ -21,6 +22,7 @@ use crate::exit::Refusal;
 pub use crate::released::Ops;
 use infer::Inference;
 pub use options::{FormatArg, Model, SemanticsArg, UnitArg};
+pub use remarks::{Remarks, notes, remarks};
 
 /// A history that was opened, and read far enough to know its format and data type.
 pub struct Source {
@@ -38,6 +40,8 @@ pub struct Source {
     pub is_joined: bool,
     /// The unit of its times, if the user has named it.
     unit: Option<TimeUnit>,
+    /// What reading has shown about the files that it was joined from.
+    joined: Remarks,
 }
 
 /// The history in the folder of a run, or of a Jepsen test.
@@ -47,13 +51,17 @@ fn history_in(folder: &Path) -> Result<PathBuf, Refusal> {
     found.ok_or_else(|| refuse(folder, format_args!("contains no history: none of {}", known.join(", "))))
 }
 
-/// How to unpack a compressed file.
-fn unpack_hint(start: &[u8]) -> Option<&'static str> {
+/// What to do with a file that is not text in UTF-8 or UTF-16, if its first bytes show that.
+fn conversion_hint(start: &[u8]) -> Option<&'static str> {
     match start {
         [0x1F, 0x8B, ..] => Some("is compressed: unpack it with gunzip first"),
         [b'P', b'K', 3, 4, ..] => {
             Some("is a zip archive (or a spreadsheet), not text: write one JSON object a line instead")
         }
+        [0xFF, 0xFE, 0, 0, ..]
+        | [0, 0, 0xFE, 0xFF, ..]
+        | [1..=0x7F, 0, 0, 0, ..]
+        | [0, 0, 0, 1..=0x7F, ..] => Some("is in UTF-32: save it as UTF-8"),
         _ => None,
     }
 }
@@ -113,7 +121,7 @@ impl Source {
         reading: SemanticsArg,
         run: Option<RunRecord>,
     ) -> Result<Source, Refusal> {
-        let hint = unpack_hint(from.fill_buf().map_err(|error| refuse(&path, error))?);
+        let hint = conversion_hint(from.fill_buf().map_err(|error| refuse(&path, error))?);
         if let Some(hint) = hint {
             return Err(refuse(&path, hint));
         }
@@ -124,6 +132,8 @@ impl Source {
             (Some(format), _) => format,
             // An empty file is an empty history in any format.
             (None, None) => Format::JsonLines,
+            // `Format` has no member for it: see `format_name`.
+            (None, _) if opening.untimed().is_some() => Format::JsonLines,
             (None, Some(begins)) => {
                 let known = FormatArg::names();
                 let why = format_args!(
@@ -135,7 +145,17 @@ impl Source {
         };
         let usual = opening.reading().unwrap_or(format.reading());
         let reading = reading.chosen().unwrap_or(usual);
-        Ok(Source { path, opening, inference, format, reading, run, is_joined: false, unit: None })
+        Ok(Source {
+            path,
+            opening,
+            inference,
+            format,
+            reading,
+            run,
+            is_joined: false,
+            unit: None,
+            joined: Remarks::default(),
+        })
     }
 
     /// Reads times in this unit.
@@ -146,6 +166,12 @@ impl Source {
 
     /// The data type: the chosen one, that of the run's workload, or the one that the ops show.
     pub fn ops(&self, chosen: Model) -> Result<Model, Refusal> {
+        if self.is_untimed() {
+            if !matches!(chosen, Model::Auto | Model::Transactions) {
+                self.require_real_time(&format!("checked as {}", chosen.name()))?;
+            }
+            return Ok(Model::Transactions);
+        }
         if chosen != Model::Auto {
             return Ok(chosen);
         }
@@ -154,6 +180,11 @@ impl Source {
             return Ok(model);
         }
         self.inference.ops().map_err(|why| refuse(&self.path, why))
+    }
+
+    /// What is known about its files before it is read: nothing, unless it was [joined](Source::together).
+    pub fn remarks(&self) -> Remarks {
+        self.joined.clone()
     }
 
     /// Reads the whole history with ops of type `O`.
@@ -284,35 +315,6 @@ pub fn unfit_ops(path: &Path, format: Format, model: &str, chosen: Model, error:
         _ => unreadable(path, format, error),
     }
 }
-
-/// Remarks about the file that limit the verdict. An error if only some of the ops have keys.
-pub fn remarks<R: BufRead, O: Operation>(path: &Path, reader: &Reader<R, O>) -> Result<Vec<String>, Refusal> {
-    if let Some(mixed) = reader.mixed_keys() {
-        return Err(refuse(
-            path,
-            format_args!(
-                "line {} has a key and line {} has none: give every op a key, or none (in EDN, `:key nil` says that a \
-                 pair is a value)",
-                mixed.with, mixed.without
-            ),
-        ));
-    }
-    let mut notes = Vec::new();
-    let unknown: Vec<Cow<'_, str>> = reader.unknown_fields().take(MOST_NAMED).map(printable).collect();
-    if !unknown.is_empty() {
-        notes.push(format!("unknown fields were ignored: {}", unknown.join(", ")));
-    }
-    if reader.unended() {
-        notes.push(
-            "the last line has no line end: if the file was cut off there, its answer may be incomplete"
-                .to_owned(),
-        );
-    }
-    Ok(notes)
-}
-
-/// How many unknown fields are named.
-const MOST_NAMED: usize = 8;
 
 /// An error about a file. Control characters are escaped, since names and contents come from elsewhere.
 pub fn refuse(path: &Path, why: impl Display) -> Refusal {

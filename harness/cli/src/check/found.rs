@@ -1,22 +1,25 @@
 //! Reads a history and checks it, as a whole or line by line.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use checker::draw::html;
 use checker::draw::html::RunSummary;
 use checker::proof::unproven;
-use checker::{Budget, Checker, Verdict, Witness};
-use history::{History, Kind, Line, Observation, Operation, Pairing};
+use checker::{Budget, Caveat, Checker, Verdict, Witness};
+use history::{History, Kind, Line, Observation, Operation, Pairing, Torn, Txn};
 use serde_json::Value;
 use terminal::exit::Refusal;
 use terminal::flags::quote;
-use terminal::overwrite;
-use terminal::source::{self, RunRecord, Source};
+use terminal::source::{self, Remarks, RunRecord, Source};
+use terminal::{overwrite, threads};
 
 use super::online::{self, Lag};
-use super::report;
+use super::{report, time_unit};
 use crate::args::CheckArgs;
+
+/// What `--time-limit` is if the user does not name it.
+const DEFAULT_TIME_LIMIT: Duration = Duration::from_mins(1);
 
 /// The result of a check.
 pub(super) struct Findings {
@@ -40,47 +43,86 @@ impl Findings {
     }
 }
 
-/// Reads the whole history, then checks it.
+/// A history that was read to its end.
+pub(super) struct Loaded<O: Operation> {
+    pub(super) path: PathBuf,
+    pub(super) history: History<O, O::Ret>,
+    /// How many lines of the file belong to it.
+    pub(super) lines: u64,
+    pub(super) remarks: Remarks,
+}
+
+/// Reads the whole history.
+pub(super) fn load<O: Operation>(
+    model: &str,
+    args: &CheckArgs,
+    source: Source,
+    knows: impl Fn(&O) -> bool,
+) -> Result<Loaded<O>, Refusal> {
+    let (path, mut pairing) = (source.path.clone(), Pairing::default());
+    let (lines, torn, remarks) = read_lines::<O>(model, args, source, |line| pairing.push(line))?;
+    let history = History { torn, ..pairing.finish() };
+    if let Some(unknown) = history.attempts.iter().find(|attempt| !knows(&attempt.op)) {
+        return Err(unknown_op(model, &path, &unknown.op, unknown.invoked.index));
+    }
+    Ok(Loaded { path, history, lines, remarks })
+}
+
+/// Passes each line to `keep`. Returns how many there were, the incomplete last one, and the remarks about the file.
+pub(super) fn read_lines<O: Operation>(
+    model: &str,
+    args: &CheckArgs,
+    source: Source,
+    mut keep: impl FnMut(Line<O, O::Ret>),
+) -> Result<(u64, Option<Torn>, Remarks), Refusal> {
+    let (path, format, mut remarks) = (source.path.clone(), source.format, source.remarks());
+    let (mut reader, mut lines) = (source.reader::<O>().ahead_on(threads::count()), 0);
+    for line in reader.by_ref() {
+        keep(line.map_err(|error| source::unfit_ops(&path, format, model, args.model, &error))?);
+        lines += 1;
+    }
+    remarks.add(&path, &reader)?;
+    Ok((lines, reader.torn(), remarks))
+}
+
+/// Reads a whole file of transactions without real time.
+pub(super) fn load_untimed(args: &CheckArgs, source: Source) -> Result<Loaded<Txn>, Refusal> {
+    let path = source.path.clone();
+    let (history, lines, mut remarks) = source.read_untimed()?;
+    if args.online {
+        remarks.notes.push("--online had no effect: such a file can only be checked as a whole".to_owned());
+    }
+    Ok(Loaded { path, history, lines, remarks })
+}
+
+/// Checks a whole history.
 pub(super) fn at_once<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     args: &CheckArgs,
-    source: Source,
+    Loaded { path, history, lines, remarks }: Loaded<O>,
     run: Option<&RunRecord>,
     budget: &Budget,
-    knows: impl Fn(&O) -> bool,
 ) -> Result<Findings, Refusal> {
-    let (path, format, is_joined) = (source.path.clone(), source.format, source.is_joined);
-    let (mut reader, mut pairing, mut lines) = (source.reader::<O>().ahead(), Pairing::default(), 0);
-    for line in reader.by_ref() {
-        let line =
-            line.map_err(|error| source::unfit_ops(&path, format, checker.name(), args.model, &error))?;
-        pairing.push(line);
-        lines += 1;
+    let has_doubts = remarks.doubt.is_some() || remarks.units.is_some();
+    let times_matter =
+        has_doubts && history.attempts.iter().any(|attempt| time_unit::matters(checker.name(), &attempt.op));
+    if times_matter {
+        time_unit::require_times(checker.name(), &path, &remarks)?;
     }
-    let history = History { torn: reader.torn(), ..pairing.finish() };
-    if let Some(unknown) = history.attempts.iter().find(|attempt| !knows(&attempt.op)) {
-        return Err(unknown_op(checker.name(), &path, &unknown.op, unknown.invoked.index));
-    }
-    let mut notes = source::remarks(&path, &reader)?;
-    if let Some(doubt) = reader.doubtful_times().filter(|_| needs_times(checker.name(), &history)) {
-        let name = checker.name();
-        return Err(source::refuse(&path, format_args!("{name} needs times, and {doubt}")));
-    }
-    if let Some(doubt) = reader.doubtful_times().filter(|_| args.html.is_some()) {
-        notes.push(format!("the page shows times, and {doubt}"));
-    }
-    if is_joined {
-        notes.push("the lines of all files are counted together, in the order of their times".to_owned());
-    }
-    if history.torn.is_some() {
-        notes.push(
-            "the last line is incomplete: if the file was cut off there, the rest is not checked".to_owned(),
-        );
-    }
+    let unchecked = audit(checker, &path, &history)?;
     let started = Instant::now();
-    let (verdict, remarks) = checker.check_with_remarks(&history, budget);
+    let (verdict, of_checker) = checker.check_with_remarks(&history, budget);
     let took = started.elapsed();
-    notes.extend(remarks);
+    // Runs record nanoseconds.
+    if let Some(units) = remarks.units.filter(|_| times_matter && run.is_none()) {
+        time_unit::require_same_verdict(&path, &history, &verdict, units, |other| {
+            checker.check(other, budget)
+        })?;
+    }
+    let doubt = remarks.doubt.filter(|_| args.html.is_some());
+    let mut notes = with_idle_flags(args, remarks);
+    notes.extend(doubt.map(|doubt| format!("the page shows times, and {doubt}")));
+    notes.extend(of_checker);
     if let Verdict::Invalid { witness } = &verdict
         && args.initial.is_none()
         && checker.name().ends_with("register")
@@ -89,7 +131,7 @@ pub(super) fn at_once<O: Operation>(
     }
     let valid = matches!(verdict, Verdict::Valid { .. });
     let found = Findings {
-        unproven: if valid { unproven(&history) } else { None },
+        unproven: if valid { unproven(&history).or(unchecked) } else { None },
         verdict,
         ops: history.attempts.len(),
         lines,
@@ -101,13 +143,37 @@ pub(super) fn at_once<O: Operation>(
     if let Some(page) = &args.html {
         write_page(page, &path, &history, &found, run)?;
     }
+    // The program ends after its only history. Freeing millions of ops one by one would only delay that.
+    if args.together || args.files.len() == 1 {
+        std::mem::forget(history);
+    }
     Ok(found)
 }
 
-/// Whether this model looks at how much time has passed.
-fn needs_times<O: Operation>(model: &str, history: &History<O, O::Ret>) -> bool {
-    // `async-set` needs them only if the system counts its own losses.
-    model == "cached-reads" || history.attempts.iter().any(|attempt| attempt.op.ask().f == "losses")
+/// Refuses a history that breaks an assumption of the checker. Returns why some answers are not checked, if so.
+fn audit<O: Operation>(
+    checker: &dyn Checker<O, O::Ret>,
+    path: &Path,
+    history: &History<O, O::Ret>,
+) -> Result<Option<String>, Refusal> {
+    match checker.audit().and_then(|audit| audit(history)) {
+        None => Ok(None),
+        Some(Caveat::Unchecked(why)) => Ok(Some(why)),
+        Some(unfit) => Err(source::refuse(path, format_args!("for the model {}, {unfit}", checker.name()))),
+    }
+}
+
+/// The notes about the file, and one for each flag that had no effect on how it was read.
+pub(super) fn with_idle_flags(args: &CheckArgs, remarks: Remarks) -> Vec<String> {
+    let mut notes = remarks.notes;
+    if args.semantics.chosen().is_some() && !remarks.has_ambiguous_lines {
+        let why = "it concerns only refused compare-and-sets and reads of nil in Jepsen's formats, and there are none";
+        notes.push(format!("--semantics had no effect: {why}"));
+    }
+    if args.time_unit.is_some() && !remarks.has_times {
+        notes.push("--time-unit had no effect: no op has times for its begin and its end".to_owned());
+    }
+    notes
 }
 
 /// Writes the HTML page, with the summary of the run that recorded the history.
@@ -153,16 +219,16 @@ pub(super) fn by_line<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     args: &CheckArgs,
     source: Source,
+    run: Option<&RunRecord>,
     budget: &Budget,
     knows: impl Fn(&O) -> bool,
 ) -> Result<Findings, Refusal> {
-    let (path, format) = (source.path.clone(), source.format);
-    let mut unknown = None;
+    let (path, format, mut remarks) = (source.path.clone(), source.format, source.remarks());
+    let (mut unknown, mut times_matter) = (None, false);
     let look = |line: &Line<O, O::Ret>| {
-        if let Line::Client(Observation { kind: Kind::Invoke(op), index, .. }) = line
-            && unknown.is_none()
-            && !knows(op)
-        {
+        let Line::Client(Observation { kind: Kind::Invoke(op), index, .. }) = line else { return };
+        times_matter = times_matter || time_unit::matters(checker.name(), op);
+        if unknown.is_none() && !knows(op) {
             unknown = Some(unknown_op(checker.name(), &path, op, *index));
         }
     };
@@ -174,14 +240,27 @@ pub(super) fn by_line<O: Operation>(
     if let Some(refusal) = unknown {
         return Err(refusal);
     }
-    let mut notes = source::remarks(&path, &reader)?;
+    remarks.add(&path, &reader)?;
+    if times_matter {
+        time_unit::require_times(checker.name(), &path, &remarks)?;
+        // The lines are gone, so they cannot be checked again in the other unit.
+        if let Some(units) = remarks.units.filter(|_| run.is_none()) {
+            return Err(time_unit::in_doubt(&path, units));
+        }
+    }
+    let unchecked = audit(checker, &path, &watched.excerpt)?;
+    let mut notes = with_idle_flags(args, remarks);
+    notes.extend(watched.remarks);
+    if budget.time != DEFAULT_TIME_LIMIT {
+        notes.push("--time-limit had no effect: --online checks for as long as lines arrive".to_owned());
+    }
     if matches!(watched.verdict, Verdict::Invalid { .. }) && checker.name() != "transactions" {
         notes.push("--online keeps no earlier lines; without it, the evidence is more detailed".to_owned());
     }
     let valid = matches!(watched.verdict, Verdict::Valid { .. });
     Ok(Findings {
         verdict: watched.verdict,
-        unproven: watched.tally.missing().filter(|_| valid),
+        unproven: if valid { unproven(&watched.excerpt).or(unchecked) } else { None },
         ops: watched.ops,
         lines: watched.lines,
         torn: reader.torn().is_some(),

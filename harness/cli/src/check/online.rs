@@ -1,21 +1,23 @@
 //! `harness check --online`: checks lines as they arrive, and measures how far the verdict is behind.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use checker::proof::Tally;
+use checker::proof::Excerpt;
 use checker::{Budget, Checker, Verdict};
-use history::{Kind, Line, Operation, ReadError};
+use history::{History, Kind, Line, Observation, Operation, ReadError};
 
 /// The result of checking line by line.
-pub(crate) struct Watched {
+pub(crate) struct Watched<O: Operation> {
     pub(crate) verdict: Verdict,
+    /// What else the checker has found.
+    pub(crate) remarks: Vec<String>,
     /// The number of lines.
     pub(crate) lines: u64,
     /// The number of ops.
     pub(crate) ops: usize,
-    /// Which ops were sent and acknowledged.
-    pub(crate) tally: Tally,
+    /// Enough of the history to tell whether the verdict holds.
+    pub(crate) excerpt: History<O, O::Ret>,
     /// How long lines waited for their verdict.
     pub(crate) lag: Lag,
 }
@@ -26,21 +28,14 @@ pub(crate) fn watch<O: Operation>(
     lines: impl Iterator<Item = Result<Line<O, O::Ret>, ReadError>>,
     memory: usize,
     mut look: impl FnMut(&Line<O, O::Ret>),
-) -> Result<Watched, ReadError> {
+) -> Result<Watched<O>, ReadError> {
     let pending = std::cell::RefCell::new(Pending::default());
     let (mut broken, mut count, mut ops) = (None, 0, 0);
-    let (mut tally, mut open) = (Tally::default(), HashMap::new());
+    let mut excerpt = if checker.audit().is_some() { Excerpt::whole() } else { Excerpt::small() };
     let mut sound = lines.map_while(|line| match line {
         Ok(line) => {
-            if let Line::Client(seen) = &line {
-                if let Kind::Invoke(op) = &seen.kind {
-                    ops += 1;
-                    tally.asked(op);
-                    open.insert(seen.process, op.clone());
-                } else if let (Some(op), Kind::Ok(_)) = (open.remove(&seen.process), &seen.kind) {
-                    tally.acknowledged(&op);
-                }
-            }
+            ops += usize::from(matches!(line, Line::Client(Observation { kind: Kind::Invoke(_), .. })));
+            excerpt.push(&line);
             look(&line);
             let index = match &line {
                 Line::Client(seen) => seen.index,
@@ -56,13 +51,21 @@ pub(crate) fn watch<O: Operation>(
         }
     });
     let budget = Budget { time: Duration::MAX, memory, ..Budget::default() };
-    let verdict =
-        checker.watch(&mut sound, &budget, &mut |line| pending.borrow_mut().checked(line, Instant::now()));
+    let (verdict, remarks) = checker.watch_with_remarks(&mut sound, &budget, &mut |line| {
+        pending.borrow_mut().checked(line, Instant::now())
+    });
     drop(sound);
     if let Some(error) = broken {
         return Err(error);
     }
-    Ok(Watched { verdict, lines: count, ops, tally, lag: pending.into_inner().lag })
+    Ok(Watched {
+        verdict,
+        remarks,
+        lines: count,
+        ops,
+        excerpt: excerpt.finish(),
+        lag: pending.into_inner().lag,
+    })
 }
 
 /// The arrival times of lines that are not checked yet.

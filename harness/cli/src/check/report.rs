@@ -1,14 +1,13 @@
 //! The output of `harness check`: text and JSON.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use checker::{By, Verdict};
 use history::{Format, Reading};
 use serde_json::{Value, json};
 use terminal::flags::quote;
-use terminal::render;
+use terminal::render::Lines;
 use terminal::source::RunRecord;
 
 use super::found::Findings;
@@ -17,6 +16,7 @@ use super::found::Findings;
 pub(super) struct Checked {
     pub(super) found: Findings,
     pub(super) format: Format,
+    pub(super) format_name: String,
     pub(super) reading: Reading,
     pub(super) model: &'static str,
     /// The HTML page, if one was written.
@@ -71,7 +71,7 @@ fn run_note(run: &RunRecord, history: &str) -> Option<String> {
 
 /// The text output.
 pub(super) fn text(name: &str, checked: &Checked) -> String {
-    let mut out = String::new();
+    let mut out = Lines::default();
     let torn = if checked.found.torn { ", the last one incomplete" } else { "" };
     // An unusual interpretation changes what the verdict means, so it is printed.
     let reading = if checked.reading == checked.format.reading() {
@@ -80,34 +80,32 @@ pub(super) fn text(name: &str, checked: &Checked) -> String {
         format!(" read as {}", checked.reading.name())
     };
     let Findings { verdict, ops, lines, took, lag, .. } = &checked.found;
-    let _ = writeln!(
-        out,
+    out.add(format_args!(
         "{name}: {ops} ops in {lines} lines of {}{reading}{torn}, checked as {} in {:.1} ms",
-        checked.format,
+        checked.format_name,
         checked.model,
         took.as_secs_f64() * 1e3
-    );
+    ));
     if let Some(lag) = lag {
-        let _ = writeln!(
-            out,
+        out.add(format_args!(
             "checked line by line; a line's verdict came after {:.1?} (99 of 100), {:.1?} at most",
             lag.percentile(990),
             lag.longest()
-        );
+        ));
     }
     for (By { engine, since }, keys) in engines(verdict) {
         let keys = if keys > 1 { format!(" ({keys} keys)") } else { String::new() };
-        let _ = writeln!(out, "checked by {engine}{keys}, since {since}");
+        out.add(format_args!("checked by {engine}{keys}, since {since}"));
     }
-    out.push_str(&render::evidence(verdict));
+    out.add_evidence(verdict);
     for note in checked.notes() {
-        let _ = writeln!(out, "{note}");
+        out.add(note);
     }
     if let Some(page) = &checked.page {
-        let _ = writeln!(out, "page: {}", quote(&page.to_string_lossy()));
+        out.add(format_args!("page: {}", quote(&page.to_string_lossy())));
     }
-    let _ = writeln!(out, "verdict: {}", checked.word());
-    out
+    out.add(format_args!("verdict: {}", checked.word()));
+    out.to_string()
 }
 
 /// The engines that decided, why each was chosen, and for how many keys.
@@ -140,7 +138,7 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
     }
     let mut object = json!({
         "file": name,
-        "format": checked.format.to_string(),
+        "format": checked.format_name,
         "semantics": checked.reading.name(),
         "reading": checked.reading.name(),
         "model": checked.model,

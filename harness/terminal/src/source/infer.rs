@@ -4,7 +4,11 @@
 //! transfer belongs to a bank, and an `add` to a set or a counter, depending on what the first answered read
 //! returns.
 
-use history::{Glimpse, meant_by, printable};
+use checker::{
+    async_set, bank, counter, events, kv, lock, log, projection, register, set, unique_ids, watch,
+};
+use history::{Asked, Glimpse, Operation, Txn, Unreadable, meant_by, printable};
+use itertools::Itertools as _;
 use serde_json::Value;
 
 use super::Model;
@@ -32,30 +36,48 @@ enum Shape {
     Map,
 }
 
-/// The names of all ops.
-const KNOWN: [&str; 15] = [
-    "query",
-    "read",
-    "write",
-    "cas",
-    "get",
-    "put",
-    "append",
-    "acquire",
-    "release",
-    "add",
-    "generate",
-    "transfer",
-    "losses",
-    "delete",
-    "set-metadata",
-];
+/// The names of all ops. Each data type lists its own when it refuses an unknown one.
+fn known_ops() -> Vec<&'static str> {
+    fn of<O: Operation>() -> &'static str {
+        match O::read_ask(&Asked { f: String::new(), value: Value::Null }) {
+            Err(Unreadable::UnknownF { known, .. }) => known,
+            _ => "",
+        }
+    }
+    let lists = [
+        of::<register::Op>(),
+        of::<kv::Op>(),
+        of::<set::Op>(),
+        of::<counter::Op>(),
+        of::<log::Op>(),
+        of::<lock::Op>(),
+        of::<unique_ids::Generate>(),
+        of::<bank::Op>(),
+        of::<Txn>(),
+        of::<watch::Op>(),
+        of::<events::Op>(),
+        of::<projection::Op>(),
+        of::<async_set::Op>(),
+    ];
+    let words = lists.into_iter().flat_map(|list| list.split([',', ' ']));
+    words.filter(|word| !matches!(*word, "" | "and")).unique().collect()
+}
+
+/// Whether an op called `read` or `write` has the steps of a transaction.
+fn has_steps(line: Glimpse<'_>) -> bool {
+    // In JSON, the steps may still be in a tuple with their key.
+    let is_steps = |value: &Value| {
+        value[0].is_array() && Txn::read_ask(&Asked { f: line.f.to_owned(), value: value.clone() }).is_ok()
+    };
+    is_steps(line.value) || is_steps(&line.value[1])
+}
 
 impl Inference {
     /// Reads a line. Returns whether the data type is known now.
     pub(crate) fn observe(&mut self, line: Glimpse<'_>) -> bool {
         let of = Some::<Model>;
         self.found = match line.f {
+            "read" | "write" if has_steps(line) => of(Model::Transactions),
             "write" | "cas" => of(Model::CasRegister),
             "append" if line.value.is_number() || line.result.is_some_and(Value::is_number) => of(Model::Log),
             "append" if line.value.is_object() => of(Model::Events),
@@ -102,9 +124,10 @@ impl Inference {
     /// The result, or why there is none.
     pub(crate) fn ops(&self) -> Result<Model, String> {
         if let Some(unknown) = &self.unknown {
-            let near = meant_by(unknown, &KNOWN).map(|near| format!("; did you mean `{near}`?"));
+            let known = known_ops();
+            let near = meant_by(unknown, &known).map(|near| format!("; did you mean `{near}`?"));
             let (unknown, near) = (printable(unknown), near.unwrap_or_else(|| ";".to_owned()));
-            let known = KNOWN.join(", ");
+            let known = known.join(", ");
             return Err(format!("has an unknown op `{unknown}`{near} known: {known}"));
         }
         match (self.found, self.adds, self.read) {
@@ -152,6 +175,18 @@ mod tests {
     }
 
     #[test]
+    fn every_known_op_is_recognized_and_suggested() {
+        for f in known_ops() {
+            assert!(!ops(&[(f, Value::Null)]).is_err_and(|why| why.contains("unknown op")), "{f}");
+        }
+        for (wrong, right) in [("tx", "txn"), ("wach", "watch"), ("compcat", "compact"), ("loses", "losses")]
+        {
+            let why = ops(&[(wrong, Value::Null)]).unwrap_err();
+            assert!(why.contains(&format!("did you mean `{right}`?")), "{why}");
+        }
+    }
+
+    #[test]
     fn model_is_inferred_from_the_first_specific_op() {
         let read = |value| ("read", value);
         for (lines, model) in [
@@ -168,6 +203,8 @@ mod tests {
             (vec![("acquire", json!(null))], Model::Lock),
             (vec![("acquire", json!("anyone"))], Model::Mutex),
             (vec![("txn", json!([]))], Model::Transactions),
+            (vec![read(json!([["r", 1, 2]]))], Model::Transactions),
+            (vec![("write", json!([7, [["w", 1, 2]]]))], Model::Transactions),
         ] {
             assert_eq!(ops(&lines), Ok(model), "{lines:?}");
         }

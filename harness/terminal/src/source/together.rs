@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::Cursor;
 use std::path::PathBuf;
 
-use history::{Kind, Line, Plain, Process, TimeUnit, Writer};
+use history::{Kind, Line, Plain, Process, TimeUnit, Writer, printable};
 
-use super::{FormatArg, SemanticsArg, Source, refuse, unreadable};
+use super::{FormatArg, Remarks, SemanticsArg, Source, refuse, unreadable};
 use crate::exit::Refusal;
 
 /// A client, by the number of its file and its own.
@@ -43,15 +43,22 @@ impl Source {
         unit: Option<TimeUnit>,
     ) -> Result<Source, Refusal> {
         let (mut lines, mut entries) = (Vec::new(), Vec::new());
+        let mut remarks = Remarks::default();
         let mut guessed: Option<(_, &PathBuf)> = None;
         for (file, path) in paths.iter().enumerate() {
             let source = Source::open(path, format, semantics)?.in_unit(unit);
+            source.require_real_time("joined with other files")?;
             let format = source.format;
             let mut reader = source.reader::<Plain>().in_any_order().ahead();
             for line in &mut reader {
                 let line = line.map_err(|error| unreadable(path, format, &error))?;
                 entries.push(Entry::of(file, &line));
                 lines.push(Some(line));
+            }
+            let earlier = remarks.notes.len();
+            remarks.add(path, &reader)?;
+            for note in &mut remarks.notes[earlier..] {
+                *note = format!("{}: {note}", printable(&path.display().to_string()));
             }
             if let Some(unit) = reader.guessed_unit() {
                 // Ops that seem to take no time suggest another unit than in the other files.
@@ -78,7 +85,12 @@ impl Source {
         }
         let from = Box::new(Cursor::new(writer.into_inner()));
         let source = Source::from_lines(from, joined, FormatArg::Jsonl, semantics, None)?;
-        Ok(Source { is_joined: true, ..source })
+        remarks
+            .notes
+            .push("the lines of all files are counted together, in the order of their times".to_owned());
+        // Only the joined history shows whether most ops are too short. Its times have been converted.
+        let (joined, unit) = (Remarks { doubt: None, ..remarks }, unit.and(Some(TimeUnit::Nanoseconds)));
+        Ok(Source { is_joined: true, unit, joined, ..source })
     }
 }
 

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use itertools::Itertools as _;
 use serde_json::Value;
 
 use super::{CORPUS, harness};
@@ -95,10 +96,119 @@ fn transactions_are_checked_for_an_isolation_level() {
     let (code, out, _) = output(&["check", path]);
     assert!(code == 0 && out.contains("1 ops in 2 lines of edn, checked as transactions"), "{out}");
     let (code, _, err) = output(&["check", path, "--isolation", "serialisable"]);
-    assert!(code == 254 && err.contains("there are read-committed, repeatable-read"), "{err}");
+    assert!(code == 254 && err.contains("read-committed, repeatable-read"), "{err}");
     fs::write(path, txn.replace(":ok :value [[:append 8 1]]", ":ok :value [[:append 8 2]]")).unwrap();
     let (code, _, err) = output(&["check", path]);
     assert!(code == 254 && err.contains("line 2 cannot be understood"), "{err}");
+}
+
+/// The exit code and all output of a command, whose last argument is a file with this content.
+fn with_file(arguments: &str, content: impl AsRef<[u8]>) -> (i32, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, content).unwrap();
+    let arguments: Vec<&str> = arguments.split(' ').chain(file.path().to_str()).collect();
+    let (code, out, err) = output(&arguments);
+    (code, out + &err)
+}
+
+#[track_caller]
+fn assert_says((code, said): (i32, String), expected: i32, words: &str) {
+    assert!(
+        code == expected && said.contains(words),
+        "expected {expected} and `{words}`, got {code}:\n{said}"
+    );
+}
+
+/// In the order of the lines, the last read would be stale. Only within one session is that known.
+#[test]
+fn files_without_real_time_keep_only_their_sessions() {
+    let completions =
+        "{:process 0 :type :ok :value [[:w :x 1]]}\n{:process READER :type :ok :value [[:r :x nil]]}\n";
+    let steps = "w(1,1,0,1)\nr(1,0,READER,2)\n";
+    for text in [completions, steps] {
+        let (other, same) = (text.replace("READER", "1"), text.replace("READER", "0"));
+        assert_says(
+            with_file("check --isolation strict-serializable", &other),
+            0,
+            "real time is not checked",
+        );
+        for level in
+            ["strong-session-snapshot-isolation", "strong-session-serializable", "strict-serializable"]
+        {
+            assert_says(with_file(&format!("check --isolation {level}"), &same), 1, "2 ops in 2 lines");
+        }
+        assert_says(with_file("check --online", &other), 0, "--online had no effect");
+        for command in ["convert --to jsonl", "check --together", "check --model set"] {
+            assert_says(with_file(command, &other), 254, "does not say when each began");
+        }
+    }
+}
+
+#[test]
+fn texts_in_transactions_are_shown_as_written() {
+    let text = r#"{:process 0 :type :fail :value [[:w :x "draft"]]} {:process 1 :type :ok :value [[:r :x "draft"] [:w :y 1]]}"#;
+    let (code, said) = with_file("check", text);
+    let sentence = said.lines().find(|line| line.starts_with("G1a"));
+    assert!(code == 1 && sentence.is_some_and(|sentence| sentence.contains("\"draft\"")), "{said}");
+}
+
+#[test]
+fn unit_of_time_is_asked_for_where_it_decides() {
+    // Two writes, and a read that returns `seen`. Each begins and ends at the next of the times.
+    let history = |times: [&str; 6], seen: u32| {
+        let ops = [("write", "1", 1), ("write", "2", 2), ("read", "null", seen)];
+        let lines = ops
+            .into_iter()
+            .flat_map(|(f, asked, answer)| [("invoke", f, asked.to_owned()), ("ok", f, answer.to_string())]);
+        let lines = lines.zip(times).map(|((kind, f, value), time)| {
+            format!("{{\"process\":0,\"type\":\"{kind}\",\"f\":\"{f}\",\"value\":{value},\"time\":{time}}}\n")
+        });
+        lines.collect::<Vec<_>>().concat()
+    };
+    let check = |flags: &str, text: &str| with_file(&format!("check --model cached-reads{flags}"), text);
+    let milliseconds = ["0.5", "1.25", "2.5", "3.25", "100.5", "101.25"];
+    let microseconds = ["1000", "9000", "10000", "18000", "3000000", "3008000"];
+    for (times, unit, verdict) in [(milliseconds, "ms", 0), (microseconds, "us", 1)] {
+        let stale = history(times, 1);
+        for flags in ["", " --together", " --online"] {
+            assert_says(check(flags, &stale), 254, "the verdict depends on that: name their unit");
+            assert_says(check(&format!("{flags} --time-unit {unit}"), &stale), verdict, "verdict: ");
+        }
+        assert_says(check("", &history(times, 2)), 0, "verdict: valid");
+    }
+}
+
+#[test]
+fn flags_without_effect_get_a_note() {
+    let write = "{:type :invoke :f :write :value 1 :time 1} {:type :ok :f :write :value 1 :time 9}";
+    let refused =
+        format!("{write} {{:type :invoke :f :cas :value [1 2]}} {{:type :fail :error :cas-failed}}");
+    let without_times = write.replace(":time", ":at");
+    assert_says(with_file("check --semantics literal", write), 0, "--semantics had no effect");
+    assert_says(with_file("check --time-unit ms", without_times), 0, "--time-unit had no effect");
+    assert_says(with_file("check --online --time-limit 5", write), 0, "--time-limit had no effect");
+    let (code, said) = with_file("check --semantics literal --time-unit ms --online", refused);
+    assert!(code == 1 && said.contains("another value: cas-failed") && !said.contains("no effect"), "{said}");
+}
+
+#[test]
+fn joining_and_converting_say_what_they_leave_out() {
+    let start = r#"{"process":0,"type":"invoke","f":"write","value":1,"time":1,"shard":2}"#;
+    let text = format!("{start}\n{}\n{{\"process\":", start.replace("invoke", "ok"));
+    for command in ["check --together", "convert --to edn"] {
+        assert_says(with_file(command, &text), 0, "unknown fields were ignored: shard");
+        assert_says(with_file(command, &text), 0, "is incomplete");
+    }
+}
+
+#[test]
+fn file_in_utf_32_is_refused_by_name() {
+    for (mark, bytes) in ["", "\u{feff}"].into_iter().cartesian_product([u32::to_le_bytes, u32::to_be_bytes])
+    {
+        let text: Vec<u8> =
+            format!("{mark}{{:type :invoke}}").chars().flat_map(|char| bytes(char.into())).collect();
+        assert_says(with_file("check", text), 254, "is in UTF-32");
+    }
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Histories for which earlier versions had a wrong verdict. They are not part of this repository: without the folder
 //! `../shared/inputs`, this test prints that it was not run.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use super::{harness, words};
 
 /// The file with its flags, and the verdict, or a word of the refusal.
-const EXPECTED: [(&str, &str); 9] = [
+const EXPECTED: [(&str, &str); 13] = [
     ("lock-released-by-another.jsonl", "verdict: invalid"),
     ("clients-joined-by-cat.jsonl", "--together"),
     ("clients-joined-by-cat.jsonl --together", "verdict: invalid"),
@@ -16,21 +17,52 @@ const EXPECTED: [(&str, &str); 9] = [
     ("time-as-float.jsonl", "verdict: valid"),
     ("refused-cas-with-error.edn --semantics literal", "verdict: invalid"),
     ("register-with-versions.edn", "verdict: valid"),
+    ("transactions/reads-in-result.jsonl", "belongs in `value`"),
+    ("transactions/starts-at-zero.jsonl", "--initial 0"),
+    ("transactions/windows-1252.jsonl", "Windows-1252"),
+    ("transactions/misspelt-txn.jsonl", "did you mean `txn`?"),
 ];
 
-#[test]
-fn shared_inputs_have_the_right_verdicts() {
+/// The folder, if it exists.
+fn inputs() -> Option<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/inputs");
     if !folder.is_dir() {
         eprintln!("not run: there is no {}", folder.display());
-        return;
+        return None;
     }
+    Some(folder)
+}
+
+/// The exit code of the check, and all that it has printed.
+fn check(path: &Path, flags: &str) -> (Option<i32>, String) {
+    let arguments = ["check", path.to_str().unwrap()].into_iter().chain(flags.split_whitespace());
+    let output = harness(&arguments.collect::<Vec<_>>());
+    (output.status.code(), words(&output) + &String::from_utf8_lossy(&output.stderr))
+}
+
+#[test]
+fn shared_inputs_have_the_right_verdicts() {
+    let Some(folder) = inputs() else { return };
     for (line, expected) in EXPECTED {
         let (file, flags) = line.split_once(' ').unwrap_or((line, ""));
-        let path = folder.join(file);
-        let arguments = ["check", path.to_str().unwrap()].into_iter().chain(flags.split_whitespace());
-        let output = harness(&arguments.collect::<Vec<_>>());
-        let said = words(&output) + &String::from_utf8_lossy(&output.stderr);
+        let (_, said) = check(&folder.join(file), flags);
         assert!(said.contains(expected), "{line}: expected `{expected}` in\n{said}");
     }
+}
+
+/// The index has a file, its flags, and a description that begins with the exit code.
+#[test]
+fn shared_transactions_end_as_their_index_says() {
+    let Some(folder) = inputs().map(|folder| folder.join("transactions")) else { return };
+    let mut wrong = Vec::new();
+    for line in fs::read_to_string(folder.join("INDEX.tsv")).unwrap().lines().skip(1) {
+        let [file, flags, end, ..] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let expected: i32 = end.split([' ', ',', ';']).next().unwrap().parse().unwrap();
+        let (code, said) = check(&folder.join(file), flags);
+        let verdicts = said.lines().filter(|line| line.starts_with("verdict:")).count();
+        if code != Some(expected) || verdicts != usize::from(expected != 254) {
+            wrong.push(format!("{file} {flags}: {code:?} in place of {expected}:\n{said}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

@@ -1,0 +1,47 @@
+//! Reads transactions in their packed form. Most histories of lists are proven valid in it, and are never unpacked.
+
+use std::ops::ControlFlow;
+use std::time::Instant;
+
+use checker::proof::{Excerpt, unproven};
+use checker::{Budget, Checker as _};
+use history::{History, Txn};
+use terminal::exit::Refusal;
+use terminal::source::Source;
+use transactions::{Check, Packed};
+
+use super::found::{Findings, Loaded, read_lines, with_idle_flags};
+use crate::args::CheckArgs;
+
+/// Ends with the findings if the history is plainly valid. Otherwise the check continues with the whole history.
+pub(super) fn prove_or_load(
+    check: &Check,
+    args: &CheckArgs,
+    source: Source,
+    budget: &Budget,
+) -> Result<ControlFlow<Findings, Loaded<Txn>>, Refusal> {
+    let path = source.path.clone();
+    let (mut packed, mut excerpt) = (Packed::default(), Excerpt::<Txn>::small());
+    let (lines, torn, remarks) = read_lines::<Txn>(check.name(), args, source, |line| {
+        excerpt.push(&line);
+        packed.push(line);
+    })?;
+    let started = Instant::now();
+    // A page shows every transaction.
+    let proven = if args.html.is_some() { None } else { check.prove(&packed, budget) };
+    let Some(verdict) = proven else {
+        let history = History { torn, ..packed.unpack() };
+        return Ok(ControlFlow::Continue(Loaded { path, history, lines, remarks }));
+    };
+    let took = started.elapsed();
+    Ok(ControlFlow::Break(Findings {
+        verdict,
+        unproven: unproven(&excerpt.finish()),
+        ops: packed.transactions(),
+        lines,
+        torn: torn.is_some(),
+        took,
+        lag: None,
+        notes: with_idle_flags(args, remarks),
+    }))
+}

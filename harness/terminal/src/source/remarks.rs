@@ -1,0 +1,79 @@
+//! What reading has shown about a file, beside its ops.
+
+use std::borrow::Cow;
+use std::io::BufRead;
+use std::path::Path;
+
+use history::{Operation, Reader, TimeUnit, printable};
+
+use super::refuse;
+use crate::exit::Refusal;
+
+/// How many unknown fields are named.
+const MOST_NAMED: usize = 8;
+
+/// What limits the verdict on a history, and which options have mattered for its files.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Remarks {
+    /// Sentences for the user.
+    pub notes: Vec<String>,
+    /// Whether `--semantics` decides the meaning of any line.
+    pub has_ambiguous_lines: bool,
+    /// Whether any time was used.
+    pub has_times: bool,
+    /// Why the times do not say how much time has passed, if so.
+    pub doubt: Option<&'static str>,
+    /// The unit that was guessed and another plausible one, if there is one.
+    pub units: Option<(TimeUnit, TimeUnit)>,
+}
+
+impl Remarks {
+    /// Adds what a reader has seen. An error if only some of the ops have keys.
+    pub fn add<R: BufRead, O: Operation>(
+        &mut self,
+        path: &Path,
+        reader: &Reader<R, O>,
+    ) -> Result<(), Refusal> {
+        self.notes.extend(remarks(path, reader)?);
+        if reader.torn().is_some() {
+            let note = "the last line is incomplete: if the file was cut off there, the rest is not checked";
+            self.notes.push(note.to_owned());
+        }
+        self.has_ambiguous_lines |= reader.has_ambiguous_lines();
+        self.has_times |= reader.has_times();
+        self.doubt = self.doubt.or(reader.doubtful_times());
+        self.units = self.units.or(reader.guessed_unit().zip(reader.other_unit()));
+        Ok(())
+    }
+}
+
+/// Remarks about the file that limit the verdict. An error if only some of the ops have keys.
+pub fn remarks<R: BufRead, O: Operation>(path: &Path, reader: &Reader<R, O>) -> Result<Vec<String>, Refusal> {
+    if let Some(mixed) = reader.mixed_keys() {
+        return Err(refuse(
+            path,
+            format_args!(
+                "line {} has a key and line {} has none: give every op a key, or none (in EDN, `:key nil` says that a \
+                 pair is a value)",
+                mixed.with, mixed.without
+            ),
+        ));
+    }
+    Ok(notes(reader))
+}
+
+/// What a reader has skipped or guessed.
+pub fn notes<R: BufRead, O: Operation>(reader: &Reader<R, O>) -> Vec<String> {
+    let mut notes = reader.remarks();
+    let unknown: Vec<Cow<'_, str>> = reader.unknown_fields().take(MOST_NAMED).map(printable).collect();
+    if !unknown.is_empty() {
+        notes.push(format!("unknown fields were ignored: {}", unknown.join(", ")));
+    }
+    if reader.unended() {
+        let note =
+            "the last line has no line end: if the file was cut off there, its answer may be incomplete";
+        notes.push(note.to_owned());
+    }
+    notes
+}
