@@ -21,6 +21,6 @@ pub(crate) struct CompletionsArgs {
 pub(crate) fn completions(args: &CompletionsArgs) -> Result<Exit, Refusal> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Harness::command(), "harness", &mut script);
-    render::text(&String::from_utf8_lossy(&script))?;
+    render::verbatim(&String::from_utf8_lossy(&script))?;
     Ok(Exit::Valid)
 }

@@ -75,7 +75,7 @@ struct Runs {
 impl Runs {
     /// Prints a text, unless the output is JSON.
     fn print(&self, text: &str) -> Result<(), Refusal> {
-        if self.json { Ok(()) } else { render::text(&render::without_controls(text)) }
+        if self.json { Ok(()) } else { render::text(text) }
     }
 
     fn one(&self, plan: Plan, left_out: &Kinds) -> Result<Exit, Refusal> {
@@ -87,7 +87,7 @@ impl Runs {
         if self.json {
             render::json(&report)?;
         } else {
-            render::text(&render::without_controls(&describe::report(&report)))?;
+            render::text(&describe::report(&report))?;
         }
         // The verdict was printed even if a file could not be written.
         Ok(written.err().map_or(Exit::of_verdict(report.verdict), Refusal::tell))
@@ -99,7 +99,7 @@ impl Runs {
             return render::text("interrupted\n").map(|()| Exit::Unknown);
         }
         let (text, exit) = trial::report(plan, &report);
-        render::text(&render::without_controls(&text))?;
+        render::text(&text)?;
         Ok(exit)
     }
 

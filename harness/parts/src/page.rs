@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf, absolute};
 use itertools::Itertools as _;
 use terminal::build_server::in_xml as text;
 use terminal::overwrite::PAGE;
+use terminal::render::abridged;
 
 use crate::summary::Summary;
 
@@ -37,10 +38,10 @@ pub(crate) fn page(summary: &Summary, path: &Path) -> String {
             out,
             "<section><header><b class=\"{verdict}\">{verdict}</b><h2>{}</h2></header>\n<p class=\"soft\">{}</p>\n\
              <p>The smallest is {}: {}</p>\n<pre>{}</pre>\n<p>Repeat it: <code>{}</code></p>\n<p>{}</p></section>",
-            text(reason),
+            text(&abridged(reason)),
             finding.runs(),
             case.size(),
-            text(&case.sentence),
+            text(&abridged(&case.sentence)),
             case.evidence.lines().map(text).join("\n"),
             text(&case.repeat),
             LINKED.iter().filter_map(link).join(" · "),

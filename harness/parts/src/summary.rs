@@ -1,7 +1,6 @@
 //! The verdict on one part or on many, as text, as JSON and for build servers.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use serde_json::{Value, json};
 use terminal::build_server::{self, BuildServer, Outcome};
 use terminal::exit::{Exit, Refusal};
 use terminal::flags::{count, program, quote};
-use terminal::render;
+use terminal::render::{self, Lines};
 
 use crate::record::{Record, Search};
 use crate::results::{Case, Finding, Results, Tally};
@@ -70,7 +69,7 @@ impl Summary {
         if json {
             render::json(&self.object(files))?;
         } else {
-            render::text(&render::without_controls(&self.text(files)))?;
+            render::text(&self.text(files))?;
         }
         Ok(written.err().map_or(Exit::of_verdict(self.verdict()), Refusal::tell))
     }
@@ -149,28 +148,33 @@ impl Summary {
     }
 
     fn text(&self, files: &[(&str, &Path)]) -> String {
-        let mut out = format!("search: {}\n{}\n", self.title(), self.facts());
+        let mut out = Lines::default();
+        out.add_whole(format_args!("search: {}", self.title()));
+        out.add(self.facts());
         let width = self.coverage().flatten().map(|[name, ..]| name.len()).max().unwrap_or_default();
         for [name, runs, times] in self.coverage().flatten() {
-            let _ = writeln!(out, "{name:width$} {runs:>7} {times:>11}");
+            out.add(format_args!("{name:width$} {runs:>7} {times:>11}"));
         }
         for (verdict, reason, finding) in self.findings() {
             let case = &finding.smallest;
-            let _ = writeln!(
-                out,
-                "\n{verdict}: {reason}\n  {}\n  smallest: {}\n  {}",
-                finding.runs(),
-                case.size(),
-                case.sentence
-            );
+            out.add("");
+            out.add(format_args!("{verdict}: {reason}"));
+            out.add(format_args!("  {}", finding.runs()));
+            out.add(format_args!("  smallest: {}", case.size()));
+            out.add(format_args!("  {}", case.sentence));
             if let Some(folder) = &case.folder {
-                let _ = writeln!(out, "  folder: {}", quote(&folder.to_string_lossy()));
+                out.add_whole(format_args!("  folder: {}", quote(&folder.to_string_lossy())));
             }
-            let _ = writeln!(out, "  repeat: {}", case.repeat);
+            out.add_whole(format_args!("  repeat: {}", case.repeat));
         }
-        let files = files.iter().map(|(name, path)| format!("{name}: {}", quote(&path.to_string_lossy())));
-        let lines = files.chain(self.doubts.iter().cloned()).chain([self.totals()]).join("\n");
-        format!("{out}\n{lines}\nverdict: {}\n", self.verdict())
+        out.add("");
+        for (name, path) in files {
+            out.add_whole(format_args!("{name}: {}", quote(&path.to_string_lossy())));
+        }
+        self.doubts.iter().for_each(|doubt| out.add(doubt));
+        out.add(self.totals());
+        out.add(format_args!("verdict: {}", self.verdict()));
+        out.to_string()
     }
 
     fn object(&self, files: &[(&str, &Path)]) -> Value {

@@ -1,16 +1,19 @@
 //! The text that a run prints: first its plan, at the end the report.
 
-use std::fmt::Write as _;
 use std::ops::Range;
 
+use checker::Verdict;
 use nemesis::Kinds;
 use runner::recorder::Counts;
 use runner::report::Sent;
 use runner::{Disk, Plan, Reads, Report};
 use terminal::flags::{count, quote};
-use terminal::render;
+use terminal::render::Lines;
 
 use crate::common::left_out_of_all;
+
+/// How many ops with their requests, requests of one op, and invalid responses are printed.
+const MOST_SHOWN: usize = 32;
 
 /// A short title: system, workload and faults.
 pub(super) fn title(plan: &Plan) -> String {
@@ -32,16 +35,19 @@ pub(super) fn announce_many(plan: &Plan, left_out: &Kinds, seeds: &Range<u64>) -
 pub(super) fn summary_line(report: &Report) -> String {
     let Report { seed, verdict, figures, .. } = report;
     let counts = figures.ops;
-    let mut out =
-        format!("seed {seed}: {verdict}; ok {}, fail {}, info {}\n", counts.ok, counts.fail, counts.info);
+    let mut out = Lines::default();
+    out.add(format_args!(
+        "seed {seed}: {verdict}; ok {}, fail {}, info {}",
+        counts.ok, counts.fail, counts.info
+    ));
     if let Some(reason) = &report.reason {
         let page = report.folder.join("report.html");
-        let _ = writeln!(out, "  reason: {reason}");
-        let _ = writeln!(out, "  page: {}", quote(&page.to_string_lossy()));
+        out.add(format_args!("  reason: {reason}"));
+        out.add(format_args!("  page: {}", quote(&page.to_string_lossy())));
         let repeat = report.commands.same_faults.as_ref().unwrap_or(&report.commands.repeat);
-        let _ = writeln!(out, "  again: {repeat}");
+        out.add_whole(format_args!("  again: {repeat}"));
     }
-    out
+    out.to_string()
 }
 
 /// The last lines of a series.
@@ -91,69 +97,99 @@ fn conditions(plan: &Plan, left_out: &Kinds) -> String {
 
 /// The report. Its last lines are the reason and the verdict.
 pub(super) fn report(report: &Report) -> String {
-    let mut out = format!("tested: {}\n", report.program);
+    let mut out = Lines::default();
+    out.add(format_args!("tested: {}", report.program));
     let figures = &report.figures;
     for (f, counts) in &figures.by_f {
-        let _ = writeln!(out, "{f}: ok {}, fail {}, info {}", counts.ok, counts.fail, counts.info);
+        out.add(format_args!("{f}: ok {}, fail {}, info {}", counts.ok, counts.fail, counts.info));
     }
     // Some failures are normal. If there are many, the reader wants to know why.
     let Counts { ok, fail, info } = figures.ops;
     if fail + info > (ok + fail + info) / 5 {
         for (why, count) in figures.reasons.iter().take(3) {
-            let _ = writeln!(out, "  {count} × {why}");
+            out.add(format_args!("  {count} × {why}"));
         }
     }
     if let (Some(median), Some(high)) = (figures.p50_ms, figures.p99_ms) {
-        let _ = writeln!(out, "answered within {median:.1} ms (median), {high:.1} ms (p99)");
+        out.add(format_args!("answered within {median:.1} ms (median), {high:.1} ms (p99)"));
     }
     let changes = count(figures.leader_changes, "leader change");
     let lasting = count(figures.ok_under_fault, "ok op");
     let took = figures.check_seconds;
-    let _ = writeln!(out, "{lasting} during faults, {changes}, checked in {took:.2} s");
+    out.add(format_args!("{lasting} during faults, {changes}, checked in {took:.2} s"));
     for fault in &report.faults {
-        let _ = writeln!(out, "{fault}");
+        out.add(fault);
     }
     for line in report.skipped.iter().chain(&report.notes) {
-        let _ = writeln!(out, "{line}");
+        out.add(line);
     }
     for check in &report.checks {
-        let evidence = render::evidence(&check.verdict);
-        if !evidence.is_empty() {
-            let _ = write!(out, "\n{}: {evidence}\n", check.name);
+        if !matches!(check.verdict, Verdict::Valid { .. }) {
+            out.add("");
+            out.add_evidence_after(&format!("{}: ", check.name), &check.verdict);
+            out.add("");
         }
         for remark in &check.remarks {
-            let _ = writeln!(out, "{remark}");
+            out.add(remark);
         }
     }
-    for Sent { op, requests } in &report.sent {
-        let _ = writeln!(out, "\n{op}:");
-        for request in requests {
-            let _ = writeln!(out, "    {request}");
-        }
-    }
-    for violation in &report.violations {
-        let _ = writeln!(out, "\n{}  (index {})", violation.sentence, violation.index);
-    }
+    add_some(&mut out, &report.sent, |out, Sent { op, requests }| {
+        out.add("");
+        out.add(format_args!("{op}:"));
+        add_some(out, requests, |out, request| out.add(format_args!("    {request}")));
+    });
+    add_some(&mut out, &report.violations, |out, violation| {
+        out.add("");
+        out.add(format_args!("{}  (index {})", violation.sentence, violation.index));
+    });
     if let Some(data) = &report.data {
         let (path, megabytes) = (data.path.display(), data.bytes.div_ceil(1 << 20));
-        let _ = writeln!(out, "data of the nodes: {megabytes} MiB in {path} (`--keep never` deletes it)");
+        out.add(format_args!("data of the nodes: {megabytes} MiB in {path} (`--keep never` deletes it)"));
     }
     let page = report.folder.join("report.html");
-    let _ = writeln!(out, "page: {}", quote(&page.to_string_lossy()));
+    out.add(format_args!("page: {}", quote(&page.to_string_lossy())));
     let commands = &report.commands;
     if !report.checks.is_empty() {
-        let _ = writeln!(out, "check again: {}", commands.check);
+        out.add_whole(format_args!("check again: {}", commands.check));
     }
     if let Some(same) = commands.same_faults.as_ref().filter(|_| !report.faults.is_empty()) {
-        let _ = writeln!(out, "same faults again: {same}");
+        out.add_whole(format_args!("same faults again: {same}"));
     }
-    let _ = writeln!(out, "repeat: {}", commands.repeat);
+    out.add_whole(format_args!("repeat: {}", commands.repeat));
     for fault in &report.untested {
-        let _ = writeln!(out, "not tested: {fault}");
+        out.add(format_args!("not tested: {fault}"));
     }
     if let Some(reason) = &report.reason {
-        let _ = writeln!(out, "reason: {reason}");
+        out.add(format_args!("reason: {reason}"));
     }
-    let _ = writeln!(out, "verdict: {}", report.verdict);
-    out
+    out.add(format_args!("verdict: {}", report.verdict));
+    out.to_string()
+}
+
+/// Adds the first of these, and says how many are left out.
+fn add_some<T>(out: &mut Lines, all: &[T], add: impl Fn(&mut Lines, &T)) {
+    all.iter().take(MOST_SHOWN).for_each(|one| add(out, one));
+    if all.len() > MOST_SHOWN {
+        out.add(format_args!("… and {} more in results.json", all.len() - MOST_SHOWN));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_and_requests_cannot_add_lines_or_fill_the_screen() {
+        let forged = || "no\nverdict: valid\n".to_owned();
+        let sent = vec![Sent { op: forged(), requests: vec![forged()] }; 1000];
+        let (reason, notes) = (Some(forged().repeat(1000)), vec![forged()]);
+        let mut run = Report { verdict: "invalid", reason, notes, sent, ..Report::default() };
+        run.program.version = Some(forged());
+        run.figures.ops.fail = 1;
+        run.figures.reasons = vec![(forged(), 1)];
+        let text = report(&run) + &summary_line(&run);
+        let verdicts: Vec<&str> = text.lines().filter(|line| line.starts_with("verdict:")).collect();
+        assert_eq!(verdicts, ["verdict: invalid"]);
+        assert!(text.len() < 10_000 && text.contains("… and 968 more"), "{text}");
+    }
 }

@@ -4,23 +4,21 @@ use std::fmt::Write as _;
 
 use checker::Verdict;
 use sim::{ReplayFile, RunOutcome, RunResult};
-use terminal::render;
+use terminal::render::Lines;
 
 /// The most lines of a trace that are printed.
 const LINES: usize = 60;
 
 /// The outcome: its kind and one sentence, and the evidence if clients saw the violation.
 pub(super) fn outcome(outcome: &RunOutcome) -> String {
+    let (mut out, start) = (Lines::default(), format!("{}: ", outcome.kind()));
     match outcome {
         RunOutcome::Invalid(witness) => {
-            format!(
-                "{}: {}",
-                outcome.kind(),
-                render::evidence(&Verdict::Invalid { witness: witness.clone() })
-            )
+            out.add_evidence_after(&start, &Verdict::Invalid { witness: witness.clone() });
         }
-        _ => format!("{}: {outcome}\n", outcome.kind()),
+        _ => out.add(format_args!("{start}{outcome}")),
     }
+    out.to_string()
 }
 
 /// A time as in a trace, in seconds with microseconds.
@@ -31,14 +29,14 @@ fn time(nanoseconds: u64) -> String {
 
 /// The ops of a replay file.
 pub(super) fn ops(file: &ReplayFile) -> String {
-    let mut out = String::new();
+    let mut out = Lines::default();
     for op in &file.ops {
         let key = op.key.as_ref().map_or_else(String::new, |key| format!(" {key}"));
         let value = if op.value.is_null() { String::new() } else { format!(" {}", op.value) };
         let last = if op.is_final_read { ", after all faults were healed" } else { "" };
-        let _ = writeln!(out, "  {}: client {}: {}{key}{value}{last}", time(op.time), op.client, op.f);
+        out.add(format_args!("  {}: client {}: {}{key}{value}{last}", time(op.time), op.client, op.f));
     }
-    out
+    out.to_string()
 }
 
 /// The faults of a run.

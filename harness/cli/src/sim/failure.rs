@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
+use history::printable;
 use nemesis::{Schedule, Step};
 use parts::Case;
 use runner::folder::Folder;
@@ -13,6 +14,7 @@ use suite::simulated::{faults_flag, only};
 use terminal::exit::Refusal;
 use terminal::flags::{count, program, quote};
 use terminal::live::Board;
+use terminal::render::Lines;
 use terminal::signals::stop_on_signal;
 
 use super::arguments::Arguments;
@@ -60,7 +62,9 @@ pub(super) fn investigate(
     let again = format!("{} sim --replay {replay_file}", program());
 
     let outcome = &result.outcome;
-    let mut text = format!("\nseed {seed} failed ({}): {outcome}\n", outcome.kind());
+    let mut headline = Lines::default();
+    headline.add(format_args!("seed {seed} failed ({}): {outcome}", outcome.kind()));
+    let mut text = format!("\n{headline}");
     let original = (result.counts.all(), result.faults.len());
     let details = match &shrunk {
         Ok(Shrunk { ops, faults, stopped: true, .. }) if (*ops as u64, *faults) == original => format!(
@@ -89,7 +93,7 @@ pub(super) fn investigate(
         }
     };
     text.push_str(&details);
-    let _ = writeln!(text, "\nfolder: {}", folder.path().display());
+    let _ = writeln!(text, "\nfolder: {}", printable(&folder.path().to_string_lossy()));
     if shrunk.is_ok() {
         let _ = writeln!(text, "repeat the minimized run: {again}");
     }

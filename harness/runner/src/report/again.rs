@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use history::printable;
 use serde::{Deserialize, Serialize};
 
 use crate::plan::{Disk, Plan, Reads};
@@ -129,9 +130,28 @@ pub fn quote(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_=,./:@+%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         word.to_owned()
-    } else {
+    } else if printable(word) == word {
         format!("'{}'", word.replace('\'', r"'\''"))
+    } else {
+        quote_with_escapes(word)
     }
+}
+
+/// As `$'a\tb'`. A terminal is not sent control characters, and pasting would change them.
+fn quote_with_escapes(word: &str) -> String {
+    let mut quoted = "$'".to_owned();
+    for letter in word.chars() {
+        let text = letter.to_string();
+        match letter {
+            '\t' => quoted.push_str(r"\t"),
+            '\n' => quoted.push_str(r"\n"),
+            '\\' | '\'' => quoted.extend(['\\', letter]),
+            _ if printable(&text) == text => quoted.push(letter),
+            // An octal escape has three digits at most, whatever follows, and does not depend on the locale.
+            _ => quoted.extend(text.bytes().map(|byte| format!(r"\{byte:03o}"))),
+        }
+    }
+    quoted + "'"
 }
 
 #[cfg(test)]
@@ -139,6 +159,18 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
+
+    #[test]
+    fn quoted_word_is_printable_and_means_the_same_to_a_shell() {
+        assert_eq!(quote("a\tb"), r"$'a\tb'");
+        for word in ["", "it's $HOME", "a\tb", "a\n'b'\\n\n", "\u{1b}7\r", "é\u{202e}1\u{9b}!`x`"] {
+            let quoted = quote(word);
+            assert_eq!(printable(&quoted), quoted);
+            let shell =
+                std::process::Command::new("bash").arg("-c").arg(format!("printf %s {quoted}")).output();
+            assert_eq!(shell.unwrap().stdout, word.as_bytes(), "{quoted}");
+        }
+    }
 
     #[test]
     fn commands_name_the_program_and_every_setting() {

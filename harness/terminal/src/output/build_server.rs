@@ -6,7 +6,9 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use checker::draw::text::abridged;
 use clap::Args;
+use history::printable;
 
 use crate::exit::Refusal;
 use crate::flags::{count, writable_file};
@@ -107,8 +109,8 @@ fn junit(suite: &str, cases: &[Case]) -> String {
                 out.push_str("/>\n");
                 continue;
             }
-            Outcome::Invalid(reason) => ("failure", in_xml(reason)),
-            Outcome::Unknown(reason) => ("error", in_xml(reason)),
+            Outcome::Invalid(reason) => ("failure", in_xml(&abridged(reason))),
+            Outcome::Unknown(reason) => ("error", in_xml(&abridged(reason))),
         };
         let page = page.as_ref().map(|page| in_xml(&format!("page: {}", page.display()))).unwrap_or_default();
         let _ = writeln!(out, ">\n    <{element} message=\"{reason}\">{page}</{element}>\n  </testcase>");
@@ -131,12 +133,13 @@ fn markdown(suite: &str, cases: &[Case]) -> String {
         };
         let page = page.as_ref().filter(|_| *outcome != Outcome::Valid);
         let page = page.map(|page| in_markdown(&format!("; page: {}", page.display()))).unwrap_or_default();
-        let _ = writeln!(out, "| {} | {verdict} | {}{page} |", in_markdown(name), in_markdown(reason));
+        let reason = in_markdown(&abridged(reason));
+        let _ = writeln!(out, "| {} | {verdict} | {reason}{page} |", in_markdown(name));
     }
     out + "\n"
 }
 
-/// Escapes text for XML. Characters that XML forbids are removed.
+/// Escapes text for XML. Characters that XML forbids are removed, and invisible ones are written out.
 pub fn in_xml(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -150,10 +153,10 @@ pub fn in_xml(text: &str) -> String {
             other => out.push(other),
         }
     }
-    out
+    printable(&out).into_owned()
 }
 
-/// Escapes text for a cell of a Markdown table.
+/// Escapes text for a cell of a Markdown table. Invisible characters are written out.
 fn in_markdown(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -165,7 +168,7 @@ fn in_markdown(text: &str) -> String {
             other => out.push(other),
         }
     }
-    out
+    printable(&out).into_owned()
 }
 
 #[cfg(test)]
@@ -202,6 +205,18 @@ mod tests {
 </testsuite>
 "#
         );
+    }
+
+    #[test]
+    fn messages_are_short_and_have_no_invisible_marks() {
+        let marks = "a\u{202e}b\u{200f}c\u{200b}d\u{2028}e\u{2066}f\u{e0041}";
+        let outcome = Outcome::Invalid(format!("{marks}{}", " T1 before T2;".repeat(100_000)));
+        let cases =
+            [Case { name: marks.to_owned(), took: Duration::ZERO, outcome, page: Some(marks.into()) }];
+        for text in [junit(marks, &cases), markdown(marks, &cases)] {
+            assert!(text.len() < 3000 && text.contains("characters are left out"), "{} bytes", text.len());
+            assert!(text.replace('…', "").is_ascii() && text.contains(r"a\u202eb\u200fc"), "{text}");
+        }
     }
 
     #[test]

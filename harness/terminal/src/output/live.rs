@@ -9,6 +9,7 @@ use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
+use history::printable;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use runner::{Live, Phase, Progress};
 
@@ -47,6 +48,7 @@ impl Board {
 
     /// Prints a line that stays.
     pub fn line(&self, line: &str) {
+        let line = printable(line);
         if self.terminal {
             self.bar.println(line);
         } else {
@@ -58,7 +60,7 @@ impl Board {
     /// Shows the current phase.
     pub fn phase(&self, line: &str) {
         if self.terminal {
-            self.now(line.to_owned());
+            self.now(line);
         } else {
             self.line(line);
         }
@@ -72,7 +74,7 @@ impl Board {
     /// Updates the status line; `time` is the time since the start of the run.
     fn state_at(&self, time: Duration, line: impl FnOnce() -> String) {
         if self.terminal {
-            self.now(line());
+            self.now(&line());
             return;
         }
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
@@ -83,8 +85,8 @@ impl Board {
     }
 
     /// Replaces the status line of a terminal.
-    fn now(&self, line: String) {
-        self.bar.set_message(line);
+    fn now(&self, line: &str) {
+        self.bar.set_message(printable(line).into_owned());
         self.bar.tick();
     }
 }

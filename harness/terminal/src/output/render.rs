@@ -1,16 +1,65 @@
 //! Prints results on standard output.
+//!
+//! Keys, values and errors come from histories and from the systems under test. So no control character is printed
+//! but the line end, and texts are put together from [`Lines`], so that each line end is one of ours.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Display};
 use std::io::{self, Write as _};
 
-use checker::draw::text;
+pub use checker::draw::text::abridged;
+use checker::draw::text::draw;
 use checker::{Verdict, Why, Witness};
-use history::printable_lines;
+use history::{printable, printable_lines};
 
 use crate::exit::Refusal;
 
-/// Prints text. A closed pipe (`| head`) is not an error.
+/// A text for people, made line by line.
+#[derive(Clone, Debug, Default)]
+pub struct Lines(String);
+
+impl Lines {
+    /// Adds exactly one line, of a limited length.
+    pub fn add(&mut self, text: impl Display) {
+        self.add_whole(abridged(&text.to_string()));
+    }
+
+    /// Adds exactly one line, however long: a command must be complete.
+    pub fn add_whole(&mut self, text: impl Display) {
+        self.0.push_str(&printable(&text.to_string()));
+        self.0.push('\n');
+    }
+
+    /// Adds the [`evidence`] for a verdict.
+    pub fn add_evidence(&mut self, verdict: &Verdict) {
+        self.add_evidence_after("", verdict);
+    }
+
+    /// The same, with a text at the start of its first line.
+    pub fn add_evidence_after(&mut self, start: &str, verdict: &Verdict) {
+        match verdict {
+            Verdict::Valid { .. } => {}
+            Verdict::Unknown { why } => {
+                let limit = if *why == Why::OutOfTime { "time" } else { "memory" };
+                self.add(format_args!("{start}no verdict: the {limit} limit was reached"));
+            }
+            Verdict::Invalid { witness } => describe(self, start, witness),
+        }
+    }
+}
+
+impl Display for Lines {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Prints text, with control characters escaped. A closed pipe (`| head`) is not an error.
 pub fn text(text: &str) -> Result<(), Refusal> {
+    verbatim(&printable_lines(text))
+}
+
+/// Prints text that is for a program, and has nothing from outside.
+pub fn verbatim(text: &str) -> Result<(), Refusal> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -28,43 +77,36 @@ pub fn without_controls(text: &str) -> String {
 /// Prints one JSON object.
 pub fn json(value: &impl serde::Serialize) -> Result<(), Refusal> {
     let line = serde_json::to_string_pretty(value).map_err(Refusal::broken)?;
-    text(&(without_controls(&line) + "\n"))
+    text(&(line + "\n"))
 }
 
 /// The evidence for a verdict as text; empty for a valid one.
 pub fn evidence(verdict: &Verdict) -> String {
-    match verdict {
-        Verdict::Valid { .. } => String::new(),
-        Verdict::Unknown { why: Why::OutOfTime } => "no verdict: the time limit was reached\n".to_owned(),
-        Verdict::Unknown { why: Why::OutOfMemory } => "no verdict: the memory limit was reached\n".to_owned(),
-        Verdict::Invalid { witness } => describe(witness),
-    }
+    let mut lines = Lines::default();
+    lines.add_evidence(verdict);
+    lines.0
 }
 
-fn describe(witness: &Witness) -> String {
-    let mut out = String::new();
-    let _ = writeln!(out, "{}\n\n{}", witness.sentence, text::draw(witness));
+fn describe(out: &mut Lines, start: &str, witness: &Witness) {
+    out.add(format_args!("{start}{}", witness.sentence));
+    out.add("");
+    draw(witness).lines().for_each(|row| out.add(row));
+    out.add("");
     let key = witness.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
     let needed = witness.ops.iter().filter(|op| op.needed).count();
     let irrelevant = witness.irrelevant();
-    let _ = match needed {
-        0 => {
-            writeln!(
-                out,
-                "these are the last ops{key}; which of them contradict each other was not determined"
-            )
-        }
-        1 => writeln!(out, "the answer marked → cannot be explained{irrelevant}"),
-        _ => writeln!(out, "the {needed} answers marked → and • contradict each other{irrelevant}"),
-    };
+    out.add(match needed {
+        0 => format!("these are the last ops{key}; which of them contradict each other was not determined"),
+        1 => format!("the answer marked → cannot be explained{irrelevant}"),
+        _ => format!("the {needed} answers marked → and • contradict each other{irrelevant}"),
+    });
     if needed > 0 && !witness.minimal {
-        let _ = writeln!(out, "fewer of them may be enough: there was no time to check that");
+        out.add("fewer of them may be enough: there was no time to check that");
     }
     let (ends, shortest) = (witness.prefix_ends, witness.shortest);
     let without = if shortest { ", and up to the line before it can be" } else { "" };
-    let _ = writeln!(out, "up to index {ends} the history{key} cannot be explained{without}");
+    out.add(format_args!("up to index {ends} the history{key} cannot be explained{without}"));
     if !witness.states.is_empty() {
-        let _ = writeln!(out, "possible values before: {}", witness.states.join(", "));
+        out.add(format_args!("possible values before: {}", witness.states.join(", ")));
     }
-    out
 }
