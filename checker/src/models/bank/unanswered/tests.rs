@@ -202,7 +202,7 @@ fn read_after_many_unanswered_transfers_is_decided() {
     for count in [24_u8, 200] {
         // The amounts are even, and no money passes between the first two accounts and the others.
         let transfers: Vec<_> = (0..count)
-            .map(|at| (usize::from(at % 4), usize::from(at % 4 ^ 1), 2 * i64::from(at) + 2))
+            .map(|at| (usize::from(at % 4), usize::from((at % 4) ^ 1), 2 * i64::from(at) + 2))
             .collect();
         let mut right = [100_000; 4];
         for transfer in transfers.iter().step_by(3) {
