@@ -40,11 +40,12 @@ impl Reading {
 
 /// Parts of errors that name another cause than the value of the register. Clients have too many names for a refusal to
 /// list those instead.
-const OTHER_CAUSES: [&str; 21] = [
+const OTHER_CAUSES: &[&str] = &[
     "abort",
     "busy",
     "closed",
-    "connect",
+    "conflict",
+    "conn",
     "deadlock",
     "leader",
     "master",
@@ -52,14 +53,18 @@ const OTHER_CAUSES: [&str; 21] = [
     "overload",
     "primary",
     "quorum",
+    "read-only",
+    "readonly",
     "retry",
     "rollback",
     "serializ",
     "shutdown",
     "socket",
+    "throttl",
     "time-out",
     "timed",
     "timeout",
+    "too-many",
     "unavailable",
     "unreachable",
 ];

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use terminal::build_server::BuildServer;
 use terminal::flags::in_seconds;
 use terminal::source::{FormatArg, Model, SemanticsArg, UnitArg};
-use transactions::Isolation;
+use transactions::Level;
 
 /// Check recorded histories.
 ///
@@ -29,10 +29,11 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "MODEL", value_enum, default_value_t = Model::Auto)]
     pub(crate) model: Model,
 
-    /// Isolation level that transactions should have: read-committed, repeatable-read, snapshot-isolation, serializable or
+    /// Isolation level that transactions should have: read-uncommitted, read-committed, repeatable-read, snapshot-isolation,
+    /// strong-session-snapshot-isolation, strong-snapshot-isolation, serializable, strong-session-serializable or
     /// strict-serializable [default: serializable]
     #[arg(long, value_name = "LEVEL")]
-    pub(crate) isolation: Option<Isolation>,
+    pub(crate) isolation: Option<Level>,
 
     /// Format of the files
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = FormatArg::Auto)]
