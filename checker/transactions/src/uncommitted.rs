@@ -19,6 +19,9 @@ type Write = (Node, usize);
 /// All writes, by their key, their value, and whether they are appends.
 type Writes<'a> = FxHashMap<(&'a Key, i64, bool), Vec<Write>>;
 
+/// The anomaly of a read, and the value or element that shows it.
+type WrongRead = (Kind, Option<i64>);
+
 fn writes<'a>(transactions: &[&'a Transaction]) -> Writes<'a> {
     let mut writes = Writes::default();
     for (by, transaction) in (0..).zip(transactions) {
@@ -46,7 +49,7 @@ fn shown(
     initial: &Seen,
     writes: &Writes<'_>,
     transactions: &[&Transaction],
-) -> Result<Vec<(Write, i64)>, (Kind, Option<i64>)> {
+) -> Result<Vec<(Write, i64)>, WrongRead> {
     if let Some(value) = value(seen) {
         let is_known = seen == initial || writes.contains_key(&(key, value, false));
         return if is_known { Ok(Vec::new()) } else { Err((Kind::Unwritten, Some(value))) };

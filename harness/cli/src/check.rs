@@ -182,7 +182,9 @@ impl Initial<'_> {
         let Some(text) = self.0 else { return Ok(Seen::Nothing) };
         let seen = match serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)) {
             Value::Null => Some(Seen::Nothing),
-            Value::Array(elements) => elements.iter().map(value_number).collect::<Option<_>>().map(Seen::List),
+            Value::Array(elements) => {
+                elements.iter().map(value_number).collect::<Option<_>>().map(Seen::List)
+            }
             value => value_number(&value).map(Seen::Value),
         };
         let expected = "expected the value of a register, such as 0, or the elements of a list, such as [0]";
@@ -252,7 +254,9 @@ impl Context<'_> {
             let mut found = at_once(check, args, loaded, run, budget)?;
             if let Some(value) = likely.map(show_value) {
                 let word = quote(&value);
-                found.notes.push(format!("if every key had the value {value} before the first op, add --initial {word}"));
+                found.notes.push(format!(
+                    "if every key had the value {value} before the first op, add --initial {word}"
+                ));
             }
             Ok(found)
         })

@@ -100,7 +100,8 @@ fn not_found(arguments: &Arguments) -> String {
 fn print_trace(trace: Option<&str>) {
     use std::io::Write as _;
     // It is not an error if the reader has closed its end.
-    let _ = std::io::stderr().lock().write_all(render::without_controls(trace.unwrap_or_default()).as_bytes());
+    let _ =
+        std::io::stderr().lock().write_all(render::without_controls(trace.unwrap_or_default()).as_bytes());
 }
 
 /// The progress of a sweep.

@@ -52,7 +52,7 @@ pub(crate) fn watch<O: Operation>(
     });
     let budget = Budget { time: Duration::MAX, memory, ..Budget::default() };
     let (verdict, remarks) = checker.watch_with_remarks(&mut sound, &budget, &mut |line| {
-        pending.borrow_mut().checked(line, Instant::now())
+        pending.borrow_mut().checked(line, Instant::now());
     });
     drop(sound);
     if let Some(error) = broken {

@@ -62,12 +62,12 @@ impl Attempts {
         if line["type"] != "ok" {
             return;
         }
-        match line["value"].as_array().filter(|_| line["f"] == "txn") {
-            Some(steps) => {
-                self.has_read |= steps.iter().any(|step| step[0] == "r");
-                self.has_written |= steps.iter().any(|step| step[0] != "r");
-            }
-            None => (self.has_read, self.has_written) = (true, true),
+        if let Some(steps) = line["value"].as_array().filter(|_| line["f"] == "txn") {
+            self.has_read |= steps.iter().any(|step| step[0] == "r");
+            self.has_written |= steps.iter().any(|step| step[0] != "r");
+        } else {
+            self.has_read = true;
+            self.has_written = true;
         }
     }
 

@@ -24,6 +24,7 @@ const EXPECTED: [(&str, &str); 13] = [
 ];
 
 /// The folder, if it exists.
+#[expect(clippy::print_stderr, reason = "a test that is not run says why")]
 fn inputs() -> Option<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/inputs");
     if !folder.is_dir() {
