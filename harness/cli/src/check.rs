@@ -246,7 +246,9 @@ impl Context<'_> {
                 }
             };
             if let Some(why) = check.unfit(&loaded.history) {
-                return Err(terminal::source::refuse(&loaded.path, format_args!("{why}")));
+                let hint =
+                    if args.initial.is_some() { "; --initial counts as a use of every key" } else { "" };
+                return Err(terminal::source::refuse(&loaded.path, format_args!("{why}{hint}")));
             }
             // Our own runs begin with an empty database.
             let may_have_initial = args.initial.is_none() && run.is_none();
