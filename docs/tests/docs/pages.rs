@@ -15,9 +15,7 @@ fn root() -> PathBuf {
 fn pages() -> Vec<(PathBuf, String)> {
     let others = ["README.md", ".github/CONTRIBUTING.md", "systems/raft/tests/README.md"];
     let mut pages = Vec::from(others.map(|page| root().join(page)));
-    let folder = fs::read_dir(root().join("docs")).unwrap().map(|file| file.unwrap().path());
-    pages.extend(folder.filter(|path| path.extension().is_some_and(|kind| kind == "md")));
-    pages.sort();
+    pages.extend(docs::pages(&root()).unwrap());
     pages.into_iter().map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
 

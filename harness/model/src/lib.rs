@@ -9,7 +9,7 @@
 //! `stateright::Model`). `raft_model/node.rs` is one node with its disk; `search.rs` is the search, and says
 //! why it is not one of `stateright`'s; `intern.rs` keeps states small; `raft_model/stale_messages.rs`
 //! removes messages that no node reacts to, and checks afterwards that this was sound.
-//! `docs/model-checker.md` is the manual page.
+//! `docs/learning/model-checker.md` is the manual page.
 //!
 //! Not covered: more of anything than the bounds allow; the passage of time, except in the profiles for
 //! leases; crashes inside a step of the core; and the layers above the core: sessions, replies, the log on

@@ -48,7 +48,7 @@ pub use terminal::simulated;
 #[command(after_help = "Exit code: 0 every bug was found and the control passed, 1 the control failed,
            2 a bug was not found, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness suite bugs-raft --method simulator --only forget-vote
-           harness suite bugs-raft --method model-checker,simulator --table docs/bugs-raft.md
+           harness suite bugs-raft --method model-checker,simulator --table docs/learning/bugs-raft.md
            harness suite bugs-event-store --only seal-drops-last")]
 pub struct SuiteArgs {
     /// The suite [see: harness list]

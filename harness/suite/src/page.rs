@@ -1,4 +1,4 @@
-//! The table in `docs/bugs-raft.md`: which method finds which bug, and how fast.
+//! The table in `docs/learning/bugs-raft.md`: which method finds which bug, and how fast.
 //!
 //! The results of each method are kept in a file beside the page, for example `bugs-raft/sim.json`, in the format of
 //! `--json`. So each method can be run alone, at another time or on another machine, and the table is made from all

@@ -1,4 +1,4 @@
-//! Adapters that only programs written against an earlier release need (`docs/compatibility.md`).
+//! Adapters that only programs written against an earlier release need (`docs/contributing/compatibility.md`).
 
 use crate::source::Model;
 

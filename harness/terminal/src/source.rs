@@ -138,7 +138,7 @@ impl Source {
                 let known = FormatArg::names();
                 let why = format_args!(
                     "begins with `{begins}`, which fits no known format ({known}); to record a history, write one JSON \
-                     object a line, with the fields in docs/histories.md"
+                     object a line, with the fields in docs/testing/histories.md"
                 );
                 return Err(refuse(&path, why));
             }

@@ -1,4 +1,4 @@
-//! `schedule.toml`, the file format of schedules. `docs/faults.md` lists all fields.
+//! `schedule.toml`, the file format of schedules. `docs/testing/faults.md` lists all fields.
 //!
 //! ```toml
 //! [[step]]

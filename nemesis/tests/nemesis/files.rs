@@ -97,7 +97,7 @@ fn examples_in_the_module_documentation_are_valid() {
 
 #[test]
 fn example_in_the_manual_is_valid() {
-    let page = include_str!("../../../docs/faults.md");
+    let page = include_str!("../../../docs/testing/faults.md");
     let example = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
     let schedule = Schedule::parse(example.unwrap_or_default(), &cluster(3)).unwrap();
     let shown: Vec<String> =

@@ -447,7 +447,7 @@ fn damaged_state_file_is_refused() {
 
 #[test]
 fn definitions_in_the_manual_are_valid() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/projections.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/systems/projections.md");
     let page = std::fs::read_to_string(page).unwrap();
     let documents: Vec<&str> =
         page.split("```toml\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();

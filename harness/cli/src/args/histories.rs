@@ -11,7 +11,7 @@ use transactions::Level;
 /// Check recorded histories.
 ///
 /// Any client can record one: one JSON object a line, when an op is sent and when it is answered.
-/// docs/histories.md has the fields and a recorder in Python.
+/// docs/testing/histories.md has the fields and a recorder in Python.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments or an unreadable history,

@@ -1,6 +1,6 @@
 //! Every bug in the Raft core is detected within the bounds `ci`, and the core without bugs passes them.
 //!
-//! `harness suite bugs-raft` searches for all of them without hints, which takes minutes; `docs/bugs-raft.md`
+//! `harness suite bugs-raft` searches for all of them without hints, which takes minutes; `docs/learning/bugs-raft.md`
 //! has the results. Here, each is searched for in the profile that showed it.
 #![cfg(feature = "bugs")]
 

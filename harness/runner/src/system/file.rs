@@ -1,4 +1,4 @@
-//! A system that a file describes. `docs/your-own-system.md` has a table of all keys.
+//! A system that a file describes. `docs/testing/your-own-system.md` has a table of all keys.
 //!
 //! ```toml
 //! protocol = "command"                                        # or etcd, redis

@@ -1,4 +1,4 @@
-//! Orders of a shop: an application with an event store, see `docs/cqrs.md`.
+//! Orders of a shop: an application with an event store, see `docs/systems/cqrs.md`.
 //!
 //! ```sh
 //! cargo run -p event-store --example orders -- serve        # the event store, with the projections of this program

@@ -1,4 +1,4 @@
-//! The table in docs/bugs-raft.md: it agrees with its data files, these know every bug, and nearly every bug
+//! The table in docs/learning/bugs-raft.md: it agrees with its data files, these know every bug, and nearly every bug
 //! is detected.
 #![cfg(feature = "bugs")]
 
@@ -18,12 +18,12 @@ fn root() -> PathBuf {
 }
 
 fn page() -> String {
-    fs::read_to_string(root().join("docs/bugs-raft.md")).unwrap()
+    fs::read_to_string(root().join("docs/learning/bugs-raft.md")).unwrap()
 }
 
 /// The results of a method, if there are any.
 fn results_of(name: &str) -> Option<Value> {
-    let text = fs::read_to_string(root().join(format!("docs/bugs-raft/{name}.json"))).ok()?;
+    let text = fs::read_to_string(root().join(format!("docs/learning/bugs-raft/{name}.json"))).ok()?;
     Some(serde_json::from_str(&text).unwrap())
 }
 
@@ -41,14 +41,14 @@ fn cells(page: &str, bug: Bug) -> Vec<String> {
 /// A copy of the page and its data, beside the real sources.
 fn copy() -> (tempfile::TempDir, PathBuf) {
     let copy = tempfile::tempdir().unwrap();
-    fs::create_dir_all(copy.path().join("docs/bugs-raft")).unwrap();
+    fs::create_dir_all(copy.path().join("docs/learning/bugs-raft")).unwrap();
     symlink(root().join("systems"), copy.path().join("systems")).unwrap();
-    for file in fs::read_dir(root().join("docs/bugs-raft")).unwrap() {
+    for file in fs::read_dir(root().join("docs/learning/bugs-raft")).unwrap() {
         let path = file.unwrap().path();
-        fs::copy(&path, copy.path().join("docs/bugs-raft").join(path.file_name().unwrap())).unwrap();
+        fs::copy(&path, copy.path().join("docs/learning/bugs-raft").join(path.file_name().unwrap())).unwrap();
     }
-    let table = copy.path().join("docs/bugs-raft.md");
-    fs::copy(root().join("docs/bugs-raft.md"), &table).unwrap();
+    let table = copy.path().join("docs/learning/bugs-raft.md");
+    fs::copy(root().join("docs/learning/bugs-raft.md"), &table).unwrap();
     (copy, table)
 }
 

@@ -54,9 +54,7 @@ fn root() -> PathBuf {
 
 fn examples() -> Vec<Example> {
     let mut pages = vec![root().join("README.md")];
-    pages.extend(fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path()));
-    pages.retain(|path| path.extension().is_some_and(|kind| kind == "md"));
-    pages.sort();
+    pages.extend(docs::pages(&root()).unwrap());
     pages
         .into_iter()
         .flat_map(|page| {
