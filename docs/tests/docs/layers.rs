@@ -1,82 +1,17 @@
 //! A crate depends on lower layers only, pure crates do no I/O, and no crate has a second test program.
+//!
+//! The rules for each crate come from the table in `contributing/architecture.md`, so the page cannot go out of date.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
 
-/// The layer of each crate. `architecture.md` shows the same.
-const LAYERS: &[(&str, u8)] = &[
-    ("known-bugs", 0),
-    ("raft", 0),
-    ("chunks", 0),
-    ("kv", 0),
-    ("events", 0),
-    ("cache", 0),
-    ("machine", 0),
-    ("wal", 0),
-    ("wire", 0),
-    ("nemesis", 0),
-    ("history", 0),
-    ("replica", 1),
-    ("cache-scripts", 1),
-    ("projections", 1),
-    ("nemesis-net", 1),
-    ("private-net", 1),
-    ("checker", 1),
-    ("transactions", 1),
-    ("workload", 2),
-    ("node", 2),
-    ("toxiproxy", 2),
-    ("runner", 3),
-    ("sim", 3),
-    ("model", 3),
-    ("raft-node", 3),
-    ("cache-server", 3),
-    ("event-store", 3),
-    ("terminal", 4),
-    ("bench", 5),
-    ("parts", 5),
-    ("suite", 5),
-    ("harness", 6),
-    ("docs", 6),
-];
+const ARCHITECTURE: &str = include_str!("../../contributing/architecture.md");
+const TABLE_HEADER: &str = "| Layer | Crate | Directory | Pure | Also uses | Contents |";
 
-/// Dependencies within a layer that are allowed.
-const WITHIN_LAYER: &[(&str, &str)] = &[
-    ("raft", "known-bugs"),
-    ("cache", "known-bugs"),
-    ("events", "known-bugs"),
-    ("kv", "known-bugs"),
-    ("kv", "raft"),
-    ("wal", "raft"),
-    ("wal", "machine"),
-    ("cache", "raft"),
-    ("events", "raft"),
-    ("kv", "chunks"),
-    ("events", "chunks"),
-    ("transactions", "checker"),
-];
-
-/// Crates whose results follow from their inputs alone.
-const PURE: &[&str] = &[
-    "known-bugs",
-    "raft",
-    "cache",
-    "chunks",
-    "events",
-    "kv",
-    "machine",
-    "wal",
-    "projections",
-    "replica",
-    "history",
-    "nemesis",
-    "checker",
-    "transactions",
-    "workload",
-];
 /// Packages that open sockets or start threads.
 const IO: &[&str] = &["tokio", "tonic", "hyper", "axum", "socket2", "nix", "libc", "mio"];
 
@@ -97,6 +32,37 @@ const NOT_LINKED: &[(&str, &[&str])] = &[(
         "event-store",
     ],
 )];
+
+/// A crate's row in the table of layers.
+struct Row {
+    layer: u8,
+    directory: &'static str,
+    is_pure: bool,
+    /// The crates of its own layer on which it may depend.
+    also_uses: Vec<&'static str>,
+}
+
+/// The rows of the table of layers, by crate name.
+fn table() -> BTreeMap<&'static str, Row> {
+    let unquote = |cell: &'static str| cell.trim().trim_matches('`');
+    let from_header = ARCHITECTURE.lines().skip_while(|line| *line != TABLE_HEADER);
+    // The header and the line of dashes are not rows.
+    let lines = from_header.skip(2).take_while(|line| line.starts_with('|'));
+
+    let mut rows = BTreeMap::new();
+    for line in lines {
+        let cells: Vec<&str> = line.trim_matches('|').split('|').map(unquote).collect();
+        let [layer, name, directory, pure, also_uses, _contents] = cells[..] else {
+            panic!("this row of architecture.md does not have six cells: {line}");
+        };
+        assert!(matches!(pure, "yes" | ""), "the cell `Pure` of {name} must be `yes` or empty");
+        let also_uses = also_uses.split(',').map(unquote).collect();
+        let row = Row { layer: layer.parse().unwrap(), directory, is_pure: pure == "yes", also_uses };
+        assert!(rows.insert(name, row).is_none(), "architecture.md lists {name} twice");
+    }
+    assert!(!rows.is_empty(), "architecture.md has no table with the header {TABLE_HEADER}");
+    rows
+}
 
 /// What Cargo knows about each crate of the workspace.
 fn packages() -> Vec<Value> {
@@ -123,25 +89,24 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
         .collect()
 }
 
-fn layer(name: &str) -> Option<u8> {
-    LAYERS.iter().find(|(known, _)| *known == name).map(|(_, layer)| *layer)
-}
-
 /// What is wrong with these dependencies, as sentences.
 fn violations(dependencies: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
+    let table = table();
     let mut violations = Vec::new();
     for (name, needed) in dependencies {
-        let Some(own) = layer(name) else {
-            violations.push(format!("{name} has no layer: give it one here and in architecture.md"));
+        let Some(row) = table.get(name.as_str()) else {
+            violations.push(format!("{name} has no layer: add it to the table in architecture.md"));
             continue;
         };
         for other in needed {
-            let Some(theirs) = layer(other) else { continue };
-            if theirs >= own && !WITHIN_LAYER.contains(&(name.as_str(), other.as_str())) {
+            let Some(other_row) = table.get(other.as_str()) else { continue };
+            let (own, theirs) = (row.layer, other_row.layer);
+            let is_exception = theirs == own && row.also_uses.contains(&other.as_str());
+            if theirs >= own && !is_exception {
                 violations.push(format!("{name} (layer {own}) depends on {other} (layer {theirs})"));
             }
         }
-        if PURE.contains(&name.as_str()) {
+        if row.is_pure {
             let io = IO.iter().filter(|package| needed.contains(**package));
             violations.extend(io.map(|package| format!("{name} is pure, and depends on {package}")));
         }
@@ -160,11 +125,19 @@ fn crates_depend_on_lower_layers_only() {
 }
 
 #[test]
-fn every_crate_with_a_layer_exists() {
-    let existing: BTreeSet<String> = dependencies().into_keys().collect();
-    for (name, _) in LAYERS {
-        assert!(existing.contains(*name), "{name} is not in the workspace");
+fn table_lists_every_crate_with_its_directory() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let packages = packages();
+    let mut existing = BTreeSet::new();
+    for package in &packages {
+        let manifest = Path::new(package["manifest_path"].as_str().unwrap());
+        let directory = manifest.parent().unwrap().strip_prefix(root).unwrap();
+        existing.insert((package["name"].as_str().unwrap(), directory.to_str().unwrap()));
     }
+
+    let listed: BTreeSet<_> = table().into_iter().map(|(name, row)| (name, row.directory)).collect();
+    let differences: Vec<_> = listed.symmetric_difference(&existing).collect();
+    assert!(differences.is_empty(), "architecture.md and the workspace differ in {differences:?}");
 }
 
 #[test]
