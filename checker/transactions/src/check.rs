@@ -6,33 +6,18 @@ use checker::{Budget, By, Checker, KeyOrder, Linearization, Verdict, Why as Limi
 use history::{History, Key, Line, MicroOp, Seen, Txn, TxnRead};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::anomaly::Anomaly;
-use crate::graph::{Graph, Node};
-use crate::inferred::{Accesses, Inferred, answered, key_of, value};
+use crate::decide::{Decision, Searches};
+use crate::graph::Node;
+use crate::inferred::{answered, key_of, value};
 use crate::isolation::Isolation;
 use crate::level::{Level, Visibility};
 use crate::meter::Meter;
 use crate::packed::Packed;
 use crate::replay::Stored;
-use crate::search::{Outcome, Problem, search};
-use crate::{Findings, Transaction, cycles, explain, greedy, registers, replay, uncommitted, watch};
+use crate::{Findings, Transaction, greedy, registers, replay, watch};
 
-/// The levels by which a report names the strongest one that is not refuted, the strongest first.
-const CHAIN: [Isolation; 4] = [
-    Isolation::StrictSerializable,
-    Isolation::Serializable,
-    Isolation::SnapshotIsolation,
-    Isolation::ReadCommitted,
-];
-
-/// A search at another level than the requested one takes at most so many steps for each step of a transaction, plus a
-/// minimum for short histories.
-const STEPS_FOR_OTHER_LEVELS: u64 = 500;
-const MIN_STEPS_FOR_OTHER_LEVELS: u64 = 1_000_000;
-
-/// Estimates of the memory of each step of a transaction: to find and verify an order at once, and for the graph.
+/// An estimate of the memory for each step of a transaction, to find and verify an order at once.
 const BYTES_PER_STEP_GREEDY: usize = 32;
-const BYTES_PER_STEP_GRAPH: usize = 64;
 
 /// The same for a packed copy of the history.
 const BYTES_PER_STEP_PACKED: usize = 32;
@@ -181,17 +166,10 @@ impl Check {
             }
         }
 
-        // What needs no search is found even if no time is left.
-        meter.reserve(steps * BYTES_PER_STEP_GRAPH)?;
-        let Inferred { keys, edges, mut anomalies, ambiguous, accesses } =
-            Inferred::of(transactions, &registers, &self.initial);
-        let graph = edges.graph();
-        anomalies.extend(cycles::find(&graph, transactions));
-        let mut searches = Searches { check: self, transactions, keys, graph, accesses, anomalies };
-        let decision =
-            searches.decide(MIN_STEPS_FOR_OTHER_LEVELS + STEPS_FOR_OTHER_LEVELS * steps as u64, meter);
+        let mut searches = Searches::new(transactions, &registers, &self.initial, meter)?;
+        let decision = searches.decide(self.level, meter);
         findings.anomalies.extend(searches.anomalies.iter().map(|anomaly| anomaly.kind));
-        findings.ambiguous += ambiguous.len();
+        findings.ambiguous += searches.ambiguous;
         decision
     }
 
@@ -213,114 +191,6 @@ impl Check {
             remarks.push(self.unfit(history).unwrap_or(undecided));
         }
         remarks
-    }
-}
-
-enum Decision {
-    /// An order that explains the transactions at this level, which implies the requested one.
-    Valid(Level, Vec<Node>),
-    Invalid(Box<checker::Witness>),
-}
-
-/// The searches for an order of the transactions of one database.
-struct Searches<'a> {
-    check: &'a Check,
-    transactions: &'a [&'a Transaction],
-    keys: Vec<&'a Key>,
-    graph: Graph,
-    accesses: Accesses<'a>,
-    /// All that were found so far.
-    anomalies: Vec<Anomaly>,
-}
-
-impl Searches<'_> {
-    /// Decides the requested level. Searches at other levels take at most so many steps each.
-    fn decide(&mut self, steps: u64, meter: &mut Meter) -> Result<Decision, Limit> {
-        let requested = self.check.level;
-
-        // Go down the chain until a level holds. That names the worst anomaly; and a stronger level has more edges,
-        // which make the search easier.
-        let mut limit = None;
-        for level in CHAIN.map(Level::from) {
-            if self.refutation(level).is_some() {
-                continue;
-            }
-            let is_requested = level.implies(requested) && requested.implies(level);
-            let outcome = if is_requested {
-                self.search(level, meter)
-            } else {
-                meter.share(steps, |meter| self.search(level, meter))
-            };
-            match outcome {
-                Ok(Some(order)) if level.implies(requested) => return Ok(Decision::Valid(level, order)),
-                Ok(Some(_)) => break,
-                Err(why) if is_requested => limit = Some(why),
-                Ok(None) | Err(_) => {}
-            }
-        }
-
-        if requested.visibility == Visibility::Uncommitted {
-            return self.decide_uncommitted(meter);
-        }
-        if self.refutation(requested).is_none() {
-            if let Some(why) = limit {
-                return Err(why);
-            }
-            if let Some(order) = self.search(requested, meter)? {
-                return Ok(Decision::Valid(requested, order));
-            }
-        }
-        Ok(self
-            .invalid(self.refutation(requested).expect("a search that fails finds an anomaly of its level")))
-    }
-
-    /// The worst anomaly so far that this level forbids.
-    fn refutation(&self, level: Level) -> Option<&Anomaly> {
-        self.anomalies.iter().filter(|anomaly| level.forbids(anomaly.kind)).min_by_key(|anomaly| anomaly.kind)
-    }
-
-    /// Returns a verified order, or adds the anomaly that shows that there is none.
-    fn search(&mut self, level: Level, meter: &mut Meter) -> Result<Option<Vec<Node>>, Limit> {
-        meter.tick(1)?;
-        let problem = Problem::new(self.transactions, &self.graph, &self.accesses, self.keys.len(), level);
-        match meter.scope(|meter| search(&problem, meter))? {
-            Outcome::Order(order) => {
-                let is_witness = replay::explains(&order, self.transactions, level, &self.check.initial);
-                assert!(is_witness, "the order that was found for {level} does not explain the history");
-                Ok(Some(order))
-            }
-            Outcome::Refuted(anomaly) => {
-                self.anomalies.push(anomaly);
-                Ok(None)
-            }
-        }
-    }
-
-    fn decide_uncommitted(&mut self, meter: &mut Meter) -> Result<Decision, Limit> {
-        meter.tick(1)?;
-        meter.reserve(
-            BYTES_PER_STEP_GRAPH * self.transactions.iter().map(|one| one.op.0.len()).sum::<usize>(),
-        )?;
-        let initial = &self.check.initial;
-        match uncommitted::search(self.transactions, &self.keys, initial) {
-            Outcome::Order(order) => {
-                let is_witness = uncommitted::explains(&order, self.transactions, initial);
-                assert!(
-                    is_witness,
-                    "the order that was found for read-uncommitted does not explain the history"
-                );
-                Ok(Decision::Valid(self.check.level, order))
-            }
-            Outcome::Refuted(anomaly) => {
-                let decision = self.invalid(&anomaly);
-                self.anomalies.push(anomaly);
-                Ok(decision)
-            }
-        }
-    }
-
-    fn invalid(&self, anomaly: &Anomaly) -> Decision {
-        Decision::Invalid(Box::new(explain::witness(anomaly, &self.keys, self.transactions)))
     }
 }
 

@@ -12,7 +12,7 @@
 //! - `greedy`: tries to find a witness for lists at once, which is fast and needs little memory. It works on `packed`.
 //! - `inferred`, with `lists`, `registers` and `time`: the edges that the history shows, and reads that nothing explains.
 //! - `graph` and `cycles`: the cycles among these edges.
-//! - `search`: decides what is left. `uncommitted` does so for the weakest level.
+//! - `search`: decides what is left. `uncommitted` does so for the weakest level, and `decide` chooses the searches.
 //! - `replay`: verifies a witness. `explain`: puts an anomaly into a sentence.
 //! - `durability`: commits that are missing at the end, whatever the level.
 //!
@@ -22,6 +22,7 @@
 mod anomaly;
 mod check;
 mod cycles;
+mod decide;
 mod durability;
 mod explain;
 mod graph;

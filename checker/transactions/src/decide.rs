@@ -1,0 +1,160 @@
+//! Decides one level for the transactions of one database: which searches run, in which order, and for how long.
+//!
+//! Stronger levels are searched first. A report names the strongest level that is not refuted, and a stronger level has
+//! more dependencies, which make its search easier. Only the requested level may use up the budget.
+
+use checker::Why as Limit;
+use history::{Key, Seen};
+use rustc_hash::FxHashSet;
+
+use crate::anomaly::Anomaly;
+use crate::graph::{Graph, Node};
+use crate::inferred::{Accesses, Inferred};
+use crate::isolation::Isolation;
+use crate::level::{Level, Visibility};
+use crate::meter::Meter;
+use crate::search::{Outcome, Problem, search};
+use crate::{Transaction, cycles, explain, replay, uncommitted};
+
+/// The levels by which a report names the strongest one that is not refuted, the strongest first.
+const CHAIN: [Isolation; 4] = [
+    Isolation::StrictSerializable,
+    Isolation::Serializable,
+    Isolation::SnapshotIsolation,
+    Isolation::ReadCommitted,
+];
+
+/// A search at another level than the requested one takes at most so many steps for each step of a transaction, plus a
+/// minimum for short histories.
+const STEPS_FOR_OTHER_LEVELS: u64 = 500;
+const MIN_STEPS_FOR_OTHER_LEVELS: u64 = 1_000_000;
+
+/// An estimate of the memory that a graph needs for each step of a transaction.
+const BYTES_PER_STEP: usize = 64;
+
+/// The verdict for one database, with its evidence.
+pub(crate) enum Decision {
+    /// An order that explains the transactions at this level, which implies the requested one.
+    Valid(Level, Vec<Node>),
+    Invalid(Box<checker::Witness>),
+}
+
+/// The searches for an order of the transactions of one database.
+pub(crate) struct Searches<'a> {
+    transactions: &'a [&'a Transaction],
+    initial: &'a Seen,
+    /// The number of steps of all transactions, plus one for each transaction.
+    steps: usize,
+    keys: Vec<&'a Key>,
+    graph: Graph,
+    accesses: Accesses<'a>,
+    /// All that were found so far.
+    pub(crate) anomalies: Vec<Anomaly>,
+    /// How many values were read that several transactions may have written.
+    pub(crate) ambiguous: usize,
+}
+
+impl<'a> Searches<'a> {
+    /// Infers the dependencies and finds their cycles. That needs no search, so it is done even if no time is left.
+    pub(crate) fn new(
+        transactions: &'a [&'a Transaction],
+        registers: &FxHashSet<&Key>,
+        initial: &'a Seen,
+        meter: &mut Meter,
+    ) -> Result<Searches<'a>, Limit> {
+        let steps = transactions.iter().map(|transaction| 1 + transaction.op.0.len()).sum();
+        meter.reserve(steps * BYTES_PER_STEP)?;
+        let Inferred { keys, edges, mut anomalies, ambiguous, accesses } =
+            Inferred::of(transactions, registers, initial);
+        let graph = edges.graph();
+        anomalies.extend(cycles::find(&graph, transactions));
+        let ambiguous = ambiguous.len();
+        Ok(Searches { transactions, initial, steps, keys, graph, accesses, anomalies, ambiguous })
+    }
+
+    /// Decides the requested level.
+    pub(crate) fn decide(&mut self, requested: Level, meter: &mut Meter) -> Result<Decision, Limit> {
+        let steps = MIN_STEPS_FOR_OTHER_LEVELS + STEPS_FOR_OTHER_LEVELS * self.steps as u64;
+
+        // Go down the chain until a level holds.
+        let mut limit = None;
+        for level in CHAIN.map(Level::from) {
+            if self.refutation(level).is_some() {
+                continue;
+            }
+            let is_requested = level.implies(requested) && requested.implies(level);
+            let outcome = if is_requested {
+                self.search(level, meter)
+            } else {
+                meter.share(steps, |meter| self.search(level, meter))
+            };
+            match outcome {
+                Ok(Some(order)) if level.implies(requested) => return Ok(Decision::Valid(level, order)),
+                Ok(Some(_)) => break,
+                Err(why) if is_requested => limit = Some(why),
+                Ok(None) | Err(_) => {}
+            }
+        }
+
+        if requested.visibility == Visibility::Uncommitted {
+            return self.decide_uncommitted(requested, meter);
+        }
+        if self.refutation(requested).is_none() {
+            if let Some(why) = limit {
+                return Err(why);
+            }
+            if let Some(order) = self.search(requested, meter)? {
+                return Ok(Decision::Valid(requested, order));
+            }
+        }
+        let anomaly = self.refutation(requested).expect("a search that fails finds an anomaly of its level");
+        Ok(self.invalid(anomaly))
+    }
+
+    /// The worst anomaly so far that this level forbids.
+    fn refutation(&self, level: Level) -> Option<&Anomaly> {
+        self.anomalies.iter().filter(|anomaly| level.forbids(anomaly.kind)).min_by_key(|anomaly| anomaly.kind)
+    }
+
+    /// Returns a verified order, or adds the anomaly that shows that there is none.
+    fn search(&mut self, level: Level, meter: &mut Meter) -> Result<Option<Vec<Node>>, Limit> {
+        meter.tick(1)?;
+        let problem = Problem::new(self.transactions, &self.graph, &self.accesses, self.keys.len(), level);
+        match meter.scope(|meter| search(&problem, meter))? {
+            Outcome::Order(order) => {
+                let is_witness = replay::explains(&order, self.transactions, level, self.initial);
+                assert!(is_witness, "the order that was found for {level} does not explain the history");
+                Ok(Some(order))
+            }
+            Outcome::Refuted(anomaly) => {
+                self.anomalies.push(anomaly);
+                Ok(None)
+            }
+        }
+    }
+
+    fn decide_uncommitted(&mut self, level: Level, meter: &mut Meter) -> Result<Decision, Limit> {
+        meter.tick(1)?;
+        meter.reserve(self.steps * BYTES_PER_STEP)?;
+        let initial = self.initial;
+        match uncommitted::search(self.transactions, &self.keys, initial) {
+            Outcome::Order(order) => {
+                let is_witness = uncommitted::explains(&order, self.transactions, initial);
+                assert!(
+                    is_witness,
+                    "the order that was found for read-uncommitted does not explain the history"
+                );
+                Ok(Decision::Valid(level, order))
+            }
+            Outcome::Refuted(anomaly) => {
+                let decision = self.invalid(&anomaly);
+                self.anomalies.push(anomaly);
+                Ok(decision)
+            }
+        }
+    }
+
+    fn invalid(&self, anomaly: &Anomaly) -> Decision {
+        Decision::Invalid(Box::new(explain::witness(anomaly, &self.keys, self.transactions)))
+    }
+}
