@@ -60,6 +60,7 @@ pub use input::read_text;
 pub use interner::Interner;
 pub use names::{Key, Moment, NodeId, NotANode, Process};
 pub use observation::{Kind, Line, NemesisOp, Observation, Outcome};
+pub use ops::confirmation::only_confirms;
 pub use ops::mutex::{MutexDone, MutexOp};
 pub use ops::plain::Plain;
 pub use ops::txn::{MicroOp, Seen, Txn, TxnRead};

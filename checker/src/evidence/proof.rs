@@ -109,11 +109,11 @@ impl Tally {
         } else if !acknowledged.any && !refused.any {
             "no op was acknowledged"
         } else if asked.read && !acknowledged.read {
-            if refused.read { "no read has shown anything" } else { "no read was answered" }
+            if refused.read { "no read returned any data" } else { "no read was answered" }
         } else if asked.write && !acknowledged.write {
             if refused.write { "every write that was answered was refused" } else { "no write was answered" }
         } else if !asked.read && !asked.write {
-            "no op changes or shows anything"
+            "no op reads or writes any data"
         } else {
             return None;
         };
@@ -292,7 +292,7 @@ mod tests {
         assert_eq!(then(read, write, "x"), "nothing to check: no write was answered");
         assert_eq!(then(read, both, "?"), "nothing to check: no write was answered");
         assert_eq!(then(write, both, "x"), "nothing to check: no read was answered");
-        assert_eq!(then("[]", "[]", "x"), "nothing to check: no op changes or shows anything");
+        assert_eq!(then("[]", "[]", "x"), "nothing to check: no op reads or writes any data");
         assert_eq!(then(both, write, "x"), "");
         assert_eq!(then(read, read, "x"), "");
     }

@@ -108,7 +108,7 @@ impl Operation for Op {
     fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
         let value = &answered.value;
         match self {
-            Op::Add(_) => fields::no_result("add", answered)?,
+            Op::Add(_) => fields::no_result(self, answered)?,
             Op::Read => fields::answer_in_value("read", answered)?,
             Op::Losses => fields::answer_in_value("losses", answered)?,
         }

@@ -3,35 +3,28 @@
 //! A write is acknowledged by the type of its line, and a read has its answer in `value`. But recorders also put
 //! answers into `result`. If that were skipped, a write that says `false` would count as done.
 
-use history::{Answered, Operation, Unreadable, meant_by};
+use history::{Answered, Operation, Unreadable, meant_by, only_confirms};
 use serde_json::Value;
 
 use super::{bad, bad_value};
 
-/// Whether a result says no more than that the op succeeded.
-fn only_confirms(result: &Value) -> bool {
-    match result {
-        Value::Null | Value::Bool(true) => true,
-        Value::String(word) => word.eq_ignore_ascii_case("ok"),
-        _ => false,
+/// For ops that either happen or fail. The result may repeat the argument.
+pub(super) fn no_result(op: &impl Operation, answered: &Answered) -> Result<(), Unreadable> {
+    let Some(result) = answered.result.as_ref().filter(|result| !only_confirms(result)) else {
+        return Ok(());
+    };
+    let asked = op.ask();
+    if *result == asked.value && *result != false {
+        return Ok(());
     }
-}
-
-/// For ops that either happen or fail.
-pub(super) fn no_result(f: &str, answered: &Answered) -> Result<(), Unreadable> {
-    match &answered.result {
-        Some(result) if !only_confirms(result) => {
-            Err(bad("result", f, "true or left out (an op that was turned down ends with `fail`)", result))
-        }
-        _ => Ok(()),
-    }
+    Err(bad("result", &asked.f, "true or absent (a rejected op ends with `fail`)", result))
 }
 
 /// For ops whose answer is their value. The result may repeat it.
 pub(super) fn answer_in_value(f: &str, answered: &Answered) -> Result<(), Unreadable> {
     match &answered.result {
         Some(result) if !only_confirms(result) && *result != answered.value => {
-            Err(bad("result", f, "true or left out (the answer belongs into `value`)", result))
+            Err(bad("result", f, "true or absent (the answer belongs in `value`)", result))
         }
         _ => Ok(()),
     }

@@ -90,9 +90,12 @@ const NAMES: [(&str, &str); 8] = [
 /// The model, the ops, the outcome, and a part of its reason.
 const CASES: &str = r#"
 register   | write 1 -> 1 = true; write 2 -> null = "OK"; read -> 2 = 2; read -> 2 = null | valid |
+register   | write 1 -> null = 1; write 2 -> 2 = {"revision":7}; read -> 2 = {"node":"n1"} | valid |
+register   | write 1 -> 1 = {"error":"conflict"}                 | refused | result of `write`
+register   | write 1; read -> null = {"value":1}                 | refused | result of `read`
 register   | write 1 -> 1 = false                                | refused | result of `write`
 register   | write 1 -> 1 = "timeout"                            | refused | ends with `fail`
-register   | write 1; read -> null = 1                           | refused | belongs into `value`
+register   | write 1; read -> null = 1                           | refused | belongs in `value`
 register   | write 1 -> fail; cas [1,2] -> null = false; read    | unknown | was refused
 counter    | add 1 -> 1 = true; read -> 1 = true                 | valid   |
 counter    | add 1 -> 1 = false                                  | refused | result of `add`
@@ -150,7 +153,7 @@ watch      | watch 2 -> 2 = {"from":2,"events":[],"compacted":9} | refused | res
 watch      | compact 2 -> 2 = false                              | refused | result of `compact`
 watch      | change CHANGE -> info; change CHANGE -> null = {"revision":2} | refused | a value of its own
 watch      | change CHANGE -> fail; compact 1; watch 2 -> 2 = {"from":2,"events":[],"progress":2} | unknown | no write
-watch      | change CHANGE -> null = {"revision":2}; watch 2 -> 2 = {"from":2,"events":[]} | unknown | no read has shown
+watch      | change CHANGE -> null = {"revision":2}; watch 2 -> 2 = {"from":2,"events":[]} | unknown | no read returned
 events     | @s append SEVEN -> info; @s append SEVEN -> SEVEN = FIRST; @s read -> [[1,0,7]] | valid |
 events     | append SEVEN -> null = FIRST; read -> []            | refused | needs its stream as its key
 events     | @s append SEVEN -> EIGHT = FIRST                    | refused | value of `append`

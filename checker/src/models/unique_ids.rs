@@ -56,7 +56,7 @@ impl Operation for Generate {
     fn read_answer(&self, answered: &Answered) -> Result<Id, Unreadable> {
         fields::answer_in_value("generate", answered)?;
         let id = interned::number(&answered.value).map(Id);
-        id.ok_or_else(|| bad_value("generate", "a number or a text", &answered.value))
+        id.ok_or_else(|| bad_value("generate", "a number or a string", &answered.value))
     }
 
     fn is_impossible(&self, answered: &Answered) -> bool {

@@ -145,7 +145,8 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
             let of_run = source.run.as_ref().and_then(|run| run.isolation);
             let level = args.isolation.unwrap_or_else(|| of_run.unwrap_or(Isolation::Serializable).into());
             let check = Check::new(level).starting_from(initial.of_transactions()?);
-            context.check_transactions(&check, source)
+            let checked = context.check_transactions(&check, source)?;
+            Ok(Checked { level: Some(level), ..checked })
         }
     }
 }
@@ -275,6 +276,6 @@ impl Context<'_> {
         let run = source.run.take();
         let found = check(source, run.as_ref())?;
         let page = self.args.html.clone();
-        Ok(Checked { found, format, format_name, reading, model, page, run })
+        Ok(Checked { found, format, format_name, reading, model, level: None, page, run })
     }
 }

@@ -1,5 +1,6 @@
 //! Ops and their answers, as JSON.
 
+pub(crate) mod confirmation;
 pub(crate) mod mutex;
 pub(crate) mod plain;
 pub(crate) mod txn;

@@ -10,6 +10,7 @@
 
 use serde_json::Value;
 
+use crate::ops::confirmation::only_confirms;
 use crate::ops::{Answered, Asked, Operation, Unreadable};
 
 /// An op of a mutex.
@@ -58,11 +59,7 @@ impl Operation for MutexOp {
     /// Other data in the answer, such as a lease or a token, is skipped.
     fn read_answer(&self, Answered { value, result }: &Answered) -> Result<MutexDone, Unreadable> {
         if *value == false {
-            return Err(self.bad(
-                "value",
-                "anything but false (an op that was turned down ends with `fail`)",
-                value,
-            ));
+            return Err(self.bad("value", "anything but false (a rejected op ends with `fail`)", value));
         }
         match result {
             None | Some(Value::Bool(true)) => Ok(MutexDone),
@@ -70,12 +67,8 @@ impl Operation for MutexOp {
             Some(Value::Null) if *self == MutexOp::Release => Ok(MutexDone),
             Some(Value::String(word)) if word.eq_ignore_ascii_case("ok") => Ok(MutexDone),
             Some(token) if token.as_u64().is_some_and(|token| token > 0) => Ok(MutexDone),
-            Some(Value::Object(lease)) if lease.values().all(|field| *field != false) => Ok(MutexDone),
-            Some(other) => Err(self.bad(
-                "result",
-                "true or left out (an op that was turned down ends with `fail`)",
-                other,
-            )),
+            Some(lease @ Value::Object(_)) if only_confirms(lease) => Ok(MutexDone),
+            Some(other) => Err(self.bad("result", "true or absent (a rejected op ends with `fail`)", other)),
         }
     }
 }

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 use crate::keys::Keys;
 use crate::names::Key;
+use crate::ops::confirmation::only_confirms;
 use crate::ops::values::{self, value_number};
 use crate::ops::{Answered, Asked, Operation, Unreadable};
 
@@ -107,8 +108,8 @@ impl Txn {
         result: Option<&Value>,
     ) -> Result<TxnRead, Unreadable> {
         match result {
-            None | Some(Value::Null | Value::Bool(true)) => {}
-            Some(Value::String(word)) if word.eq_ignore_ascii_case("ok") => {}
+            None => {}
+            Some(result) if only_confirms(result) => {}
             Some(refusal @ Value::Bool(false)) => {
                 let expected = "absent or true (a transaction that did not commit ends with `fail`)";
                 return Err(bad("result", expected, refusal));

@@ -97,8 +97,8 @@ impl Operation for Op {
             _ if !value.is_null() && *value != self.ask().value => {
                 Err(bad_value(&self.ask().f, "the same as in its invocation, or null", value))
             }
-            Op::Put(_) => fields::no_result("put", answered).map(|()| Ret::Done),
-            Op::Append(_) => fields::no_result("append", answered).map(|()| Ret::Done),
+            Op::Put(_) => fields::no_result(self, answered).map(|()| Ret::Done),
+            Op::Append(_) => fields::no_result(self, answered).map(|()| Ret::Done),
         }
     }
 

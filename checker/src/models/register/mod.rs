@@ -106,7 +106,7 @@ impl Operation for Op {
             _ if !self.repeats(value) => {
                 Err(bad("value", &self.ask().f, "the same as in its invocation, or null", value))
             }
-            Op::Write(_) => fields::no_result("write", answered).map(|()| Ret::Written),
+            Op::Write(_) => fields::no_result(self, answered).map(|()| Ret::Written),
             Op::Cas { .. } => match result {
                 Some(Value::Bool(swapped)) => Ok(Ret::Swapped(*swapped)),
                 None | Some(Value::Null) => Ok(Ret::Swapped(true)),

@@ -65,7 +65,7 @@ fn lost(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
     };
     Some(Explanation {
         sentence: format!(
-            "{}, without {value}, but {was_present} before that read began, and nothing is ever taken out of a set",
+            "{}, without {value}, but {was_present} before that read began, and elements are never removed",
             statement(refuted.culprit())
         ),
         named: vec![refuted.culprit, other],
@@ -107,7 +107,7 @@ fn skipped(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation
     let value = Shown(missing(&spans[older], shown)?);
     Some(Explanation {
         sentence: format!(
-            "{}, without {value}, but {} before {} began, and nothing is ever taken out of a set",
+            "{}, without {value}, but {} before {} began, and elements are never removed",
             statement(refuted.culprit()),
             statement(&spans[older]),
             op_name(&spans[younger])

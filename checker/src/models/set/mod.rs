@@ -88,7 +88,7 @@ impl Operation for Op {
     fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
         let value = &answered.value;
         match self {
-            Op::Add(_) => fields::no_result("add", answered)?,
+            Op::Add(_) => fields::no_result(self, answered)?,
             Op::Read => fields::answer_in_value("read", answered)?,
         }
         match self {
@@ -402,12 +402,12 @@ mod tests {
         assert_eq!(
             check_lines("0 add 1\n0 ! 1\n1 read\n1 ! []"),
             "process 1 read nothing (index 3), without 1, but process 0's add of 1 (index 1) was \
-             acknowledged before that read began, and nothing is ever taken out of a set"
+             acknowledged before that read began, and elements are never removed"
         );
         assert_eq!(
             check_lines("0 add 1\n0 ?\n1 read\n1 ! [1]\n1 read\n1 ! []"),
             "process 1 read nothing (index 5), without 1, but process 1's read (index 3) showed 1 \
-             before that read began, and nothing is ever taken out of a set"
+             before that read began, and elements are never removed"
         );
     }
 
@@ -435,7 +435,7 @@ mod tests {
         assert_eq!(
             check_lines("2 read\n0 add 1\n0 ! 1\n1 add 2\n1 ! 2\n2 ! [2]"),
             "process 2 read {2} (index 5), without 1, but process 0's add of 1 (index 2) was acknowledged \
-             before process 1's add of 2 (index 4) began, and nothing is ever taken out of a set"
+             before process 1's add of 2 (index 4) began, and elements are never removed"
         );
     }
 

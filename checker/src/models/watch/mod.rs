@@ -140,7 +140,7 @@ impl Operation for Op {
             Op::Compact(_) => false,
         };
         match (self, Ret::deserialize(result).ok().filter(|_| !is_unclear)) {
-            (Op::Compact(_), _) => fields::no_result("compact", answered).map(|()| Ret::Done),
+            (Op::Compact(_), _) => fields::no_result(self, answered).map(|()| Ret::Done),
             (Op::Change(_), Some(ret @ Ret::Changed { .. }))
             | (Op::Watch(_), Some(ret @ (Ret::Received(_) | Ret::Compacted { .. }))) => Ok(ret),
             (Op::Change(_), _) => Err(bad("result", "change", "an object with revision and deleted", result)),

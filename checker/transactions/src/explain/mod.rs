@@ -194,7 +194,7 @@ fn reads(kind: Kind, key: u32, element: Option<i64>, transactions: &[Node], name
         }
         (_, None) => format!("{one} read {key} without what it held at first"),
         (Kind::AbortedRead, Some(element)) => {
-            format!("{one} read {element} in {key}, which {other} wrote, and that failed")
+            format!("{one} read {element} in {key}, which {other} wrote, but {other} was aborted")
         }
         (Kind::Duplicate, Some(element)) => {
             format!("{one} read {element} in {key} more often than it was appended")

@@ -171,7 +171,7 @@ pub(super) fn with_idle_flags(args: &CheckArgs, remarks: Remarks) -> Vec<String>
         notes.push(format!("--semantics had no effect: {why}"));
     }
     if args.time_unit.is_some() && !remarks.has_times {
-        notes.push("--time-unit had no effect: no op has times for its begin and its end".to_owned());
+        notes.push("--time-unit had no effect: no op has both a start time and an end time".to_owned());
     }
     notes
 }
@@ -186,7 +186,8 @@ fn write_page<O: Operation>(
 ) -> Result<(), Refusal> {
     let (verdict, reason) = report::summary(found, run);
     let said = run.map(|run| run.summary.clone()).unwrap_or_default();
-    let summary = RunSummary { verdict: verdict.to_owned(), reason: reason.map(str::to_owned), ..said };
+    let (verdict, reason) = (verdict.to_owned(), reason.map(str::to_owned));
+    let summary = RunSummary { verdict, reason, remarks: found.notes.clone(), ..said };
     let text = html::run_page(&path.display().to_string(), history, &found.verdict, &summary);
     let text = text + overwrite::PAGE;
     std::fs::write(page, text)

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use terminal::flags::quote;
 use terminal::render::Lines;
 use terminal::source::RunRecord;
+use transactions::Level;
 
 use super::found::Findings;
 
@@ -19,6 +20,8 @@ pub(super) struct Checked {
     pub(super) format_name: String,
     pub(super) reading: Reading,
     pub(super) model: &'static str,
+    /// The isolation level that was checked, if the history has transactions.
+    pub(super) level: Option<Level>,
     /// The HTML page, if one was written.
     pub(super) page: Option<PathBuf>,
     /// The run that recorded the history, if there is one.
@@ -79,16 +82,17 @@ pub(super) fn text(name: &str, checked: &Checked) -> String {
     } else {
         format!(" read as {}", checked.reading.name())
     };
+    let level = checked.level.map_or_else(String::new, |level| format!(" ({level})"));
     let Findings { verdict, ops, lines, took, lag, .. } = &checked.found;
     out.add(format_args!(
-        "{name}: {ops} ops in {lines} lines of {}{reading}{torn}, checked as {} in {:.1} ms",
+        "{name}: {ops} ops in {lines} lines of {}{reading}{torn}, checked as {}{level} in {:.1} ms",
         checked.format_name,
         checked.model,
         took.as_secs_f64() * 1e3
     ));
     if let Some(lag) = lag {
         out.add(format_args!(
-            "checked line by line; a line's verdict came after {:.1?} (99 of 100), {:.1?} at most",
+            "checked line by line; a line waited {:.1?} for its verdict (p99), {:.1?} at most",
             lag.percentile(990),
             lag.longest()
         ));
@@ -150,6 +154,9 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
         "notes": checked.notes(),
         "seconds": took.as_secs_f64(),
     });
+    if let Some(level) = checked.level {
+        object["isolation"] = json!(level.to_string());
+    }
     if let Some(lag) = lag {
         object["lag_p99_ms"] = json!(lag.percentile(990).as_secs_f64() * 1e3);
         object["lag_max_ms"] = json!(lag.longest().as_secs_f64() * 1e3);

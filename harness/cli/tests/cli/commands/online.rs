@@ -12,7 +12,7 @@ fn online_check_gives_the_same_verdict() {
         let output = harness(&["check", "--online", history]);
         let text = String::from_utf8(output.stdout).unwrap();
         assert_eq!(output.status.code(), Some(exit), "{text}");
-        assert!(text.contains("checked line by line; a line's verdict came after"), "{text}");
+        assert!(text.contains("checked line by line; a line waited"), "{text}");
     }
 }
 

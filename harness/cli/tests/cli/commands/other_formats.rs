@@ -63,13 +63,10 @@ fn syntax_error_is_reported_with_format_and_place() {
             "[{:process 0 :type :invoke\n  :f 3}]".to_owned(),
             "as edn: line 1 is not a line of edn: its f must be a keyword, found 3",
         ),
-        (
-            "{:process 0 :type}".to_owned(),
-            "as edn: line 1, column 18 is not a line of edn: `}` was not expected there",
-        ),
+        ("{:process 0 :type}".to_owned(), "as edn: line 1, column 18 is not a line of edn: unexpected `}`"),
         (
             format!("{begun}\n{{\"index\":1,,}}\n{begun}\n"),
-            "as jsonl: line 2, column 12 is not a line of a history: key must be a string",
+            "as jsonl: line 2, column 12 is not a valid history line: key must be a string",
         ),
     ] {
         fs::write(path, text).unwrap();
@@ -94,7 +91,10 @@ fn transactions_are_checked_for_an_isolation_level() {
     let txn = "{:type :invoke :value [[:append 8 1]]}\n{:type :ok :value [[:append 8 1]]}\n";
     fs::write(path, txn).unwrap();
     let (code, out, _) = output(&["check", path]);
-    assert!(code == 0 && out.contains("1 ops in 2 lines of edn, checked as transactions"), "{out}");
+    assert!(
+        code == 0 && out.contains("1 ops in 2 lines of edn, checked as transactions (serializable)"),
+        "{out}"
+    );
     let (code, _, err) = output(&["check", path, "--isolation", "serialisable"]);
     assert!(code == 254 && err.contains("read-committed, repeatable-read"), "{err}");
     fs::write(path, txn.replace(":ok :value [[:append 8 1]]", ":ok :value [[:append 8 2]]")).unwrap();

@@ -1,0 +1,87 @@
+//! Tells a result that only confirms an op from a result that could change a verdict.
+//!
+//! Recorders often copy the reply of a server into `result`, such as `"OK"` or `{"revision":7}`. A model can ignore
+//! these. It must not ignore `false` or `{"error":"conflict"}`, since the op would count as done.
+
+use serde_json::Value;
+
+/// Parts of the names of fields that report a failure, unless they are empty.
+const FAILURES: &[&str] =
+    &["abort", "conflict", "denied", "err", "exception", "fail", "refus", "reject", "timeout"];
+
+/// Fields that report the outcome of an op.
+const OUTCOMES: &[&str] = &["code", "message", "outcome", "result", "state", "status", "type"];
+
+/// Fields that hold what an op has read.
+const ANSWERS: &[&str] = &["data", "old", "prev", "previous", "read", "rows", "val", "value", "values"];
+
+/// Whether the `result` of an acknowledged op says no more than that the op succeeded.
+pub fn only_confirms(result: &Value) -> bool {
+    match result {
+        Value::Null | Value::Bool(true) => true,
+        Value::String(word) => word.eq_ignore_ascii_case("ok"),
+        Value::Object(fields) => {
+            fields.iter().all(|(name, value)| is_descriptive(&name.to_lowercase(), value))
+        }
+        _ => false,
+    }
+}
+
+/// Whether a field of a result neither denies the op nor holds an answer.
+fn is_descriptive(name: &str, value: &Value) -> bool {
+    if FAILURES.iter().any(|part| name.contains(part)) {
+        return value.is_null() || *value == false || *value == 0 || *value == "";
+    }
+    if OUTCOMES.contains(&name) {
+        let is_http_success = value.as_u64().is_some_and(|status| (200..300).contains(&status));
+        return is_http_success || only_confirms(value);
+    }
+    if ANSWERS.contains(&name) {
+        return false;
+    }
+    match value {
+        // As in `"applied": false` or `"modified": 0`.
+        Value::Bool(false) => false,
+        Value::Number(_) => *value != 0,
+        Value::Array(_) => false,
+        Value::Object(_) => only_confirms(value),
+        Value::Null | Value::Bool(true) | Value::String(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn descriptive_replies_confirm() {
+        for result in [
+            json!("OK"),
+            json!({ "revision": 7 }),
+            json!({ "header": { "member": "n1", "term": 2 }, "error": null }),
+            json!({ "acknowledged": true, "modified": 1, "writeErrors": 0 }),
+            json!({ "Status": 204, "etag": "5f0c" }),
+        ] {
+            assert!(only_confirms(&result), "{result}");
+        }
+    }
+
+    #[test]
+    fn denials_and_answers_do_not_confirm() {
+        for result in [
+            json!(false),
+            json!(5),
+            json!({ "applied": false }),
+            json!({ "reply": { "modified": 0 } }),
+            json!({ "revision": 7, "errorMessage": "not the leader" }),
+            json!({ "Status": 409 }),
+            json!({ "status": "rolled back" }),
+            json!({ "value": 3 }),
+            json!({ "x": [1, 2] }),
+        ] {
+            assert!(!only_confirms(&result), "{result}");
+        }
+    }
+}
