@@ -317,7 +317,7 @@ struct LineIndex(u64);
 
 impl<'de> Deserialize<'de> for LineIndex {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<LineIndex, D::Error> {
-        let expected = "a whole number from 0";
+        let expected = "a non-negative integer";
         let number = from.deserialize_any(WholeNumber(expected))?;
         number.map(LineIndex).ok_or_else(|| de::Error::invalid_value(de::Unexpected::Str(NEMESIS), &expected))
     }
@@ -359,7 +359,7 @@ impl<'de> Deserialize<'de> for Written {
             type Value = Written;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a time in nanoseconds (or none: then the order of the lines counts)")
+                f.write_str("a time in nanoseconds (or no time, to use the order of the lines)")
             }
 
             fn visit_u64<E: de::Error>(self, time: u64) -> Result<Written, E> {

@@ -130,7 +130,7 @@ impl<'de> Deserialize<'de> for Key {
             type Value = Key;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a key: a text or a number")
+                f.write_str("a key: a string or a number")
             }
 
             fn visit_u64<E: serde::de::Error>(self, number: u64) -> Result<Key, E> {
@@ -143,7 +143,7 @@ impl<'de> Deserialize<'de> for Key {
 
             fn visit_f64<E: serde::de::Error>(self, number: f64) -> Result<Key, E> {
                 if number.fract() == 0.0 && number.abs() > 2_f64.powi(53) {
-                    return Err(E::custom("a number of more than 64 bits as a key: put it in quotes"));
+                    return Err(E::custom("a numeric key does not fit in 64 bits: put it in quotes"));
                 }
                 Ok(Key::new(number.to_string()))
             }

@@ -100,7 +100,7 @@ pub enum Flaw {
     #[error("cannot be read: {0}")]
     Io(io::Error),
     /// Not JSON, or without the fields of a line.
-    #[error("is not a line of a history: {0}")]
+    #[error("is not a valid history line: {0}")]
     Malformed(String),
     /// Not a line of the given foreign format.
     #[error("is not a line of {format}: {why}")]
@@ -263,7 +263,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         raw.time = match (raw.written, given) {
             (_, Some(time)) if self.any_order => time,
             (_, None) if self.any_order => {
-                return Err(Flaw::Malformed("it has no time, so its place is not known".to_owned()));
+                return Err(Flaw::Malformed("it has no time, so it cannot be ordered".to_owned()));
             }
             (Some(Written::Whole(_)), Some(time)) if self.records.has_exact_times() => time,
             // Without a time, the order of the lines is all that is known.

@@ -24,8 +24,8 @@ pub enum Breach {
     },
     /// The line is earlier than the one before it.
     #[error(
-        "has time {found} ns, but the line before has {last} ns: time never goes back; if the files of several clients \
-         were joined, read them with --together"
+        "has time {found} ns, but the line before has {last} ns: times must not decrease; if you \
+         concatenated the files of several clients, pass them separately with --together"
     )]
     TimeWentBack {
         /// The time of the line before.
@@ -35,8 +35,9 @@ pub enum Breach {
     },
     /// By their times, two ops follow each other in another order than their lines.
     #[error(
-        "ends an op that was over before the op at index {other} began, by their times, but comes after it: if the files of \
-         several clients were joined, read them with --together; if their clocks differ, leave out `time`"
+        "ends an op that, by its time, finished before the op at index {other} began, but it appears after \
+         that op: if you concatenated the files of several clients, pass them separately with --together; \
+         if their clocks differ, omit `time`"
     )]
     OutOfOrder {
         /// The line that invokes the other op.
@@ -51,7 +52,7 @@ pub enum Breach {
         since: u64,
     },
     /// A process ends an op and has none open.
-    #[error("ends an op of process {process}, which has none open")]
+    #[error("ends an op of process {process}, which has no open op")]
     NothingOpen {
         /// The process.
         process: Process,

@@ -98,8 +98,8 @@ impl Times {
                 TimeUnit::Nanoseconds
             }
             None if self.has_whole => {
-                let why =
-                    "its time has a fraction, and earlier ones have none: name their unit (--time-unit)";
+                let why = "its time has a fractional part, but earlier times do not: specify the unit with \
+                     --time-unit";
                 return Err(why.to_owned());
             }
             None => TimeUnit::Seconds,
@@ -121,7 +121,7 @@ impl Times {
         };
         time.ok_or_else(|| match self.unit {
             None if self.has_fractions => {
-                "its time is too large for seconds: name the unit (--time-unit)".to_owned()
+                "its time is too large for seconds: specify the unit with --time-unit".to_owned()
             }
             _ => "its time is too large".to_owned(),
         })
@@ -180,7 +180,8 @@ impl Times {
             Some("some of its lines have no time")
         } else if self.unit.is_none() && too_short {
             Some(
-                "most of its ops took less than 5 µs if its times are nanoseconds: name their unit (--time-unit)",
+                "most of its ops took less than 5 µs if its times are nanoseconds: specify the unit with \
+                 --time-unit",
             )
         } else {
             None

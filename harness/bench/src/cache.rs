@@ -13,14 +13,15 @@ use terminal::render;
 
 use super::{progress, runtime, to_refusal};
 
-/// Measure cache-server, also compared with Redis.
+/// Benchmark cache-server, optionally against Redis.
 ///
-/// Each server is one process. Both share the first core, and the clients use the others. They are loaded in
-/// turns, and the reported ratio is the median of the ratios of neighbouring turns. Redis writes no file.
+/// Each server is one process. Both are pinned to the first core, and the clients use the other cores. The
+/// load alternates between the servers in short turns, and the reported ratio is the median ratio of adjacent
+/// turns. Redis runs without persistence.
 ///
-/// With --memory, the memory that a key takes in both servers is measured instead, and with --failover, how long
-/// keys of a cluster of three nodes cannot be written after one was killed. With --invalidations, it is how soon a
-/// client that keeps a value learns that another one has changed it.
+/// Three flags select other measurements: --memory measures memory per key, --failover measures how long keys
+/// are unwritable after one of three nodes is killed, and --invalidations measures how soon a caching client
+/// learns that another client changed a value.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 measured, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness bench cache --against redis
@@ -33,7 +34,7 @@ pub(super) struct CacheArgs {
     #[arg(long, value_name = "SYSTEM", value_parser = ["redis"])]
     against: Option<String>,
 
-    /// Number of nodes of cache-server; with several, SETs are measured, and Redis gets one replica
+    /// Number of cache-server nodes; with more than one, only SET is measured and Redis gets one replica
     #[arg(long, value_name = "N", default_value_t = 1)]
     nodes: u16,
 
@@ -41,41 +42,44 @@ pub(super) struct CacheArgs {
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = up_to_10_000())]
     clients: usize,
 
-    /// Numbers of commands that a client sends at a time; rows for each [default: 1,16,32, with several nodes 16]
+    /// Pipeline depths (commands sent per batch), each measured separately [default: 1,16,32; 16 with several
+    /// nodes]
     #[arg(long, value_name = "N,…", value_delimiter = ',', value_parser = up_to_10_000())]
     pipeline: Option<Vec<usize>>,
 
-    /// Number of keys [default: 100000, with --memory 1000000]
+    /// Number of keys [default: 100000; 1000000 with --memory]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
     keys: Option<u32>,
 
-    /// Duration of a turn, in seconds
+    /// Duration of each measurement turn, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 0.8)]
     turn: f64,
 
-    /// Number of turns of each system for each row
+    /// Number of turns per system for each row of the results
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
 
-    /// Measure the memory of both servers for each key instead
+    /// Measure each server's memory per key instead of throughput
     #[arg(long, conflicts_with_all = ["nodes", "clients", "pipeline", "turn", "rounds", "failover"])]
     memory: bool,
 
-    /// Kill this many nodes of a cluster instead, and measure how long keys cannot be written
+    /// Measure failover time instead of throughput: kill a node this many times, and time how long keys are
+    /// unwritable
     #[arg(long, value_name = "N", value_parser = up_to_10_000(),
         conflicts_with_all = ["against", "nodes", "clients", "pipeline", "keys", "turn", "rounds"])]
     failover: Option<usize>,
 
-    /// Change this many values in a cluster instead, and measure how soon a client that keeps them is told
+    /// Measure invalidation latency instead of throughput: change this many values in a cluster, and time how
+    /// soon a caching client is notified
     #[arg(long, value_name = "N", value_parser = RangedU64ValueParser::<usize>::new().range(1..=10_000_000),
         conflicts_with_all = ["against", "nodes", "clients", "pipeline", "keys", "turn", "rounds", "failover", "memory"])]
     invalidations: Option<usize>,
 
-    /// Folder for the data and the output of the nodes [default: a temporary folder]
+    /// Folder for the nodes' data and logs [default: a temporary folder]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     json: bool,
 }

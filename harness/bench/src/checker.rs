@@ -34,30 +34,31 @@ use report::RowReport;
 use rows::{Checks, MOST_COMPARED, Row, What};
 use typed_history::TypedHistory;
 
-/// Measure time and memory of the checker, on generated and recorded histories.
+/// Benchmark the checker's time and memory use on generated and recorded histories.
 ///
-/// With --against, another checker gets the same histories in turns with ours. It is called as BINARY MODEL
-/// HISTORY.jsonl HISTORY.json: both files hold the same history, as JSON lines and as Porcupine's operations.
-/// It must print one JSON object, {"verdict": "valid|invalid|unknown", "ms": 1.25}, with the milliseconds of
-/// its check without parsing, and exit with 0.
+/// With --against, another checker runs on the same histories, alternating with ours. It is invoked as BINARY
+/// MODEL HISTORY.jsonl HISTORY.json; both files hold the same history, as JSON Lines and as Porcupine
+/// operations. It must print one JSON object, {"verdict": "valid|invalid|unknown", "ms": 1.25}, where ms is
+/// the checking time without parsing, and exit with code 0.
 #[derive(Args, Debug)]
-#[command(after_help = "Exit code: 0 measured, 2 a row has no figures, 254 wrong arguments,
+#[command(after_help = "Exit code: 0 measured, 2 a row has no results, 254 wrong arguments,
            255 the harness itself failed, or a verdict is certainly wrong.
 Example:   harness bench checker --only cas-1m,no-1k-other --ablation")]
 pub(super) struct CheckerArgs {
-    /// Add recorded histories: a folder with an INDEX.tsv (file, format, model, ops, expected verdict)
+    /// Also measure the recorded histories in this folder, which needs an INDEX.tsv (file, format, model,
+    /// ops, expected verdict)
     #[arg(long, value_name = "DIR")]
     histories: Option<PathBuf>,
 
-    /// Measure only these rows, or folders of the index
+    /// Measure only these rows, or these folders from the index
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     only: Vec<String>,
 
-    /// Use a thousandth of the ops, and no targets, as a smoke test
+    /// Run a smoke test: use a thousandth of the ops, and ignore the performance targets
     #[arg(long)]
     quick: bool,
 
-    /// How often each check is timed; the median is reported
+    /// Number of times to run each check; the median is reported
     #[arg(long, value_name = "N", default_value_t = 5)]
     runs: usize,
 
@@ -65,11 +66,11 @@ pub(super) struct CheckerArgs {
     #[arg(long, value_name = "N", default_value_t = 1)]
     threads: usize,
 
-    /// Stop a check after this many seconds [default: 60; with --ablation 10]
+    /// Time limit for each check, in seconds [default: 60; 10 with --ablation]
     #[arg(long, value_name = "SECONDS")]
     time_limit: Option<f64>,
 
-    /// Measure the rows again with each reduction of the search switched off, and with all of them off
+    /// Repeat the measurements with each search optimization disabled in turn, and with all of them disabled
     #[arg(long, conflicts_with = "against")]
     ablation: bool,
 
@@ -77,7 +78,7 @@ pub(super) struct CheckerArgs {
     #[arg(long, value_name = "NAME=BINARY")]
     against: Option<Peer>,
 
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     json: bool,
 
@@ -102,7 +103,7 @@ struct Bench {
 /// Runs `harness bench checker`.
 pub(super) fn bench(args: CheckerArgs) -> Result<Exit, Refusal> {
     if args.runs == 0 || args.threads == 0 {
-        return Err(Refusal::wrong("--runs, --threads: expected at least 1"));
+        return Err(Refusal::wrong("--runs and --threads must be at least 1"));
     }
     let pool = rayon::ThreadPoolBuilder::new().num_threads(args.threads);
     pool.build_global().map_err(Refusal::broken)?;

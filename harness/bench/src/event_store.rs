@@ -10,10 +10,10 @@ use terminal::render;
 
 use super::{progress, runtime, to_refusal};
 
-/// Measure appends to event-store and reads from it, also compared with Redis streams.
+/// Benchmark event-store appends and reads, optionally against Redis streams.
 ///
-/// Both sync before each answer. They are loaded in turns, and the reported ratio is the median of the ratios
-/// of neighbouring turns.
+/// Both systems sync to disk before they respond. The load alternates between them in short turns, and the
+/// reported ratio is the median ratio of adjacent turns.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 measured, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness bench event-store --against redis")]
@@ -22,23 +22,23 @@ pub(super) struct EventsArgs {
     #[arg(long, value_name = "SYSTEM", value_parser = ["redis"])]
     against: Option<String>,
 
-    /// Number of nodes of the event store
+    /// Number of event-store nodes
     #[arg(long, value_name = "N", default_value_t = 1)]
     nodes: u16,
 
-    /// Duration of a turn, in seconds
+    /// Duration of each measurement turn, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 2.0)]
     turn: f64,
 
-    /// Number of turns for each row
+    /// Number of turns for each row of the results
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
 
-    /// Folder for the data of the nodes [default: a temporary folder]
+    /// Folder for the nodes' data [default: a temporary folder]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     json: bool,
 }

@@ -9,10 +9,10 @@ mod raft;
 use clap::{Args, Subcommand};
 use terminal::exit::{Exit, Refusal};
 
-/// Measure the speed of a system or of the checker, alone or compared with another.
+/// Benchmark a system or the checker, optionally against another one.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Exit code: 0 measured, 2 a row has no figures, 254 wrong arguments, 255 the harness itself failed.
+    after_help = "Exit code: 0 measured, 2 a row has no results, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness bench raft --against etcd --clients 1,64"
 )]
 pub struct BenchArgs {

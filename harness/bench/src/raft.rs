@@ -13,58 +13,59 @@ use terminal::render;
 
 use super::{progress, runtime, to_refusal};
 
-/// Measure puts and reads of raft-node, also compared with another system.
+/// Benchmark raft-node puts and reads, optionally against another system.
 ///
-/// Both clusters run side by side. The same client loads them in turns, and the reported ratio is the median
-/// of the ratios of neighbouring turns. Clients ask the leader, and each sends its next request when the last
-/// is answered. Both clusters use the default timers of etcd. A turn in which the leader changed or a request
-/// failed is repeated, and that is reported.
+/// Both clusters run side by side, with etcd's default timeouts. The same client alternates between them in
+/// short turns, and the reported ratio is the median ratio of adjacent turns. Each client sends to the
+/// leader, and waits for the response before it sends the next request. If the leader changes or a request
+/// fails during a turn, the turn is reported and repeated.
 ///
-/// With --failover, leaders are killed instead, and the time until a client is served again is measured, with
-/// the default settings of each system.
+/// With --failover, the benchmark kills leaders instead and measures the time until a client is served again,
+/// with each system's default settings.
 #[derive(Args, Debug)]
-#[command(after_help = "Exit code: 0 measured, 2 a row has no figures, 254 wrong arguments,
+#[command(after_help = "Exit code: 0 measured, 2 a row has no results, 254 wrong arguments,
            255 the harness itself failed.
 Example:   harness bench raft --against etcd --clients 1,64 --rounds 3
            harness bench raft --against etcd --failover 30")]
 pub(super) struct RaftArgs {
-    /// System to compare with, and optionally the path of its program [see: harness list]
+    /// System to compare with, and optionally the path of its executable [see: harness list]
     #[arg(long, value_name = "SYSTEM[=BINARY]")]
     against: Option<Against>,
 
-    /// Number of nodes of each system
+    /// Number of nodes in each cluster
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u16,
 
-    /// Numbers of concurrent clients; one row each
+    /// Numbers of concurrent clients, each measured separately
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "1,16,64,256")]
     clients: Vec<usize>,
 
-    /// Duration of a turn, in seconds
+    /// Duration of each measurement turn, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 2.0)]
     turn: f64,
 
-    /// Number of turns of each system for each row
+    /// Number of turns per system for each row of the results
     #[arg(long, value_name = "N", default_value_t = 5)]
     rounds: usize,
 
-    /// Kill this many leaders of each system instead, and measure how long clients are not served
+    /// Measure failover time instead of throughput: kill each system's leader this many times, and time each
+    /// outage
     #[arg(long, value_name = "N", conflicts_with_all = ["clients", "turn", "rounds"])]
     failover: Option<usize>,
 
-    /// Measure watches instead: the delay of events, their memory, and the speed of puts beside idle ones
+    /// Measure watches instead: event latency, memory per watch, and put throughput with many idle watches
     #[arg(long, conflicts_with_all = ["clients", "failover"])]
     watches: bool,
 
-    /// Delay every sync of raft-node's disk by this many milliseconds
+    /// Delay every disk sync in raft-node by this many milliseconds
     #[arg(long, value_name = "MS", default_value_t = 0)]
     sync_delay: u64,
 
-    /// Folder for the data of the nodes [default: a temporary folder]
+    /// Folder for the nodes' data [default: a temporary folder]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     json: bool,
 }
@@ -93,7 +94,7 @@ impl FromStr for Against {
 
 pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
     if args.clients.contains(&0) || args.rounds == 0 {
-        return Err(Refusal::wrong("--clients, --rounds: expected at least 1"));
+        return Err(Refusal::wrong("--clients and --rounds must be at least 1"));
     }
     let folder = tempfile::tempdir().map_err(Refusal::broken)?;
     let mut settings = BTreeMap::new();
@@ -107,7 +108,7 @@ pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
     let runtime = runtime()?;
     if let Some(kills) = args.failover {
         if kills == 0 || args.nodes < 3 {
-            return Err(Refusal::wrong("--failover: expected at least 1 kill, and --nodes 3 or more"));
+            return Err(Refusal::wrong("--failover must be at least 1, and needs --nodes 3 or more"));
         }
         let asked = Failover { systems, nodes: args.nodes, kills, out };
         let outages = runtime

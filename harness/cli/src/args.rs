@@ -24,10 +24,10 @@ pub(crate) use histories::{CheckArgs, ConvertArgs, Target};
 pub(crate) use run::{DiskArg, RunArgs};
 pub(crate) use searches::{ModelArgs, SimArgs};
 
-/// Test distributed systems under faults, and check what their clients saw.
+/// Test distributed systems under faults, and check what their clients observed.
 ///
-/// Starts a cluster, runs clients against it, injects faults, and checks whether the answers that clients got
-/// are consistent, for example linearizable.
+/// Starts a cluster, runs clients against it, injects faults, and checks that the responses satisfy a
+/// consistency model such as linearizability.
 #[derive(Parser, Debug)]
 #[command(name = "harness", version, max_term_width = 100)]
 #[command(
@@ -89,7 +89,7 @@ pub(crate) enum Command {
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness list --json")]
 pub(crate) struct ListArgs {
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     pub(crate) json: bool,
 }

@@ -15,7 +15,7 @@ use terminal::flags::{count, in_seconds, of, seconds, unknown};
 /// The flags that `run` and `sim` share.
 #[derive(Args, Debug)]
 pub(crate) struct Common {
-    /// System to test: a name [see: harness list]; for `run` also the path of a system file, such as
+    /// System to test, by name [see: harness list]; `run` also accepts the path of a system file, such as
     /// ./system.toml
     #[arg(long, value_name = "SYSTEM", default_value = "raft")]
     pub(crate) system: String,
@@ -25,8 +25,8 @@ pub(crate) struct Common {
     #[arg(long, value_name = "WORKLOAD")]
     workload: Option<String>,
 
-    /// Faults to inject, separated by commas; `all` is every fault that the system must survive and that this
-    /// command can inject [see: harness list]
+    /// Comma-separated faults to inject; `all` selects every fault that the system should tolerate and this
+    /// command supports [see: harness list]
     #[arg(long, value_name = "FAULTS", default_value = "none")]
     nemesis: String,
 
@@ -38,16 +38,18 @@ pub(crate) struct Common {
     #[arg(long, value_name = "N|Nn", allow_hyphen_values = true)]
     concurrency: Option<String>,
 
-    /// Ops per second of all clients together; 0 is as fast as they are answered [default: 0 for real processes, 30 in the simulator]
+    /// Total ops per second across all clients; 0 is unlimited [default: 0 for real processes, 30 in the
+    /// simulator]
     #[arg(long, value_name = "OPS_PER_S", allow_negative_numbers = true)]
     rate: Option<f64>,
 
-    /// How long clients run and faults are injected, before faults are healed and all keys are read once more
-    /// [default: 30; for `run` more if the requested kinds of faults need it to have a turn each; with --schedule, until its last fault is healed]
+    /// How long to run clients and inject faults; afterwards all faults are healed and every key is read once
+    /// more [default: 30; `run` extends it if needed to inject each requested kind of fault once; with
+    /// --schedule, until the last fault is healed]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     time_limit: Option<f64>,
 
-    /// Inject the faults of this schedule file, not random ones. The folder of each run has such a file,
+    /// Inject the faults in this schedule file instead of random ones. Every run saves its own schedule as
     /// schedule.toml
     #[arg(long, value_name = "FILE", conflicts_with = "nemesis")]
     pub(crate) schedule: Option<PathBuf>,
@@ -56,15 +58,15 @@ pub(crate) struct Common {
     #[arg(long, value_name = "NAME")]
     bug: Vec<String>,
 
-    /// Folder that gets a new folder for each run, or for each failing simulated run
+    /// Output folder; each run (in the simulator, each failing run) gets its own subfolder
     #[arg(long, value_name = "DIR", default_value = "histories/runs")]
     pub(crate) out: PathBuf,
 
-    /// Return unknown if a requested kind of fault had no effect
+    /// Report the verdict unknown if a requested kind of fault had no effect
     #[arg(long)]
     pub(crate) strict: bool,
 
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -94,7 +96,7 @@ impl Common {
         if (1..=most).contains(&nodes) {
             return Ok(nodes);
         }
-        Err(Refusal::wrong(format_args!("--nodes {nodes}: expected 1 to {most}")))
+        Err(Refusal::wrong(format_args!("--nodes {nodes}: must be between 1 and {most}")))
     }
 
     fn node_count(&self) -> u16 {
@@ -115,7 +117,7 @@ impl Common {
         match self.rate.unwrap_or(default) {
             rate if rate.is_finite() && rate >= 0.0 => Ok(rate),
             rate => Err(Refusal::wrong(format_args!(
-                "--rate {rate:?}: expected ops per second, or 0 for as fast as they are answered"
+                "--rate {rate:?}: expected ops per second, or 0 for unlimited"
             ))),
         }
     }
@@ -171,7 +173,7 @@ fn read_schedule(path: &Path, nodes: u16) -> Result<Schedule, Refusal> {
     let parse = |nodes: u16| Schedule::parse(&text, &nemesis::cluster(nodes));
     parse(nodes).map_err(|error| match parse(MAX_NODES) {
         // The schedule is for a larger cluster.
-        Ok(_) => wrong(&format_args!("{error}; the cluster has only --nodes {nodes}")),
+        Ok(_) => wrong(&format_args!("{error}; the cluster is too small with --nodes {nodes}")),
         Err(_) => wrong(&error),
     })
 }
@@ -196,10 +198,12 @@ fn clients(text: &str, nodes: u16, most: usize) -> Result<usize, Refusal> {
         Some(count) if (1..=most).contains(&count) => Ok(count),
         Some(count) => {
             let how = if count == 0 { "no clients" } else { "too many" };
-            Err(Refusal::wrong(format_args!("--concurrency {text}: {how}; from 1 to {most} clients")))
+            Err(Refusal::wrong(format_args!(
+                "--concurrency {text}: {how}; the number of clients must be between 1 and {most}"
+            )))
         }
         None => Err(Refusal::wrong(format_args!(
-            "--concurrency {text}: expected a number such as 6, or a multiple of the nodes such as 2n"
+            "--concurrency {text}: expected a number such as 6, or a multiple of the node count such as 2n"
         ))),
     }
 }
@@ -211,8 +215,8 @@ pub(crate) fn seeds(text: &str) -> Result<Range<u64>, Refusal> {
         part.trim().parse::<u64>().ok().filter(|seed| *seed < u64::MAX).ok_or_else(|| {
             let most = u64::MAX - 1;
             wrong(&format_args!(
-                "`{part}` is no seed, which is a whole number from 0 to {most}; such as 0..100, of which the last does \
-                 not count, or 7 alone"
+                "`{part}` is not a seed; expected a whole number from 0 to {most}, such as 7, or a range \
+                 such as 0..100 (end excluded)"
             ))
         })
     };
@@ -222,9 +226,9 @@ pub(crate) fn seeds(text: &str) -> Result<Range<u64>, Refusal> {
     };
     match start.cmp(&end) {
         Less => Ok(start..end),
-        Greater => Err(wrong(&format_args!("backwards; did you mean {end}..{start}?"))),
+        Greater => Err(wrong(&format_args!("the range is backwards; did you mean {end}..{start}?"))),
         Equal => Err(wrong(&format_args!(
-            "contains no seed, since the end is not included; for a single seed: --seeds {start}"
+            "the range is empty, because its end is excluded; for a single seed, use --seeds {start}"
         ))),
     }
 }
@@ -242,10 +246,10 @@ mod tests {
             ("5..5", "--seeds 5"),
             ("", "0..100"),
             ("1..", "0..100"),
-            ("-1..4", "`-1` is no seed"),
+            ("-1..4", "`-1` is not a seed"),
             ("18446744073709551615", "from 0 to 18446744073709551614"),
-            ("0..99999999999999999999", "`99999999999999999999` is no seed"),
-            ("--json", "`--json` is no seed"),
+            ("0..99999999999999999999", "`99999999999999999999` is not a seed"),
+            ("--json", "`--json` is not a seed"),
         ] {
             let refusal = seeds(wrong).err();
             assert!(
@@ -261,7 +265,7 @@ mod tests {
         assert_eq!((of("7"), of("n"), of("2n")), (Ok(7), Ok(3), Ok(6)));
         for (text, word) in [
             ("0", "no clients"),
-            ("0n", "--concurrency 0n: no clients; from 1 to 100"),
+            ("0n", "--concurrency 0n: no clients; the number of clients must be between 1 and 100"),
             ("101", "too many"),
             ("34n", "too many"),
             ("99999999999999999999999n", "too many"),

@@ -7,13 +7,13 @@ use terminal::render;
 
 use crate::args::Harness;
 
-/// Print a script with which a shell completes commands and flags.
+/// Print a shell completion script.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments.
 Example:   mkdir -p ~/.local/share/bash-completion/completions
            harness completions bash > ~/.local/share/bash-completion/completions/harness")]
 pub(crate) struct CompletionsArgs {
-    /// The shell
+    /// Shell to generate completions for
     shell: Shell,
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
     if overwrite::is_standard_output(&source.path) {
         return Err(source::refuse(
             &source.path,
-            "standard output is redirected into this file; choose another one",
+            "standard output is redirected into this file; redirect it to a different file",
         ));
     }
     source.require_real_time("converted")?;

@@ -69,7 +69,7 @@ impl SearchResult {
             Verdict::Unknown(Unknown::Stopped(Limit::Time)) => unknown("the time limit was reached", true),
             Verdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => unknown("it was interrupted", true),
             Verdict::Unknown(Unknown::Stopped(Limit::States)) => {
-                unknown("the limit of states was reached", false)
+                unknown("the state limit was reached", false)
             }
             Verdict::Unknown(Unknown::Unreached(unreached)) => {
                 let unreached: Vec<&str> = unreached.iter().map(name).collect();

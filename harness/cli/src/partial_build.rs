@@ -18,8 +18,8 @@ use terminal::exit::Refusal;
 /// The missing commands whose flags are missing too, with their descriptions for `--help`.
 pub(crate) const COMMANDS: [(&str, &str); 3] = [
     ("suite", "Search for known bugs, and print a table of the results"),
-    ("bench", "Measure the speed of a system or of the checker, alone or compared with another"),
-    ("completions", "Print a script with which a shell completes commands and flags"),
+    ("bench", "Benchmark a system or the checker, optionally against another one"),
+    ("completions", "Print a shell completion script"),
 ];
 
 /// The missing command that these words ask for, or ask for help with.
@@ -55,7 +55,7 @@ pub(crate) fn build_and_continue(part: &str) -> Refusal {
             }
             thread::sleep(Duration::from_millis(100));
         }
-        eprintln!("`{part}` needs the whole program: building it takes some minutes the first time");
+        eprintln!("`{part}` needs the full build, which takes a few minutes the first time");
         build.wait()
     });
     let failed = match built {
@@ -65,7 +65,7 @@ pub(crate) fn build_and_continue(part: &str) -> Refusal {
     };
     if let Some(why) = failed {
         return Refusal::broken(format_args!(
-            "Cargo could not build the whole program, which `{part}` needs: {why}"
+            "Cargo could not build the full program, which `{part}` needs: {why}"
         ));
     }
     let mut program = cargo_with(&cargo, &["run", "--quiet"], &package);

@@ -257,7 +257,7 @@ fn rhythm(text: &str) -> Result<Rhythm, Refusal> {
     match both {
         Some((on, off)) => Ok(Rhythm { on, off, ..Rhythm::default() }),
         None => Err(Refusal::wrong(format_args!(
-            "--interval {text}: expected the seconds of fault and of calm, such as 5,5"
+            "--interval {text}: expected the seconds with and without a fault, such as 5,5"
         ))),
     }
 }

@@ -7,11 +7,11 @@ use raft::script::play;
 use terminal::exit::{Exit, Refusal};
 use terminal::render;
 
-/// Run a script of commands and expected outputs against the Raft core, and print the actual outputs.
+/// Run a test script against the Raft core, and print the output of each command.
 ///
-/// A script describes a cluster step by step, without clocks, disks and clients. The output that is recorded
-/// in the file is ignored and replaced by the actual output. For a failing run, `harness sim` writes
-/// script.txt if the failure can be expressed as a script.
+/// A script drives a cluster step by step, without clocks, disks or clients. The expected output recorded in
+/// the file is ignored, and the actual output is printed in its place. For a failing run, `harness sim`
+/// writes script.txt if the failure can be expressed as a script.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 no violation, 1 a property was violated or a node stopped itself, 254 wrong arguments,

@@ -93,7 +93,11 @@ fn not_found(arguments: &Arguments) -> String {
     }
     let others = plan.simulated().workloads().iter().filter(|workload| **workload != plan.workload);
     let others: Vec<&str> = others.map(|workload| workload.as_str()).collect();
-    format!("no run shows {}: try more seeds, or another workload ({})\n", bugs.join(", "), others.join(", "))
+    format!(
+        "no run exposed {}: try more seeds, or another workload ({})\n",
+        bugs.join(", "),
+        others.join(", ")
+    )
 }
 
 /// Prints a trace on standard error.

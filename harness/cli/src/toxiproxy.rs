@@ -12,23 +12,25 @@ use toxiproxy::Server;
 
 use crate::run::log_warnings;
 
-/// Serve the API of Toxiproxy: proxies that delay, limit and cut connections, for the tests of any project.
+/// Run a Toxiproxy-compatible server, whose proxies delay, throttle and cut TCP connections.
 ///
-/// Use it in place of `toxiproxy-server`, with any of its clients. It runs until Ctrl-C.
+/// Use it in place of `toxiproxy-server` in the tests of any project, with any Toxiproxy client. It runs
+/// until you press Ctrl-C.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 stopped, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness toxiproxy --port 8474 --config proxies.json")]
 pub(crate) struct ToxiproxyArgs {
-    /// Port of the API; 0 means a free one
+    /// Port for the HTTP API; 0 picks a free port
     #[arg(long, default_value_t = 8474, value_name = "PORT")]
     port: u16,
-    /// Address or host name of the API. Any program that reaches it can open ports on this machine
+    /// IP address or host name for the HTTP API. Any program that can reach the API can open ports on this
+    /// machine
     #[arg(long, default_value = "127.0.0.1", value_name = "HOST")]
     host: String,
-    /// Proxies to open at the start: a JSON array of objects with name, listen, upstream and toxics
+    /// File of proxies to create at startup: a JSON array of objects with name, listen, upstream and toxics
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Seed for everything random about toxics, such as which connections are affected. By default it is random
+    /// Random seed for toxics, which decides, for example, which connections are affected [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 }
@@ -57,8 +59,10 @@ pub(crate) fn toxiproxy(args: &ToxiproxyArgs) -> Result<Exit, Refusal> {
 fn cannot_listen(args: &ToxiproxyArgs, error: &io::Error) -> Refusal {
     let address = format!("{}:{}", args.host, args.port);
     Refusal::wrong(match error.kind() {
-        io::ErrorKind::AddrInUse => format!("--port {}: another program listens at {address}", args.port),
-        _ => format!("cannot listen at {address} (--host, --port): {error}"),
+        io::ErrorKind::AddrInUse => {
+            format!("--port {}: another program is listening on {address}", args.port)
+        }
+        _ => format!("cannot listen on {address} (--host, --port): {error}"),
     })
 }
 

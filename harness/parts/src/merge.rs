@@ -18,29 +18,30 @@ use crate::summary::Summary;
 /// How many levels of folders are searched for parts.
 const DEEPEST: usize = 4;
 
-/// Join the results of all parts of a search into one verdict, one page and one JUnit file.
+/// Merge the results of a search that was split into parts: one verdict, one HTML report and one JUnit file.
 ///
-/// The parts are those of `harness sim --part` or `harness run --part`. They may still be running. Unless flags name
-/// other files, report.html and junit.xml are written to the first folder.
+/// Parts are produced by `harness sim --part` or `harness run --part`, and may still be running. By default,
+/// report.html and junit.xml are written to the first folder.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
-           Without a failure, it is unknown if a part is missing, unfinished, given twice, or of another search.
+           If no run failed, the verdict is unknown when a part is missing, unfinished, duplicated,
+           or from a different search.
 Example:   harness merge results/"
 )]
 pub struct MergeArgs {
-    /// Folders in which the results are: the --out of the parts, or copies of it
+    /// Folders with the results: the --out folders of the parts, or copies of them
     #[arg(value_name = "FOLDER", required = true)]
     folders: Vec<PathBuf>,
 
-    /// Write the page for a browser to this file
+    /// Write the HTML report to this file
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 
     #[command(flatten)]
     build_server: BuildServer,
 
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     json: bool,
 }
@@ -60,7 +61,7 @@ pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
     }
     if records.is_empty() {
         let folders = folders.iter().map(|folder| folder.display()).join(", ");
-        summary.doubts.push(format!("no part has results in {folders}"));
+        summary.doubts.push(format!("no results of any part were found in {folders}"));
     } else {
         let records = of_one_search(records, &mut summary);
         add_each_once(records, &mut summary);
@@ -71,7 +72,11 @@ pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
     let by_default = |flag, name| {
         let file = folders[0].join(name);
         let note = |_| {
-            writeln!(io::stderr(), "note: {} cannot be written; {flag} names another file", file.display())
+            writeln!(
+                io::stderr(),
+                "note: {} cannot be written; use {flag} to choose another file",
+                file.display()
+            )
         };
         writable_file(flag, &file).map_err(note).is_ok().then_some(file)
     };
@@ -124,7 +129,7 @@ fn of_one_search(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> 
         if let Some(other) = record.mismatch(&kept[0].0) {
             let (runs, invalid) = (count(record.results.runs, "run"), record.results.invalid());
             summary.doubts.push(format!(
-                "part {} in {} is of {other}, with {runs}, {invalid} invalid",
+                "part {} in {} belongs to {other}, with {runs}, {invalid} invalid",
                 record.part,
                 folder.display()
             ));

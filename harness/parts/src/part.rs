@@ -26,7 +26,10 @@ impl Part {
         if (1..=count).contains(&number) {
             Ok(Part { number, count })
         } else {
-            Err(format!("there is no part {number} of {count}: parts are counted from 1 up to their number"))
+            Err(format!(
+                "there is no part {number} of {count}: the part number must be between 1 and the number of \
+                 parts"
+            ))
         }
     }
 
@@ -71,9 +74,9 @@ impl TryFrom<String> for Part {
 /// The flag `--part`.
 #[derive(Args, Clone, Debug)]
 pub struct PartArgs {
-    /// Run only this share of --seeds, such as 3/64, and save the results in --out for `harness merge`. A part goes on
-    /// after failures, and continues where it was stopped [default: the task of a Slurm array or of an indexed job of
-    /// Kubernetes; else none]
+    /// Run only one shard of --seeds, such as 3/64, and save the results in --out for `harness merge`. A part
+    /// keeps going after failures, and resumes if it was interrupted [default: the task index in a Slurm
+    /// array or Kubernetes indexed job; otherwise none]
     #[arg(long, value_name = "N/COUNT|none", allow_hyphen_values = true)]
     part: Option<String>,
 }
@@ -117,7 +120,8 @@ fn of_scheduler(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Part
                     Part::new(number, count)
                 }
                 _ => Err(format!(
-                    "the tasks of this Slurm array are not one range, or not known: set {COUNT} to the number of all parts, or give --part"
+                    "the task ids of this Slurm array are unknown or not contiguous: set {COUNT} to the \
+                     total number of parts, or use --part"
                 )),
             }
         }
@@ -133,8 +137,10 @@ fn of_scheduler(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Part
         (None, None, _) => return Ok(None),
     };
     let part = part?;
-    let _ =
-        writeln!(std::io::stderr(), "note: the scheduler makes this part {part}; --part none runs all seeds");
+    let _ = writeln!(
+        std::io::stderr(),
+        "note: the job scheduler selected part {part}; --part none runs all seeds"
+    );
     Ok(Some(part))
 }
 
@@ -161,7 +167,7 @@ mod tests {
             ("ID=0 MIN=0 MAX=7 COUNT=8", "1/8"),
             ("ID=8 MIN=1 MAX=8 COUNT=8 STEP=1", "8/8"),
             ("ID=14 MIN=10 MAX=18 COUNT=3 STEP=4", "2/3"),
-            ("ID=3 MIN=3 MAX=17 COUNT=2 STEP=1", "are not one range"),
+            ("ID=3 MIN=3 MAX=17 COUNT=2 STEP=1", "not contiguous"),
             ("ID=3 MIN=3 MAX=17 COUNT=2 HARNESS_PARTS=64", "3/64"),
             ("JOB_COMPLETION_INDEX=0 HARNESS_PARTS=64", "1/64"),
             ("JOB_COMPLETION_INDEX=64 HARNESS_PARTS=64", "there is no part 65 of 64"),

@@ -33,7 +33,9 @@ impl Progress {
         let (lock, shown) = (File::create(folder.join("lock")).map_err(failed)?, folder.display());
         // Some shared file systems have no locks. There it is up to the scheduler.
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
-            return Err(Refusal::broken(format_args!("another process runs part {part} in {shown}")));
+            return Err(Refusal::broken(format_args!(
+                "another process is already running part {part} in {shown}"
+            )));
         }
         let new = Record::new(search, part);
         let record = match Record::read(&folder) {

@@ -54,7 +54,9 @@ impl Record {
         let json = fs::read(folder.join(FILE))?;
         let Header { format, version } = serde_json::from_slice(&json)?;
         if format != FORMAT {
-            return Err(io::Error::other(format!("version {version} wrote it in another format")));
+            return Err(io::Error::other(format!(
+                "it was written by version {version} in a different format"
+            )));
         }
         let record: Record = serde_json::from_slice(&json)?;
         if record.results.runs > length(&record.seeds()) {

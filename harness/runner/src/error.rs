@@ -19,7 +19,7 @@ pub enum Error {
     #[error("{0}")]
     Plan(String),
     /// A node ended while the cluster started.
-    #[error("{node} ended while it started ({}){}; from {}:\n{output}", describe(*status), hint(*status), stderr.display())]
+    #[error("{node} exited during startup ({}){}; from {}:\n{output}", describe(*status), hint(*status), stderr.display())]
     Start {
         /// The node.
         node: NodeId,
@@ -31,7 +31,7 @@ pub enum Error {
         output: String,
     },
     /// The `setup` command of a system file failed.
-    #[error("the setup command of the system failed ({how}); its output:\n{output}")]
+    #[error("the system's setup command failed ({how}); its output:\n{output}")]
     Setup {
         /// Its exit status, or that it took too long.
         how: String,

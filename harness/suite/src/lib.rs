@@ -37,13 +37,14 @@ pub use terminal::simulated;
 
 /// Search for known bugs, and print a table of the results.
 ///
-/// bugs-raft searches for every bug that can be switched on in raft. The search for each bug tries the same sequence of
-/// workloads, faults and seeds, until a run fails or the budget is spent. Then raft without a bug is tested in the same
-/// way, as a control, many times as long as the longest successful search; no run may fail. With real processes, each
-/// run takes some seconds. The model checker explores the scenarios of `harness model --bounds ci` instead.
+/// bugs-raft searches for every bug that can be enabled in raft. Each search tries the same sequence of
+/// workloads, faults and seeds, until a run fails or the budget is spent. As a control, raft is then tested
+/// in the same way with no bug enabled, for many times as long as the longest successful search; no control
+/// run may fail. With real processes, each run takes a few seconds. The model checker explores the scenarios
+/// of `harness model --bounds ci` instead.
 ///
-/// bugs-event-store and bugs-cache do the same for the event store and the cache, in the simulator only. Their control
-/// has other seeds and lasts five times as long as the longest successful search.
+/// bugs-event-store and bugs-cache do the same for the event store and the cache, in the simulator only.
+/// Their control uses different seeds and lasts five times as long as the longest successful search.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 every bug was found and the control passed, 1 the control failed,
            2 a bug was not found, 254 wrong arguments, 255 the harness itself failed.
@@ -51,55 +52,56 @@ Example:   harness suite bugs-raft --method simulator --only forget-vote
            harness suite bugs-raft --method model-checker,simulator --table docs/learning/bugs-raft.md
            harness suite bugs-event-store --only seal-drops-last")]
 pub struct SuiteArgs {
-    /// The suite [see: harness list]
+    /// Suite to run [see: harness list]
     #[arg(value_name = "NAME")]
     name: String,
 
-    /// How to search; several methods are used one after the other [default: simulator]
+    /// Search methods, separated by commas and run in order [default: simulator]
     #[arg(long, alias = "world", value_name = "METHOD", value_enum, value_delimiter = ',')]
     method: Vec<Method>,
 
-    /// The longest search for each bug, in seconds: virtual time in the simulator, so that the result is the same on
-    /// any machine, and real time with processes [default: 60000, or 120 with processes; event store and cache: 18000]
+    /// Maximum search time per bug, in seconds: virtual time in the simulator, so that the result is the same
+    /// on any machine, and real time with processes [default: 60000, or 120 with processes; event store and
+    /// cache: 18000]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true)]
     budget: Option<f64>,
 
-    /// How long the code without a bug is tested: a multiple of the longest successful search; with processes, how
-    /// often the whole sequence is run; with the model checker, 0 to leave it out [default: 20, or 1 with processes;
-    /// event store and cache: 5]
+    /// Length of the control test, which has no bug enabled: a multiple of the longest successful search;
+    /// with processes, the number of times to run the whole sequence; with the model checker, 0 skips it
+    /// [default: 20, or 1 with processes; event store and cache: 5]
     #[arg(long, value_name = "TIMES")]
     control: Option<u32>,
 
-    /// Search only for this bug, by name or number; may be repeated [see: harness list]
+    /// Search only for this bug, by name or number; repeatable [see: harness list]
     #[arg(long, value_name = "BUG", conflicts_with = "control_only")]
     only: Vec<String>,
 
-    /// Search for no bug, and test the code without a bug for --budget
+    /// Skip the bug searches, and run only the control test, for as long as --budget
     #[arg(long)]
     control_only: bool,
 
-    /// Also minimize each failure that the simulator finds, and repeat it from its file
+    /// Also minimize each failure that the simulator finds, and replay it from its file
     #[arg(long, conflicts_with = "control_only")]
     shrink: bool,
 
-    /// The folder in the printed commands that repeat a failure [default: histories/runs]
+    /// Output folder to use in the printed commands that reproduce a failure [default: histories/runs]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 
-    /// Also write the results as `JUnit` XML
+    /// Also write the results to this file as JUnit XML
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
 
-    /// Update the table in this Markdown file, and save the results in a folder beside it. Without
-    /// --method, nothing is searched then, and the table is made from earlier results
+    /// Update the table in this Markdown file, and save the results in a folder next to it. Without --method,
+    /// no search is run and the table is built from earlier results
     #[arg(long, value_name = "FILE", conflicts_with = "control_only")]
     table: Option<PathBuf>,
 
-    /// How many runs or clusters at a time [default: one per core]
+    /// Number of runs or clusters in parallel [default: one per core]
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
 
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     json: bool,
 }
@@ -162,7 +164,7 @@ pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
         return Err(Refusal::wrong(format_args!("unknown suite `{}`; known: {known}", args.name)));
     }
     if !cfg!(feature = "bugs") && !args.control_only {
-        return Err(Refusal::wrong("this build has no bugs to switch on: use --control-only"));
+        return Err(Refusal::wrong("this build has no bugs to enable: use --control-only"));
     }
     let budget = args.budget.map(|budget| seconds("--budget", budget, LONGEST)).transpose()?;
     if let Some(search) = servers::search(args, budget)? {
@@ -179,13 +181,13 @@ pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
         methods.push(Method::Simulator);
     }
     if args.json && methods.len() != 1 {
-        return Err(Refusal::wrong("--json: needs a single --method"));
+        return Err(Refusal::wrong("--json needs a single --method"));
     }
     if args.shrink && methods != [Method::Simulator] {
-        return Err(Refusal::wrong("--shrink: only with --method simulator"));
+        return Err(Refusal::wrong("--shrink needs --method simulator"));
     }
     if args.junit.is_some() && methods != [Method::Simulator] {
-        return Err(Refusal::wrong("--junit: only with --method simulator"));
+        return Err(Refusal::wrong("--junit needs --method simulator"));
     }
     let mut exit = Exit::Valid;
     for method in methods {

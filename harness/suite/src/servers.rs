@@ -34,10 +34,10 @@ pub(super) fn search(args: &SuiteArgs, budget: Option<Duration>) -> Result<Optio
         _ => return Ok(None),
     };
     if args.method.iter().any(|method| *method != Method::Simulator) {
-        return Err(Refusal::wrong(format_args!("--method: {suite} uses the simulator only")));
+        return Err(Refusal::wrong(format_args!("--method: {suite} supports only the simulator")));
     }
     if args.table.is_some() {
-        return Err(Refusal::wrong("--table: only bugs-raft has such a page"));
+        return Err(Refusal::wrong("--table is only supported for bugs-raft"));
     }
     let (known, plans): (Vec<KnownBug>, _) = match system {
         System::Cache => (bugs::of("cache"), bug_search::cache_plans()),

@@ -22,13 +22,14 @@ pub const CACHE_SUITE: &str = "bugs-cache";
 pub const SUITES: [(&str, &str); 3] = [
     (
         "bugs-raft",
-        "search for each bug of raft with a model checker, the simulator or real processes; then test raft without a bug",
+        "search for each known Raft bug with the model checker, the simulator or real processes; then test \
+         with no bug enabled",
     ),
     (
         EVENT_STORE_SUITE,
-        "search for each bug of the event store in the simulator; then test the event store without a bug",
+        "search for each known event store bug in the simulator; then test with no bug enabled",
     ),
-    (CACHE_SUITE, "search for each bug of the cache in the simulator; then test the cache without a bug"),
+    (CACHE_SUITE, "search for each known cache bug in the simulator; then test with no bug enabled"),
 ];
 
 /// The bugs of this system; none for other systems, and none in a build without the feature `bugs`.
@@ -67,7 +68,7 @@ pub fn named(flag: &str, system: &str, asked: &[String]) -> Result<Vec<String>, 
     if known.is_empty() {
         let with = SYSTEMS.join(", ");
         return Err(Refusal::wrong(format_args!(
-            "{flag} {}: {system} has no bugs to enable; systems that have: {with}",
+            "{flag} {}: {system} has no bugs to enable; systems with known bugs: {with}",
             asked[0]
         )));
     }
@@ -113,8 +114,7 @@ mod tests {
         assert_eq!(of("raft", first.name()), Ok(vec![first.name().to_owned()]));
         assert_eq!(of("raft", &first.number().unwrap().to_lowercase()), Ok(vec![first.name().to_owned()]));
         assert!(of("raft", "no-such").is_err_and(|why| why.contains("unknown bug `no-such`; known: ")));
-        let said =
-            "--bug vote-twice: redis has no bugs to enable; systems that have: raft, cache, event-store";
+        let said = "--bug vote-twice: redis has no bugs to enable; systems with known bugs: raft, cache, event-store";
         assert_eq!(of("redis", "vote-twice"), Err(said.to_owned()));
     }
 }

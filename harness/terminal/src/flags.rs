@@ -57,16 +57,16 @@ pub fn in_seconds(text: &str) -> Result<f64, String> {
     let with_unit = units.iter().find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, *seconds)));
     let (number, unit) = with_unit.unwrap_or((text, 1.0));
     let number: Result<f64, _> = number.trim_end().parse();
-    number
-        .map(|number| number * unit)
-        .map_err(|_| "expected seconds such as 10, or a unit such as 10s, 500ms, 5m, 1h".to_owned())
+    number.map(|number| number * unit).map_err(|_| {
+        "expected a number of seconds such as 10, or a duration such as 10s, 500ms, 5m or 1h".to_owned()
+    })
 }
 
 /// Checks a duration in seconds: more than 0, at most `most`.
 pub fn seconds(flag: &str, value: f64, most: Duration) -> Result<Duration, Refusal> {
     if value > most.as_secs_f64() {
         let most = most.as_secs();
-        return Err(Refusal::wrong(format_args!("{flag} {value:?}: at most {most} s")));
+        return Err(Refusal::wrong(format_args!("{flag} {value:?}: must be at most {most} s")));
     }
     match Duration::try_from_secs_f64(value) {
         Ok(duration) if !duration.is_zero() => Ok(duration),
@@ -80,12 +80,12 @@ pub fn writable_folder(flag: &str, folder: &Path) -> Result<(), Refusal> {
     let absolute = std::path::absolute(folder).map_err(|error| wrong(&error))?;
     let there = absolute.ancestors().find(|part| part.exists()).unwrap_or(&absolute);
     if !there.is_dir() {
-        return Err(wrong(&format_args!("{} is no folder", there.display())));
+        return Err(wrong(&format_args!("{} is not a folder", there.display())));
     }
     // An unnamed file, which disappears when it is closed.
     match tempfile::tempfile_in(there) {
         Ok(_) => Ok(()),
-        Err(error) => Err(wrong(&format_args!("nothing can be written in {}: {error}", there.display()))),
+        Err(error) => Err(wrong(&format_args!("cannot write to {}: {error}", there.display()))),
     }
 }
 
@@ -104,7 +104,7 @@ pub fn writable_file(flag: &str, file: &Path) -> Result<(), Refusal> {
     let absolute = std::path::absolute(file).map_err(|error| wrong(&error))?;
     match absolute.parent() {
         Some(folder) if folder.is_dir() => writable_folder(flag, folder),
-        Some(folder) => Err(wrong(&format_args!("there is no folder {}", folder.display()))),
+        Some(folder) => Err(wrong(&format_args!("the folder {} does not exist", folder.display()))),
         None => Err(wrong(&"not a file")),
     }
 }

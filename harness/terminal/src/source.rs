@@ -56,7 +56,7 @@ fn conversion_hint(start: &[u8]) -> Option<&'static str> {
     match start {
         [0x1F, 0x8B, ..] => Some("is compressed: unpack it with gunzip first"),
         [b'P', b'K', 3, 4, ..] => {
-            Some("is a zip archive (or a spreadsheet), not text: write one JSON object a line instead")
+            Some("is a zip archive (or a spreadsheet), not text: write one JSON object per line instead")
         }
         [0xFF, 0xFE, 0, 0, ..]
         | [0, 0, 0xFE, 0xFF, ..]
@@ -137,8 +137,8 @@ impl Source {
             (None, Some(begins)) => {
                 let known = FormatArg::names();
                 let why = format_args!(
-                    "begins with `{begins}`, which fits no known format ({known}); to record a history, write one JSON \
-                     object a line, with the fields in docs/testing/histories.md"
+                    "begins with `{begins}`, which matches no known format ({known}); to record a history, \
+                     write one JSON object per line, with the fields in docs/testing/histories.md"
                 );
                 return Err(refuse(&path, why));
             }
@@ -236,7 +236,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         }));
     };
     let Some(verdict) = results["verdict"].as_str() else {
-        return Err(refuse(&path, "has no verdict, so no run has written it"));
+        return Err(refuse(&path, "has no verdict, so it was not written by a run"));
     };
     let mut checks = results["checks"].as_array().into_iter().flatten();
     let small = history.ends_with(SMALL);
@@ -309,7 +309,7 @@ pub fn unfit_ops(path: &Path, format: Format, model: &str, chosen: Model, error:
         Flaw::Unreadable(_) => refuse(
             path,
             format_args!(
-                "as {format}: {error} (its first ops fit the model {model}; --model chooses another)"
+                "as {format}: {error} (its first ops match the model {model}; use --model to choose another)"
             ),
         ),
         _ => unreadable(path, format, error),

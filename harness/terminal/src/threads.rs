@@ -9,7 +9,7 @@ const MOST: usize = 256;
 pub fn use_threads(threads: Option<usize>) -> Result<(), Refusal> {
     let Some(threads) = threads else { return Ok(()) };
     if !(1..=MOST).contains(&threads) {
-        return Err(Refusal::wrong(format_args!("--threads {threads}: from 1 to {MOST}")));
+        return Err(Refusal::wrong(format_args!("--threads {threads}: must be between 1 and {MOST}")));
     }
     rayon::ThreadPoolBuilder::new().num_threads(threads).build_global().map_err(Refusal::broken)
 }

@@ -89,44 +89,54 @@ impl Name {
                 "reads and writes of unique values on rotating keys; checked: linearizability per key"
             }
             Name::CasRegister => {
-                "reads, writes and compare-and-sets of few values on rotating keys; checked: linearizability per key"
+                "reads, writes and compare-and-sets of a few values on rotating keys; checked: \
+                 linearizability per key"
             }
             Name::Set => {
-                "adds of unique values to rotating sets, and reads of whole sets; checked: linearizability per set"
+                "additions of unique values to rotating sets, and reads of whole sets; checked: \
+                 linearizability per set"
             }
             Name::Counter => {
-                "adds of small numbers to rotating counters, and reads of the sum; checked: linearizability per counter"
+                "additions of small numbers to rotating counters, and reads of the sum; checked: \
+                 linearizability per counter"
             }
-            Name::UniqueIds => "requests for new ids; checked: no id is given out twice",
+            Name::UniqueIds => "requests for new ids; checked: no id is issued twice",
             Name::Bank => {
-                "transfers between accounts of rotating banks, and reads of all balances; checked: linearizability per bank"
+                "transfers between accounts in rotating banks, and reads of all balances; checked: \
+                 linearizability per bank"
             }
             Name::ListAppend => {
                 "transactions that append to lists and read them, on rotating keys; checked: their isolation level"
             }
             Name::Lock => {
-                "acquires and releases of a few locks; with the fault pause, clients stand still as well; checked: no two clients hold a lock at the same time"
+                "clients acquire and release a few locks, and the pause fault pauses clients too; checked: \
+                 no two clients hold a lock at the same time"
             }
             Name::Events => {
                 "conditional appends with retries, and reads, on rotating streams of an event store; checked: linearizability of the whole store, and one order of all events"
             }
             Name::Subscription => {
-                "as events, with subscriptions that resume where they stopped; checked: they skip and repeat no event"
+                "like events, plus subscriptions that resume where they stopped; checked: no event is \
+                 skipped or repeated"
             }
             Name::Projection => {
                 "appends of transfers, and queries of balances that event-store computes from them; checked: each balance is the sum of the transfers up to its position"
             }
             Name::CachedReads => {
-                "as register, by clients that keep values until the server says that they are outdated; checked: no value is used 0.25 s after it was replaced"
+                "like register, with client-side caching and invalidation by the server; checked: no read \
+                 is stale by more than 0.25 s"
             }
             Name::AsyncSet => {
-                "as set, on a cache with --replication async; checked: only the latest answered adds are lost, and the cache has counted them"
+                "like set, on a cache with --replication async; checked: only the most recent acknowledged \
+                 adds are lost, and the cache counts them"
             }
             Name::CacheTransactions => {
-                "as bank, with a key for each account, by WATCH and MULTI or by a script; checked: linearizability per bank"
+                "like bank, with one key per account, using WATCH and MULTI or a script; checked: \
+                 linearizability per bank"
             }
             Name::Watch => {
-                "puts and deletions, and watches that go on at other nodes; checked: each gets every change once and in order, and no progress note runs ahead"
+                "puts, deletes, and watches that resume on other nodes; checked: each watch receives every \
+                 change once and in order, and no progress notification arrives early"
             }
         }
     }

@@ -140,7 +140,7 @@ pub(crate) fn client(datum: &Edn) -> Result<Option<Process>, NotALine> {
         Edn::Keyword(name) if name == "nemesis" => Ok(None),
         Edn::Integer(number) if let Ok(number) = u64::try_from(*number) => Ok(Some(Process(number))),
         Edn::Keyword(digits) if let Ok(number) = digits.parse() => Ok(Some(Process(number))),
-        other => Err(NotALine::wrong("process", "a number from 0, or :nemesis", other)),
+        other => Err(NotALine::wrong("process", "a non-negative integer, or :nemesis", other)),
     }
 }
 

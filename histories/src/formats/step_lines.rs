@@ -88,7 +88,7 @@ pub(crate) fn read(from: impl BufRead) -> Result<History<Txn, TxnRead>, ReadErro
         }
     }
     let attempts = all.without_initial_values().map_err(|line| {
-        let why = "its transaction writes 0, which reads cannot tell from the first value of a register";
+        let why = "its transaction writes 0, which a read cannot distinguish from a register's initial value";
         error(line, Flaw::Malformed(why.to_owned()))
     })?;
     let mut history = History { attempts, lines: line + 1, ..History::default() };

@@ -72,7 +72,7 @@ fn contradictions_in_edn_are_refused() {
         (edn("read", ":value 3", ":type :ok :value 4"), Some("an argument belongs in :asked")),
         (edn("read", ":value 3", ":type :ok :value nil"), Some("an argument belongs in :asked")),
         (edn("read", ":value 3", ":type :ok :value 3 :result [5]"), Some("an argument belongs in :asked")),
-        (edn("transfer", ":value {:to 1 'to' 2}", ":type :ok"), Some("a key twice")),
+        (edn("transfer", ":value {:to 1 'to' 2}", ":type :ok"), Some("duplicate map keys")),
         (edn("txn", ":value [[:r 1 nil]]", ":type :ok :value [[:r 1 #{2 1}]]"), Some("no sets")),
         ("{:process 0 :type :invoke :f nil :value 3}".to_owned(), Some("its f is missing")),
         (edn("read", ":value 3", ":type :ok :value 3"), None),

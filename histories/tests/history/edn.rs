@@ -230,7 +230,7 @@ fn edn_errors_name_the_problem_and_its_position() {
         ),
         (
             "{:process :nobody, :type :ok, :f :read}",
-            "its process must be a number from 0, or :nemesis, found :nobody",
+            "its process must be a non-negative integer, or :nemesis, found :nobody",
         ),
         ("{:process 1, :process 2, :type :ok, :f :read}", "it has more than one process"),
         ("{:process 1, :type :ok, :f 7}", "its f must be a keyword, found 7"),
@@ -238,17 +238,11 @@ fn edn_errors_name_the_problem_and_its_position() {
     ] {
         assert_eq!(after(map), format!("line 2 {is} {why}"));
     }
-    assert_eq!(
-        after("{:process 1, :type 1/x}"),
-        format!("line 2, column 20 {is} `1/x` was not expected there")
-    );
-    assert_eq!(
-        after("{:process 1\n{:process 2}"),
-        format!("line 3, column 13 {is} `]` was not expected there")
-    );
+    assert_eq!(after("{:process 1, :type 1/x}"), format!("line 2, column 20 {is} unexpected `1/x`"));
+    assert_eq!(after("{:process 1\n{:process 2}"), format!("line 3, column 13 {is} unexpected `]`"));
     assert_eq!(
         after("{:process 1, :type :ok, :f :read}"),
-        "line 2 ends an op of process 1, which has none open"
+        "line 2 ends an op of process 1, which has no open op"
     );
     assert_eq!(
         after("{:process 1, :type :invoke, :f :read, :index 3} {:process 1, :type :ok, :f :read, :index 3}"),

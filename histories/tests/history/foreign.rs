@@ -150,15 +150,15 @@ fn jepsen_log_errors_name_the_problem() {
     assert_eq!(after("1 :invoke"), format!("{is}its f is missing"));
     assert_eq!(
         after("-1 :invoke :read nil"),
-        format!("{is}its process must be a number from 0, or :nemesis, found -1")
+        format!("{is}its process must be a non-negative integer, or :nemesis, found -1")
     );
     assert_eq!(
         after("1 :okay :read nil"),
         format!("{is}its type must be :invoke, :ok, :fail or :info, found :okay")
     );
     assert_eq!(after("1 :invoke 7 nil"), format!("{is}its f must be a keyword, found 7"));
-    assert_eq!(after("1 :invoke :write 4/x"), format!("{is}`4/x` was not expected there"));
-    assert_eq!(after("1 :invoke :cas [0 1"), format!("{is}it ends too early"));
+    assert_eq!(after("1 :invoke :write 4/x"), format!("{is}unexpected `4/x`"));
+    assert_eq!(after("1 :invoke :cas [0 1"), format!("{is}unexpected end of input"));
     assert_eq!(
         after("0 :fail :cas nil"),
         format!("{is}its value must be what the cas asked, or a keyword, found nil")
@@ -167,7 +167,7 @@ fn jepsen_log_errors_name_the_problem() {
         after("0 :invoke :read nil"),
         "line 2 invokes an op of process 0, whose op at index 0 is still open"
     );
-    assert_eq!(after("1 :ok :read 1"), "line 2 ends an op of process 1, which has none open");
+    assert_eq!(after("1 :ok :read 1"), "line 2 ends an op of process 1, which has no open op");
     assert_eq!(after("0 :ok :read 1"), "line 2 has f read, but the op that it ends (index 0) has cas");
     assert_eq!(
         after("0 :info :cas :timed-out\nINFO  jepsen.util - 0 :invoke :read nil"),
@@ -235,11 +235,11 @@ fn porcupine_errors_name_the_problem() {
     for (line, why) in [
         (":process 1", "it is not a map"),
         ("{:process 1} {:process 2}", "it is not a map"),
-        ("{:process 1", "it ends too early"),
+        ("{:process 1", "unexpected end of input"),
         (r#"{:type :ok, :f :get, :key "0"}"#, "its process is missing"),
         (
             r#"{:process "1", :type :ok, :f :get, :key "0"}"#,
-            "its process must be a number from 0, or :nemesis, found \"1\"",
+            "its process must be a non-negative integer, or :nemesis, found \"1\"",
         ),
         (r#"{:process 1, :f :get, :key "0"}"#, "its type is missing"),
         (
@@ -259,7 +259,7 @@ fn porcupine_errors_name_the_problem() {
     );
     assert_eq!(
         after(r#"{:process 1, :type :ok, :f :get, :key "0", :value "x"}"#),
-        "line 2 ends an op of process 1, which has none open"
+        "line 2 ends an op of process 1, which has no open op"
     );
 }
 

@@ -140,10 +140,10 @@ fn malformed_line_before_the_last_is_an_error() {
     let invoke = r#"{"index":0,"time":5,"process":0,"type":"invoke","f":"bump","value":3}"#;
     let why = refusal(&format!("{invoke}\n{{\"index\":1,\"ti\n{invoke}\n"));
     // The position occurs once in the message, and is the one in the file.
-    let expected = "line 2, column 14 is not a line of a history: EOF while parsing a string";
+    let expected = "line 2, column 14 is not a valid history line: EOF while parsing a string";
     assert_eq!(why, expected);
     let why = refusal(&format!("{invoke}\n{}\n", invoke.replace("invoke", "okay")));
-    let expected = "line 2, column 45 is not a line of a history: unknown variant `okay`, expected one of ";
+    let expected = "line 2, column 45 is not a valid history line: unknown variant `okay`, expected one of ";
     assert!(why.starts_with(expected) && !why.contains("at line"), "{why}");
 }
 
@@ -156,13 +156,13 @@ fn reader_refuses_every_breach_of_the_rules() {
     assert_eq!(gap, "line 2 has index 2 instead of 1: lines are missing or out of order");
     let back = after(r#"{"index":1,"time":4,"process":1,"type":"invoke","f":"bump","value":3}"#);
     assert!(
-        back.starts_with("line 2 has time 4 ns, but the line before has 5 ns: time never goes back"),
+        back.starts_with("line 2 has time 4 ns, but the line before has 5 ns: times must not decrease"),
         "{back}"
     );
     let two = after(r#"{"index":1,"time":5,"process":0,"type":"invoke","f":"bump","value":3}"#);
     assert_eq!(two, "line 2 invokes an op of process 0, whose op at index 0 is still open");
     let orphan = after(r#"{"index":1,"time":5,"process":1,"type":"ok","f":"bump","value":3}"#);
-    assert_eq!(orphan, "line 2 ends an op of process 1, which has none open");
+    assert_eq!(orphan, "line 2 ends an op of process 1, which has no open op");
     let other = after(r#"{"index":1,"time":5,"process":0,"type":"ok","f":"drop","value":3}"#);
     assert_eq!(other, "line 2 has f drop, but the op that it ends (index 0) has bump");
     let key = after(r#"{"index":1,"time":5,"process":0,"type":"ok","f":"bump","key":"y","value":3}"#);
@@ -189,7 +189,7 @@ fn reader_refuses_every_breach_of_the_rules() {
 #[test]
 fn misspelt_fields_are_refused_and_unknown_ones_reported() {
     let line = r#"{"index":0,"time":5,"process":0,"type":"invoke","f":"bump","key":"x","value":3}"#;
-    let is = "is not a line of a history: unknown field";
+    let is = "is not a valid history line: unknown field";
     let misspelt = [("key", "Key"), ("value", "vlaue"), ("type", "Type"), ("process", "proces"), ("f", "F")];
     for (field, misspelt) in misspelt {
         let wrong = line.replace(&format!("\"{field}\""), &format!("\"{misspelt}\""));

@@ -120,7 +120,7 @@ fn completions_without_a_process_share_no_session() {
 #[test]
 fn history_that_lacks_its_start_is_refused() {
     let text = "{:process 3 :type :ok :value [[:w 1 1]]}\n{:process 0 :type :invoke :value [[:w 1 2]]}";
-    assert_eq!(read(text).unwrap_err().to_string(), "line 1 ends an op of process 3, which has none open");
+    assert_eq!(read(text).unwrap_err().to_string(), "line 1 ends an op of process 3, which has no open op");
 }
 
 #[test]

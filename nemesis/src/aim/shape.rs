@@ -44,7 +44,7 @@ pub enum Shape {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Impossible {
     /// The shape needs more nodes.
-    #[error("a partition of shape `{shape}` needs {} nodes, and there are {nodes}", shape.least())]
+    #[error("a partition of shape `{shape}` needs {} nodes, but there are {nodes}", shape.least())]
     TooFew {
         /// The shape.
         shape: Shape,
@@ -55,7 +55,7 @@ pub enum Impossible {
     #[error("no leader is known")]
     NoLeader,
     /// The others could not do without the member.
-    #[error("replacing a member needs 3 nodes, and there are {nodes}")]
+    #[error("replacing a member needs 3 nodes, but there are {nodes}")]
     TooFewMembers {
         /// The number of nodes.
         nodes: usize,
@@ -276,7 +276,7 @@ mod tests {
         };
         assert_eq!(
             message(Shape::Ring, 2, &mut rng),
-            "a partition of shape `ring` needs 3 nodes, and there are 2"
+            "a partition of shape `ring` needs 3 nodes, but there are 2"
         );
         assert_eq!(message(Shape::IsolateLeader, 3, &mut rng), "no leader is known");
         assert!("circle".parse::<Shape>().unwrap_err().to_string().contains("ring, bridge"));

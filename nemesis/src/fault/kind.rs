@@ -105,26 +105,27 @@ impl Kind {
     /// What it does, in one sentence.
     pub fn description(self) -> &'static str {
         match self {
-            Kind::Partition => "links between nodes are cut: traffic is held back or refused",
+            Kind::Partition => "links between nodes are cut, so traffic is held back or refused",
             Kind::Kill => "processes are killed (SIGKILL), and restarted with their data",
-            Kind::Pause => "processes are stopped (SIGSTOP), and continue as if no time had passed",
-            Kind::Power => "nodes lose power, and data that was not synced",
+            Kind::Pause => "processes are suspended (SIGSTOP), and later resume as if no time had passed",
+            Kind::Power => "nodes lose power, and with it all unsynced data",
             Kind::Packets => "messages are delayed, lost, duplicated and reordered",
             Kind::Clock => "clocks jump, drift, or jump back and forth",
-            Kind::SlowDisk => "disk syncs take long, or hang",
-            Kind::FullDisk => "disks are full, so nodes must halt",
+            Kind::SlowDisk => "disk syncs are slow, or hang",
+            Kind::FullDisk => "disks fill up, so nodes must halt",
             Kind::FailedSync => "one disk sync fails and its data is lost, so nodes must halt",
             Kind::BitFlip => {
-                "nodes are killed and one bit on their disks is flipped: if they detect it, they must not start"
+                "nodes are killed and one bit on their disks is flipped; a node that detects it must refuse \
+                 to start"
             }
             Kind::Wipe => {
                 "nodes are killed and restarted with empty disks; Raft does not tolerate that, so `all` omits it"
             }
-            Kind::Restart => "processes are shut down (SIGTERM), and restarted",
+            Kind::Restart => "processes are shut down gracefully (SIGTERM), and restarted",
             Kind::Membership => {
                 "a member is removed from the cluster, and replaced by a new one with an empty disk"
             }
-            Kind::Transfer => "the leader is asked to transfer its leadership to another member",
+            Kind::Transfer => "the leader is asked to transfer leadership to another member",
         }
     }
 
@@ -153,7 +154,7 @@ pub enum UnknownFault {
         supported: Kinds,
     },
     /// The cluster is too small for the fault to have an effect.
-    #[error("fault `{kind}` needs at least {needs} nodes, and there {}", there_are(*.nodes), needs = .kind.needs_nodes())]
+    #[error("fault `{kind}` needs at least {needs} nodes, but there {}", there_are(*.nodes), needs = .kind.needs_nodes())]
     TooFewNodes {
         /// The fault.
         kind: Kind,
@@ -293,8 +294,8 @@ mod tests {
         assert_eq!(of("all", 3).unwrap().1, Kinds::default());
         assert_eq!(of("kill,wipe", 1).unwrap().1, Kinds::default());
         let message = |text: &str, nodes| of(text, nodes).unwrap_err().to_string();
-        assert_eq!(message("kill,partition", 1), "fault `partition` needs at least 2 nodes, and there is 1");
-        assert_eq!(message("bit-flip", 2), "fault `bit-flip` needs at least 3 nodes, and there are 2");
+        assert_eq!(message("kill,partition", 1), "fault `partition` needs at least 2 nodes, but there is 1");
+        assert_eq!(message("bit-flip", 2), "fault `bit-flip` needs at least 3 nodes, but there are 2");
     }
 
     #[test]

@@ -141,15 +141,15 @@ const SHORTEST: Span = Span::millis(10);
 fn problem(message: &str, text: &str, at: usize) -> String {
     let begin = text.get(..at).and_then(|before| before.rfind('\n')).map_or(0, |end| end + 1);
     if text.get(begin..).is_some_and(|line| line.trim_start().starts_with("[step]")) {
-        return "a step begins with `[[step]]`, in two pairs of brackets".to_owned();
+        return "a step begins with `[[step]]`, with double brackets".to_owned();
     }
     let message = message.replace("expected a string", "expected a value in quotes, such as \"2s\"");
     let numbers = [
         ("i8", "a whole number from -128 to 127, without quotes"),
         ("i64", "a whole number without quotes"),
         ("u8", "a whole number from 0 to 255, without quotes"),
-        ("u32", "a whole number from 0, without quotes"),
-        ("u64", "a whole number from 0, without quotes"),
+        ("u32", "a non-negative whole number, without quotes"),
+        ("u64", "a non-negative whole number, without quotes"),
     ];
     let message = numbers.iter().fold(message, |message, (kind, plain)| {
         message.replace(&format!("expected {kind}"), &format!("expected {plain}"))
@@ -193,7 +193,7 @@ impl Reader<'_> {
         for (name, weight) in weights.iter().flat_map(|weights| weights.get_ref()) {
             let kind = self.kind(name)?;
             if !kinds.as_slice().contains(&kind) {
-                let problem = format!("`{kind}` has a weight, but is not in the kinds of [random]");
+                let problem = format!("`{kind}` has a weight, but is not listed in `kinds` under [random]");
                 return Err(self.error(&name.span(), problem));
             }
             known.insert(kind, *weight);
@@ -205,7 +205,7 @@ impl Reader<'_> {
     fn wait(&self, field: &Spanned<String>) -> Result<Wait, BadSchedule> {
         let wait = self.read::<Wait>(field)?;
         if wait.mean() < SHORTEST {
-            return Err(self.error(&field.span(), format!("{wait} is too short: at least {SHORTEST}")));
+            return Err(self.error(&field.span(), format!("{wait} is too short: the minimum is {SHORTEST}")));
         }
         Ok(wait)
     }

@@ -163,10 +163,13 @@ fn invalid_nodes_are_refused_with_line_and_reason() {
         ("nodes = [\"two\"]", "line 5: `two` is not a node such as \"n2\""),
         ("nodes = []", "line 5: the list of nodes is empty"),
         ("", "line 1: fault `KIND` needs the field `nodes`"),
-        ("nodes = \"all\"\nsever = \"cut\"", "line 6: fault `KIND` has no field `sever`; it has `nodes`"),
+        (
+            "nodes = \"all\"\nsever = \"cut\"",
+            "line 6: fault `KIND` has no field `sever`; its fields are `nodes`",
+        ),
         (
             "nodes = \"all\"\nconditions = {}",
-            "line 6: fault `KIND` has no field `conditions`; it has `nodes`",
+            "line 6: fault `KIND` has no field `conditions`; its fields are `nodes`",
         ),
     ];
     let links = [Kind::Partition, Kind::Packets];
@@ -190,13 +193,13 @@ fn membership_needs_one_node_of_at_least_three() {
         let schedule = Schedule::parse(&text, &cluster(there));
         schedule.map(|schedule| schedule.steps[0].aim.to_string()).map_err(|error| error.to_string())
     };
-    let one = "line 5: one member is replaced at a time: ";
+    let one = "line 5: only one member is replaced at a time: ";
     assert_eq!(membership("\"leader\"", 3), Ok("membership leader".to_owned()));
     assert_eq!(membership("[\"n2\"]", 3), Ok("membership n2".to_owned()));
     assert_eq!(membership("[\"n1\", \"n2\"]", 3), Err(format!("{one}name one node")));
     let roles = "use leader, one, or a list of one node, not minority";
     assert_eq!(membership("\"minority\"", 5), Err(format!("{one}{roles}")));
-    let few = "line 5: fault `membership` needs 3 nodes, and there are 2";
+    let few = "line 5: fault `membership` needs 3 nodes, but there are 2";
     assert_eq!(membership("\"one\"", 2), Err(few.to_owned()));
 }
 
@@ -205,16 +208,16 @@ fn invalid_partitions_are_refused_with_line_and_reason() {
     let cases = [
         ("shape = \"circle\"", "line 5: unknown shape `circle`"),
         ("blocks = [[\"n1\"], [\"n1\", \"n2\"]]", "line 5: a node is in two blocks"),
-        ("blocks = [[\"n1\"]]", "line 5: these blocks cut no link"),
+        ("blocks = [[\"n1\"]]", "line 5: these blocks do not cut any link"),
         ("links = [\"n1\"]", "line 5: `n1` is not a link"),
         ("links = []", "line 5: the list of links is empty"),
         ("links = \"all\"", "line 5: the `links` of a partition are a list"),
         ("links = []\nshape = \"one\"", "line 1: a partition needs exactly one of"),
         ("", "line 1: a partition needs exactly one of"),
-        ("shape = \"one\"\nsever = \"burn\"", "line 6: unknown sever `burn`; known: hold, cut"),
+        ("shape = \"one\"\nsever = \"burn\"", "line 6: unknown value `burn` for `sever`; known: hold, cut"),
         (
             "shape = \"one\"\nnodes = \"all\"",
-            "line 6: fault `partition` has no field `nodes`; it has `shape`, `blocks`,",
+            "line 6: fault `partition` has no field `nodes`; its fields are `shape`, `blocks`,",
         ),
     ];
     for (lines, expected) in cases {
@@ -285,7 +288,7 @@ fn invalid_parameters_are_refused_with_line_and_reason() {
         (
             Kind::Clock,
             "nodes = \"all\"\nskew = { strobe = \"1s\", every = \"9us\" }",
-            "line 6: every 9us is too often: at least 1ms",
+            "line 6: every 9us is too frequent: the minimum is 1ms",
         ),
         (Kind::SlowDisk, "nodes = \"all\"", "line 1: fault `slow-disk` needs the field `pace`"),
         (
@@ -314,7 +317,7 @@ fn invalid_timing_is_refused_with_line_and_reason() {
         ("after = -3\nlasting = \"7s\"", "line 2: "),
         ("when = \"it-rains\"\nlasting = \"7s\"", "line 2: unknown event `it-rains`; known: leader-changed"),
         ("at = \"1s\"\nevery = \"2s\"\nuntil = \"7s\"", "line 4: a step with `every` needs `lasting`"),
-        ("at = \"1s\"\nevery = \"9ms\"\nlasting = \"7s\"", "line 3: 9ms is too short: at least 10ms"),
+        ("at = \"1s\"\nevery = \"9ms\"\nlasting = \"7s\"", "line 3: 9ms is too short: the minimum is 10ms"),
         (
             "at = \"1s\"\nevery = \"~0s\"\nlasting = \"7s\"",
             "line 3: `~0s` is not a duration such as \"5s\", or",
@@ -341,20 +344,23 @@ fn invalid_random_faults_are_refused_with_line_and_reason() {
         ),
         ("[random]\nkinds = \"kil\"", "line 2: unknown fault `kil`; did you mean `kill`?"),
         ("[random]\nkinds = \"kill\"\nday = \"5\"", "line 3: `5` is not a duration"),
-        ("[random]\nkinds = \"kill\"\nnight = \"1ns\"", "line 3: 1ns is too short: at least 10ms"),
+        ("[random]\nkinds = \"kill\"\nnight = \"1ns\"", "line 3: 1ns is too short: the minimum is 10ms"),
         ("[weights]\nkill = 3", "line 1: [weights] needs a [random] section"),
         ("[random]\nkinds = \"kill\"\n[weights]\nkil = 3", "line 4: unknown fault `kil`"),
-        ("[random]\nkinds = \"kill\"\n[weights]\npause = 3", "line 4: `pause` has a weight, but is not in"),
+        (
+            "[random]\nkinds = \"kill\"\n[weights]\npause = 3",
+            "line 4: `pause` has a weight, but is not listed in",
+        ),
         (
             "[random]\nkinds = \"kill\"\n[weights]\nkill = -3",
-            "line 4: invalid value: integer `-3`, expected a whole number from 0, without quotes",
+            "line 4: invalid value: integer `-3`, expected a non-negative whole number, without quotes",
         ),
         ("until = \"later\"", "line 1: `later` is not a time"),
         ("[step]\nat = \"1s\"", "line 1: a step begins with `[[step]]`"),
         ("[step]\nat = \"1s\"\n[step]\nat = \"1s\"", "line 3: a step begins with `[[step]]`"),
         (
             "[[step]]\nafter = \"9s\"",
-            "line 2: invalid type: string \"9s\", expected a whole number from 0, without quotes",
+            "line 2: invalid type: string \"9s\", expected a non-negative whole number, without quotes",
         ),
     ];
     for (text, expected) in cases {

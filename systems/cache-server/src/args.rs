@@ -13,9 +13,9 @@ use clap::{Parser, Subcommand, ValueEnum};
 use node::Password;
 use node::cluster::{Cluster, ClusterFlags};
 
-/// An in-memory cache that speaks the protocol of Redis.
+/// An in-memory cache that speaks the Redis protocol.
 ///
-/// Without --initial-cluster it is one process that writes no files.
+/// Without --initial-cluster, it runs as a single node and writes no files.
 #[derive(Parser, Clone, Debug)]
 #[command(
     name = "cache-server",
@@ -28,67 +28,72 @@ pub(crate) struct Flags {
     #[command(subcommand)]
     pub(crate) action: Option<Action>,
 
-    /// The port for clients
+    /// Port to listen on for clients
     #[arg(long, default_value_t = 6379)]
     port: u16,
 
-    /// The address at which to listen. Without --requirepass, anyone who can connect can read and write
+    /// Address to listen on. Without --requirepass, anyone who can connect can read and write
     #[arg(long, default_value = "127.0.0.1")]
     bind: IpAddr,
 
-    /// The password that clients and other nodes must give; empty is none. In a cluster, give all nodes the same
+    /// Password that clients and other nodes must supply; empty means no password. Must be the same on all
+    /// nodes
     #[arg(long, value_name = "PASSWORD", env = PASSWORD, hide_env_values = true, allow_hyphen_values = true)]
     requirepass: Option<Secret>,
 
-    /// The memory for keys and values, such as 100mb or 2gb; 0 is no limit. In a cluster, give all nodes the same
+    /// Memory limit for keys and values, such as 100mb or 2gb; 0 is unlimited. Use the same limit on all
+    /// nodes
     #[arg(long, value_name = "BYTES", default_value = "0", value_parser = bytes)]
     maxmemory: usize,
 
-    /// What happens when that memory is used up: noeviction refuses writes; allkeys-lru removes the least recently used
-    /// keys, allkeys-lfu the least frequently used, allkeys-random random ones; volatile-lru, volatile-lfu and
-    /// volatile-random only keys that expire; volatile-ttl the keys that expire next
+    /// Eviction policy when --maxmemory is reached: noeviction rejects writes; allkeys-lru evicts the least
+    /// recently used keys, allkeys-lfu the least frequently used, and allkeys-random random keys;
+    /// volatile-lru, volatile-lfu and volatile-random do the same among keys with an expiry; volatile-ttl
+    /// evicts the keys that expire soonest
     #[arg(long, value_name = "POLICY", default_value_t = Policy::NoEviction)]
     maxmemory_policy: Policy,
 
-    /// The host or IP address to which the cluster sends clients, if they do not reach this node at --bind
+    /// Host name or IP address to advertise to clients, if they cannot reach this node at --bind
     #[arg(long, value_name = "HOST", value_parser = host, requires = "initial_cluster")]
     cluster_announce_ip: Option<String>,
 
-    /// The port to which the cluster sends clients, if they do not reach this node at --port
+    /// Port to advertise to clients, if they cannot reach this node at --port
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..), requires = "initial_cluster")]
     cluster_announce_port: Option<u16>,
 
     #[command(flatten)]
     cluster: ClusterFlags,
 
-    /// Whether the cluster begins now, or runs, so that this node adds itself; counts for the first start only
+    /// Whether to bootstrap a new cluster or join an existing one; only used on the first start
     #[arg(long, value_name = "STATE", default_value = "new", requires = "initial_cluster")]
     initial_cluster_state: ClusterState,
 
-    /// The share of the data that this node holds, relative to the other nodes
+    /// This node's share of the data, relative to the other nodes
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000), requires = "initial_cluster")]
     weight: u32,
 
-    /// The zone of this node, such as a rack. The copies of a key are in different zones where that is possible
+    /// This node's failure zone, such as a rack. Copies of a key are placed in different zones where possible
     #[arg(long, value_name = "NAME", default_value = "", requires = "initial_cluster")]
     zone: String,
 
-    /// When clients get their answers: sync waits until all copies have a write, and async does not wait while they are
-    /// less than --async-window behind, so a failover can lose the latest writes. Counts for the first start of the cluster,
-    /// which is async only if all its nodes say so; a node with another flag follows the cluster, and logs a warning
+    /// Replication mode: sync acknowledges a write once all copies have it; async acknowledges it immediately
+    /// while the replicas lag by less than --async-window, so a failover can lose recent writes. The mode is
+    /// fixed when the cluster first starts, and is async only if all nodes request it; a node with a
+    /// different setting follows the cluster and logs a warning
     #[arg(long, value_name = "MODE", default_value = "sync", requires = "initial_cluster")]
     replication: Replication,
 
-    /// How far the copies may be behind with --replication async, in milliseconds, up to 250. If nodes differ, the shortest
-    /// counts
+    /// Maximum replication lag with --replication async, in milliseconds, up to 250. If nodes disagree, the
+    /// smallest value is used
     #[arg(long, value_name = "MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=250), requires = "initial_cluster")]
     async_window: u64,
 
-    /// The folder for what the nodes agree on: who holds which shard. Data is never written [default: NAME.cache]
+    /// Folder for cluster metadata (which node holds which shard). Cached data is never written to disk
+    /// [default: NAME.cache]
     #[arg(long, value_name = "DIR", requires = "initial_cluster")]
     data_dir: Option<PathBuf>,
 
-    /// Enable a known bug, to see whether tests find it; repeatable
+    /// Enable a known bug, to check that tests detect it; repeatable
     #[arg(long, value_name = "NAME", requires = "initial_cluster")]
     bug: Vec<String>,
 }
@@ -96,21 +101,22 @@ pub(crate) struct Flags {
 /// What else the program does.
 #[derive(Subcommand, Clone, Debug)]
 pub(crate) enum Action {
-    /// Show which data would move if nodes came or left. Nothing is changed
+    /// Preview which data would move if nodes were added or removed, without changing anything
     Plan {
-        /// A running node, by its address for clients
+        /// Client address of any running node
         #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:6379", value_parser = address)]
         node: SocketAddr,
 
-        /// A new node, by its weight, and its zone if it has one; repeatable
+        /// Node to add, given as its weight and optional zone; repeatable
         #[arg(long, value_name = "WEIGHT[:ZONE]", value_parser = new_node)]
         add: Vec<String>,
 
-        /// A node that leaves, by its number in `CACHE STATUS`, such as n4, or its id in `CLUSTER NODES`; repeatable
+        /// Node to remove, given as its number in `CACHE STATUS`, such as n4, or its id in `CLUSTER NODES`;
+        /// repeatable
         #[arg(long, value_name = "ID")]
         remove: Vec<String>,
 
-        /// The password of that node; empty is none
+        /// Password for --node; empty means no password
         #[arg(long, value_name = "PASSWORD", env = PASSWORD, hide_env_values = true, allow_hyphen_values = true)]
         requirepass: Option<Secret>,
     },
@@ -145,26 +151,26 @@ impl fmt::Debug for Secret {
 /// The state of the cluster when this node starts for the first time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum ClusterState {
-    /// It begins with this list of nodes
+    /// Bootstrap a new cluster from the listed nodes
     New,
-    /// It runs, and gets this node as a new one
+    /// Join a running cluster as a new node
     Existing,
 }
 
 /// When answers leave.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Replication {
-    /// When all copies have the write
+    /// Acknowledge a write once all copies have it
     Sync,
-    /// At once, while the copies are not too far behind
+    /// Acknowledge a write immediately, unless the replicas lag too far behind
     Async,
 }
 
 const AFTER_HELP: &str = "\
 Exit codes:
   0    stopped
-  3    this node cannot vouch for its copies any more: start it again, and it gets new ones
-  4    the disk is full: make room and start the node again
+  3    this node's copies of the data can no longer be trusted: restart it to fetch new ones
+  4    the disk is full: free up space and restart the node
   254  wrong arguments or a port in use
   1    anything else
 
@@ -219,7 +225,7 @@ pub(crate) enum BadFlags {
     Cluster(#[from] node::cluster::BadFlags),
     #[error("--{0} needs --initial-cluster")]
     Alone(&'static str),
-    #[error("--initial-cluster-state existing: --initial-cluster names no other node to ask")]
+    #[error("--initial-cluster-state existing: --initial-cluster lists no other node to contact")]
     NoOther,
     #[error("--bug: {0}")]
     Bug(String),
@@ -272,13 +278,13 @@ fn host(text: &str) -> Result<String, &'static str> {
     if plain.parse::<IpAddr>().is_ok() || is_name(text) {
         Ok(plain.to_owned())
     } else {
-        Err("a host name or an IP address, without a port")
+        Err("expected a host name or an IP address, without a port")
     }
 }
 
 /// Checks a weight, which may be followed by a zone.
 fn new_node(text: &str) -> Result<String, &'static str> {
-    Preview::new_node(text).map(|_| text.to_owned()).ok_or("the weight is a number from 1 to 1000")
+    Preview::new_node(text).map(|_| text.to_owned()).ok_or("the weight must be between 1 and 1000")
 }
 
 /// Parses a number of bytes.
@@ -297,7 +303,7 @@ fn bugs(names: &[String]) -> Result<Bugs, BadFlags> {
 fn bugs(names: &[String]) -> Result<Bugs, BadFlags> {
     match names.first() {
         None => Ok(Bugs::none()),
-        Some(name) => Err(BadFlags::Bug(format!("{name}: this build has no bugs to switch on"))),
+        Some(name) => Err(BadFlags::Bug(format!("{name}: this build has no bugs to enable"))),
     }
 }
 
@@ -382,7 +388,7 @@ mod tests {
         assert!(said(&["--listen-peer-urls", "127.0.0.1:1"]).contains("http://host:port"));
         assert!(said(&["--bug", "off-by-one"]).contains("off-by-one"));
         let other = plan(&["--initial-cluster", THREE]).unwrap_err().to_string();
-        assert_eq!(other, "--name default: not in --initial-cluster, which has n1, n2, n3");
+        assert_eq!(other, "--name default: not in --initial-cluster, which lists n1, n2, n3");
         let alone = Flags::try_parse_from(["cache-server", "--bug", "keep-tail"]).unwrap_err().to_string();
         assert!(alone.contains("--initial-cluster"), "{alone}");
         let alone = Flags::try_parse_from(["cache-server", "--listen-metrics-urls", "http://127.0.0.1:9"]);

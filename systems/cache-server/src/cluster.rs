@@ -261,7 +261,10 @@ impl Cluster {
                     }
                 }
                 Event::Leave => {
-                    tracing::info!("ends when others have copies of all that this node holds, or in 10 s");
+                    tracing::info!(
+                        "shutting down once other nodes have copies of this node's data, or in 10 s at the \
+                         latest"
+                    );
                     self.policy.leave(self.now());
                 }
                 Event::Ended(why, code) => return Err(Stop::Raft(why, code)),
@@ -353,12 +356,13 @@ impl Cluster {
                 tracing::warn!(
                     mode,
                     ?window,
-                    "--replication and --async-window have no effect: this cluster began with others"
+                    "--replication and --async-window have no effect: this cluster was created with \
+                     different values"
                 );
             }
         } else if now.lost_writes > was.lost_writes {
             let writes = now.lost_writes - was.lost_writes;
-            tracing::warn!(writes, "answered writes were lost when a primary was replaced");
+            tracing::warn!(writes, "acknowledged writes were lost when a primary was replaced");
         }
     }
 

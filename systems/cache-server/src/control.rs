@@ -275,13 +275,13 @@ fn why_it_stays(map: &Map, node: NodeId, is_repeated: bool) -> Option<String> {
 fn said(why: &JoinError, name: &str) -> String {
     match why {
         JoinError::Place(Misplaced::Blank { folder, .. }) => format!(
-            "{name} has run in this cluster before, and {folder} has no data of that: start it with the --data-dir of its \
-             first start. If that is lost, remove the node with CLUSTER FORGET, and start it with --initial-cluster-state \
-             existing"
+            "{name} has run in this cluster before, but {folder} holds none of its data: start it with its \
+             original --data-dir. If that folder is lost, remove the node with CLUSTER FORGET, and start it \
+             with --initial-cluster-state existing"
         ),
         JoinError::Place(Misplaced::NotNew { cluster, .. }) => format!(
-            "cluster {cluster:?} exists, and {name} is not one of its nodes (any more): start it with --initial-cluster-state \
-             existing"
+            "cluster {cluster:?} already exists, and {name} is not, or is no longer, one of its nodes: \
+             start it with --initial-cluster-state existing"
         ),
         why => why.to_string(),
     }

@@ -101,7 +101,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         End::Cluster(Stop::Left) => ExitCode::SUCCESS,
         End::Cluster(Stop::Raft(why, code)) => complain(&why, code),
         End::Cluster(Stop::Fault(fault)) => {
-            complain(&format!("{fault}; start this node again, and it gets new copies"), FENCED)
+            complain(&format!("{fault}; restart this node to fetch new copies"), FENCED)
         }
         End::System(error) => complain(&error.to_string(), ELSE),
     }

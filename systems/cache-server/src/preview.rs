@@ -94,14 +94,14 @@ pub(crate) fn ask(
     stream.read_to_string(&mut answer)?;
     // The error is not shown: a server that does not know `AUTH` repeats its arguments.
     if auth.is_some() && answer.starts_with('-') {
-        return Err(io::Error::other("--requirepass: this node has another password, or none"));
+        return Err(io::Error::other("--requirepass: this node has a different password, or none"));
     }
     match answer.trim_start_matches("+OK\r\n").split_once("\r\n") {
         Some((first, _)) if first.starts_with("-NOAUTH") => {
-            Err(io::Error::other("this node has a password: give it with --requirepass"))
+            Err(io::Error::other("this node requires a password: pass it with --requirepass"))
         }
         Some((first, rest)) if first.starts_with('$') => Ok(rest.trim_end_matches("\r\n").to_owned()),
         Some((first, _)) => Err(io::Error::other(first.trim_start_matches("-ERR ").to_owned())),
-        None => Err(io::Error::other("no answer of a cache; is this the port for clients?")),
+        None => Err(io::Error::other("the response is not from a cache server; is this the client port?")),
     }
 }

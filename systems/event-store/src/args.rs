@@ -14,60 +14,61 @@ use crate::client::Command;
 /// The largest append, in bytes. A log entry has up to 32 MiB, including the names and types of events.
 pub(crate) const LARGEST_APPEND: usize = 30 << 20;
 
-/// An event store that speaks the client API of `KurrentDB` (`EventStoreDB`).
+/// An event store that implements the `KurrentDB` (`EventStoreDB`) client API.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "event-store", version, max_term_width = 110, after_help = AFTER_HELP, args_conflicts_with_subcommands = true)]
 pub(crate) struct Flags {
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
 
-    /// The port for clients
+    /// Port to listen on for clients
     #[arg(long, default_value_t = 2113)]
     port: u16,
 
-    /// The address at which to listen. There is no password: anyone who can connect can read and write
+    /// Address to listen on. There is no authentication: anyone who can connect can read and write
     #[arg(long, default_value = "127.0.0.1")]
     bind: IpAddr,
 
-    /// Where clients reach this node, for those that ask the cluster for its members [default: --bind and --port]
+    /// Address of this node to advertise to clients that use cluster discovery [default: --bind and --port]
     #[arg(long, value_name = "URL")]
     advertise_client_url: Option<String>,
 
-    /// The folder for all data [default: NAME.events]
+    /// Data folder [default: NAME.events]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
-    /// The largest append, such as 16mb; more than 30mb is the same as 30mb. The client for Python cannot read events of more
-    /// than 17mb
+    /// Maximum size of an append, such as 16mb; values above 30mb are capped at 30mb. The Python client
+    /// cannot read events larger than 17mb
     #[arg(long, value_name = "BYTES", default_value = "8mb", value_parser = size(1 << 10..=1 << 28))]
     max_append_size: u64,
 
     #[command(flatten)]
     cluster: ClusterFlags,
 
-    /// Whether the cluster begins now, or runs and has added this node; counts for the first start only
+    /// Whether to bootstrap a new cluster or join an existing one; only used on the first start
     #[arg(long, value_name = "STATE", default_value = "new")]
     initial_cluster_state: ClusterState,
 
-    /// After how many entries of the log a snapshot is taken, and the log cut
+    /// Number of log entries between snapshots; older entries are removed after each snapshot
     #[arg(long, value_name = "ENTRIES", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     snapshot_count: u64,
 
-    /// Size of an event file, for the whole cluster; a new value applies from the next append that is sent to this node
-    /// [default: as before; 32 MiB in a new store]
+    /// Size of each event file, for the whole cluster; a new value takes effect with the next append sent to
+    /// this node [default: unchanged; 32 MiB in a new store]
     #[arg(long, value_name = "BYTES", value_parser = size(1 << 12..=1 << 30))]
     event_file_size: Option<u64>,
 
-    /// About how much memory the state of each projection can take on this node, such as 500mb; at least 1mb. One that needs more
-    /// stops, and nothing else does [default: a quarter of the memory that the process may use]
+    /// Approximate memory limit for each projection's state on this node, such as 500mb; at least 1mb. A
+    /// projection that exceeds it stops, without affecting anything else [default: a quarter of the memory
+    /// available to the process]
     #[arg(long, value_name = "BYTES", value_parser = size(1 << 20..=u64::MAX))]
     max_projection_state: Option<u64>,
 
-    /// What becomes of unsynced writes when this process is killed; for tests
+    /// What happens to unsynced writes when this process is killed; for tests
     #[arg(long, value_name = "KIND", default_value = "real")]
     disk: Disk,
 
-    /// Enable a known bug, to see whether tests find it; repeatable
+    /// Enable a known bug, to check that tests detect it; repeatable
     #[arg(long, value_name = "NAME")]
     bug: Vec<String>,
 }
@@ -76,35 +77,35 @@ pub(crate) struct Flags {
 fn size(limits: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
     move |text| match node::size(text)? {
         bytes if limits.contains(&bytes) => Ok(bytes),
-        bytes if bytes < *limits.start() => Err(format!("the least is {} bytes", limits.start())),
-        _ => Err(format!("the most is {} bytes", limits.end())),
+        bytes if bytes < *limits.start() => Err(format!("the minimum is {} bytes", limits.start())),
+        _ => Err(format!("the maximum is {} bytes", limits.end())),
     }
 }
 
 /// The state of the cluster when this node starts for the first time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum ClusterState {
-    /// It begins with this list of nodes
+    /// Bootstrap a new cluster from the listed nodes
     New,
-    /// It runs, and has added this node as a member
+    /// Join a running cluster that has already added this node as a member
     Existing,
 }
 
 /// What happens to unsynced writes when the process is killed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Disk {
-    /// The kernel keeps them, as always
+    /// The kernel keeps them, as usual
     Real,
-    /// They are lost, so that a missing sync shows
+    /// They are lost, which reveals a missing fsync
     Lossy,
 }
 
 const AFTER_HELP: &str = "\
 Exit codes:
   0    stopped
-  3    the data is damaged, or this node must not take part any more
-  4    the disk is full: make room and start the node again
-  254  wrong arguments, a port or a folder in use
+  3    the data is damaged, or this node must no longer participate in the cluster
+  4    the disk is full: free up space and restart the node
+  254  wrong arguments, or a port or folder is in use
   1    anything else
 
 Example:
@@ -178,7 +179,7 @@ fn bugs(names: &[String]) -> Result<Bugs, BadFlags> {
 fn bugs(names: &[String]) -> Result<Bugs, BadFlags> {
     match names.first() {
         None => Ok(Bugs::none()),
-        Some(name) => Err(BadFlags::Bug(format!("{name}: this build has no bugs to switch on"))),
+        Some(name) => Err(BadFlags::Bug(format!("{name}: this build has no bugs to enable"))),
     }
 }
 
@@ -192,11 +193,11 @@ mod tests {
             ("--max-append-size", "16mb", Ok(16 << 20)),
             ("--max-append-size", "2000", Ok(2000)),
             ("--max-append-size", "100mb", Ok(30 << 20)),
-            ("--max-append-size", "1k", Err("the least is 1024 bytes")),
+            ("--max-append-size", "1k", Err("the minimum is 1024 bytes")),
             ("--max-append-size", "8mib", Err("the units are")),
             ("--max-projection-state", "50MB", Ok(50 << 20)),
-            ("--max-projection-state", "1000kb", Err("the least is 1048576 bytes")),
-            ("--event-file-size", "2gb", Err("the most is 1073741824 bytes")),
+            ("--max-projection-state", "1000kb", Err("the minimum is 1048576 bytes")),
+            ("--event-file-size", "2gb", Err("the maximum is 1073741824 bytes")),
         ] {
             let flags = Flags::try_parse_from(["event-store", flag, text]).map_err(|why| why.to_string());
             let found = flags.map(|flags| flags.plan().unwrap());

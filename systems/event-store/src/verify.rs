@@ -26,7 +26,7 @@ pub(crate) fn check_folder(
         is_passing: true,
     };
     let identity = Identity::in_folder(folder).map_err(|why| unchecked(&why))?;
-    let identity = identity.ok_or_else(|| unchecked(&"this folder has no data of a node"))?;
+    let identity = identity.ok_or_else(|| unchecked(&"this folder contains no node data"))?;
     let members =
         Members::parse(identity.token(), &identity.members.join(",")).map_err(|why| unchecked(&why))?;
     // The disk is used synchronously, so its reports are ignored.

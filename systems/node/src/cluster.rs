@@ -22,8 +22,8 @@ use crate::{About, NO_ROOM};
 /// The flags about the cluster of a node.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ClusterFlags {
-    /// All nodes of the cluster and their peer addresses; the same list on every node [default: this node
-    /// alone]
+    /// All nodes of the cluster and their peer addresses; must be the same on every node [default: a
+    /// single-node cluster]
     #[arg(long, value_name = "NAME=URL,…")]
     initial_cluster: Option<String>,
 
@@ -31,19 +31,19 @@ pub struct ClusterFlags {
     #[arg(long, value_name = "NAME", default_value = "default")]
     name: String,
 
-    /// The cluster's name; nodes of clusters with different names refuse each other
+    /// Cluster name; nodes with different cluster names reject each other's connections
     #[arg(long, value_name = "TEXT", default_value = "cluster")]
     initial_cluster_token: String,
 
-    /// Listen address for the other nodes [default: this node's address in --initial-cluster]
+    /// Address to listen on for peer traffic [default: this node's address in --initial-cluster]
     #[arg(long, value_name = "URL", requires = "initial_cluster")]
     listen_peer_urls: Option<String>,
 
-    /// Address to dial for another node, instead of the one in --initial-cluster (repeatable)
+    /// Connect to a peer at this address instead of its address in --initial-cluster; repeatable
     #[arg(long, value_name = "NAME=URL", requires = "initial_cluster")]
     peer_dial: Vec<String>,
 
-    /// Listen address for metrics and health over HTTP [default: none]
+    /// Address to listen on for HTTP metrics and health checks [default: none]
     #[arg(long, value_name = "URL")]
     listen_metrics_urls: Option<String>,
 
@@ -82,7 +82,7 @@ pub enum BadFlags {
     #[error("--initial-cluster: {0}")]
     Members(#[from] BadMembers),
     /// This node is not in the list.
-    #[error("--name {name}: not in --initial-cluster, which has {known}")]
+    #[error("--name {name}: not in --initial-cluster, which lists {known}")]
     NotAMember {
         /// Its name.
         name: String,
@@ -170,7 +170,7 @@ pub enum JoinError {
     #[error(transparent)]
     Place(#[from] Misplaced),
     /// The running cluster does not add this node.
-    #[error("the cluster does not add a node at {url}: {why}")]
+    #[error("the cluster refused to add a node at {url}: {why}")]
     Refused {
         /// The address of this node.
         url: String,

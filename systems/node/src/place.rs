@@ -85,9 +85,10 @@ pub enum Misplaced {
     },
     /// The member has run before, and its data is not here.
     #[error(
-        "by its place in --initial-cluster, this node is {node} at {url}, a member that has already run in this \
-         cluster, but {folder} has no data of it: the votes and entries that it acknowledged are lost. Remove that \
-         member and add a new one. If this node was just added, start it with --initial-cluster-state existing"
+        "according to --initial-cluster, this node is {node} at {url}, a member that has already run in \
+         this cluster, but {folder} holds none of its data: the votes and entries that it acknowledged are \
+         lost. Remove that member and add a new one. If this node was just added, start it with \
+         --initial-cluster-state existing"
     )]
     Blank {
         /// The member.
@@ -99,9 +100,9 @@ pub enum Misplaced {
     },
     /// The cluster exists, and this node is not a member of it.
     #[error(
-        "cluster {cluster:?} exists, and {node} at {url}, which is this node by its place in --initial-cluster, is \
-         not a member of it (any more). Add a new member at this address (`etcdctl member add`), if that is not done \
-         yet, and start it with --initial-cluster-state existing"
+        "cluster {cluster:?} already exists, and {node} at {url} (this node, according to \
+         --initial-cluster) is not, or is no longer, a member of it. Add a new member at this address \
+         (`etcdctl member add`) if you have not done so, and start it with --initial-cluster-state existing"
     )]
     NotNew {
         /// The cluster's name.

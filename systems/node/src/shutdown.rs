@@ -17,7 +17,7 @@ pub enum End {
     #[error("halted: {0}")]
     Halted(Halt),
     /// One of its tasks has panicked. The message of the panic names the place in the code.
-    #[error("ended by a bug in this program: see the panic above")]
+    #[error("stopped by a bug in this program: see the panic above")]
     Broken,
 }
 

@@ -17,7 +17,7 @@ pub fn host_and_port(url: &str) -> Result<&str, String> {
     let bad = |why: &str| Err(why.to_owned());
     let rest = match url.split_once("://") {
         Some(("http", rest)) => rest.trim_end_matches('/'),
-        Some(("https", _)) => return bad("TLS is not served; use http://"),
+        Some(("https", _)) => return bad("TLS is not supported; use http://"),
         _ => return bad("not of the form http://host:port"),
     };
     match rest.rsplit_once(':') {
@@ -43,7 +43,7 @@ pub fn uri(url: &str) -> Result<Uri, String> {
 /// Says what is wrong.
 pub fn listen(url: &str) -> Result<SocketAddr, String> {
     let mut found = host_and_port(url)?.to_socket_addrs().map_err(|why| why.to_string())?;
-    found.next().ok_or_else(|| "the host has no address".to_owned())
+    found.next().ok_or_else(|| "the host name does not resolve to an address".to_owned())
 }
 
 /// Parses rules `NAME=URL`: the address to dial instead of that member's own. The result is keyed by the

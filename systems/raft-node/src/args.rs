@@ -18,9 +18,9 @@ use crate::recover::Recover;
 
 /// One node of a replicated key-value store with the etcd v3 API.
 ///
-/// The flags are a subset of etcd's, and a few others. etcd's environment variables (`ETCD_NAME` and so on)
-/// are not read. Without flags, the node is a cluster of its own, listens on etcd's ports, and keeps its data
-/// in ./default.raft.
+/// The flags are a subset of etcd's, plus a few extra ones. etcd's environment variables (`ETCD_NAME` and so
+/// on) are ignored. Without flags, the node runs as a single-node cluster, listens on etcd's default ports,
+/// and stores its data in ./default.raft.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "raft-node", version, after_help = AFTER_HELP, max_term_width = 110, args_override_self = true)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
@@ -36,7 +36,7 @@ pub struct CommandLine {
 /// Commands that work on data while no node uses it.
 #[derive(Subcommand, Clone, Debug)]
 pub enum Offline {
-    /// Start a new cluster with the data of an old one.
+    /// Recover from lost quorum: start a new cluster from the data of an old one.
     Recover(Recover),
 }
 
@@ -49,39 +49,39 @@ pub struct Args {
 
     /// All nodes of the cluster and their peer addresses
     ///
-    /// All nodes of a new cluster need the same list: the place of a name in alphabetical order is the
-    /// number of the node. A node that
-    /// joins a running cluster asks the listed nodes for the members. A node that has data uses the members
-    /// in its log instead. [default: this node alone, at --initial-advertise-peer-urls]
+    /// All nodes of a new cluster need the same list, because nodes are numbered by the alphabetical order of
+    /// their names. A node that joins a running cluster asks the listed nodes for the current members. A node
+    /// that already has data uses the members in its log instead. [default: a single-node cluster at
+    /// --initial-advertise-peer-urls]
     #[arg(long, value_name = "NAME=URL,…")]
     pub initial_cluster: Option<String>,
 
-    /// The cluster's name; nodes of clusters with different names refuse each other
+    /// Cluster name; nodes with different cluster names reject each other's connections
     #[arg(long, value_name = "TEXT", default_value = "etcd-cluster")]
     pub initial_cluster_token: String,
 
-    /// Whether the cluster is new, or is running and has added this node; only matters at the first start
+    /// Whether to bootstrap a new cluster or join an existing one; only used on the first start
     #[arg(long, value_name = "STATE", default_value = "new")]
     pub initial_cluster_state: ClusterState,
 
-    /// Listen addresses for clients
+    /// Addresses to listen on for client traffic
     #[arg(long, value_name = "URL,…", value_delimiter = ',', default_value = "http://127.0.0.1:2379")]
     pub listen_client_urls: Vec<String>,
 
-    /// Addresses that clients are told to use for this node [default: as --listen-client-urls]
+    /// Addresses of this node to advertise to clients [default: same as --listen-client-urls]
     #[arg(long, value_name = "URL,…", value_delimiter = ',')]
     pub advertise_client_urls: Vec<String>,
 
-    /// Listen address for the other nodes
+    /// Address to listen on for peer traffic
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:2380")]
     pub listen_peer_urls: String,
 
-    /// Addresses that the other nodes use for this one [default: as in --initial-cluster; without that flag,
-    /// --listen-peer-urls]
+    /// Addresses of this node to advertise to its peers [default: its entry in --initial-cluster, or
+    /// --listen-peer-urls without that flag]
     #[arg(long, value_name = "URL,…", value_delimiter = ',')]
     pub initial_advertise_peer_urls: Vec<String>,
 
-    /// Listen address for metrics and health over HTTP [default: none]
+    /// Address to listen on for HTTP metrics and health checks [default: none]
     #[arg(long, value_name = "URL")]
     pub listen_metrics_urls: Option<String>,
 
@@ -93,11 +93,11 @@ pub struct Args {
     #[arg(long, value_name = "MS", default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=60_000))]
     pub heartbeat_interval: u64,
 
-    /// Extra duration of every sync, in milliseconds; for measurements only
+    /// Delay to add to every disk sync, in milliseconds; for benchmarks only
     #[arg(long, value_name = "MS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=10_000))]
     pub sync_delay: u64,
 
-    /// What a kill of this process does to unsynced writes; for tests
+    /// What happens to unsynced writes when this process is killed; for tests
     #[arg(long, value_name = "KIND", default_value = "real")]
     pub disk: Disk,
 
@@ -105,65 +105,67 @@ pub struct Args {
     #[arg(long, value_name = "DIR", hide = true)]
     pub fault_dir: Option<PathBuf>,
 
-    /// Time without a leader after which a node starts an election, in milliseconds; the actual value is
-    /// random, between once and twice this
+    /// Time without a leader before a node starts an election, in milliseconds; the actual timeout is
+    /// randomized between this value and twice this value
     #[arg(long, value_name = "MS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(5..=600_000))]
     pub election_timeout: u64,
 
-    /// Answer reads by a lease, assuming that every clock runs too fast or too slow by at most this many
-    /// thousandths
+    /// Serve reads under a leader lease, assuming that no clock drifts by more than this many parts per
+    /// thousand
     ///
-    /// The leader then does not contact the others for each read. All nodes need the same --election-timeout,
-    /// and clocks within this bound. [default: no leases]
+    /// The leader then does not need to contact a quorum for each read. All nodes must have the same
+    /// --election-timeout, and their clocks must stay within this bound. [default: no leases]
     #[arg(long, value_name = "THOUSANDTHS", value_parser = clap::value_parser!(u32).range(0..=400))]
     pub read_lease: Option<u32>,
 
-    /// Number of log entries after which a snapshot is taken and older entries are removed
+    /// Number of log entries between snapshots; older entries are removed after each snapshot
     #[arg(long, value_name = "ENTRIES", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_count: u64,
 
-    /// Number of entries that the log keeps before a snapshot, so that a node that was down for a short time
-    /// need not fetch the snapshot
+    /// Number of log entries to retain before a snapshot, so that a node that was down briefly can catch up
+    /// without fetching the snapshot
     #[arg(long, value_name = "ENTRIES", default_value_t = 5_000)]
     pub snapshot_catchup_entries: u64,
 
-    /// Size of the pieces in which a node fetches a snapshot, in bytes; one piece at a time
+    /// Chunk size for snapshot transfers, in bytes; a node fetches one chunk at a time
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
     pub snapshot_piece: u32,
 
-    /// Size of the store at which writes are refused and the alarm NOSPACE is raised, in bytes; 0 or less for no limit
+    /// Store size at which writes are rejected and the NOSPACE alarm is raised, in bytes; 0 or less is
+    /// unlimited
     #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]
     pub quota_backend_bytes: i64,
 
-    /// Whether --auto-compaction-retention is a time or a number of revisions
+    /// Whether --auto-compaction-retention is a duration or a number of revisions
     #[arg(long, value_name = "MODE", default_value = "periodic")]
     pub auto_compaction_mode: CompactionMode,
 
-    /// How much history is kept: a time such as 30m (a bare number is hours), or a number of revisions; 0 keeps all
+    /// How much history to retain: a duration such as 30m (a bare number means hours), or a number of
+    /// revisions; 0 retains everything
     #[arg(long, value_name = "AMOUNT", default_value = "0")]
     pub auto_compaction_retention: String,
 
-    /// Time between two progress notes for a watch that wants them
+    /// Interval between progress notifications, for watches that request them
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration)]
     #[arg(alias = "experimental-watch-progress-notify-interval")]
     pub watch_progress_notify_interval: Duration,
 
-    /// Address to dial for another node, instead of the one in --initial-cluster (repeatable)
+    /// Connect to a peer at this address instead of its address in --initial-cluster; repeatable
     #[arg(long, value_name = "NAME=URL")]
     pub peer_dial: Vec<String>,
 
-    /// Enable a known bug, to test whether a test finds it (repeatable)
+    /// Enable a known bug, to check that tests detect it; repeatable
     #[arg(long, value_name = "NAME")]
     pub bug: Vec<String>,
 
-    /// What is logged on standard error
+    /// Log level; logs go to standard error
     ///
-    /// off, error, warn, info, debug, trace; or by module: `info,raft_node=debug`. The environment variable
-    /// `RUST_LOG` takes precedence.
+    /// One of off, error, warn, info, debug and trace, optionally per module: `info,raft_node=debug`. The
+    /// `RUST_LOG` environment variable takes precedence.
     #[arg(long, value_name = "LEVEL", default_value = "info")]
     pub log_level: String,
 
-    /// Format of the log
+    /// Log format
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     pub log_format: LogFormat,
 }
@@ -172,8 +174,8 @@ const AFTER_HELP: &str = "\
 Exit codes:
   0    stopped (SIGINT, SIGTERM), or removed from the cluster
   3    data is damaged or lost: remove this member and add a new one
-  4    the disk is full and the data intact: make room and start the node again
-  254  wrong arguments, a port in use, another node's data, or no place in the cluster
+  4    the disk is full, but the data is intact: free up space and restart the node
+  254  wrong arguments, a port in use, another node's data, or not a member of the cluster
   1    anything else
 
 Example:
@@ -185,14 +187,14 @@ Example:
 pub enum ClusterState {
     /// All listed nodes form a new cluster.
     New,
-    /// The cluster is running, and has added this node as a member.
+    /// Join a running cluster that has already added this node as a member.
     Existing,
 }
 
 /// What the amount of history that is kept means.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum CompactionMode {
-    /// A time.
+    /// A duration.
     Periodic,
     /// A number of revisions.
     Revision,
@@ -203,7 +205,7 @@ pub enum CompactionMode {
 pub enum Disk {
     /// The kernel keeps them, as usual.
     Real,
-    /// They are lost, so that a missing sync shows.
+    /// They are lost, which reveals a missing fsync.
     Lossy,
 }
 
@@ -212,7 +214,7 @@ pub enum Disk {
 pub enum LogFormat {
     /// Plain text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -285,7 +287,7 @@ pub enum BadArgs {
     #[error("--initial-cluster: {0}")]
     Members(#[from] BadMembers),
     /// This node is not in the list.
-    #[error("--name {name}: not in --initial-cluster, which has {known}")]
+    #[error("--name {name}: not in --initial-cluster, which lists {known}")]
     NotAMember {
         /// The name.
         name: String,
@@ -294,7 +296,8 @@ pub enum BadArgs {
     },
     /// Two flags give different addresses for this node.
     #[error(
-        "--initial-cluster says that {name} is at {listed}, --initial-advertise-peer-urls says {advertised}"
+        "--initial-cluster says that {name} is at {listed}, but --initial-advertise-peer-urls says \
+         {advertised}"
     )]
     Contradiction {
         /// The node's name.
@@ -326,14 +329,15 @@ pub enum BadArgs {
         heartbeat: u64,
     },
     /// The node is to join a running cluster, and no other node is listed.
-    #[error("--initial-cluster-state existing: --initial-cluster names no other node to ask")]
+    #[error("--initial-cluster-state existing: --initial-cluster lists no other node to contact")]
     NoOtherNode,
     /// `#` separates the name from the suffix that a recovery adds.
     #[error("--initial-cluster-token {0}: must not contain `#`, which marks recovered clusters")]
     Token(String),
     /// The log level is invalid.
     #[error(
-        "--log-level {given}: `{word}` is no level; levels are {}, and one for a part is raft_node=debug",
+        "--log-level {given}: `{word}` is not a log level; use one of {}, or set a level per module, such \
+         as raft_node=debug",
         LEVELS.join(", ")
     )]
     LogLevel {
@@ -482,7 +486,7 @@ impl Args {
 
 /// A time as etcd writes it, such as `1h30m`.
 fn duration(mut text: &str) -> Result<Duration, &'static str> {
-    const WRONG: &str = "must be a time above 0 with its unit (ms, s, m or h), such as 30m";
+    const WRONG: &str = "must be a positive duration with a unit (ms, s, m or h), such as 30m";
     let (is_digit, mut seconds) = (|letter: char| letter.is_ascii_digit() || letter == '.', 0.0);
     while !text.is_empty() {
         let (number, rest) = text.split_at(text.find(|letter| !is_digit(letter)).ok_or(WRONG)?);
@@ -585,12 +589,15 @@ mod tests {
         assert!(error(&["--listen-peer-urls", "127.0.0.1:1"]).contains("--listen-peer-urls 127.0.0.1:1"));
         assert!(error(&["--advertise-client-urls", "http://h:1/path"]).contains("http://host:port"));
         assert!(error(&["--election-timeout", "100"]).contains("--election-timeout 100"));
-        assert!(error(&["--initial-cluster-state", "existing"]).contains("no other node to ask"));
+        assert!(error(&["--initial-cluster-state", "existing"]).contains("no other node to contact"));
         assert!(error(&["--initial-cluster-token", "a#1"]).contains("--initial-cluster-token a#1"));
         assert!(error(&["--log-level", "raft_node=loud"]).contains("--log-level raft_node=loud: `loud`"));
         let misspelt = error(&["--log-level", "inof"]);
-        assert!(misspelt.contains("--log-level inof: `inof` is no level; levels are off, error, warn, info"));
-        assert!(error(&["--log-level", "info,raft_node"]).contains("`raft_node` is no level"));
+        assert!(
+            misspelt
+                .contains("--log-level inof: `inof` is not a log level; use one of off, error, warn, info")
+        );
+        assert!(error(&["--log-level", "info,raft_node"]).contains("`raft_node` is not a log level"));
         assert!(error(&["--bug", "off-by-one"]).contains("off-by-one"));
         let elsewhere = ["--initial-advertise-peer-urls", "http://127.0.0.1:7"];
         assert!(cluster(&elsewhere).contains("http://127.0.0.1:7"));

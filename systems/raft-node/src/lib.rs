@@ -114,7 +114,7 @@ fn run(args: &Args) -> u8 {
             end_with_full_disk(&why)
         }
         Ok(end @ End::Halted(Halt::Removed)) => {
-            let advice = "it can only return as a new member, with an empty --data-dir";
+            let advice = "it can only rejoin as a new member, with an empty --data-dir";
             end_with(&format!("{end}; {advice}"), end.exit_code())
         }
         Ok(end) => end_with(&end, end.exit_code()),
@@ -139,7 +139,7 @@ fn is_disk_full(why: &ServeError) -> bool {
 }
 
 fn end_with_full_disk(why: &dyn std::fmt::Display) -> u8 {
-    let advice = "acknowledged writes are not lost; make room and start this node again";
+    let advice = "acknowledged writes are not lost; free up space and restart this node";
     end_with(&format!("the disk is full: {why}; {advice}"), node::NO_ROOM)
 }
 

@@ -26,15 +26,15 @@ use crate::args::{BadArgs, host_and_port};
 use crate::members::{BadMembers, Members};
 use crate::saved::{self, BadFile};
 
-/// Start a new cluster of one node with the data of an old one
+/// Start a new single-node cluster from the data of an old cluster
 ///
-/// For a cluster that has lost more than half of its voters for good. Reads the data folder of a surviving
-/// node, which must not be running, or a file written by `etcdctl snapshot save`. Of several survivors, take
-/// the one whose last entry has the greatest term, and of those the greatest index: without --data-dir, the
-/// command shows them and writes nothing.
+/// Use this when a cluster has permanently lost more than half of its voters. It reads the data folder of a
+/// surviving node, which must not be running, or a file written by `etcdctl snapshot save`. If several nodes
+/// survive, choose the one whose last entry has the highest term and, on a tie, the highest index. Without
+/// --data-dir, the command prints that entry and writes nothing.
 #[derive(Flags, Clone, Debug)]
 pub struct Recover {
-    /// A data folder, or a saved file
+    /// Data folder of a surviving node, or a snapshot file
     #[arg(long, value_name = "PATH")]
     pub from: PathBuf,
 
@@ -66,7 +66,7 @@ pub enum RecoverError {
         source: io::Error,
     },
     /// The folder has no data of a node.
-    #[error("{0}: this folder has no data of a node")]
+    #[error("{0}: this folder contains no node data")]
     NoData(String),
     /// The saved file cannot be used.
     #[error("{path}: {source}")]
@@ -99,10 +99,10 @@ pub enum RecoverError {
     #[error("{0}: the log of this node is empty, so there is nothing to recover")]
     EmptyLog(String),
     /// The new folder exists already.
-    #[error("--data-dir {0}: this folder exists already; name a new one")]
+    #[error("--data-dir {0}: this folder already exists; choose a new one")]
     DataDirExists(String),
     /// All numbers for members are used up.
-    #[error("all 65535 numbers for members are used up")]
+    #[error("all 65535 member numbers are used up")]
     NoNumberLeft,
     /// The new data cannot be written.
     #[error("--data-dir {path}: {source}")]

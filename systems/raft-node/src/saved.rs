@@ -95,7 +95,7 @@ impl Iterator for Image {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadFile {
     /// It is not a file of `raft-node`.
-    #[error("not a file that `etcdctl snapshot save` has written from a raft-node")]
+    #[error("not a snapshot saved from a raft-node with `etcdctl snapshot save`")]
     Foreign,
     /// It is incomplete or damaged.
     #[error("wrong checksum: the file is damaged or incomplete")]

@@ -104,7 +104,8 @@ pub async fn serve(plan: Plan) -> Result<End, ServeError> {
     for Listen { url, .. } in all.filter(|listen| !listen.address.ip().is_loopback()) {
         tracing::warn!(
             url,
-            "there are no users and no TLS: every host that reaches this address can read and change all data"
+            "there is no authentication and no TLS: any host that can reach this address can read and \
+             change all data"
         );
     }
 

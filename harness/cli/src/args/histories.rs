@@ -10,18 +10,18 @@ use transactions::Level;
 
 /// Check recorded histories.
 ///
-/// Any client can record one: one JSON object a line, when an op is sent and when it is answered.
-/// docs/testing/histories.md has the fields and a recorder in Python.
+/// Any client can record a history: write one line of JSON when an op is sent, and another when it completes.
+/// docs/testing/histories.md describes the fields and includes a Python recorder.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments or an unreadable history,
            255 the harness itself failed.
-           With several histories, the worst counts, in this order: 255, 254, 1, 2, 0.
+           With several histories, the worst code is returned, in this order: 255, 254, 1, 2, 0.
 Example:   harness check histories/corpus/bad/stale-read.jsonl"
 )]
 pub(crate) struct CheckArgs {
-    /// Histories or folders of runs; `-` is standard input. For a folder, problems that the run found,
-    /// such as nodes with different data, count as well
+    /// History files or run folders; `-` reads standard input. For a run folder, the verdict includes
+    /// problems that the run itself found, such as diverged replicas
     #[arg(value_name = "FILE", required = true)]
     pub(crate) files: Vec<PathBuf>,
 
@@ -29,13 +29,13 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "MODEL", value_enum, default_value_t = Model::Auto)]
     pub(crate) model: Model,
 
-    /// Isolation level that transactions should have: read-uncommitted, read-committed, repeatable-read, snapshot-isolation,
-    /// strong-session-snapshot-isolation, strong-snapshot-isolation, serializable, strong-session-serializable or
-    /// strict-serializable [default: serializable]
+    /// Isolation level to check transactions against: read-uncommitted, read-committed, repeatable-read,
+    /// snapshot-isolation, strong-session-snapshot-isolation, strong-snapshot-isolation, serializable,
+    /// strong-session-serializable or strict-serializable [default: serializable]
     #[arg(long, value_name = "LEVEL")]
     pub(crate) isolation: Option<Level>,
 
-    /// Format of the files
+    /// Input format
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = FormatArg::Auto)]
     pub(crate) format: FormatArg,
 
@@ -43,28 +43,28 @@ pub(crate) struct CheckArgs {
     #[arg(long, alias = "reading", value_name = "SEMANTICS", value_enum, default_value_t = SemanticsArg::Auto)]
     pub(crate) semantics: SemanticsArg,
 
-    /// Unit of the times in the files [default: ns, or s where they have a fraction]
+    /// Unit of the timestamps [default: ns, or s if they have a fractional part]
     #[arg(long, value_name = "UNIT", value_enum)]
     pub(crate) time_unit: Option<UnitArg>,
 
-    /// Check the files of several clients as one history, in the order of their times
+    /// Merge the files of several clients by timestamp, and check them as one history
     #[arg(long, conflicts_with = "online")]
     pub(crate) together: bool,
 
-    /// Value of every key before the first op, as a read returns it, such as 0, or `[10,10,10]` for a bank
-    /// [default: none; for a bank, the balances of its first read]
+    /// Initial value of every key, written as a read would return it, such as 0, or `[10,10,10]` for a bank
+    /// [default: none; for a bank, the balances in the first read]
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     pub(crate) initial: Option<String>,
 
-    /// Stop checking a history after this time, with the verdict unknown
+    /// Time limit for each history; the verdict is unknown if the check takes longer
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = in_seconds)]
     pub(crate) time_limit: f64,
 
-    /// Stop checking a history when the search needs more memory than this, with the verdict unknown
+    /// Memory limit for each history; the verdict is unknown if the search needs more
     #[arg(long, value_name = "MIB", default_value_t = 1024)]
     pub(crate) max_memory: usize,
 
-    /// Check each line as it arrives, and stop at the first violation; --time-limit has no effect then
+    /// Check each line as it arrives, and stop at the first violation; ignores --time-limit
     #[arg(long, conflicts_with = "html")]
     pub(crate) online: bool,
 
@@ -72,33 +72,32 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "N")]
     pub(crate) threads: Option<usize>,
 
-    /// Write a page that shows one history and its verdict in a browser. Existing files are replaced only if
-    /// harness wrote them
+    /// Write an HTML report for a single history. An existing file is overwritten only if harness wrote it
     #[arg(long, value_name = "PAGE")]
     pub(crate) html: Option<PathBuf>,
 
     #[command(flatten)]
     pub(crate) build_server: BuildServer,
 
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Convert a history to another format, on standard output.
+/// Convert a history to another format, and write it to standard output.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 written, 254 an unreadable history, 255 the harness itself failed.
 Example:   harness convert histories/corpus/bad/stale-read.jsonl --to edn")]
 pub(crate) struct ConvertArgs {
-    /// History or folder of a run; `-` is standard input
+    /// History file or run folder; `-` reads standard input
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
 
-    /// Format to write
+    /// Output format
     #[arg(long, value_name = "FORMAT", value_enum)]
     pub(crate) to: Target,
 
-    /// Format of the file
+    /// Input format
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = FormatArg::Auto)]
     pub(crate) format: FormatArg,
 
@@ -106,7 +105,7 @@ pub(crate) struct ConvertArgs {
     #[arg(long, alias = "reading", value_name = "SEMANTICS", value_enum, default_value_t = SemanticsArg::Auto)]
     pub(crate) semantics: SemanticsArg,
 
-    /// Unit of the times in the file [default: ns, or s where they have a fraction]
+    /// Unit of the timestamps [default: ns, or s if they have a fractional part]
     #[arg(long, value_name = "UNIT", value_enum)]
     pub(crate) time_unit: Option<UnitArg>,
 }
@@ -114,9 +113,9 @@ pub(crate) struct ConvertArgs {
 /// The formats that can be written.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Target {
-    /// JSON lines, as runs record them
+    /// JSON Lines, the format that `harness run` records
     Jsonl,
-    /// Jepsen's EDN, one map a line, for Knossos, Elle and Jepsen
+    /// Jepsen's EDN, one map per line, for Knossos, Elle and Jepsen
     Edn,
     /// Porcupine's operations, for Go's `json.Unmarshal`
     PorcupineJson,

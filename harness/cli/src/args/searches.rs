@@ -11,8 +11,8 @@ use crate::common::Common;
 
 /// Simulate clusters deterministically, one run per seed, and check each run.
 ///
-/// The nodes run their real code; network, disks and clocks are simulated. The same seed gives the same run on any
-/// machine. The sweep ends at the first failure, which is then minimized and saved in a folder.
+/// The nodes run their real code; the network, disks and clocks are simulated. A seed produces the same run
+/// on any machine. The sweep stops at the first failure, minimizes it and saves it in a folder.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
@@ -23,25 +23,25 @@ pub(crate) struct SimArgs {
     #[command(flatten)]
     pub(crate) common: Common,
 
-    /// The seeds to run: from A up to, but not including, B; or a single one
+    /// Seeds to run: from A (inclusive) to B (exclusive), or a single seed
     #[arg(long, alias = "seed", value_name = "A..B|N", default_value = "0..100", allow_hyphen_values = true)]
     pub(crate) seeds: String,
 
     #[command(flatten)]
     pub(crate) part: PartArgs,
 
-    /// Repeat the minimized failure in this file, which a sweep has saved as replay.json
+    /// Replay a minimized failure from the replay.json file that a sweep saved
     #[arg(long, alias = "life", value_name = "FILE", conflicts_with_all = [
         "system", "workload", "nemesis", "nodes", "concurrency", "rate", "time_limit", "seeds", "schedule",
         "bug", "out", "part",
     ])]
     pub(crate) replay: Option<PathBuf>,
 
-    /// Print the trace of a run on standard error; only for a single seed, or with --replay
+    /// Print the trace of the run to standard error; needs a single seed or --replay
     #[arg(long, conflicts_with = "part")]
     pub(crate) trace: bool,
 
-    /// How many runs at a time [default: one per core]
+    /// Number of runs to simulate in parallel [default: one per core]
     #[arg(long, value_name = "N")]
     pub(crate) threads: Option<usize>,
 }
@@ -57,28 +57,28 @@ impl SimArgs {
     }
 }
 
-/// Check every order of events in a small cluster, within bounds.
+/// Model-check a small cluster: explore every order of events, within bounds.
 ///
-/// Runs the real code with every message, crash, timeout and op that the bounds allow, in every order. If a
-/// property does not hold, it prints a shortest path to the violation, also as a script. Valid means that
-/// there is no violation within these bounds; larger clusters or longer runs may still have one.
+/// Runs the real code with every interleaving of messages, crashes, timeouts and ops that the bounds allow.
+/// If a property is violated, prints a shortest path to the violation, and the same path as a script. Valid
+/// means that there is no violation within these bounds; larger clusters or longer runs may still have one.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
-           A search that was stopped early is unknown, and one that never reached the situations it is for.
+           A search is unknown if it stopped early or never reached the situations it should cover.
 Example:   harness model --bounds ci"
 )]
 pub(crate) struct ModelArgs {
-    /// Core to check: raft or cache
+    /// Protocol to check: raft or cache
     #[arg(long, value_name = "SYSTEM", default_value = "raft")]
     pub(crate) system: String,
 
-    /// Set of profiles to check: ci (less than a minute on two cores) or deep (about a quarter of an hour, and
-    /// 5 GB of memory)
+    /// Set of profiles to check: ci (under a minute on two cores) or deep (about 15 minutes and 5 GB of
+    /// memory)
     #[arg(long, value_name = "NAME", default_value = "ci")]
     pub(crate) bounds: String,
 
-    /// Check only this profile, of either set; repeatable [default: all of --bounds]
+    /// Check only this profile, from either set; repeatable [default: every profile in --bounds]
     #[arg(long, value_name = "NAME")]
     pub(crate) profile: Vec<String>,
 
@@ -86,7 +86,7 @@ pub(crate) struct ModelArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) bug: Vec<String>,
 
-    /// Stop after this time, with the verdict unknown
+    /// Time limit; the verdict is unknown if the search takes longer
     #[arg(long, alias = "seconds", value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) time_limit: Option<f64>,
 
@@ -94,12 +94,12 @@ pub(crate) struct ModelArgs {
     #[arg(long, value_name = "N")]
     pub(crate) threads: Option<usize>,
 
-    /// Show the states of the first profile in a browser, at a local address such as 127.0.0.1:3000, until
-    /// interrupted
+    /// Serve a web explorer for the states of the first profile on a local address, such as 127.0.0.1:3000,
+    /// until interrupted
     #[arg(long, value_name = "ADDR", conflicts_with_all = ["time_limit", "json"])]
     pub(crate) explore: Option<SocketAddr>,
 
-    /// Print one JSON object on standard output, and nothing else there
+    /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     pub(crate) json: bool,
 }

@@ -23,7 +23,7 @@ impl Request {
             other => return Err(unknown("--bounds", "bounds", other, &["ci", "deep"])),
         };
         if args.explore.is_some() {
-            return Err(Refusal::wrong("--explore: only for --system raft"));
+            return Err(Refusal::wrong("--explore needs --system raft"));
         }
         let chosen = args.profile.iter().map(|name| profile(name)).collect::<Result<Vec<_>, _>>()?;
         let profiles = if chosen.is_empty() { bounds.to_vec() } else { chosen };

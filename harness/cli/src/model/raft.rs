@@ -38,7 +38,7 @@ impl Request {
     pub(super) fn explore(&self, address: SocketAddr) -> Result<Exit, Refusal> {
         if !address.ip().is_loopback() {
             return Err(Refusal::wrong(format_args!(
-                "--explore {address}: expected an address of this machine, such as 127.0.0.1:3000"
+                "--explore {address}: expected a local address, such as 127.0.0.1:3000"
             )));
         }
         // The explorer would panic if the address was in use.

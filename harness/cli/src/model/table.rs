@@ -126,7 +126,7 @@ impl Counterexample {
     pub(super) fn text(&self) -> String {
         let Counterexample { profile, property, message, initial_nodes, steps, script } = self;
         let many = super::count(steps.len() as u64, "step");
-        let mut text = format!("\nviolation in {profile} after {many}, by a shortest path:\n");
+        let mut text = format!("\nviolation in {profile} after {many}; shortest path:\n");
         for node in initial_nodes {
             let _ = writeln!(text, "     {node}");
         }
@@ -138,7 +138,7 @@ impl Counterexample {
         }
         let _ = writeln!(text, "violated: {property}: {message}");
         let script: Vec<&str> = script.lines().filter(|line| !line.is_empty()).collect();
-        let _ = write!(text, "\nthe same as a script:\n{}\n\n", script.join("\n"));
+        let _ = write!(text, "\nthe same path as a script:\n{}\n\n", script.join("\n"));
         text
     }
 }

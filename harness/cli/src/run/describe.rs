@@ -111,7 +111,7 @@ pub(super) fn report(report: &Report) -> String {
         }
     }
     if let (Some(median), Some(high)) = (figures.p50_ms, figures.p99_ms) {
-        out.add(format_args!("answered within {median:.1} ms (median), {high:.1} ms (p99)"));
+        out.add(format_args!("latency: {median:.1} ms (median), {high:.1} ms (p99)"));
     }
     let changes = count(figures.leader_changes, "leader change");
     let lasting = count(figures.ok_under_fault, "ok op");

@@ -25,8 +25,7 @@ pub(super) fn plan(plan: Plan) -> Plan {
 
 /// The report, and whether every kind of op works.
 pub(super) fn report(plan: &Plan, report: &Report) -> (String, Exit) {
-    let mut out =
-        format!("{} of {}: started, and it serves\n", count(plan.nodes.into(), "node"), report.program);
+    let mut out = format!("{} of {}: started and ready\n", count(plan.nodes.into(), "node"), report.program);
     let ops = ops(&report.folder.join("history.jsonl"));
     for (f, nodes) in &ops {
         let works = nodes.values().any(Attempts::works);

@@ -55,12 +55,12 @@ impl Arguments {
         let conditions = || schedule.iter().flat_map(Schedule::link_conditions);
         if let Some(name) = conditions().find_map(LinkConditions::needs_connections) {
             return Err(Refusal::wrong(format_args!(
-                "--schedule: `{name}` is a condition of the connections of real processes; use harness run"
+                "--schedule: `{name}` applies only to the TCP connections of real processes; use harness run"
             )));
         }
         if schedule.as_ref().is_some_and(Schedule::names_clients) {
             return Err(Refusal::wrong(
-                "--schedule: the links of `clients` have faults only with real processes; use harness run",
+                "--schedule: faults on the links of `clients` need real processes; use harness run",
             ));
         }
         let (kinds, left_out) = match &schedule {
@@ -72,7 +72,7 @@ impl Arguments {
         if args.trace && seed_count > 1 {
             let first = seeds.start;
             return Err(Refusal::wrong(format_args!(
-                "--trace prints a single run, and there are {seed_count}: give one seed, such as --seeds {first}"
+                "--trace needs a single seed, but {seed_count} were given; use, for example, --seeds {first}"
             )));
         }
         let names = common.bugs()?;
@@ -107,8 +107,7 @@ impl Arguments {
         let with_bugs = self.plan.bug_names();
         let with_bugs =
             if with_bugs.is_empty() { String::new() } else { format!(", with {}", with_bugs.join(", ")) };
-        let pace =
-            if *rate > 0.0 { format!("{rate} ops/s") } else { "as fast as they are answered".to_owned() };
+        let pace = if *rate > 0.0 { format!("{rate} ops/s") } else { "no rate limit".to_owned() };
         format!(
             "seeds: {}..{}\n{} on {}{with_bugs}; {workload} with {}, {pace}, {} s; faults: {}\n{}",
             self.seeds.start,
@@ -180,6 +179,7 @@ fn check_op_count(plan: &Plan) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::wrong(format_args!(
-        "--rate {rate:?} for {seconds} s: a run has at most {most} ops, since its history is kept in memory"
+        "--rate {rate:?} for {seconds} s: a run is limited to {most} ops, because its history is kept in \
+         memory"
     )))
 }

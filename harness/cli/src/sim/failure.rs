@@ -68,7 +68,7 @@ pub(super) fn investigate(
     let original = (result.counts.all(), result.faults.len());
     let details = match &shrunk {
         Ok(Shrunk { ops, faults, stopped: true, .. }) if (*ops as u64, *faults) == original => format!(
-            "\nnot minimized: stopped before anything could be left out\n{}",
+            "\nnot minimized: stopped before anything could be removed\n{}",
             describe_events(&recorded.result, &path("trace.txt"))
         ),
         Ok(Shrunk { file, recorded, ops, faults, stopped, out_of_budget, .. }) => {
@@ -166,7 +166,8 @@ fn explain_seed(seed: u64, shrunk: u64) -> String {
         return String::new();
     }
     format!(
-        "it has seed {shrunk}: leaving something out changes later random choices, so several seeds are tried\n"
+        "the minimized run has seed {shrunk}: removing an op or fault changes later random choices, so \
+         several seeds are tried\n"
     )
 }
 

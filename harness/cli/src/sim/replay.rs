@@ -88,7 +88,7 @@ fn describe(file: &ReplayFile, result: &sim::RunResult, is_inconclusive: bool) -
         describe::ops(file),
         describe::faults(result),
         settings::describe(&file.settings),
-        describe::trace(result.trace.as_deref().unwrap_or_default(), "what --trace prints"),
+        describe::trace(result.trace.as_deref().unwrap_or_default(), "the output of --trace"),
         if is_inconclusive { String::new() } else { describe::outcome(&result.outcome) },
         counts.ok,
         counts.fail,

@@ -214,7 +214,7 @@ fn unknown_reasons(arguments: &Arguments, swept: &SweepResult, without_effect: &
     }
     if swept.conclusive == 0 && swept.failed.is_none() {
         unknown_reasons
-            .extend(swept.unproven.iter().map(|why| format!("no run could have shown anything: {why}")));
+            .extend(swept.unproven.iter().map(|why| format!("no run could have shown a violation: {why}")));
     }
     unknown_reasons
 }

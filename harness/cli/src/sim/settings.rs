@@ -33,7 +33,7 @@ fn remarks(settings: &Settings) -> Vec<String> {
     if let Some((entries, usual, most, piece)) = settings.snapshots {
         let kept = if most > usual { format!("{usual} to {most}") } else { usual.to_string() };
         remarks.push(format!(
-            "a snapshot after {}, {kept} kept in the log behind it, sent in pieces of {piece} bytes",
+            "a snapshot after {}, {kept} retained in the log, sent in chunks of {piece} bytes",
             count(entries, "entry").replace("entrys", "entries")
         ));
     }
@@ -41,7 +41,7 @@ fn remarks(settings: &Settings) -> Vec<String> {
         remarks.push(format!("leader leases, and clock rates wrong by up to {wrong} thousandths"));
     }
     if settings.sessions {
-        remarks.push("clients with sessions, which repeat requests".to_owned());
+        remarks.push("clients with sessions, which retry requests".to_owned());
     }
     if settings.event_store.is_some_and(|own| own.skips) {
         remarks.push("a projection that skips events".to_owned());
@@ -56,13 +56,13 @@ fn remarks(settings: &Settings) -> Vec<String> {
         remarks.push(format!("syncs take {} longer", Span(settings.sync)));
     }
     if settings.turn != plain.turn {
-        remarks.push(format!("a turn of the event loop takes {}", Span(settings.turn)));
+        remarks.push(format!("an event loop iteration takes {}", Span(settings.turn)));
     }
     if settings.uneven {
         remarks.push("some nodes and links are five times slower".to_owned());
     }
     if settings.stalls {
-        remarks.push("nodes stall now and then".to_owned());
+        remarks.push("nodes stall occasionally".to_owned());
     }
     if let Some(limits) = settings.limits {
         let sessions = if settings.sessions {
@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(
             describe(&odd),
             "  settings: membership changes or leader transfers about every 700ms; a snapshot after 1 entry, 0 to 3 \
-             kept in the log behind it, sent in pieces of 400 bytes; messages take 50us to 1.05ms, or longer, and may \
+             retained in the log, sent in chunks of 400 bytes; messages take 50us to 1.05ms, or longer, and may \
              be reordered; at most one entry per append\n"
         );
     }

@@ -130,7 +130,10 @@ impl Cluster {
     pub(crate) fn excuse(&self, ended: &Nodes) -> Option<String> {
         let nodes = itertools::join(ended, " ");
         (self.system.loses_data() && ended.len() > 1).then(|| {
-            format!("{nodes} ended together, and {} keeps its data only in memory", self.system.name())
+            format!(
+                "{nodes} went down at the same time, and {} keeps its data only in memory",
+                self.system.name()
+            )
         })
     }
 
@@ -323,7 +326,7 @@ impl Cluster {
         };
         let late = self.wait_for(async { tokio::time::timeout(RESTART, answer).await });
         if late.is_err() {
-            tracing::warn!(?nodes, "restarted, but not all of them answer");
+            tracing::warn!(?nodes, "restarted, but not all of these nodes respond");
         }
     }
 }

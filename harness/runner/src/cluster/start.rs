@@ -103,7 +103,7 @@ impl Cluster {
             match process.ended().map_err(Error::file(&output))? {
                 Some(status) if status.success() => return Ok(()),
                 Some(status) => break describe(status),
-                None if Instant::now() >= deadline => break format!("no end within {} s", limit.as_secs()),
+                None if Instant::now() >= deadline => break format!("timed out after {} s", limit.as_secs()),
                 None => tokio::time::sleep(POLL).await,
             }
         };
@@ -132,7 +132,7 @@ impl Cluster {
         let listening = self.network.listening(node);
         let state = if TcpStream::connect(*client).await.is_ok() {
             let refusal = self.probes.of(node).refusal().await;
-            let refusal = refusal.map_or_else(String::new, |said| format!(" and says `{said}`"));
+            let refusal = refusal.map_or_else(String::new, |said| format!(" and responds with `{said}`"));
             let local = listening.iter().filter(|address| address.ip().is_loopback()).join(" ");
             let local = if local.is_empty() {
                 local
@@ -141,9 +141,9 @@ impl Cluster {
             };
             format!("accepts connections at {client}{refusal}{local}")
         } else if listening.is_empty() {
-            format!("accepts no connections at {client}")
+            format!("does not accept connections at {client}")
         } else {
-            format!("must listen at {client}, but listens at {}", listening.iter().join(" "))
+            format!("must listen on {client}, but listens on {}", listening.iter().join(" "))
         };
         format!("{node} {state}, and its output is in {}", folder.display())
     }

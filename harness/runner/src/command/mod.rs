@@ -168,7 +168,7 @@ impl Client {
         }
         if let Some(line) = running.unasked() {
             return Err(ClientError::Program(format!(
-                "it printed `{line}` without an op; it must print one line for each op"
+                "it printed `{line}` without being sent an op; it must print one line for each op"
             )));
         }
         let patience = if running.answered { PATIENCE } else { PATIENCE + START };
@@ -181,7 +181,7 @@ impl Client {
             }
             Ok(Ok(answer)) if answer.len() as u64 == LONGEST => {
                 return Err(ClientError::Program(format!(
-                    "asked {sent}, it answered with a line of more than {} MiB",
+                    "when sent {sent}, it answered with a line of more than {} MiB",
                     LONGEST >> 20
                 )));
             }
@@ -191,7 +191,7 @@ impl Client {
                 let hint = if self.program.answered.load(Ordering::Relaxed) {
                     ""
                 } else {
-                    ", nor to any op before; it must flush each line that it prints"
+                    ", and no earlier op was answered either; it must flush its output after each line"
                 };
                 pending.unknown(format!("client program: no answer within {patience:?}{hint}"));
                 return Ok(());
@@ -242,10 +242,10 @@ fn take_in(
 ) -> Result<(), ClientError> {
     let strange = |why: &dyn std::fmt::Display| {
         let answer: String = answer.trim_end().chars().take(200).collect();
-        ClientError::Program(format!("asked {sent}, it answered `{answer}`: {why}"))
+        ClientError::Program(format!("when sent {sent}, it answered `{answer}`: {why}"))
     };
     let line: Line = serde_json::from_str(answer)
-        .map_err(|error| strange(&format!("that is no line such as {{\"type\":\"ok\"}} ({error})")))?;
+        .map_err(|error| strange(&format!("expected a JSON line such as {{\"type\":\"ok\"}} ({error})")))?;
     let error = || match &line.error {
         Some(Value::String(text)) => text.clone(),
         Some(other) => other.to_string(),
@@ -300,8 +300,8 @@ impl Running {
         let said = tokio::task::spawn_blocking(move || end_of(&stderr).unwrap_or_default()).await;
         let said = said.expect("reading a file does not panic");
         match String::from_utf8_lossy(&said).lines().rfind(|line| !line.trim().is_empty()) {
-            Some(last) => format!("it ended ({how}); last line of its output: {last}"),
-            None => format!("it ended ({how})"),
+            Some(last) => format!("it exited ({how}); last line of its output: {last}"),
+            None => format!("it exited ({how})"),
         }
     }
 }

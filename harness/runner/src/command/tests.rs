@@ -76,7 +76,7 @@ async fn answers_have_the_terms_of_a_history() {
         (Op::Write(6), Outcome::Info(r#"{"code":5}"#.to_owned())),
         // The script ended after it had read the op, which may have happened.
         (Op::Write(7), {
-            let said = r#"client program: it ended (exit 7); last line of its output: {"f":"write","key":"k1","value":7}"#;
+            let said = r#"client program: it exited (exit 7); last line of its output: {"f":"write","key":"k1","value":7}"#;
             Outcome::Info(said.to_owned())
         }),
     ] {
@@ -89,7 +89,7 @@ async fn program_without_any_answer_ends_the_run() {
     let _clock = stop_clock();
     let clients = Clients::of("echo 'no such driver' >&2; exit 1");
     let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err();
-    let said = "no op was answered: it ended (exit 1); last line of its output: no such driver";
+    let said = "no op was answered: it exited (exit 1); last line of its output: no such driver";
     assert_eq!(error.to_string(), said);
 }
 
@@ -97,13 +97,13 @@ async fn program_without_any_answer_ends_the_run() {
 async fn invalid_line_is_an_error_of_the_program() {
     let _clock = stop_clock();
     for (answer, said) in [
-        ("hello", "it answered `hello`: that is no line such as {\"type\":\"ok\"}"),
+        ("hello", "it answered `hello`: expected a JSON line such as {\"type\":\"ok\"}"),
         (r#"{"type": "maybe"}"#, "unknown variant `maybe`"),
         (r#"{"type": "ok", "value": [1]}"#, "the value of `read` must be one value"),
     ] {
         let clients = Clients::of(&script(&[answer]));
         let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err().to_string();
-        assert!(error.starts_with(r#"asked {"f":"read","key":"k1","value":null}, it "#), "{error}");
+        assert!(error.starts_with(r#"when sent {"f":"read","key":"k1","value":null}, it "#), "{error}");
         assert!(error.contains(said), "{error}");
     }
 }
@@ -142,7 +142,7 @@ async fn op_is_info_if_the_program_ends_within_a_line() {
     let clients = Clients::of(script);
     let mut client = clients.client();
     assert_eq!(ask(&mut *client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
-    let ended = Outcome::Info("client program: it ended (exit 0)".to_owned());
+    let ended = Outcome::Info("client program: it exited (exit 0)".to_owned());
     assert_eq!(ask(&mut *client, Op::Write(2)).await, Ok(ended));
 }
 

@@ -171,7 +171,7 @@ impl Run {
     async fn prepare(&self, cluster: &Cluster) -> Result<(), Error> {
         let (protocol, nodes) = (self.system.protocol(), cluster.addresses());
         let prepared = timeout(PREPARATION, protocol.prepare(&nodes)).await;
-        if let Err(why) = prepared.unwrap_or_else(|_| Err(format!("not done within {PREPARATION:?}"))) {
+        if let Err(why) = prepared.unwrap_or_else(|_| Err(format!("timed out after {PREPARATION:?}"))) {
             let error = Error::Machine { what: "creating the tables", source: io::Error::other(why) };
             return Err(if self.system.is_user_defined() {
                 Error::OwnSystem(Box::new(error))
@@ -291,9 +291,10 @@ impl Run {
         let driven = driven?;
         if drive.stood_still > 0 {
             let times = drive.stood_still;
-            self.report
-                .notes
-                .push(format!("while they held a lock, clients stood still {times} times, for 0.5 to 2 s; a lock that expires meanwhile needs --fencing"));
+            self.report.notes.push(format!(
+                "clients were paused {times} times for 0.5 to 2 s while holding a lock; a lock that can \
+                     expire during a pause needs --fencing"
+            ));
         }
         if let Some(sentence) = self.online.found() {
             self.report.notes.push(format!("ended early, after {lasted:.1?}: {sentence}"));
@@ -342,7 +343,7 @@ impl Run {
                 _ if Instant::now() < deadline => tokio::time::sleep(COMPARE_EVERY).await,
                 NoAgreement::Difference(what) => {
                     let finding = format!(
-                        "the nodes still differ after {seconds} s without faults and clients: {what}"
+                        "the nodes still differ after {seconds} s with no faults or client traffic: {what}"
                     );
                     self.report.failings.disagreement = Some(finding);
                     return false;
@@ -365,7 +366,7 @@ impl Run {
                 some => self.ending.doubts.push(format!("{some} of the final reads were never answered")),
             },
             End::OutOfTime => {
-                self.ending.doubts.push(format!("the final reads did not end within {FINAL_READS:?}"));
+                self.ending.doubts.push(format!("the final reads did not finish within {FINAL_READS:?}"));
             }
             End::Cancelled => self.interrupt("interrupted during the final reads".to_owned()),
         }
@@ -392,7 +393,10 @@ impl Run {
         recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
         if !missing.is_empty() {
             let nodes = itertools::join(&missing, " ");
-            self.report.failings.stuck.push(format!("{nodes} did not serve clients again after the heal"));
+            self.report
+                .failings
+                .stuck
+                .push(format!("{nodes} did not resume serving clients after the faults were healed"));
         }
         Ok(())
     }

@@ -217,7 +217,7 @@ impl Player {
         let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
         let effect = match self.cluster.breakdown() {
             Some(why) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
-                Effect::NotObserved(format!("nothing is known of it: {why}"))
+                Effect::NotObserved(format!("its effect is unknown: {why}"))
             }
             _ => effect_of(fault, &active.evidence, &evidence, met),
         };
@@ -297,7 +297,7 @@ pub fn vacuous(asked: &[Kind], played: &Played) -> Option<String> {
         .chain(played.skipped.iter().map(|(_, line)| line.clone()))
         .collect();
     Some(match reasons.as_slice() {
-        [] => "faults were requested, but the run was too short for any".to_owned(),
+        [] => "faults were requested, but the run was too short for any to be injected".to_owned(),
         some => format!("faults were requested, but none had an effect ({})", some.join("; ")),
     })
 }

@@ -19,7 +19,7 @@ impl System for EventStore {
     }
 
     fn description(&self) -> &'static str {
-        "event-store: a replicated event store that speaks the client API of KurrentDB"
+        "event-store: a replicated event store with the KurrentDB client API"
     }
 
     fn protocol(&self) -> &dyn Protocol {

@@ -48,7 +48,8 @@ impl System for Redis {
     }
 
     fn description(&self) -> &'static str {
-        "Redis: one node; with --nodes 3 a primary, two replicas and Sentinels (apt-get install redis-server)"
+        "Redis: one node, or with --nodes 3 a primary, two replicas and Sentinels (apt-get install \
+         redis-server)"
     }
 
     fn protocol(&self) -> &dyn Protocol {
@@ -92,7 +93,8 @@ impl System for Redis {
 
     fn check(&self, plan: &Plan) -> Result<(), Error> {
         if plan.nodes == 2 {
-            let why = "redis runs as one node, or as three and more: two Sentinels cannot replace a primary";
+            let why =
+                "redis needs either one node or at least three: two Sentinels cannot fail over a primary";
             return Err(Error::Plan(why.to_owned()));
         }
         refuses_bugs_and_lossy_disks(self, plan)?;

@@ -228,7 +228,7 @@ impl Client {
                     return Ok(());
                 }
                 Err(_elapsed) => {
-                    pending.failed(format!("not connected within {PATIENCE:?}"));
+                    pending.failed(format!("could not connect within {PATIENCE:?}"));
                     return Ok(());
                 }
             },

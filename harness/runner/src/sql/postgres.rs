@@ -87,7 +87,11 @@ impl Connection {
                     scram.as_mut().ok_or_else(unexpected)?.finish(body.data())?;
                 }
                 Message::ErrorResponse(body) => return Err(refusal(body.fields())),
-                _ => return Err(Failure::Lost("the server asks for an unknown kind of login".to_owned())),
+                _ => {
+                    return Err(Failure::Lost(
+                        "the server requested an unsupported authentication method".to_owned(),
+                    ));
+                }
             }
         }
     }

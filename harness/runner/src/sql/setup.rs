@@ -93,7 +93,7 @@ impl Sql {
             Ok(_) => format!("{node} is read-only"),
             Err(failure) => format!("{node}: {}", failure.why()),
         });
-        Err(format!("no node takes writes ({})", states.join("; ")))
+        Err(format!("no node accepts writes ({})", states.join("; ")))
     }
 
     /// The term of each node. A replica has none.
@@ -115,7 +115,8 @@ impl Sql {
                     if let Some(refusal) = self.refusal_of_transaction(nodes[&node], plan).await {
                         let (level, workload) = (plan.isolation, plan.workload);
                         return Some(format!(
-                            "{node} allows no transactions at {level}, which the workload {workload} needs: {refusal}"
+                            "{node} does not allow transactions at {level}, which the workload {workload} \
+                             needs: {refusal}"
                         ));
                     }
                 }

@@ -183,14 +183,12 @@ impl SystemFile {
     pub(super) fn check(&self, nodes: u16) -> Result<(), String> {
         let file = &self.name;
         if self.primary.0 > nodes {
-            return Err(format!("{file}: the primary is {}, and there are only {nodes} nodes", self.primary));
+            return Err(format!("{file}: the primary is {}, but there are only {nodes} nodes", self.primary));
         }
         if let Some(node) = self.texts_for_nodes().filter_map(|text| placeholders::highest_node(text)).max()
             && node > nodes
         {
-            return Err(format!(
-                "{file}: it names {{n{node}}}, and `--nodes` says that there are only {nodes}"
-            ));
+            return Err(format!("{file}: it refers to {{n{node}}}, but `--nodes` is only {nodes}"));
         }
         let client = if let Speaks::Command(client) = &self.protocol { Some(client) } else { None };
         let ready = if let Some(Ready::Command(ready)) = &self.ready { Some(ready) } else { None };
@@ -290,7 +288,7 @@ impl Reader<'_> {
     fn command(&self, words: Spanned<Vec<String>>, place: Where) -> Result<Vec<String>, String> {
         let span = words.span();
         if words.get_ref().first().is_none_or(String::is_empty) {
-            return Err(self.bad(span, "a command is a list: a program, and its arguments if it has any"));
+            return Err(self.bad(span, "a command must be a list: the program, followed by its arguments"));
         }
         let checked = words.get_ref().iter().try_for_each(|word| placeholders::check(word, place));
         checked.map_err(|why| self.bad(span, why))?;
@@ -299,7 +297,7 @@ impl Reader<'_> {
 
     fn name(&self, name: Spanned<String>) -> Result<String, String> {
         if name.get_ref().is_empty() || !name.get_ref().chars().all(is_plain) {
-            return Err(self.bad(name.span(), "a name consists of letters, digits and - _ ."));
+            return Err(self.bad(name.span(), "a name may contain only letters, digits and - _ ."));
         }
         Ok(name.into_inner())
     }
@@ -312,15 +310,13 @@ impl Reader<'_> {
         match (name.get_ref().as_str(), client) {
             ("command", Some(client)) => Ok(Speaks::Command(self.command(client, Where::Client)?)),
             ("command", None) => {
-                Err(self.bad(name.span(), "`command` needs a `client`: the program that carries out ops"))
+                Err(self.bad(name.span(), "`command` needs a `client`: the program that executes ops"))
             }
             (other, client) => match (PROTOCOLS.into_iter().find(|known| *known == other), client) {
                 (Some(known), None) => Ok(Speaks::Known(known)),
                 (Some(known), Some(client)) => Err(self.bad(
                     client.span(),
-                    format!(
-                        "a `client` belongs to the protocol `command`; clients of `{known}` are built in"
-                    ),
+                    format!("`client` is only for the protocol `command`; `{known}` has a built-in client"),
                 )),
                 (None, _) => {
                     let known = PROTOCOLS.join(", ");
@@ -336,7 +332,9 @@ impl Reader<'_> {
         let usual = if let Speaks::Known(name) = protocol { Login::usual(name) } else { None };
         let Some(mut login) = usual else {
             return match given.into_iter().flatten().next() {
-                Some(one) => Err(self.bad(one.span(), "a login belongs to the protocols postgres and mysql")),
+                Some(one) => {
+                    Err(self.bad(one.span(), "login settings are only for the protocols postgres and mysql"))
+                }
                 None => Ok(None),
             };
         };
@@ -358,7 +356,10 @@ impl Reader<'_> {
             }
             ReadyEntry::Text(text) => Err(self.bad(
                 span,
-                format!("`{text}` is neither `tcp`, nor an address that begins with http://, nor a command in a list"),
+                format!(
+                    "`{text}` must be `tcp`, an address that begins with http://, or a command given as a \
+                     list"
+                ),
             )),
             ReadyEntry::Command(words) => {
                 Ok(Ready::Command(self.command(Spanned::new(span, words), Where::Client)?))
@@ -379,7 +380,7 @@ impl Reader<'_> {
                 Err(self.bad(port.span(), "a fixed port needs `network = \"private\"`"))
             }
             (Ok(port @ 1..), _) => Ok(port),
-            _ => Err(self.bad(port.span(), "a port is a number from 1 to 65535")),
+            _ => Err(self.bad(port.span(), "a port must be between 1 and 65535")),
         }
     }
 
@@ -387,13 +388,13 @@ impl Reader<'_> {
         if (1..=MOST_NODES).contains(nodes.get_ref()) {
             Ok(*nodes.get_ref())
         } else {
-            Err(self.bad(nodes.span(), format!("a cluster has 1 to {MOST_NODES} nodes")))
+            Err(self.bad(nodes.span(), format!("the number of nodes must be between 1 and {MOST_NODES}")))
         }
     }
 
     fn node(&self, name: &Spanned<String>) -> Result<NodeId, String> {
         let known = ids::cluster(MOST_NODES).into_iter().find(|node| node.to_string() == *name.get_ref());
-        known.ok_or_else(|| self.bad(name.span(), format!("nodes are called n1 to n{MOST_NODES}")))
+        known.ok_or_else(|| self.bad(name.span(), format!("nodes are named n1 to n{MOST_NODES}")))
     }
 
     fn fault(&self, name: &Spanned<String>) -> Result<Kind, String> {
@@ -402,8 +403,10 @@ impl Reader<'_> {
             return Ok(kind);
         }
         let known = itertools::join(POSSIBLE, ", ");
-        Err(self
-            .bad(name.span(), format!("a system file cannot support the fault `{kind}` (possible: {known})")))
+        Err(self.bad(
+            name.span(),
+            format!("the fault `{kind}` is not available in a system file (available: {known})"),
+        ))
     }
 }
 
@@ -437,7 +440,7 @@ mod tests {
         let given = "protocol = \"postgres\"\nuser = \"root\"\npassword = \"p\"\ndatabase = \"defaultdb\"";
         assert_eq!(login(given), ["root", "p", "defaultdb"]);
         let error = parse("protocol = \"redis\"\nstart = [\"db\"]\nuser = \"a\"").unwrap_err();
-        assert_eq!(error, "line 3: a login belongs to the protocols postgres and mysql");
+        assert_eq!(error, "line 3: login settings are only for the protocols postgres and mysql");
     }
 
     #[test]
@@ -446,10 +449,10 @@ mod tests {
             ("strt = 1", "line 4: unknown key `strt`; did you mean `start`? (known: client, "),
             ("network = \"own\"", "line 4: unknown network `own` (known: private, proxy)"),
             ("port = 80", "line 4: a fixed port needs `network = "),
-            ("port = 0\nnetwork = \"private\"", "line 4: a port is a number from 1"),
-            ("nodes = 99", "line 4: a cluster has 1 to 15 nodes"),
+            ("port = 0\nnetwork = \"private\"", "line 4: a port must be between 1"),
+            ("nodes = 99", "line 4: the number of nodes must be between 1 and 15"),
             ("nodes = \"3\"", "line 4: "),
-            ("ready = \"udp\"", "line 4: `udp` is neither `tcp`, nor"),
+            ("ready = \"udp\"", "line 4: `udp` must be `tcp`, an address"),
             (
                 "ready = [\"pg_isready\", \"{prt}\"]",
                 "line 4: unknown placeholder `{prt}`; did you mean `{port}`?",
@@ -457,11 +460,11 @@ mod tests {
             ("faults = [\"kil\"]", "line 4: "),
             (
                 "faults = [\"power\"]",
-                "line 4: a system file cannot support the fault `power` (possible: partition, ",
+                "line 4: the fault `power` is not available in a system file (available: partition, ",
             ),
-            ("primary = \"m1\"", "line 4: nodes are called n1 to n15"),
-            ("name = \"a/b\"", "line 4: a name consists of"),
-            ("setup = []", "line 4: a command is a list"),
+            ("primary = \"m1\"", "line 4: nodes are named n1 to n15"),
+            ("name = \"a/b\"", "line 4: a name may contain only"),
+            ("setup = []", "line 4: a command must be a list"),
             (
                 "environment = { A = \"{nod}\" }",
                 "line 4: unknown placeholder `{nod}`; did you mean `{node}`?",
@@ -474,7 +477,7 @@ mod tests {
         for (text, said) in [
             ("start = [\"x\"]", "line 1: missing field `protocol`"),
             ("start = [\"x\"]\nprotocol = \"command\"", "line 2: `command` needs a `client`"),
-            ("start = [\"x\"]\nprotocol = \"etcd\"\nclient = [\"y\"]", "line 3: a `client` belongs to"),
+            ("start = [\"x\"]\nprotocol = \"etcd\"\nclient = [\"y\"]", "line 3: `client` is only for"),
             (
                 "start = [\"x\"]\nprotocol = \"oracle\"",
                 "line 2: unknown protocol `oracle` (known: command, etcd, redis, kurrent, postgres, mysql)",

@@ -165,7 +165,7 @@ pub trait System: Send + Sync {
 pub(crate) fn refuses_bugs_and_lossy_disks(system: &dyn System, plan: &Plan) -> Result<(), Error> {
     let name = system.name();
     if let Some(bug) = plan.bugs.first() {
-        return Err(Error::Plan(format!("`{bug}` cannot be switched on: {name} has no bugs for `--bug`")));
+        return Err(Error::Plan(format!("`{bug}` cannot be enabled: {name} has no bugs for `--bug`")));
     }
     if plan.disk == Disk::Lossy {
         let why = format!("{name} has no lossy disk: only raft and event-store can lose unsynced writes");

@@ -71,7 +71,7 @@ impl Plan {
             }
             (Err(why), None) => (
                 NetworkKind::Proxy,
-                Some(format!("proxies take the place of a private network, since {why}")),
+                Some(format!("using proxies instead of a private network, because {why}")),
             ),
         };
         self.network = Some(network);

@@ -128,7 +128,7 @@ pub(super) fn check(text: &str, place: Where) -> Result<(), String> {
             let nodes = if place == Where::Node { " {n1} {n2} …" } else { "" };
             let known = itertools::join(possible.iter().map(|name| format!("{{{name}}}")), " ") + nodes;
             return Err(format!(
-                "unknown placeholder `{{{name}}}`{} (there is {known})",
+                "unknown placeholder `{{{name}}}`{} (known: {known})",
                 near.unwrap_or_default()
             ));
         }
@@ -168,7 +168,7 @@ mod tests {
     fn unknown_placeholder_is_refused_with_the_nearest_match() {
         let said = check("--data={dta}", Where::Node).unwrap_err();
         assert!(
-            said.starts_with("unknown placeholder `{dta}`; did you mean `{data}`? (there is {address} "),
+            said.starts_with("unknown placeholder `{dta}`; did you mean `{data}`? (known: {address} "),
             "{said}"
         );
         assert_eq!(check("{n3}", Where::Node), Ok(()));

@@ -77,20 +77,23 @@ impl Plan {
         let system = find(&self.system)?;
         let turn = self.rhythm.on.saturating_add(self.rhythm.off);
         let in_the_way = if self.nodes == 0 || self.nodes > MOST_NODES {
-            format!("{} nodes: a cluster has 1 to {MOST_NODES}", self.nodes)
+            format!("{} nodes: the cluster size must be between 1 and {MOST_NODES}", self.nodes)
         } else if self.concurrency() == 0 || self.concurrency() > MOST_CLIENTS {
-            format!("{} clients at a time: say 1 to {MOST_CLIENTS}", self.concurrency())
+            format!("{} clients: the concurrency must be between 1 and {MOST_CLIENTS}", self.concurrency())
         } else if !self.nemesis.is_empty()
             && self.time_limit.as_nanos() / turn.as_nanos().max(1) > MOST_FAULTS
         {
             format!(
-                "a fault every {turn:?} for {:?}: a run has at most {MOST_FAULTS} faults",
+                "a fault every {turn:?} for {:?}: a run is limited to {MOST_FAULTS} faults",
                 self.time_limit
             )
         } else if self.schedule.as_ref().is_some_and(|schedule| schedule.random.is_some())
             && self.time_limit > LONGEST_CHANCE
         {
-            format!("random faults for {:?}: the longest such run is {LONGEST_CHANCE:?}", self.time_limit)
+            format!(
+                "random faults for {:?}: a run with random faults is limited to {LONGEST_CHANCE:?}",
+                self.time_limit
+            )
         } else if let Some(why) = network_choice::conflict(self, &*system) {
             why
         } else if let Some(name) = self.settings.keys().find(|name| !self.has_node_of(name)) {
@@ -103,18 +106,21 @@ impl Plan {
             if let Some(why) = system.obstacle(*kind) {
                 return Err(Error::Plan(format!("fault `{kind}` is not supported: {why}")));
             }
-            format!("{} has no fault `{kind}` with real processes; it has {known}", self.system)
+            format!(
+                "{} does not support the fault `{kind}` with real processes; it supports {known}",
+                self.system
+            )
         } else if !system.protocol().workloads().contains(&self.workload) {
             let known = itertools::join(system.protocol().workloads(), ", ");
             format!("{} does not support the workload {}; it supports {known}", self.system, self.workload)
         } else if self.fencing && self.workload != workload::Name::Lock {
-            format!("--fencing belongs to the workload lock, not to {}", self.workload)
+            format!("--fencing applies only to the lock workload, not to {}", self.workload)
         } else if !self.requests_progress && self.workload != workload::Name::Watch {
-            format!("--no-progress-requests belongs to the workload watch, not to {}", self.workload)
+            format!("--no-progress-requests applies only to the watch workload, not to {}", self.workload)
         } else if self.expect.is_some() && self.workload != workload::Name::ListAppend {
-            format!("only the workload list-append has an isolation level, and not {}", self.workload)
+            format!("an isolation level applies only to the list-append workload, not to {}", self.workload)
         } else if self.reads == Reads::Local && !system.protocol().reads_locally() {
-            format!("--reads local: clients of {} cannot choose how they read", self.system)
+            format!("--reads local: clients of {} do not support local reads", self.system)
         } else {
             return system.check(self).map(|()| Arc::clone(&system));
         };
@@ -168,20 +174,23 @@ mod tests {
             "unknown system `rift`; known: raft, cache, event-store, etcd, redis, postgres, mariadb, galera, or a system file such as ./system.toml"
         );
         let none = Plan { nodes: 0, ..Plan::default() };
-        assert_eq!(refused(none), "0 nodes: a cluster has 1 to 15");
+        assert_eq!(refused(none), "0 nodes: the cluster size must be between 1 and 15");
         let idle = Plan { concurrency: Some(0), ..Plan::default() };
-        assert_eq!(refused(idle), "0 clients at a time: say 1 to 10000");
+        assert_eq!(refused(idle), "0 clients: the concurrency must be between 1 and 10000");
         let nano = Duration::from_nanos(1);
         let rhythm = Rhythm { on: nano, off: nano, ..Rhythm::default() };
         let hail = Plan { nemesis: Kinds::of([Kind::Kill]), rhythm, ..Plan::default() };
-        assert_eq!(refused(hail), "a fault every 2ns for 30s: a run has at most 1000000 faults");
+        assert_eq!(refused(hail), "a fault every 2ns for 30s: a run is limited to 1000000 faults");
         let chance = |kinds: &str, hours| {
             let text = format!("[random]\nkinds = \"{kinds}\"");
             let schedule = Some(Schedule::parse(&text, &nemesis::cluster(3)).unwrap());
             Plan { schedule, time_limit: Duration::from_hours(hours), ..Plan::default() }
         };
         assert!(chance("kill", 24).check().is_ok());
-        assert_eq!(refused(chance("kill", 25)), "random faults for 90000s: the longest such run is 86400s");
+        assert_eq!(
+            refused(chance("kill", 25)),
+            "random faults for 90000s: a run with random faults is limited to 86400s"
+        );
         let conditions = |conditions: &str| {
             let text = format!(
                 "[[step]]\nat = \"1s\"\nlasting = \"1s\"\nfault = \"packets\"\nlinks = \"all\"\n\
@@ -197,7 +206,9 @@ mod tests {
         );
         let power = refused(chance("kill,power", 1));
         assert!(
-            power.starts_with("raft has no fault `power` with real processes; it has partition"),
+            power.starts_with(
+                "raft does not support the fault `power` with real processes; it supports partition"
+            ),
             "{power}"
         );
     }

@@ -416,7 +416,7 @@ async fn program_that_does_not_start_is_an_error() {
     assert_eq!(error.exit_code(), 254);
     let ends = Plan { bin: Some("/bin/false".into()), ..plan(&out) };
     let error = go(ends).await.unwrap_err();
-    assert!(error.to_string().contains("n1 ended while it started (exit 1)"), "{error}");
+    assert!(error.to_string().contains("n1 exited during startup (exit 1)"), "{error}");
     assert_eq!(error.exit_code(), 255);
     let wrong = out.path().join("wrong");
     write_script(&wrong, "#!/bin/sh\nexit 254\n");

@@ -16,7 +16,7 @@ use crate::flags::{count, writable_file};
 /// Where to write the results.
 #[derive(Args, Clone, Debug)]
 pub struct BuildServer {
-    /// Write the verdicts to this file as `JUnit` XML, one test case each
+    /// Write the verdicts to this file as JUnit XML, one test case per verdict
     #[arg(long, value_name = "FILE")]
     pub junit: Option<PathBuf>,
 

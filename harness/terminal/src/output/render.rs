@@ -96,15 +96,17 @@ fn describe(out: &mut Lines, start: &str, witness: &Witness) {
     let needed = witness.ops.iter().filter(|op| op.needed).count();
     let irrelevant = witness.irrelevant();
     out.add(match needed {
-        0 => format!("these are the last ops{key}; which of them contradict each other was not determined"),
+        0 => format!(
+            "these are the last ops{key}; the checker did not determine which of them contradict each other"
+        ),
         1 => format!("the answer marked → cannot be explained{irrelevant}"),
         _ => format!("the {needed} answers marked → and • contradict each other{irrelevant}"),
     });
     if needed > 0 && !witness.minimal {
-        out.add("fewer of them may be enough: there was no time to check that");
+        out.add("this example may not be minimal: there was no time to reduce it further");
     }
     let (ends, shortest) = (witness.prefix_ends, witness.shortest);
-    let without = if shortest { ", and up to the line before it can be" } else { "" };
+    let without = if shortest { "; no shorter prefix fails" } else { "" };
     out.add(format_args!("up to index {ends} the history{key} cannot be explained{without}"));
     if !witness.states.is_empty() {
         out.add(format_args!("possible values before: {}", witness.states.join(", ")));

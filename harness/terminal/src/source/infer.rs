@@ -134,11 +134,11 @@ impl Inference {
             (Some(ops), ..) => Ok(ops),
             (None, ..) if self.appends => Ok(if self.reads { Model::Log } else { Model::Kv }),
             (None, true, _) => {
-                Err("`add` may be an op of a set or a counter: choose --model set or --model counter"
+                Err("`add` could be a set op or a counter op: choose --model set or --model counter"
                     .to_owned())
             }
             (None, false, Some(Shape::List)) => {
-                Err("its reads may be those of a set or a bank: choose --model set or --model bank"
+                Err("its reads could come from a set or a bank: choose --model set or --model bank"
                     .to_owned())
             }
             (None, false, Some(Shape::Map)) => Ok(Model::Bank),

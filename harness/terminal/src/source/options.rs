@@ -30,7 +30,7 @@ impl SemanticsArg {
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Model {
-    /// Found out from the ops of the history
+    /// Detect the model from the ops in the history
     Auto,
     /// Reads and writes
     Register,
@@ -40,13 +40,13 @@ pub enum Model {
     Kv,
     /// Acquires and releases of a lock
     Lock,
-    /// The same, but anyone may release it
+    /// Like lock, but any client may release it
     Mutex,
     /// Appends that return their offset, and reads from an offset to the end
     Log,
-    /// Adds of elements, and reads of all elements
+    /// Additions to a set, and reads of the whole set
     Set,
-    /// Adds of numbers, and reads of the sum
+    /// Additions to a counter, and reads of its value
     Counter,
     /// Requests for new ids
     UniqueIds,
@@ -54,15 +54,15 @@ pub enum Model {
     Bank,
     /// Appends to the streams of an event store, and reads of them
     Events,
-    /// Transfers in an event store, and balances that it computes from them
+    /// Transfers in an event store, and the balances that a projection computes from them
     Projection,
-    /// Reads and writes of clients that keep values for a while
+    /// Reads and writes with client-side caching
     CachedReads,
-    /// Sets whose latest elements may be lost
+    /// Sets that may lose their most recent elements
     AsyncSet,
-    /// Transactions, which should have the level of --isolation
+    /// Transactions, checked against the level given by --isolation
     Transactions,
-    /// Changes of keys with revisions, and watches of them
+    /// Key changes with revisions, and watches on those keys
     Watch,
 }
 
@@ -78,31 +78,32 @@ impl Model {
     /// A description for `harness list`.
     pub fn description(self) -> &'static str {
         match self {
-            Model::Auto => "found out from the ops",
-            Model::Register => "one value per key, read and written; initially none",
-            Model::CasRegister => "a register with compare-and-set; a failed one is checked as well",
+            Model::Auto => "detected from the ops",
+            Model::Register => "one value per key, with reads and writes; initially unset",
+            Model::CasRegister => "a register with compare-and-set; failed compare-and-sets are checked too",
             Model::Kv => "one string per key, with get, put and append; initially empty",
-            Model::Lock => "a lock that no two clients hold at the same time; initially free",
-            Model::Mutex => "a lock that anyone may release; initially free",
+            Model::Lock => "a lock that only one client can hold at a time; initially free",
+            Model::Mutex => "a lock that any client may release; initially free",
             Model::Log => {
-                "appends return their offset, reads return everything from an offset on; initially empty"
+                "an append returns its offset, and a read returns all entries from a given offset; \
+                 initially empty"
             }
-            Model::Set => "elements are added, a read returns all of them; initially empty",
-            Model::Counter => "numbers are added, a read returns the sum; initially 0",
-            Model::UniqueIds => "every generated id is different",
+            Model::Set => "clients add elements, and a read returns all of them; initially empty",
+            Model::Counter => "clients add numbers, and a read returns the sum; initially 0",
+            Model::UniqueIds => "every generated id is unique",
             Model::Bank => "transfers between accounts that are never overdrawn; a read returns all balances",
             Model::Events => "events are appended to streams, in one global order; initially empty",
             Model::Projection => "each balance is the sum of all transfers up to its position; initially 0",
             Model::CachedReads => {
-                "a register whose value may still be read for 0.25 s after it was replaced; every value is written once"
+                "a register whose reads may be stale by up to 0.25 s; every value is written once"
             }
             Model::AsyncSet => {
-                "as set, but the latest elements may be lost, and losses are counted; initially empty"
+                "like set, but the most recent elements may be lost, and losses are counted; initially empty"
             }
             Model::Transactions => {
-                "transactions of appends to lists and reads, or of writes to registers and reads; initially empty"
+                "transactions that read and append to lists, or read and write registers; initially empty"
             }
-            Model::Watch => "each watch gets every change of its keys once, in the order of revisions",
+            Model::Watch => "each watch receives every change to its keys exactly once, in revision order",
         }
     }
 }
@@ -134,11 +135,11 @@ impl From<UnitArg> for TimeUnit {
 /// The formats that can be read.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FormatArg {
-    /// Found out from the first line
+    /// Detect the format from the first line
     Auto,
-    /// JSON lines, as runs record them
+    /// JSON Lines, the format that `harness run` records
     Jsonl,
-    /// Maps of Jepsen, Knossos or Elle: `{:process 0, :type :invoke, :f :read, :value nil}`
+    /// EDN maps from Jepsen, Knossos or Elle: `{:process 0, :type :invoke, :f :read, :value nil}`
     Edn,
     /// Ops as Jepsen prints them in jepsen.log and history.txt: `INFO  jepsen.util - 0 :invoke :read nil`
     JepsenLog,

@@ -71,8 +71,8 @@ pub fn notes<R: BufRead, O: Operation>(reader: &Reader<R, O>) -> Vec<String> {
         notes.push(format!("unknown fields were ignored: {}", unknown.join(", ")));
     }
     if reader.unended() {
-        let note =
-            "the last line has no line end: if the file was cut off there, its answer may be incomplete";
+        let note = "the last line has no trailing newline: if the file was cut off there, its answer may be \
+             incomplete";
         notes.push(note.to_owned());
     }
     notes

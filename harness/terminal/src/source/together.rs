@@ -66,7 +66,8 @@ impl Source {
                 let (first, other) = *guessed.get_or_insert((unit, path));
                 if first != unit {
                     let why = format_args!(
-                        "its times and those of {} seem to have different units: name the unit (--time-unit)",
+                        "its timestamps seem to use a different unit than those in {}: specify the unit \
+                         with --time-unit",
                         other.display()
                     );
                     return Err(refuse(path, why));
@@ -85,9 +86,7 @@ impl Source {
         }
         let from = Box::new(Cursor::new(writer.into_inner()));
         let source = Source::from_lines(from, joined, FormatArg::Jsonl, semantics, None)?;
-        remarks
-            .notes
-            .push("the lines of all files are counted together, in the order of their times".to_owned());
+        remarks.notes.push("line numbers refer to all files merged in timestamp order".to_owned());
         // Only the joined history shows whether most ops are too short. Its times have been converted.
         let (joined, unit) = (Remarks { doubt: None, ..remarks }, unit.and(Some(TimeUnit::Nanoseconds)));
         Ok(Source { is_joined: true, unit, joined, ..source })

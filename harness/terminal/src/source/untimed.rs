@@ -60,7 +60,7 @@ impl Source {
             "the file does not say when transactions began: only the order within each process is known, and real time is \
              not checked"
                 .to_owned(),
-            format!("the index at which a transaction ends is made up; it begins at {place}"),
+            format!("the index at which a transaction ends is synthetic; it begins at {place}"),
         ]);
         Ok((history, lines as u64, Remarks { doubt: None, ..remarks }))
     }

@@ -29,7 +29,7 @@ impl Fields {
     pub(crate) fn take_data(&mut self, field: &'static str) -> Result<Option<Edn>, NotALine> {
         let datum = self.take(field)?;
         match datum.as_ref().and_then(map_with_repeated_key) {
-            Some(map) => Err(NotALine::wrong(field, "free of maps that have a key twice", map)),
+            Some(map) => Err(NotALine::wrong(field, "free of duplicate map keys", map)),
             None => Ok(datum),
         }
     }

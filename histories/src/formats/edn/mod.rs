@@ -55,13 +55,13 @@ pub enum Edn {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotEdn {
     /// The text ends within a datum.
-    #[error("it ends too early")]
+    #[error("unexpected end of input")]
     Ends,
     /// A character or word that is not valid in its place.
-    #[error("`{0}` was not expected there")]
+    #[error("unexpected `{0}`")]
     Unexpected(String),
     /// Lists, vectors, … are nested too deeply.
-    #[error("it is nested more than {MOST_DEPTH} deep")]
+    #[error("it is nested more than {MOST_DEPTH} levels deep")]
     TooDeep,
 }
 

@@ -371,15 +371,15 @@ mod tests {
             assert_eq!(all, ["1:1 {:a 1}".replace("1:1", if text.starts_with('[') { "1:2" } else { "1:1" })]);
             assert_eq!(torn, Some(Torn { line, bytes }), "{text}");
         }
-        assert_eq!(read_all("{:a 1}\n {:b 1\n{:c 1}\n"), Err("2:2 it ends too early".to_owned()));
+        assert_eq!(read_all("{:a 1}\n {:b 1\n{:c 1}\n"), Err("2:2 unexpected end of input".to_owned()));
     }
 
     #[test]
     fn stream_error_has_its_position() {
         for (text, why) in [
-            ("[{:a 1}]\n]", "2:1 `]` was not expected there"),
-            ("{:a 1}\n ]", "2:2 `]` was not expected there"),
-            ("{:a\n  {:b 1 :c}}", "2:11 `}` was not expected there"),
+            ("[{:a 1}]\n]", "2:1 unexpected `]`"),
+            ("{:a 1}\n ]", "2:2 unexpected `]`"),
+            ("{:a\n  {:b 1 :c}}", "2:11 unexpected `}`"),
         ] {
             assert_eq!(read_all(text), Err(why.to_owned()), "{text}");
         }

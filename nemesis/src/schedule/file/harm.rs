@@ -73,19 +73,19 @@ impl Reader<'_> {
         let (needs, there) = (kind.needs_nodes(), self.nodes.len());
         if there < needs {
             return Err(
-                self.error(&place, format!("fault `{kind}` needs {needs} nodes, and there are {there}"))
+                self.error(&place, format!("fault `{kind}` needs {needs} nodes, but there are {there}"))
             );
         }
         match who {
             Who::These(nodes) => match (nodes.first(), nodes.len()) {
                 (Some(node), 1) => Ok(Aim::Exactly(Fault::Membership { node: *node })),
-                _ => Err(self.error(&place, "one member is replaced at a time: name one node")),
+                _ => Err(self.error(&place, "only one member is replaced at a time: name one node")),
             },
             who if Aim::REPLACEABLE.contains(&who) => Ok(Aim::Membership { who }),
             who => {
                 let roles = itertools::join(Aim::REPLACEABLE, ", ");
                 let problem = format!(
-                    "one member is replaced at a time: use {roles}, or a list of one node, not {who}"
+                    "only one member is replaced at a time: use {roles}, or a list of one node, not {who}"
                 );
                 Err(self.error(&place, problem))
             }
@@ -146,9 +146,10 @@ impl Reader<'_> {
             (None, None, Some(by), Some(every)) => {
                 let period = self.read::<Span>(every)?;
                 if period < Span::millis(1) {
-                    return Err(
-                        self.error(&every.span(), format!("every {period} is too often: at least 1ms"))
-                    );
+                    return Err(self.error(
+                        &every.span(),
+                        format!("every {period} is too frequent: the minimum is 1ms"),
+                    ));
                 }
                 Ok(Skew::Strobe { by: self.shift(by)?, every: period })
             }

@@ -89,8 +89,10 @@ impl Reader<'_> {
             None => Ok(()),
             Some((field, place)) => {
                 let has = itertools::join(fields.iter().map(|field| format!("`{}`", field.name())), ", ");
-                Err(self
-                    .error(&place, format!("fault `{kind}` has no field `{}`; it has {has}", field.name())))
+                Err(self.error(
+                    &place,
+                    format!("fault `{kind}` has no field `{}`; its fields are {has}", field.name()),
+                ))
             }
         }
     }
@@ -107,9 +109,10 @@ impl Reader<'_> {
                 "hold" => Sever::Hold,
                 "cut" => Sever::Cut,
                 other => {
-                    return Err(
-                        self.error(&field.span(), format!("unknown sever `{other}`; known: hold, cut"))
-                    );
+                    return Err(self.error(
+                        &field.span(),
+                        format!("unknown value `{other}` for `sever`; known: hold, cut"),
+                    ));
                 }
             },
         };
@@ -120,7 +123,7 @@ impl Reader<'_> {
                 if self.nodes.len() < shape.least() {
                     let (least, there) = (shape.least(), self.nodes.len());
                     return Err(
-                        self.error(&place, format!("`{shape}` needs {least} nodes, and there are {there}"))
+                        self.error(&place, format!("`{shape}` needs {least} nodes, but there are {there}"))
                     );
                 }
                 return Ok(Aim::Partition { shape, sever });
@@ -172,7 +175,7 @@ impl Reader<'_> {
             return Err(self.error(&place, "a node is in two blocks"));
         }
         if grudge.links().is_empty() {
-            return Err(self.error(&place, "these blocks cut no link"));
+            return Err(self.error(&place, "these blocks do not cut any link"));
         }
         Ok(grudge)
     }

@@ -146,7 +146,7 @@ fn plan_gives_the_password() {
     let (first, _second) = (cluster.start(1, PASSWORD), cluster.start(2, PASSWORD));
     until_copies(&first, 2);
     for (password, expected) in
-        [(PASSWORD, "copies move"), (WRONG, "another password"), ("", "has a password")]
+        [(PASSWORD, "copies move"), (WRONG, "a different password"), ("", "requires a password")]
     {
         let plan = ["plan", "--add", "1", "--node", &first.address.to_string()];
         let output = program().args(plan).env("CACHE_REQUIREPASS", password).output().unwrap();

@@ -41,12 +41,12 @@ const ENOUGH: usize = 256 << 10;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Append {
-    /// The stream
+    /// Stream to append to
     stream: String,
-    /// The type of the events
+    /// Event type
     #[arg(value_name = "TYPE")]
     kind: String,
-    /// The data of one event, usually JSON [default: one event for each line of standard input]
+    /// Data of a single event, usually JSON [default: one event per line of standard input]
     #[arg(allow_hyphen_values = true)]
     data: Option<String>,
     #[command(flatten)]
@@ -55,18 +55,20 @@ pub(crate) struct Append {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Read {
-    /// The stream; `$all` for all events, `order-*` for those of all streams that begin like this, including deleted ones
+    /// Stream to read; `$all` reads all events, and a prefix such as `order-*` reads all matching streams,
+    /// including deleted ones
     stream: String,
-    /// Begin with this revision, or with this position if there are several streams
+    /// Start at this revision, or at this position when reading several streams
     #[arg(long, value_name = "REVISION")]
     from: Option<u64>,
-    /// End with this revision or position
+    /// Stop at this revision or position
     #[arg(long, value_name = "REVISION", conflicts_with = "follow")]
     to: Option<u64>,
-    /// The stream as it was at this time, such as 2026-11-22T10:00:00Z, or after the event at this position of `$all`
+    /// Read the stream as it was at this time, such as 2026-11-22T10:00:00Z, or just after the event at this
+    /// position in `$all`
     #[arg(long, value_name = "TIME|POSITION", value_parser = moment, conflicts_with = "follow")]
     as_of: Option<At>,
-    /// Continue with new events, until interrupted
+    /// Keep printing new events until interrupted
     #[arg(long)]
     follow: bool,
     #[command(flatten)]
@@ -158,7 +160,7 @@ impl Append {
         }
         if texts > 0 {
             // The events are there, whether this can be shown or not.
-            let _ = writeln!(io::stderr(), "{texts} of them are no JSON, and stored as texts");
+            let _ = writeln!(io::stderr(), "{texts} of them are not JSON, and were stored as text");
         }
         Ok(match count {
             0 => format!("{}: standard input has no events", self.stream),
@@ -206,7 +208,8 @@ impl Append {
                 Err(_) if Instant::now() < deadline => sleep(PAUSE).await,
                 Err(status) => {
                     let why = format!(
-                        "{}. It is not known whether the events were appended: look into the stream before you append them again",
+                        "{}. It is not known whether the events were appended: check the stream before you \
+                         append them again",
                         told(&status)
                     );
                     return Err(Failed { why, is_refusal: false });

@@ -24,16 +24,16 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) enum Command {
     /// Append events to a stream
     Append(events::Append),
-    /// Print the events of a stream, one line of JSON for each
+    /// Print the events of a stream, one JSON object per line
     Read(events::Read),
-    /// Create and change projections: state that the event store computes from all events
+    /// Manage projections: state that the event store computes from the events
     Projection {
         #[command(subcommand)]
         action: projection::Action,
     },
     /// Print records of a projection, as JSON
     Query(query::Query),
-    /// Check all data of a node: event files, events, and the states of projections
+    /// Verify a node's data: event files, events and projection states
     Verify(verify::Verify),
 }
 
@@ -60,7 +60,7 @@ impl Failure {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Node {
-    /// The client address of any node
+    /// Client address of any node
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:2113", value_parser = address)]
     url: Endpoint,
 }

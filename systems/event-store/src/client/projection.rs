@@ -22,20 +22,20 @@ const LARGEST: u64 = 1 << 20;
 pub(crate) enum Action {
     /// Create a projection from its definition, a TOML file
     Create(Document),
-    /// Build a new version from a changed definition, beside the old one, and let it take its place. If this is interrupted,
-    /// run it again
+    /// Build a new version from a changed definition alongside the old one, then switch to it. If the command
+    /// is interrupted, run it again
     Replace(Document),
     /// Pause a projection
     Pause(One),
-    /// Let a paused projection continue
+    /// Resume a paused projection
     Resume(One),
-    /// Delete a projection and its state; the events stay
+    /// Delete a projection and its state; events are kept
     Delete(One),
     /// Print the definition of a projection
     Show(One),
-    /// List all projections, with the progress of the node
+    /// List all projections and their progress on this node
     List {
-        /// Also print the SHA-256 of each state; nodes at the same position have the same
+        /// Also print the SHA-256 digest of each state; nodes at the same position have the same digest
         #[arg(long)]
         digest: bool,
         #[command(flatten)]
@@ -45,7 +45,7 @@ pub(crate) enum Action {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Document {
-    /// The file; `-` reads standard input
+    /// TOML file with the definition; `-` reads standard input
     file: PathBuf,
     #[command(flatten)]
     node: Node,
@@ -224,7 +224,7 @@ fn read(file: &Path) -> Result<String, String> {
     };
     source.by_ref().take(LARGEST + 1).read_to_end(&mut bytes).map_err(|why| why.to_string())?;
     if bytes.len() as u64 > LARGEST {
-        return Err(format!("larger than {LARGEST} bytes, so it is no definition"));
+        return Err(format!("larger than {LARGEST} bytes, which is too large for a definition"));
     }
     let wide = |unit: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
@@ -235,7 +235,7 @@ fn read(file: &Path) -> Result<String, String> {
         [0xFE, 0xFF, ..] => wide(u16::from_be_bytes),
         _ => {
             let text = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(&bytes);
-            String::from_utf8(text.to_vec()).map_err(|_| "is not a text in UTF-8".to_owned())
+            String::from_utf8(text.to_vec()).map_err(|_| "is not UTF-8 text".to_owned())
         }
     }
 }

@@ -14,13 +14,14 @@ use super::{Node, connect, print, told};
 pub(crate) struct Query {
     /// The projection's name
     projection: String,
-    /// Only the record of this key
+    /// Print only the record with this key
     #[arg(long, allow_hyphen_values = true)]
     key: Option<String>,
-    /// Only records whose keys begin like this
+    /// Print only records whose keys start with this prefix
     #[arg(long, conflicts_with = "key")]
     prefix: Option<String>,
-    /// The state at this time, such as 2026-11-22T10:00:00Z, or after the event at this position
+    /// Query the state as it was at this time, such as 2026-11-22T10:00:00Z, or just after the event at this
+    /// position
     #[arg(long, value_name = "TIME|POSITION", value_parser = moment)]
     as_of: Option<At>,
     /// Wait until the state includes the event at this position

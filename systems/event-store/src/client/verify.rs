@@ -18,7 +18,7 @@ const SHOW: Duration = Duration::from_secs(1);
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Verify {
-    /// The data folder of a node that is not running [default: ask the running node at --url]
+    /// Data folder of a stopped node [default: verify the running node at --url]
     #[arg(long, value_name = "DIR", conflicts_with = "url")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]

@@ -181,7 +181,7 @@ async fn removed_member_without_data_does_not_start() {
     gone(&cluster.nodes[0], third).await;
     cluster.nodes[2].exit().await;
     let said = refusal_without_data(&mut cluster.nodes[2], "new").await;
-    assert!(said.contains("n3") && said.contains("not a member of it (any more)"), "{said}");
+    assert!(said.contains("n3") && said.contains("is no longer, a member of it"), "{said}");
 }
 
 #[tokio::test]

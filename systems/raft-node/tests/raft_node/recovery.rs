@@ -215,7 +215,7 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
     assert_eq!(recover(&again).status.code(), Some(0));
     let cluster_in = |folder: &str| wal::Identity::in_folder(Path::new(folder)).unwrap().unwrap().cluster;
     assert_ne!(cluster_in(&new), cluster_in(&format!("{new}-again")), "two recoveries, two clusters");
-    assert!(refusal(&recover(&flags)).contains("exists already"), "not twice");
+    assert!(refusal(&recover(&flags)).contains("already exists"), "not twice");
     alone.start();
     assert_eq!(
         eventually("it leads itself", || async { value(&alone, "a").await }).await,
@@ -244,10 +244,10 @@ async fn invalid_source_of_recovery_is_named() {
     let disk = wal::FolderDisk::open(path("unheard"), |_, _| {}).unwrap();
     drop(wal::Wal::open(disk, &joined, wal::Options::default()).unwrap());
     assert!(refused("unheard").contains("nothing to recover"));
-    assert!(refused("blank").contains("no data of a node"));
+    assert!(refused("blank").contains("no node data"));
     assert!(refused("nowhere").contains("No such file"));
     std::fs::write(path("foreign"), "something else").unwrap();
-    assert!(refused("foreign").contains("not a file that"));
+    assert!(refused("foreign").contains("not a snapshot saved from"));
     let cut = raft_node::saved::Image::new("c", &kv::Store::new())
         .map(|piece| piece.blob)
         .collect::<Vec<Bytes>>()

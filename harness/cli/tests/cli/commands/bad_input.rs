@@ -57,7 +57,7 @@ fn wrong_format_or_model_is_named() {
     refused(&["check", &log, "--model", "kv"], &["jepsen-log", "kv", "line 1", "`read`", "get, put, append"]);
     refused(&["check", &kv, "--model", "register"], &["porcupine-kv", "register", "line 1", "`append`"]);
     refused(&["check", &kv, "--format", "jepsen-log"], &["line 1", "is not a line of jepsen-log"]);
-    refused(&["check", &log, "--format", "jsonl"], &["line 1", "is not a line of a history"]);
+    refused(&["check", &log, "--format", "jsonl"], &["line 1", "is not a valid history line"]);
     refused(&["check", &log, "--format", "csv"], &["csv", "jepsen-log", "porcupine-kv"]);
 }
 
@@ -165,11 +165,11 @@ fn impossible_simulation_is_refused_with_a_suggestion() {
     refused(&["sim", "--nemesis", "earthquake"], &["earthquake", "power", "bit-flip"]);
     refused(&["sim", "--workload", "regster"], &["regster", "register", "bank"]);
     refused(&["sim", "--bug", "heisenbug"], &["heisenbug", "skip-read-quorum"]);
-    refused(&["sim", "--nodes", "0"], &["--nodes 0", "1 to 9"]);
-    refused(&["sim", "--concurrency", "0n"], &["--concurrency 0n", "from 1 to 1000"]);
+    refused(&["sim", "--nodes", "0"], &["--nodes 0", "between 1 and 9"]);
+    refused(&["sim", "--concurrency", "0n"], &["--concurrency 0n", "between 1 and 1000"]);
     refused(&["sim", "--concurrency", "999999999999999999999n"], &["too many", "1000"]);
-    refused(&["sim", "--seeds", "-1"], &["--seeds", "`-1` is no seed", "from 0"]);
-    refused(&["sim", "--seeds", "99999999999999999999"], &["is no seed", "18446744073709551614"]);
+    refused(&["sim", "--seeds", "-1"], &["--seeds", "`-1` is not a seed", "from 0"]);
+    refused(&["sim", "--seeds", "99999999999999999999"], &["is not a seed", "18446744073709551614"]);
     refused(&["run", "--seed", "-1"], &["--seed", "from 0 to 18446744073709551615"]);
     refused(&["sim", "--rate", "NaN"], &["--rate NaN"]);
     refused(&["sim", "--rate", "1000", "--time-limit", "86400"], &["--rate 1000", "86400 s", "1000000 ops"]);
@@ -180,12 +180,15 @@ fn impossible_simulation_is_refused_with_a_suggestion() {
     refused(&["sim", "--bug", "R37"], &["R37", "known: vote-twice", "execute-twice"]);
     refused(&["sim", "--rate=-3"], &["--rate"]);
     refused(&["sim", "--time-limit", "1e9"], &["--time-limit", "86400"]);
-    refused(&["sim", "--threads", "0"], &["--threads 0", "from 1"]);
-    refused(&["sim", "--trace"], &["--trace", "there are 100", "--seeds 0"]);
-    refused(&["sim", "--out", "/dev/null/x"], &["/dev/null is no folder"]);
-    refused(&["sim", "--out", "/proc/x"], &["--out /proc/x", "nothing can be written in /proc"]);
+    refused(&["sim", "--threads", "0"], &["--threads 0", "between 1 and"]);
+    refused(&["sim", "--trace"], &["--trace", "100 were given", "--seeds 0"]);
+    refused(&["sim", "--out", "/dev/null/x"], &["/dev/null is not a folder"]);
+    refused(&["sim", "--out", "/proc/x"], &["--out /proc/x", "cannot write to /proc"]);
     refused(&["suite", "bugs-raft", "--out", "/proc/x"], &["--out /proc/x"]);
-    refused(&["suite", "bugs-raft", "--junit", "/no/such/junit.xml"], &["--junit", "no folder /no/such"]);
+    refused(
+        &["suite", "bugs-raft", "--junit", "/no/such/junit.xml"],
+        &["--junit", "/no/such does not exist"],
+    );
     refused(&["suite", "bugs-raft", "--budget", "1e99"], &["--budget 1e99", "at most"]);
     refused(&["sim", "--schedule", "no/such/schedule.toml"], &["no/such/schedule.toml"]);
     refused(&["suite", "bugs-rafft"], &["bugs-rafft", "bugs-raft"]);
@@ -196,7 +199,7 @@ fn impossible_simulation_is_refused_with_a_suggestion() {
     refused(&["suite", "bugs-raft", "--world", "outside", "--shrink"], &["--shrink", "--method simulator"]);
     let events = |rest: &[&str], words| refused(&[&["suite", "bugs-event-store"][..], rest].concat(), words);
     events(&["--world", "real"], &["--method", "bugs-event-store", "simulator"]);
-    events(&["--table", "x.md"], &["--table", "only bugs-raft"]);
+    events(&["--table", "x.md"], &["--table", "only supported for bugs-raft"]);
     events(&["--only", "vote-twice"], &["--only", "vote-twice", "seal-drops-last"]);
 }
 

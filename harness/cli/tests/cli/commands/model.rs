@@ -64,7 +64,7 @@ fn invalid_flags_are_refused() {
         (["--bug", "skip-sync"], "in the crate wal"),
         #[cfg(feature = "bugs")]
         (["--bug", "R20"], "snapshot-without-sessions: this bug is in the crate replica"),
-        (["--explore", "192.0.2.1:80"], "address of this machine"),
+        (["--explore", "192.0.2.1:80"], "a local address"),
     ] {
         let output = harness(&wrong);
         let text = String::from_utf8(output.stderr).unwrap();

@@ -80,7 +80,7 @@ fn killed_part_continues_with_its_unfinished_seeds() {
     let second = json(folder, &format!("{line} ."));
     first.kill().unwrap();
     first.wait().unwrap();
-    assert!(second["error"].as_str().unwrap().starts_with("another process runs part 1/1"));
+    assert!(second["error"].as_str().unwrap().starts_with("another process is already running part 1/1"));
     let killed = json(folder, "merge .");
     assert_eq!(
         killed["doubts"][0],
@@ -101,7 +101,7 @@ fn parts_that_do_not_fit_make_the_verdict_unknown() {
         assert!(merged["verdict"] == "unknown" && merged["runs"] == runs, "{merged:#}");
         assert!(merged["doubts"][0].as_str().unwrap().starts_with(expected), "{merged:#}");
     };
-    doubt(".", 0, "no part has results in .");
+    doubt(".", 0, "no results of any part were found in .");
     run("2/4 --out a");
     doubt("a", 2, "parts 1,3-4 of 4 have no results");
     for flags in ["3/4 --out a", "4/4 --out a", "1/4 --out b", "1/4 --out c --nodes 5"] {
@@ -114,7 +114,7 @@ fn parts_that_do_not_fit_make_the_verdict_unknown() {
     assert!(run("1/3 --out a")["error"].as_str().unwrap().contains("HARNESS_PARTS=4"));
     doubt("a", 6, "part 1/4 has no results");
     doubt("a b b", 8, "part 1/4 is given twice");
-    doubt("c a", 6, "part 1/4 in c/part-1-of-4 is of another search (with `--nodes 5");
+    doubt("c a", 6, "part 1/4 in c/part-1-of-4 belongs to another search (with `--nodes 5");
     assert!(run("1/4 --out c")["error"].as_str().unwrap().ends_with("delete it, or choose another --out"));
     let file = folder.join("b/part-1-of-4/part.json");
     let text = fs::read_to_string(&file).unwrap();
@@ -126,7 +126,7 @@ fn parts_that_do_not_fit_make_the_verdict_unknown() {
 
 #[test]
 fn wrong_part_is_refused() {
-    refused(&["sim", "--seeds", "0..9", "--part", "0/4"], &["--part 0/4", "counted from 1"]);
+    refused(&["sim", "--seeds", "0..9", "--part", "0/4"], &["--part 0/4", "must be between 1 and"]);
     refused(&["run", "--seeds", "0..9", "--part", "3"], &["such as 3/64"]);
     refused(&["run", "--part", "1/4"], &["--seeds"]);
     refused(&["merge", "no-such-folder"], &["no-such-folder"]);

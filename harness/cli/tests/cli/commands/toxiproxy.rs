@@ -49,8 +49,11 @@ fn what_cannot_be_served_is_refused_in_one_line() {
     std::fs::write(&config, r#"{"name":"redis"}"#).unwrap();
     let config = config.to_str().unwrap();
     for (arguments, reason) in [
-        (["--port", port.as_str()], format!("--port {port}: another program listens at 127.0.0.1:{port}")),
-        (["--port=0", "--host=no host"], "cannot listen at no host:0 (--host, --port)".to_owned()),
+        (
+            ["--port", port.as_str()],
+            format!("--port {port}: another program is listening on 127.0.0.1:{port}"),
+        ),
+        (["--port=0", "--host=no host"], "cannot listen on no host:0 (--host, --port)".to_owned()),
         (["--port=0", "--config=none.json"], "--config none.json: No such file".to_owned()),
         (
             ["--port=0", &format!("--config={config}")],

@@ -175,7 +175,7 @@ fn run_that_fails_leaves_no_socket() {
     let networks = if has_namespaces() { &["proxy", "private"][..] } else { &["proxy"] };
     for network in networks {
         let run = run(&folder, &format!("--system system.toml --network {network}"));
-        assert!(run.stderr.contains("n1 ended while it started (exit 3)"), "{run}");
+        assert!(run.stderr.contains("n1 exited during startup (exit 3)"), "{run}");
         assert!(!has_socket(&folder), "{network}");
     }
 }

@@ -132,16 +132,16 @@ fn run_is_unknown_if_its_toxiproxy_server_ends() {
     assert_eq!((output.status.code(), &report["verdict"]), (Some(2), &"unknown".into()), "{said:#?}");
     let reason = report["reason"].as_str().unwrap();
     assert!(reason.contains(&format!("no Toxiproxy server answers at {}", server.url)), "{reason}");
-    assert!(!reason.contains("did not serve"), "the nodes reach each other again: {reason}");
+    assert!(!reason.contains("did not resume serving"), "the nodes reach each other again: {reason}");
     let partition = report["faults"][0]["text"].as_str().unwrap();
-    assert!(partition.contains("no effect: nothing is known of it"), "{partition}");
+    assert!(partition.contains("no effect: its effect is unknown"), "{partition}");
 }
 
 #[test]
 fn failed_run_leaves_no_proxies() {
     let server = Server::start();
     let run = run(&folder(&[]), &format!("--toxiproxy {} --set election-timeout=wrong", server.url));
-    assert!(run.report["error"].to_string().contains("ended while it started"), "{run}");
+    assert!(run.report["error"].to_string().contains("exited during startup"), "{run}");
     let mut api = TcpStream::connect(server.url.trim_start_matches("http://")).unwrap();
     api.write_all(b"GET /proxies HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
     let mut answer = String::new();

@@ -33,7 +33,7 @@ fn system_that_cannot_start_is_reported() {
         ),
         (
             Some("protocol = \"redis\"\nstart = [\"sh\", \"-c\", \"echo no room; exit 3\"]"),
-            "n1 ended while it started (exit 3)",
+            "n1 exited during startup (exit 3)",
         ),
     ] {
         if let Some(text) = text {

@@ -87,7 +87,7 @@ fn wrong_address_and_missing_program_are_named() {
     }
     let out = redis("redis-server --bind 127.0.0.1");
     let error = run(&out, "--system system.toml --nodes 1").report["error"].to_string();
-    assert!(error.contains("n1 must listen at 10.77.0.1:6379, but listens at 127.0.0.1:6379"), "{error}");
+    assert!(error.contains("n1 must listen on 10.77.0.1:6379, but listens on 127.0.0.1:6379"), "{error}");
     assert_eq!(run(&out, "--capture --bin ./none").report["error"], "--bin ./none: there is no such program");
 }
 
@@ -103,7 +103,7 @@ fn without_namespaces_proxies_serve_where_they_can() {
     assert!(said.contains("--capture needs a private network") && said.contains(remedy), "{said}");
     assert_eq!(said.lines().count(), 1);
     let run = run_in(forbid, &out, "--nemesis packets --interval 2,1 --time-limit 5");
-    assert!(run.stderr.starts_with("note: proxies take the place") && run.stderr.contains(remedy), "{run}");
+    assert!(run.stderr.starts_with("note: using proxies instead") && run.stderr.contains(remedy), "{run}");
     run.assert_correct();
 }
 

@@ -96,7 +96,7 @@ fn pooler_without_transactions_is_refused() {
         return;
     }
     let run = run(&folder, SHORT_RUN);
-    assert_refused(&run, "n1 allows no transactions");
+    assert_refused(&run, "n1 does not allow transactions");
     assert_refused(&run, "statement pooling mode");
 }
 

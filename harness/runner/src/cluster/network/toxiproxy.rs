@@ -67,7 +67,7 @@ impl Breakdown {
     /// Leads all links past the server.
     fn because(&self, error: &Error) {
         if self.cause.set(format!("{error}; the nodes were connected without it")).is_ok() {
-            tracing::warn!(%error, "links are not disturbed any more, and the verdict cannot be valid");
+            tracing::warn!(%error, "network faults are no longer injected, so the verdict cannot be valid");
             self.ways.iter().for_each(Ways::straighten);
         }
     }

@@ -153,7 +153,7 @@ async fn measure(bench: &Bench, subjects: &mut [Subject], tell: Tell<'_>) -> Res
                     let subject = &mut subjects[at];
                     let system = subject.plan.system.clone();
                     let note = |why: String| {
-                        tell(&format!("{system}: a turn does not count: {why}"));
+                        tell(&format!("{system}: a turn was discarded: {why}"));
                         discarded.push(DiscardedTurn { system: system.clone(), round: round + 1, why });
                     };
                     turns[at].push(subject.counted_turn(*kind, *clients, bench, note).await?);

@@ -160,10 +160,17 @@ impl fmt::Display for Table {
         }
         let turns = count(self.rounds as u64, "turn");
         let seconds = self.turn.as_secs_f64();
-        let again = if self.systems.len() > 1 { ", A B and B A in turn" } else { "" };
+        let again = if self.systems.len() > 1 { ", in alternating order" } else { "" };
         writeln!(f, "medians of {turns} of {seconds:.1} s each{again}")?;
-        writeln!(f, "ops/s: answered in a turn; p50 and p99: of the ops that began in it")?;
-        write!(f, "MiB: anonymous memory of all nodes at its end, with what was written in turns before")?;
+        writeln!(
+            f,
+            "ops/s: ops completed during a turn; p50 and p99: latency of the ops that started during it"
+        )?;
+        write!(
+            f,
+            "MiB: anonymous memory of all nodes at the end of a turn, including data written in earlier \
+             turns"
+        )?;
         for Contender { system, settings, .. } in &self.systems {
             let settings = settings.iter().map(|(key, value)| format!(" --{key} {value}"));
             write!(f, "\n{system} with{}", settings.collect::<String>())?;

@@ -40,7 +40,7 @@ impl System for Etcd {
     }
 
     fn description(&self) -> &'static str {
-        "etcd itself, if it is installed (apt-get install etcd-server)"
+        "etcd, which must be installed (apt-get install etcd-server)"
     }
 
     fn protocol(&self) -> &dyn Protocol {
@@ -52,7 +52,7 @@ impl System for Etcd {
     }
 
     fn obstacle(&self, fault: Kind) -> Option<String> {
-        let why = "etcd is written in Go, so it reads the time without libc, where it could be changed";
+        let why = "etcd is written in Go, so it reads the time without libc, and its clock cannot be changed";
         (fault == Kind::Clock).then(|| why.to_owned())
     }
 
@@ -162,10 +162,7 @@ mod tests {
     fn bugs_and_lossy_disks_are_refused_as_wrong_input() {
         let plan = Plan { bugs: vec!["skip-read-quorum".to_owned()], ..Plan::default() };
         let error = Etcd.check(&plan).unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            "`skip-read-quorum` cannot be switched on: etcd has no bugs for `--bug`"
-        );
+        assert_eq!(error.to_string(), "`skip-read-quorum` cannot be enabled: etcd has no bugs for `--bug`");
         assert_eq!(error.exit_code(), 254);
         let error = Etcd.check(&Plan { disk: Disk::Lossy, ..Plan::default() }).unwrap_err();
         assert_eq!(error.exit_code(), 254);

@@ -22,7 +22,7 @@ impl System for Raft {
     }
 
     fn description(&self) -> &'static str {
-        "raft-node: a replicated key-value store that speaks etcd v3"
+        "raft-node: a replicated key-value store with the etcd v3 API"
     }
 
     fn protocol(&self) -> &dyn Protocol {

@@ -137,15 +137,15 @@ impl fmt::Display for Table {
                 "{nodes} nodes; Redis has one replica, and clients send WAIT 1 0 after each group of SETs"
             )?;
         }
-        writeln!(f, "p50, p99: until a client had the replies to all commands that it sent at a time")?;
+        writeln!(f, "p50, p99: time until a client had all replies to one pipelined batch")?;
+        writeln!(f, "CPU: server time per command; server, clients: share of a core that each used.")?;
         writeln!(
             f,
-            "CPU: time of the servers per command; server, clients: share of a core that they used."
+            "The server was the bottleneck only if its share is near 100 %. If neither share is, other"
         )?;
-        writeln!(f, "The server was the limit only if its share is near 100 %. If neither share is, other")?;
-        write!(f, "programs took the cores, and only the CPU time and the ratios say something")?;
+        write!(f, "programs were using the cores, and only the CPU time and the ratios are meaningful")?;
         if compared {
-            write!(f, "\nratio: cache-server to redis in neighbouring turns, the median")?;
+            write!(f, "\nratio: cache-server to redis, median over adjacent turns")?;
         }
         Ok(())
     }

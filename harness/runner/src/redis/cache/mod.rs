@@ -35,7 +35,7 @@ impl System for Cache {
     }
 
     fn description(&self) -> &'static str {
-        "cache-server: a replicated in-memory cache that speaks the protocol of Redis"
+        "cache-server: a replicated in-memory cache that speaks the Redis protocol"
     }
 
     fn protocol(&self) -> &dyn Protocol {
@@ -63,17 +63,16 @@ impl System for Cache {
         let faults = plan.faults();
         let ends = faults.as_slice().iter().find(|kind| matches!(kind, Kind::Kill | Kind::Restart));
         if let (1, Some(kind)) = (plan.nodes, ends) {
-            let why =
-                format!("a single node of cache has the only copy of the data: `{kind}` needs --nodes 3");
+            let why = format!("a single cache node has the only copy of the data: `{kind}` needs --nodes 3");
             return Err(Error::Plan(why));
         }
         let of_disks = |kind: &&Kind| matches!(kind, Kind::SlowDisk | Kind::FullDisk | Kind::FailedSync);
         if let (1, Some(kind)) = (plan.nodes, faults.as_slice().iter().find(of_disks)) {
-            let why = format!("a single node of cache writes no file: `{kind}` needs --nodes 3");
+            let why = format!("a single cache node writes no files: `{kind}` needs --nodes 3");
             return Err(Error::Plan(why));
         }
         if plan.nodes == 1 && plan.workload == workload::Name::AsyncSet {
-            let why = "a single node of cache does not replicate: `async-set` needs --nodes 3";
+            let why = "a single cache node does not replicate: `async-set` needs --nodes 3";
             return Err(Error::Plan(why.to_owned()));
         }
         if plan.disk == Disk::Lossy {

@@ -50,7 +50,7 @@ impl System for MariaDb {
     }
 
     fn description(&self) -> &'static str {
-        "MariaDB, or with --bin mysqld MySQL: one node (apt-get install mariadb-server)"
+        "MariaDB, or MySQL with --bin mysqld: one node (apt-get install mariadb-server)"
     }
 
     fn protocol(&self) -> &dyn Protocol {
@@ -73,7 +73,7 @@ impl System for MariaDb {
     fn check(&self, plan: &Plan) -> Result<(), Error> {
         if plan.nodes > 1 {
             return Err(Error::Plan(
-                "mariadb runs as one node; for a cluster, use --system galera".to_owned(),
+                "mariadb supports only one node; for a cluster, use --system galera".to_owned(),
             ));
         }
         check(self, plan)

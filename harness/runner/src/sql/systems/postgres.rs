@@ -83,7 +83,7 @@ impl System for Postgres {
 
     fn check(&self, plan: &Plan) -> Result<(), Error> {
         if plan.nodes > 1 {
-            return Err(Error::Plan("postgres runs as one node".to_owned()));
+            return Err(Error::Plan("postgres supports only one node".to_owned()));
         }
         refuses_bugs_and_lossy_disks(self, plan)?;
         refuses_missing_program(plan)?;
