@@ -1,12 +1,31 @@
 //! Faults as bands of a picture, from the first line of a fault to the last line of its end.
 
 use history::NemesisOp;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::evidence::draw::text::shortened;
 
+/// A fault, or a wait of the nemesis.
+#[derive(Serialize)]
+pub(super) struct Fault {
+    /// Such as `partition n1 | n2 n3 (hold)`.
+    name: String,
+    /// The name without how the fault is done.
+    pub(super) label: String,
+    tip: String,
+    /// The lines at which it begins and ends.
+    from: u64,
+    to: Option<u64>,
+    /// The times of these lines.
+    pub(super) began: u64,
+    pub(super) ended: Option<u64>,
+    /// Whether the nemesis only waited.
+    pub(super) awaits: bool,
+}
+
 /// All faults of a history, in the order of their beginnings.
-pub(super) fn faults(nemesis: &[NemesisOp]) -> Vec<Value> {
+pub(super) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
     struct Band<'a> {
         f: &'a str,
         on: Value,
@@ -52,16 +71,16 @@ pub(super) fn faults(nemesis: &[NemesisOp]) -> Vec<Value> {
         let name = format!("{}{}", band.f, nodes_of(&band.on));
         let until = band.to.map_or("to the end".to_owned(), |to| format!("to {to}"));
         let error = band.error.map_or_else(String::new, |error| format!("\n{}", shortened(error, 160)));
-        json!({
-            "tip": format!("{name}\nindex {} {until}{error}", band.from),
-            "name": shortened(&name, 60),
-            "label": beginning(name.split(" (").next().unwrap_or_default(), 40),
-            "from": band.from,
-            "to": band.to,
-            "began": band.began,
-            "ended": band.ended,
-            "awaits": band.f.starts_with("await"),
-        })
+        Fault {
+            tip: format!("{name}\nindex {} {until}{error}", band.from),
+            label: beginning(name.split(" (").next().unwrap_or_default(), 40),
+            name: shortened(&name, 60),
+            from: band.from,
+            to: band.to,
+            began: band.began,
+            ended: band.ended,
+            awaits: band.f.starts_with("await"),
+        }
     });
     drawn.collect()
 }
@@ -115,6 +134,8 @@ fn detail(name: &str, value: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -122,7 +143,7 @@ mod tests {
         let shown = |f: &str, value: Value| {
             let line = NemesisOp { index: 1, time: 1, f: f.to_owned(), value, error: None };
             let band = &faults(&[line])[0];
-            [&band["name"], &band["label"]].map(|text| text.as_str().unwrap().to_owned())
+            [band.name.clone(), band.label.clone()]
         };
         let cut = json!({ "blocks": [["n1"], ["n2", "n3"]], "sever": "hold" });
         assert_eq!(shown("partition", cut), ["partition n1 | n2 n3 (hold)", "partition n1 | n2 n3"]);
@@ -156,14 +177,7 @@ mod tests {
             line(7, "kill", &["n1"], false),
         ];
         let seen = faults(&nemesis);
-        let bands: Vec<_> = seen.iter().map(|band| (&band["name"], &band["from"], &band["to"])).collect();
-        assert_eq!(
-            bands,
-            [
-                (&json!("kill n1"), &json!(1), &json!(6)),
-                (&json!("pause n2 n3"), &json!(3), &Value::Null),
-                (&json!("kill n1"), &json!(7), &Value::Null),
-            ]
-        );
+        let bands: Vec<_> = seen.iter().map(|band| (band.name.as_str(), band.from, band.to)).collect();
+        assert_eq!(bands, [("kill n1", 1, Some(6)), ("pause n2 n3", 3, None), ("kill n1", 7, None)]);
     }
 }

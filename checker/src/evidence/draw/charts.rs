@@ -1,55 +1,91 @@
-//! The charts of a whole run over time: throughput, latency and errors.
+//! The data of the charts of a whole run over time: writes, reads, latency and errors.
 //!
-//! Every op counts in the column of the time when it ended. The number of columns is that which fits a
-//! screen, however long the run was.
+//! Every op counts in the column of the time when it ended. The number of columns fits a screen, however long
+//! the run was. A run with few ops has fewer, so that an empty column means something.
 
 use history::{History, Operation};
 use serde_json::{Value, json};
 
-/// The number of columns.
-const COLUMNS: usize = 240;
+use crate::evidence::draw::answers::Answers;
+use crate::evidence::draw::impact::succeeded;
+
+const MIN_COLUMNS: usize = 40;
+const MAX_COLUMNS: usize = 240;
+
+/// The average number of ops in a column, where the limits above allow it.
+const OPS_PER_COLUMN: usize = 16;
+
+/// Lost writes get at most about this many marks; the others would be drawn on top of them.
+const MAX_MARKS: u64 = 1_000;
 
 /// The ops that ended in one column.
 #[derive(Clone, Default)]
 struct Column {
-    ok: u64,
+    /// The latencies of successful writes, and of successful ops that only read, in microseconds.
+    writes: Vec<u64>,
+    reads: Vec<u64>,
     fail: u64,
     info: u64,
-    /// Of the acknowledged ops, in microseconds.
-    latencies: Vec<u64>,
+    /// How many of the writes were lost later.
+    lost: u64,
 }
 
 /// The data for the charts; `null` for a history without times.
-pub(super) fn charts<O: Operation>(history: &History<O, O::Ret>) -> Value {
-    let ends = || history.attempts.iter().filter_map(|attempt| Some((attempt, attempt.completed?.time)));
+pub(super) fn charts<O: Operation>(history: &History<O, O::Ret>, answers: &Answers<'_>) -> Value {
+    let Some(last) = length(history) else { return Value::Null };
     let start = start(history);
-    let last = ends().map(|(_, time)| time).max().unwrap_or_default().saturating_sub(start);
-    // Readers of formats without times use the numbers of the lines instead.
-    if last <= history.lines.max(1_000_000) {
-        return Value::Null;
-    }
-    let mut columns = vec![Column::default(); COLUMNS];
-    for (attempt, time) in ends() {
-        let place = u128::from(time.saturating_sub(start)) * COLUMNS as u128 / (u128::from(last) + 1);
-        let column = &mut columns[usize::try_from(place).unwrap_or(COLUMNS - 1)];
-        if attempt.ret().is_some() {
-            column.ok += 1;
-            column.latencies.push(time.saturating_sub(attempt.invoked.time) / 1_000);
-        } else if attempt.failed() {
+    let count = (history.attempts.len() / OPS_PER_COLUMN).clamp(MIN_COLUMNS, MAX_COLUMNS);
+    let place = |time: u64| {
+        let place = u128::from(time.saturating_sub(start)) * count as u128 / (u128::from(last) + 1);
+        usize::try_from(place).unwrap_or(count - 1)
+    };
+
+    let mut columns = vec![Column::default(); count];
+    for attempt in &history.attempts {
+        let Some(ended) = attempt.completed else { continue };
+        let column = &mut columns[place(ended.time)];
+        let latency = ended.time.saturating_sub(attempt.invoked.time) / 1_000;
+        if attempt.failed() {
             column.fail += 1;
-        } else {
+        } else if attempt.is_open() {
             column.info += 1;
+        } else if succeeded(attempt).is_some() {
+            if attempt.op.is_write() {
+                column.writes.push(latency);
+            } else if attempt.op.is_read() {
+                column.reads.push(latency);
+            }
         }
     }
-    let columns: Vec<Value> = columns
-        .iter_mut()
-        .map(|column| {
-            column.latencies.sort_unstable();
-            let at = |permille| quantile(&column.latencies, permille);
-            json!([column.ok, column.fail, column.info, at(500), at(990)])
-        })
-        .collect();
-    json!({ "last": last, "columns": columns })
+    let mut lost: Vec<u64> = answers.loss.moments.iter().map(|moment| moment.time).collect();
+    for &time in &lost {
+        columns[place(time)].lost += 1;
+    }
+    lost.dedup_by_key(|time| *time / (last / MAX_MARKS));
+
+    let columns = columns.into_iter().map(|Column { writes, reads, fail, info, lost }| {
+        json!({ "writes": series(writes), "reads": series(reads), "fail": fail, "info": info, "lost": lost })
+    });
+    json!({
+        "last": last,
+        "columns": columns.collect::<Vec<Value>>(),
+        "lost": { "count": answers.loss.moments.len(), "times": lost },
+        "outage": answers.outage.map(|outage| json!({ "from": outage.from, "to": outage.to })),
+        "violation": answers.violation.map(|(_, answered)| answered),
+    })
+}
+
+fn series(mut latencies: Vec<u64>) -> Value {
+    latencies.sort_unstable();
+    json!({ "ok": latencies.len(), "p50": quantile(&latencies, 500), "p99": quantile(&latencies, 990) })
+}
+
+/// The time from the first invocation to the last answer; `None` for a history without times.
+pub(super) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
+    let end = history.attempts.iter().filter_map(|attempt| attempt.completed).map(|at| at.time).max()?;
+    let length = end.saturating_sub(start(history));
+    // Readers of formats without times use the numbers of the lines instead.
+    (length > history.lines.max(1_000_000)).then_some(length)
 }
 
 /// When the first op was invoked. The clocks of recorders may have begun long before.
@@ -65,34 +101,31 @@ fn quantile(sorted: &[u64], permille: usize) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use history::{Line, Outcome, Pairing, Process, Writer};
-
     use super::*;
-    use crate::register::{Op, Ret};
+    use crate::evidence::draw::html::RunSummary;
+    use crate::evidence::draw::testing::{SECOND, Script};
+    use crate::register::Op;
 
     #[test]
-    fn charts_count_ops_when_they_end() {
-        let (mut writer, mut pairing) = (Writer::new(std::io::sink()), Pairing::<Op, Ret>::default());
-        for second in 0..60_u64 {
-            let began = second * 1_000_000_000;
-            let process = Process(second);
-            let invoked = writer.invoke(began, process, None, None, Op::Read).unwrap();
-            let outcome = match second % 3 {
-                0 => Outcome::Ok(Ret::Value(None)),
-                1 => Outcome::Fail(String::new()),
-                _ => Outcome::Info(String::new()),
-            };
-            let ended = writer.complete(began + 2_000_000, process, outcome).unwrap();
-            pairing.push(Line::Client(invoked));
-            pairing.push(Line::Client(ended));
-        }
-        let drawn = charts(&pairing.finish());
+    fn charts_count_reads_and_writes_apart_when_they_end() {
+        let mut script = Script::default();
+        script.op([0, 1], "ok", "write", &json!(1)).op([0, 30], "ok", "read", &json!(1));
+        script.op([2, 30], "fail", "write", &json!(2)).op([3, 80], "info", "write", &json!(3));
+        script.op([29, 30], "ok", "cas", &json!([8, 9])).result(json!(false));
+        let history = script.history::<Op>();
+        let drawn = charts(&history, &Answers::of(&history, "valid", None, &RunSummary::default()));
+
         let columns = drawn["columns"].as_array().unwrap();
-        let sum = |place: usize| columns.iter().map(|column| column[place].as_u64().unwrap()).sum::<u64>();
-        assert_eq!((columns.len(), sum(0), sum(1), sum(2)), (COLUMNS, 20, 20, 20));
-        assert_eq!(columns[0], json!([1, 0, 0, 2000, 2000]));
-        assert_eq!(columns[1], json!([0, 0, 0, null, null]), "nothing ended there");
-        assert_eq!(drawn["last"], 59_002_000_000_u64);
+        let counts = |place: usize| {
+            let column = &columns[place];
+            json!([column["writes"]["ok"], column["reads"]["ok"], column["fail"], column["info"]])
+        };
+        assert_eq!((columns.len(), &drawn["last"]), (MIN_COLUMNS, &json!(80 * SECOND)));
+        assert_eq!(counts(0), json!([1, 0, 0, 0]));
+        assert_eq!(counts(14), json!([0, 1, 1, 0]), "a refusal is no successful write");
+        assert_eq!(counts(39), json!([0, 0, 0, 1]));
+        assert_eq!(columns[14]["reads"]["p50"], 30_000_000);
+        assert_eq!(columns[1]["reads"], json!({ "ok": 0, "p50": null, "p99": null }));
     }
 
     #[test]

@@ -1,11 +1,23 @@
 //! Pictures of histories: what happened when, and which ops contradict each other.
 //!
 //! [`text`] draws the ops of a witness for a terminal. [`html`] makes a page for a browser, which also shows
-//! the history around them.
+//! the history around them. The parts of that page:
+//!
+//! - `impact` measures lost writes, outages and overlapping holds of locks, and `answers` puts them into words.
+//! - `cycle`, `locks`, `charts` and `timeline` compute the data of one figure each. The script of the same name
+//!   in `assets` draws it. `bands` has the faults, which several figures show.
+//! - `words` and `run` write the remaining text.
 
+mod answers;
 mod bands;
 mod charts;
+mod cycle;
 pub mod html;
+mod impact;
+mod locks;
 mod run;
+#[cfg(test)]
+mod testing;
 pub mod text;
+mod timeline;
 mod words;

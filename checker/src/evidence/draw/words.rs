@@ -1,6 +1,7 @@
 //! The texts of a page: the reason of the verdict, the facts behind it, and which ops cannot be reordered.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use history::{Attempt, History, Key, Operation, printable_lines};
 
@@ -65,6 +66,7 @@ pub(super) fn facts<O: Operation>(history: &History<O, O::Ret>, verdict: &Verdic
             let _ = write!(facts, " Up to index {ends} the history{of_key} cannot be explained");
             facts.push_str(if witness.shortest { "; up to the line before, it can." } else { "." });
             let _ = write!(facts, " Checked by {}, since {}.{torn}", witness.by.engine, witness.by.since);
+            facts.push_str(" This is one example: the check does not count further violations.");
             facts.trim_start().to_owned()
         }
     }
@@ -96,7 +98,7 @@ pub(super) fn footer<O: Operation>(
         None => "the first ones.".to_owned(),
     };
     format!(
-        "{} of {} ops are drawn, {near} The rest is counted in the strip at the top.",
+        "{} of {} ops are drawn, {near} The rest is counted in the strip above the timeline.",
         grouped(drawn.len() as u64),
         grouped(history.attempts.len() as u64)
     )
@@ -140,6 +142,7 @@ pub(super) fn details(witness: &Witness) -> String {
             (true, false) => ("", "•"),
             (false, _) => ("", ""),
         };
+        let mark = witness.name_of(op).map_or_else(|| mark.to_owned(), escaped);
         let node = op.node.map_or_else(String::new, |node| format!(" at {node}"));
         let ended = op.completed.map_or_else(|| "never".to_owned(), |line| line.to_string());
         let _ = writeln!(
@@ -154,11 +157,7 @@ pub(super) fn details(witness: &Witness) -> String {
     out.push_str("</table>\n");
     if !witness.states.is_empty() {
         let states = format!("Possible states before: {}.", witness.states.join(", "));
-        let _ = writeln!(
-            out,
-            "<p class=\"facts\" style=\"margin-top:10px\">{}</p>",
-            escaped(&shortened(&states, 600))
-        );
+        let _ = writeln!(out, "<p class=\"facts\">{}</p>", escaped(&shortened(&states, 600)));
     }
     out
 }
@@ -167,6 +166,21 @@ pub(super) fn details(witness: &Witness) -> String {
 fn named(op: &WitnessOp) -> String {
     let node = op.node.map_or_else(String::new, |node| format!(" at {node}"));
     format!("process {}’s {}{node}", op.process, label(op, VALUE))
+}
+
+/// Such as "1 write" or "1,200 writes".
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(count as u64), if count == 1 { "" } else { "s" })
+}
+
+/// A time in nanoseconds, such as "16.2 s" or "40 ms".
+pub(super) fn duration(nanoseconds: u64) -> String {
+    let seconds = Duration::from_nanos(nanoseconds).as_secs_f64();
+    match nanoseconds {
+        0..10_000_000 => format!("{:.1} ms", seconds * 1e3),
+        10_000_000..1_000_000_000 => format!("{:.0} ms", seconds * 1e3),
+        _ => format!("{seconds:.1} s"),
+    }
 }
 
 /// A number with commas between groups of three digits.

@@ -122,7 +122,7 @@ pub(super) fn at_once<O: Operation>(
     let doubt = remarks.doubt.filter(|_| args.html.is_some());
     let mut notes = with_idle_flags(args, remarks);
     notes.extend(doubt.map(|doubt| format!("the page shows times, and {doubt}")));
-    notes.extend(of_checker);
+    notes.extend(of_checker.iter().cloned());
     if let Verdict::Invalid { witness } = &verdict
         && args.initial.is_none()
         && checker.name().ends_with("register")
@@ -141,7 +141,7 @@ pub(super) fn at_once<O: Operation>(
         notes,
     };
     if let Some(page) = &args.html {
-        write_page(page, &path, &history, &found, run)?;
+        write_page(page, &path, &history, &found, of_checker, run)?;
     }
     // The program ends after its only history. Freeing millions of ops one by one would only delay that.
     if args.together || args.files.len() == 1 {
@@ -176,18 +176,19 @@ pub(super) fn with_idle_flags(args: &CheckArgs, remarks: Remarks) -> Vec<String>
     notes
 }
 
-/// Writes the HTML page, with the summary of the run that recorded the history.
+/// Writes the HTML page, with the checker's remarks and the summary of the run that recorded the history.
 fn write_page<O: Operation>(
     page: &Path,
     path: &Path,
     history: &History<O, O::Ret>,
     found: &Findings,
+    remarks: Vec<String>,
     run: Option<&RunRecord>,
 ) -> Result<(), Refusal> {
     let (verdict, reason) = report::summary(found, run);
     let said = run.map(|run| run.summary.clone()).unwrap_or_default();
     let (verdict, reason) = (verdict.to_owned(), reason.map(str::to_owned));
-    let summary = RunSummary { verdict, reason, remarks: found.notes.clone(), ..said };
+    let summary = RunSummary { verdict, reason, remarks, ..said };
     let text = html::run_page(&path.display().to_string(), history, &found.verdict, &summary);
     let text = text + overwrite::PAGE;
     std::fs::write(page, text)

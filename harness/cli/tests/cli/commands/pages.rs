@@ -1,6 +1,45 @@
 //! `harness check --html`: the page, and refusals.
 
-use super::{BAD, GOOD, harness};
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::{BAD, CORPUS, GOOD, harness};
+
+/// The page of an invalid history of transactions, and the data of its graph.
+fn page_with_graph(history: &Path, isolation: &str) -> (String, Value) {
+    let folder = tempfile::tempdir().unwrap();
+    let page = folder.path().join("page.html");
+    let (history, path) = (history.to_str().unwrap(), page.to_str().unwrap());
+    let output = harness(&["check", history, "--isolation", isolation, "--html", path]);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let page = std::fs::read_to_string(page).unwrap();
+    let (_, scene) = page.split_once("type=\"application/json\">").unwrap();
+    let scene: Value = serde_json::from_str(scene.split_once("</script>").unwrap().0).unwrap();
+    assert_eq!(page.contains("<figure id=\"cycle\""), !scene["cycle"].is_null());
+    (page, scene)
+}
+
+/// The same for transactions that run one after the other, each with its process and its steps.
+fn graph_of(transactions: &[(usize, Value)], isolation: &str) -> Value {
+    let mut text = String::new();
+    for (process, steps) in transactions {
+        for kind in ["invoke", "ok"] {
+            text += &json!({ "process": process, "type": kind, "f": "txn", "value": steps }).to_string();
+            text.push('\n');
+        }
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let history = folder.path().join("history.jsonl");
+    std::fs::write(&history, text).unwrap();
+    page_with_graph(&history, isolation).1["cycle"].take()
+}
+
+/// The labels of the arrows of a graph's first cycle.
+fn arrows(graph: &Value) -> Vec<&str> {
+    let cycle = graph["cycles"][0].as_array().unwrap_or_else(|| panic!("there is no cycle: {graph}"));
+    cycle.iter().map(|node| node["because"].as_str().unwrap()).collect()
+}
 
 #[test]
 fn page_has_the_verdict_and_the_evidence() {
@@ -17,6 +56,73 @@ fn page_has_the_verdict_and_the_evidence() {
         assert!(page.contains(sentence), "{page}");
         assert!(page.ends_with("</script>\n<!-- harness check -->\n"));
     }
+}
+
+#[test]
+fn write_skew_is_a_graph_with_the_anomalies_and_the_level() {
+    let history = Path::new(CORPUS).join("transactions/write-skew.jsonl");
+    let (page, scene) = page_with_graph(&history, "serializable");
+    assert!(page.contains("<h1>Write skew: "));
+    assert!(page.contains("<p>Anomalies: G2-item.</p>") && page.contains("not refuted: snapshot-isolation"));
+    assert_eq!(arrows(&scene["cycle"]), ["T1 read x before T2 appended 2", "T2 read y before T1 appended 1"]);
+    let steps = json!([{ "text": "read x → []", "arrow": 0 }, { "text": "append 1 to y", "arrow": 1 }]);
+    assert_eq!(scene["cycle"]["cycles"][0][0]["steps"], steps);
+    let names: Vec<&Value> =
+        scene["timeline"]["ops"].as_array().unwrap().iter().map(|op| &op["name"]).collect();
+    assert_eq!(json!(names), json!(["T1", "T2", null]));
+}
+
+/// The page reads the dependencies from the checker's sentence, so it must know each of its phrases.
+#[test]
+fn graph_has_every_kind_of_dependency() {
+    let writes = [
+        (0, json!([["append", "x", 1], ["r", "y", [2]]])),
+        (1, json!([["append", "x", 3], ["append", "y", 2]])),
+        (2, json!([["r", "x", [1, 3]]])),
+    ];
+    assert_eq!(
+        arrows(&graph_of(&writes, "serializable")),
+        ["T1 appended 1 to x before T2 appended 3", "T2 appended 2 to y, and T1 read it"]
+    );
+
+    let stale = |reader| [(0, json!([["append", 7, 1]])), (reader, json!([["r", 7, []]]))];
+    let back = "T2 read 7 before T1 appended 1";
+    assert_eq!(arrows(&graph_of(&stale(1), "strict-serializable")), ["T1 ended before T2 began", back]);
+    let in_session = graph_of(&stale(0), "strong-session-serializable");
+    assert_eq!(arrows(&in_session), ["the same process ran T1 before T2", back]);
+
+    let (page, scene) =
+        page_with_graph(&Path::new(CORPUS).join("transactions/lost-update.jsonl"), "serializable");
+    assert!(page.contains("<h1>Lost update: ") && arrows(&scene["cycle"]).len() == 2);
+    let (_, scene) =
+        page_with_graph(&Path::new(CORPUS).join("transactions/aborted-read.jsonl"), "serializable");
+    assert_eq!(scene["cycle"], Value::Null);
+}
+
+#[test]
+fn graph_of_a_long_cycle_leaves_out_its_end() {
+    let ring = |count: usize| {
+        let steps = |own: usize| json!([["r", (own + 1) % count, []], ["append", own, 1]]);
+        graph_of(&(0..count).map(|own| (own, steps(own))).collect::<Vec<_>>(), "serializable")
+    };
+    assert_eq!(arrows(&ring(8)).len(), 8);
+    assert_eq!(
+        arrows(&ring(30))[10..],
+        ["T11 read 11 before T12 appended 1", "19 more dependencies lead from T12 to T1"]
+    );
+}
+
+#[test]
+fn graph_of_a_proof_by_cases_has_a_cycle_for_each() {
+    let transactions = [
+        (0, json!([["r", "a", null], ["w", "b", 1], ["w", "x", 1]])),
+        (1, json!([["r", "b", null], ["w", "a", 2], ["w", "x", 2]])),
+    ];
+    let graph = graph_of(&transactions, "snapshot-isolation");
+    assert!(graph["premise"].as_str().unwrap().contains("both wrote x"), "{graph}");
+    let assumed = |cycle: &Value| json!([cycle[0]["is_assumed"], cycle[1]["is_assumed"]]);
+    let cases: Vec<Value> = graph["cycles"].as_array().unwrap().iter().map(assumed).collect();
+    assert_eq!(json!(cases), json!([[true, false], [true, false]]));
 }
 
 #[test]

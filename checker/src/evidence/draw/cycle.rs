@@ -1,0 +1,237 @@
+//! The data of the figure that shows a cycle of transactions as a graph.
+//!
+//! A [`Witness`] has the transactions with their steps, but their dependencies only in its sentence. A graph is
+//! drawn only if the dependencies that were recognized there form a closed cycle; otherwise the page has just the
+//! sentence.
+
+mod sentence;
+
+use sentence::{Edge, SINCE, Why};
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::evidence::draw::text::shortened;
+use crate::verdict::{Standing, Witness, WitnessOp};
+
+/// How many cases of a proof are drawn.
+const MAX_CASES: usize = 4;
+
+/// How many steps of a transaction are shown, and how many characters of a key or value.
+const MAX_STEPS: usize = 6;
+const MAX_TEXT: usize = 24;
+
+/// One cycle, or one for each case of a proof.
+#[derive(Serialize)]
+pub(super) struct Figure {
+    /// The name of the anomaly, such as `G2-item`.
+    kind: String,
+    /// For a proof by cases: what they are about.
+    premise: Option<String>,
+    /// Each transaction comes before the next, and the last before the first.
+    cycles: Vec<Vec<Node>>,
+    /// How many more cases the sentence has.
+    omitted: usize,
+}
+
+/// A transaction, and the arrow to the next one.
+#[derive(Serialize)]
+struct Node {
+    name: String,
+    client: String,
+    steps: Vec<Step>,
+    why: Why,
+    /// The label of the arrow.
+    because: String,
+    /// Whether the arrow is the assumption of a case.
+    is_assumed: bool,
+}
+
+#[derive(Serialize)]
+struct Step {
+    text: String,
+    /// The number of the arrow that this step causes.
+    arrow: Option<usize>,
+}
+
+impl Figure {
+    /// `None` if the witness is no cycle of transactions.
+    pub(super) fn of(witness: &Witness) -> Option<Figure> {
+        let (kind, proof) = witness.sentence.split_once(": ")?;
+        let (premise, cycles) = if proof.contains(SINCE) {
+            let cases = proof.split("; ").filter_map(sentence::case);
+            let premise = proof.split_once(": if ").map(|(premise, _)| premise.to_owned());
+            (premise, cases.filter_map(|edges| nodes(witness, &edges, true)).collect())
+        } else {
+            (None, vec![nodes(witness, &sentence::cycle(proof)?, false)?])
+        };
+        let omitted = cycles.len().saturating_sub(MAX_CASES);
+        let cycles: Vec<Vec<Node>> = cycles.into_iter().take(MAX_CASES).collect();
+        (!cycles.is_empty()).then(|| Figure { kind: kind.to_owned(), premise, cycles, omitted })
+    }
+
+    /// What the figure shows, in one line.
+    pub(super) fn headline(&self) -> String {
+        let cycle = &self.cycles[0];
+        if cycle[0].is_assumed {
+            return "Every possible order of these transactions leads to a cycle".to_owned();
+        }
+        let has = |why| cycle.iter().any(|node| node.why == why);
+        let name = match (self.kind.as_str(), cycle.len()) {
+            ("G2-item", 2) => "Write skew",
+            ("G-single", 2) if has(Why::Read) => "Read skew",
+            ("lost update", _) => "Lost update",
+            (kind, _) => kind,
+        };
+        match cycle.len() {
+            _ if has(Why::Omitted) => format!("{name}: a long cycle of transactions has no valid order"),
+            2 => format!("{name}: each of two transactions must come before the other"),
+            count => format!("{name}: each of {count} transactions must come before the next, in a cycle"),
+        }
+    }
+}
+
+/// The transactions of a cycle; `None` if the edges form none.
+fn nodes(witness: &Witness, edges: &[Edge<'_>], is_case: bool) -> Option<Vec<Node>> {
+    let count = edges.len();
+    let is_closed = (0..count).all(|place| edges[place].next == edges[(place + 1) % count].one);
+    if count < 2 || !is_closed {
+        return None;
+    }
+    let named = |name| witness.ops.iter().find(|op| witness.name_of(op) == Some(name));
+    let ops: Vec<&WitnessOp> = edges.iter().map(|edge| named(edge.one)).collect::<Option<_>>()?;
+    let causes: Vec<Cause> =
+        (0..count).map(|place| Cause::of(edges[place], ops[place], ops[(place + 1) % count])).collect();
+
+    let node = |place: usize| {
+        let previous = (place + count - 1) % count;
+        let marked = [(causes[place].steps[0], place), (causes[previous].steps[1], previous)];
+        Node {
+            name: edges[place].one.to_owned(),
+            client: client(ops[place]),
+            steps: shown_steps(ops[place], marked),
+            why: edges[place].why,
+            because: causes[place].text.clone(),
+            is_assumed: is_case && place == 0,
+        }
+    };
+    Some((0..count).map(node).collect())
+}
+
+/// What makes one transaction come before the next.
+struct Cause {
+    text: String,
+    /// The step of each of the two.
+    steps: [Option<usize>; 2],
+}
+
+impl Cause {
+    fn of(edge: Edge<'_>, earlier: &WitnessOp, later: &WitnessOp) -> Cause {
+        let Edge { why, one, next, .. } = edge;
+        let key = shortened(edge.key, MAX_TEXT);
+        let on_key = |op, is_read: bool| {
+            let all = steps(op).iter().enumerate();
+            all.filter(move |(_, step)| plain(&step[1]) == edge.key && (step[0] == "r") == is_read)
+        };
+        let last_write = on_key(earlier, false).next_back();
+        let (from, to) = match why {
+            Why::Write => (last_write, on_key(later, false).next()),
+            Why::Read => {
+                let shows =
+                    |(_, read): &(usize, &Value)| last_write.is_some_and(|(_, write)| shows(read, write));
+                (last_write, on_key(later, true).find(shows))
+            }
+            Why::Replaced => {
+                let read = on_key(earlier, true).next();
+                let is_unseen =
+                    |(_, write): &(usize, &Value)| !read.is_some_and(|(_, read)| shows(read, write));
+                (read, on_key(later, false).find(is_unseen))
+            }
+            Why::Session | Why::Time | Why::Omitted => (None, None),
+        };
+        let text = match (why, from, to) {
+            (Why::Write, Some((_, first)), Some((_, second))) => {
+                format!("{one} {} to {key} before {next} {}", wrote(first), wrote(second))
+            }
+            (Why::Read, Some((_, write)), Some(_)) => {
+                format!("{one} {} to {key}, and {next} read it", wrote(write))
+            }
+            (Why::Replaced, Some(_), Some((_, write))) => {
+                format!("{one} read {key} before {next} {}", wrote(write))
+            }
+            (Why::Write, ..) => format!("{one} wrote {key} before {next} did"),
+            (Why::Read, ..) => format!("{one} wrote to {key} what {next} read"),
+            (Why::Replaced, ..) => format!("{one} read {key} before {next} wrote it"),
+            (Why::Session, ..) => format!("the same process ran {one} before {next}"),
+            (Why::Time, ..) => format!("{one} ended before {next} began"),
+            (Why::Omitted, ..) => format!("{key} more dependencies lead from {one} to {next}"),
+        };
+        Cause { text, steps: [from, to].map(|step| step.map(|(number, _)| number)) }
+    }
+}
+
+/// Whether a read shows what a write wrote.
+fn shows(read: &Value, write: &Value) -> bool {
+    read[2] == write[2] || read[2].as_array().is_some_and(|list| list.contains(&write[2]))
+}
+
+/// Such as "appended 7".
+fn wrote(step: &Value) -> String {
+    format!("{} {}", if step[0] == "append" { "appended" } else { "wrote" }, short(&step[2]))
+}
+
+fn client(op: &WitnessOp) -> String {
+    let node = op.node.map_or_else(String::new, |node| format!(" at {node}"));
+    let outcome = match op.standing {
+        Standing::Acknowledged => "committed",
+        Standing::Open => "outcome unknown",
+        Standing::Failed => "failed",
+    };
+    format!("process {}{node}, {outcome}", op.process)
+}
+
+/// The steps of a transaction. Those that are `marked` with the number of an arrow are never left out.
+fn shown_steps(op: &WitnessOp, marked: [(Option<usize>, usize); 2]) -> Vec<Step> {
+    let all = steps(op);
+    let mut shown = Vec::new();
+    let mut is_in_gap = false;
+    for (number, step) in all.iter().enumerate() {
+        let arrow = marked.iter().find(|(step, _)| *step == Some(number)).map(|&(_, arrow)| arrow);
+        let is_shown = arrow.is_some() || all.len() <= MAX_STEPS;
+        if is_shown {
+            shown.push(Step { text: described(step), arrow });
+        } else if !is_in_gap {
+            shown.push(Step { text: "…".to_owned(), arrow: None });
+        }
+        is_in_gap = !is_shown;
+    }
+    shown
+}
+
+/// Such as `append 7 to x` or `read x → [… 5, 6]`.
+fn described(step: &Value) -> String {
+    let key = shortened(&plain(&step[1]), MAX_TEXT);
+    if step[0] != "r" {
+        let verb = if step[0] == "append" { "append" } else { "write" };
+        return format!("{verb} {} to {key}", short(&step[2]));
+    }
+    let found = match step[2].as_array().map(Vec::as_slice) {
+        Some([_, .., before, last]) => format!("[… {}, {}]", short(before), short(last)),
+        Some(list) => format!("[{}]", list.iter().map(short).collect::<Vec<String>>().join(", ")),
+        None if step[2].is_null() => "nothing".to_owned(),
+        None => short(&step[2]),
+    };
+    format!("read {key} → {found}")
+}
+
+fn steps(op: &WitnessOp) -> &[Value] {
+    op.value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// A key as sentences name it: without quotes.
+fn plain(key: &Value) -> String {
+    key.as_str().map_or_else(|| key.to_string(), str::to_owned)
+}
+
+fn short(value: &Value) -> String {
+    shortened(&value.to_string(), MAX_TEXT)
+}

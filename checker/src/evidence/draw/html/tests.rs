@@ -1,0 +1,202 @@
+use history::{Key, Line, NemesisOp, NodeId, Outcome, Pairing, Process, Txn, Writer};
+
+use super::*;
+use crate::evidence::draw::testing::{SECOND, Script};
+use crate::interface::{Budget, Checker};
+use crate::register::{Op, Ret, register};
+use crate::{lock, set};
+
+/// On keys with this prefix, rounds of one write and two reads after the other; one read may be stale.
+fn history(name: &str, rounds: u64, wrong_at: Option<u64>) -> History<Op, Ret> {
+    let mut writer = Writer::new(std::io::sink());
+    let mut pairing = Pairing::default();
+    for round in 0..rounds {
+        let key = Key::new(format!("{name}{}", round % 7));
+        let stale = if wrong_at == Some(round) { round - 7 } else { round };
+        let answers = [
+            (Op::Write(round), Ret::Written),
+            (Op::Read, Ret::Value(Some(round))),
+            (Op::Read, Ret::Value(Some(stale))),
+        ];
+        for (process, (op, ret)) in (0..).zip(answers) {
+            let time = writer.next_index();
+            let key = Some(key.clone());
+            let seen = writer.invoke(time, Process(process), Some(NodeId(1)), key, op).unwrap();
+            pairing.push(Line::Client(seen));
+            let seen = writer.complete(time + 1, Process(process), Outcome::Ok(ret)).unwrap();
+            pairing.push(Line::Client(seen));
+        }
+    }
+    pairing.finish()
+}
+
+fn drawn(history: &History<Op, Ret>) -> String {
+    page("a run", history, &register().check(history, &Budget::default()))
+}
+
+/// The data that the script of a page gets.
+fn scene_of(page: &str) -> Value {
+    let (_, rest) = page.split_once("type=\"application/json\">").unwrap();
+    serde_json::from_str(rest.split_once("</script>").unwrap().0).unwrap()
+}
+
+#[test]
+fn text_of_a_history_is_escaped() {
+    let name = "</script><script>alert(1)</script>{{sentence}}&\"'";
+    let mut history = history(name, 20, Some(11));
+    history.nemesis.push(NemesisOp {
+        index: 1,
+        time: 1,
+        f: name.to_owned(),
+        value: json!({ "nodes": [name] }),
+        error: Some(name.to_owned()),
+    });
+    let page = drawn(&history);
+    assert_eq!(page.matches("<script").count(), 2, "the data and the script");
+    assert_eq!(page.matches("</script>").count(), 2);
+    let scene = scene_of(&page);
+    let key = scene["timeline"]["ops"][0]["key"].as_str().unwrap();
+    assert!(key.starts_with(name), "the key is still shown as it was");
+    assert!(!page.contains("<script>alert"), "the answers at the top name the fault");
+    assert!(scene["faults"][0]["name"].as_str().unwrap().contains("alert(1)"));
+}
+
+#[test]
+fn invisible_characters_of_a_history_are_shown() {
+    let marks = ["\u{202e}", "\u{200f}", "\u{2067}", "\u{9b}"];
+    let history = history(&marks.concat(), 20, Some(11));
+    let verdict = register().check(&history, &Budget::default());
+    let run = RunSummary { reason: Some(marks.concat()), ..RunSummary::default() };
+    let page = run_page(&marks.concat(), &history, &verdict, &run);
+    assert_eq!(marks.map(|mark| page.matches(mark).count()), [0; 4]);
+    assert!(scene_of(&page)["timeline"]["ops"][0]["key"].as_str().unwrap().starts_with("\\u202e\\u200f"));
+}
+
+#[test]
+fn run_page_shows_the_verdict_and_reason_of_the_run() {
+    let history = history("k", 20, None);
+    let verdict = register().check(&history, &Budget::default());
+    let run = RunSummary {
+        verdict: "invalid".to_owned(),
+        reason: Some("n1 and n3 hold different <stores>".to_owned()),
+        commands: Commands { repeat: "harness run --seed 7".to_owned(), ..Commands::default() },
+        ..RunSummary::default()
+    };
+    let page = run_page("a run", &history, &verdict, &run);
+    assert!(page.contains("class=\"badge invalid\">invalid<"));
+    assert!(page.contains("<p class=\"sentence\">n1 and n3 hold different &lt;stores&gt;.</p>"));
+    assert!(page.contains("The verdict on the history alone is valid."));
+    assert!(page.contains("<code>harness run --seed 7</code>"));
+}
+
+#[test]
+fn page_loads_nothing() {
+    let page = drawn(&history("k", 20, Some(11)));
+    let addresses = page.matches("http").count();
+    assert_eq!(
+        addresses,
+        page.matches("http://www.w3.org/2000/svg").count(),
+        "only the name of the SVG namespace, which is not loaded"
+    );
+    assert!(!page.contains("@import") && !page.contains("src="));
+}
+
+#[test]
+fn page_of_a_long_history_is_bounded_and_shows_the_witness() {
+    for wrong_at in [None, Some(19_000)] {
+        let history = history("k", 20_000, wrong_at);
+        let page = drawn(&history);
+        assert!(page.len() < 700_000, "{} bytes", page.len());
+        assert!(page.contains("of 60,000 ops are drawn"));
+        let scene = scene_of(&page);
+        let ops = scene["timeline"]["ops"].as_array().unwrap();
+        let needed = ops.iter().filter(|op| op["needed"] == true).count();
+        assert_eq!(needed, if wrong_at.is_some() { 3 } else { 0 });
+        let counted =
+            scene["timeline"]["density"].as_array().unwrap().iter().map(|part| part[0].as_u64().unwrap());
+        assert_eq!(counted.sum::<u64>(), 60_000);
+    }
+}
+
+#[test]
+fn page_lists_ops_that_cannot_be_reordered() {
+    let page = drawn(&history("k", 20, Some(11)));
+    let scene = scene_of(&page);
+    assert_eq!(scene["timeline"]["pairs"].as_array().unwrap().len(), 2);
+    assert_eq!(page.matches("<li>").count(), 2);
+    assert!(page.contains("<li>process 0’s write 4 at n1 ended at index 25, before process 0’s write 11"));
+}
+
+#[test]
+fn top_says_what_was_lost_for_how_long_and_under_which_fault() {
+    let mut script = Script::default();
+    script.op([1, 2], "ok", "add", &json!(1)).fault([3, 21], "partition").fault([30, 31], "kill");
+    script.op([4, 5], "ok", "add", &json!(2)).op([5, 9], "info", "add", &json!(3));
+    script.op([10, 11], "ok", "read", &json!([1, 2])).op([20, 21], "ok", "add", &json!(4));
+    script.op([40, 41], "ok", "read", &json!([1, 4]));
+    let history = script.history::<set::Op>();
+    let leader = |seconds, name: &str| Leader { seconds, leader: name.to_owned() };
+    let run = RunSummary { leaders: vec![leader(20.0, "n2"), leader(35.0, "n3")], ..RunSummary::default() };
+    let page = run_page("a run", &history, &set::set().check(&history, &Budget::default()), &run);
+
+    // Times count from the first op.
+    for text in [
+        "<h1>1 acknowledged write was lost</h1>",
+        "Of 3 acknowledged writes, 1 is missing from the final reads. It was acknowledged at 4.0 s.",
+        ">16.0 s<",
+        "From 4.0 s to 20.0 s, during partition n1. Meanwhile 1 read succeeded.",
+        ">During partition n1<",
+        "It lasted from 2.0 s to 20.0 s. n2 became leader at 19.0 s.</p>",
+    ] {
+        assert!(page.contains(text), "{text}");
+    }
+    let scene = scene_of(&page);
+    assert_eq!(scene["charts"]["lost"], json!({ "count": 1, "times": [5 * SECOND] }));
+    assert_eq!(scene["charts"]["outage"], json!({ "from": 5 * SECOND, "to": 21 * SECOND }));
+}
+
+#[test]
+fn nothing_lost_is_claimed_only_if_reads_show_every_write() {
+    let valid = Verdict::Valid { linearization: None };
+    let mut script = Script::default();
+    script.op([0, 1], "ok", "add", &json!(1)).op([2, 3], "ok", "read", &json!([1]));
+    assert!(page("", &script.history::<set::Op>(), &valid).contains(">Nothing lost<"));
+    script.op([4, 5], "ok", "add", &json!(2));
+    assert!(page("", &script.history::<set::Op>(), &valid).contains(">None seen<"));
+    assert!(drawn(&history("k", 20, None)).contains(">Cannot tell<"));
+}
+
+#[test]
+fn level_that_is_not_refuted_is_no_pass_under_a_loss() {
+    let is_qualified = |read: Value| {
+        let mut script = Script::default();
+        script.op([0, 1], "ok", "txn", &json!([["append", "x", 1]]));
+        script.op([2, 3], "ok", "txn", &json!([["r", "x", read]]));
+        let remarks = vec!["the strongest isolation level that is not refuted: read-committed".to_owned()];
+        let run = RunSummary { verdict: "invalid".to_owned(), remarks, ..RunSummary::default() };
+        let page = run_page("", &script.history::<Txn>(), &Verdict::Valid { linearization: None }, &run);
+        page.contains("read-committed. That is not a pass")
+    };
+    assert_eq!([is_qualified(json!(null)), is_qualified(json!([1]))], [true, false]);
+}
+
+#[test]
+fn lock_is_drawn_as_holds_with_their_overlaps() {
+    let none = &Value::Null;
+    let mut script = Script::default();
+    script.op_of(0, [0, 1], "ok", "acquire", none).op_of(0, [900, 901], "ok", "release", none);
+    for round in 1..=100 {
+        let time = 4 * round;
+        script.op_of(1, [time, time + 1], "ok", "acquire", none);
+        script.op_of(1, [time + 2, time + 3], "ok", "release", none);
+    }
+    let history = script.history::<lock::Op>();
+    let page = page("", &history, &lock::Lock.check(&history, &Budget::default()));
+    assert!(page.contains("<h1>Two clients held the same lock at the same time</h1>"));
+    assert!(page.contains(">Yes, 100 times<"));
+    let scene = scene_of(&page);
+    let holds = scene["locks"]["holds"].as_array().unwrap();
+    assert_eq!(scene["timeline"]["ops"][0]["hold"]["to"], holds[0]["to"]);
+    assert_eq!((holds.len(), &scene["locks"]["all"]), (25, &json!(101)));
+    assert_eq!((&holds[0]["to"]["time"], &holds[1]["overlaps"]), (&json!(900 * SECOND), &json!(0)));
+}

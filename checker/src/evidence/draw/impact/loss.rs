@@ -1,0 +1,224 @@
+//! Counts acknowledged writes that are gone at the end of a history.
+//!
+//! Each write is compared with the last read of its key, if that read began after the acknowledgement:
+//!
+//! - An element of a set, list, log or stream is kept if the read shows it, and missing if not.
+//! - A write to a register is missing if the read shows an older value. It is never known to be kept, since a
+//!   later write would have hidden its loss.
+//! - A counter that is too low has lost adds. Which ones is unknown, so the count is the fewest that explain it.
+//!
+//! A read may be stale, so *missing* is not yet *lost*. A write is lost if it is missing from a *final* read: one
+//! that began after the last write of the history began. Some models allow even a final read to be stale, or a
+//! key to have another initial value. So transactions, registers and counters lose writes only in an invalid run.
+
+use history::{Attempt, History, Key, Moment, Operation};
+use rustc_hash::{FxHashMap, FxHashSet};
+use serde_json::Value;
+
+use super::accesses::{Change, LastRead, Place, changes, last_reads};
+use super::succeeded;
+
+/// What became of the acknowledged writes. Those that no field counts could not be checked.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Loss {
+    pub(crate) acknowledged: usize,
+    /// How many the last reads show.
+    pub(crate) kept: usize,
+    /// How many are missing from a read that may have been stale.
+    pub(crate) doubtful: usize,
+    /// How many are lost.
+    pub(crate) lost: usize,
+    /// The acknowledgements of the lost writes, in their order; without those of counters.
+    pub(crate) moments: Vec<Moment>,
+    /// How many keys have lost writes.
+    pub(crate) keys: usize,
+}
+
+/// What became of a change. Of several changes of one op, the greatest counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fate {
+    Kept,
+    Unchecked,
+    Doubtful,
+    Lost,
+}
+
+impl Loss {
+    /// `is_invalid` says whether the run that recorded the history is invalid.
+    pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Loss {
+        let writes: Vec<_> = history.attempts.iter().filter(|attempt| attempt.op.is_write()).collect();
+        let end = End::of(history, &writes, is_invalid);
+        let mut loss = Loss::default();
+        let mut lossy: FxHashSet<Place> = FxHashSet::default();
+
+        for write in writes {
+            let Some(acknowledged) = succeeded(write) else { continue };
+            loss.acknowledged += 1;
+            let mut worst = None;
+            for (place, change) in changes(write) {
+                let fate = end.fate(&place, &change, write.invoked.index, acknowledged.index);
+                worst = worst.max(Some(fate));
+                if fate == Fate::Lost {
+                    lossy.insert(place);
+                }
+            }
+            match worst {
+                Some(Fate::Kept) => loss.kept += 1,
+                Some(Fate::Doubtful) => loss.doubtful += 1,
+                Some(Fate::Lost) => loss.moments.push(acknowledged),
+                Some(Fate::Unchecked) | None => {}
+            }
+        }
+        loss.moments.sort_unstable();
+        (loss.lost, loss.keys) = (loss.moments.len(), lossy.len());
+
+        // Counters are judged by their sums.
+        for (place, counter) in &end.counters {
+            let read = &end.reads[place];
+            let missing = counter.fewest_missing(read);
+            if counter.is_complete(read) {
+                loss.kept += counter.adds;
+            } else if missing > 0 && is_invalid && end.is_final(read) {
+                loss.lost += missing;
+                loss.keys += 1;
+            } else {
+                loss.doubtful += missing;
+            }
+        }
+        loss
+    }
+
+    /// Whether every acknowledged write is known to be kept or lost.
+    pub(crate) fn is_exact(&self) -> bool {
+        self.kept + self.moments.len() == self.acknowledged
+    }
+}
+
+/// What the end of a history shows.
+struct End {
+    reads: FxHashMap<Place, LastRead>,
+    /// The stream of an event store that has the events of all streams.
+    all_streams: Place,
+    /// The line at which the last write began.
+    last_write: u64,
+    is_invalid: bool,
+    /// Streams of which clients have hidden events.
+    hidden: FxHashSet<Place>,
+    /// For each register, the last line at which the value of its last read may have been written.
+    written_until: FxHashMap<Place, u64>,
+    counters: FxHashMap<Place, Counter>,
+}
+
+impl End {
+    fn of<O: Operation>(
+        history: &History<O, O::Ret>,
+        writes: &[&Attempt<O, O::Ret>],
+        is_invalid: bool,
+    ) -> End {
+        let mut end = End {
+            reads: last_reads(history),
+            all_streams: (Some(Key::new("$all")), None),
+            last_write: writes.last().map_or(0, |write| write.invoked.index),
+            is_invalid,
+            hidden: FxHashSet::default(),
+            written_until: FxHashMap::default(),
+            counters: FxHashMap::default(),
+        };
+        for write in writes.iter().filter(|write| !write.failed()) {
+            let acknowledged = succeeded(write).map(|at| at.index);
+            let is_refused = write.ret().is_some() && acknowledged.is_none();
+            if !is_refused {
+                for (place, change) in changes(write) {
+                    end.note(place, &change, acknowledged);
+                }
+            }
+        }
+        end
+    }
+
+    /// Notes a change that took effect, or may have if it was not acknowledged.
+    fn note(&mut self, place: Place, change: &Change, acknowledged: Option<u64>) {
+        match (change, self.reads.get(&place)) {
+            (Change::Hide, _) => {
+                self.hidden.insert(place);
+            }
+            (Change::Assign(value), Some(read)) if read.values.contains(value) => {
+                let until = self.written_until.entry(place).or_default();
+                *until = acknowledged.unwrap_or(u64::MAX).max(*until);
+            }
+            (Change::Add(amount), Some(read)) if sum(read).is_some() => {
+                let is_before_read = acknowledged.is_some_and(|line| line < read.began);
+                self.counters.entry(place).or_default().add(amount.as_i64().unwrap_or(0), is_before_read);
+            }
+            _ => {}
+        }
+    }
+
+    /// The fate of a change whose op was invoked and acknowledged at these lines.
+    fn fate(&self, place: &Place, change: &Change, invoked: u64, acknowledged: u64) -> Fate {
+        let reads = [place, &self.all_streams].into_iter().filter_map(|place| self.reads.get(place));
+        let Some(read) = reads.max_by_key(|read| read.began) else { return Fate::Unchecked };
+        let is_missing = match change {
+            Change::Add(element) if read.elements.contains(element) => return Fate::Kept,
+            Change::Add(_) => !self.hidden.contains(place) && sum(read).is_none(),
+            Change::Assign(_) => match self.written_until.get(place) {
+                Some(&until) => until < invoked,
+                None => read.values.iter().all(Value::is_null),
+            },
+            Change::Hide => false,
+        };
+        if !is_missing || acknowledged > read.began {
+            return Fate::Unchecked;
+        }
+        let may_be_stale = place.1.is_some() || matches!(change, Change::Assign(_));
+        if self.is_final(read) && (self.is_invalid || !may_be_stale) { Fate::Lost } else { Fate::Doubtful }
+    }
+
+    fn is_final(&self, read: &LastRead) -> bool {
+        read.began > self.last_write
+    }
+}
+
+/// The greatest sum that the last reads of a counter show; `None` for other data types.
+fn sum(read: &LastRead) -> Option<i128> {
+    read.values.iter().filter_map(Value::as_i64).max().map(i128::from)
+}
+
+/// The adds to one counter.
+#[derive(Default)]
+struct Counter {
+    /// How many were acknowledged before the last read.
+    adds: usize,
+    /// The lowest sum that the last read may show.
+    floor: i128,
+    largest: i64,
+    /// Whether an add could make up for the loss of another: one that is negative, or that the read may omit.
+    can_mask: bool,
+}
+
+impl Counter {
+    fn add(&mut self, amount: i64, is_before_read: bool) {
+        if is_before_read {
+            self.adds += 1;
+            self.largest = self.largest.max(amount);
+        }
+        if is_before_read || amount < 0 {
+            self.floor += i128::from(amount);
+        }
+        self.can_mask |= !is_before_read || amount < 0;
+    }
+
+    fn is_complete(&self, read: &LastRead) -> bool {
+        !self.can_mask && sum(read) == Some(self.floor)
+    }
+
+    /// The fewest adds whose loss explains the sum that was read.
+    fn fewest_missing(&self, read: &LastRead) -> usize {
+        let shortfall = sum(read).and_then(|sum| u128::try_from(self.floor - sum).ok()).unwrap_or(0);
+        let fewest = shortfall.div_ceil(u128::from(self.largest.max(1).unsigned_abs()));
+        usize::try_from(fewest).map_or(self.adds, |fewest| fewest.min(self.adds))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,20 @@
+//! What a run did to its clients, in numbers: lost writes, the longest outage, and locks with two holders.
+//!
+//! These are pure functions of a history. They decide no verdict. They know ops only by their JSON fields, so
+//! they work for every workload, and say so where its ops cannot tell.
+
+mod accesses;
+mod holds;
+mod loss;
+mod outage;
+
+use history::{Attempt, Moment, Operation};
+
+pub(super) use holds::{Hold, Holds};
+pub(super) use loss::Loss;
+pub(super) use outage::Outage;
+
+/// When an op was acknowledged; `None` if it failed, was refused, or has an unknown outcome.
+pub(super) fn succeeded<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<Moment> {
+    attempt.ret().filter(|ret| !attempt.op.is_refused(ret)).and(attempt.completed)
+}

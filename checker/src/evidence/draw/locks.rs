@@ -1,0 +1,37 @@
+//! The data of the figure that shows who held a lock when.
+
+use serde_json::{Value, json};
+
+use crate::evidence::draw::impact::{Hold, Holds};
+use crate::verdict::Witness;
+
+/// How many holds are drawn before the one that the figure is about, and from that one on.
+const BEFORE: usize = 4;
+const AFTER: usize = 24;
+
+/// The holds of one lock around the overlap of the witness; without one, around the first overlap or the first
+/// hold. `null` if no client held a lock.
+pub(super) fn figure(holds: &Holds, witness: Option<&Witness>) -> Value {
+    let is_named = |hold: &&Hold| witness.is_some_and(|witness| witness.prefix_ends == hold.from.index);
+    let overlap = holds.overlapping().find(is_named).or_else(|| holds.overlapping().next());
+    let Some(subject) = overlap.or(holds.0.first()) else { return Value::Null };
+
+    let of_lock: Vec<&Hold> = holds.0.iter().filter(|hold| hold.key == subject.key).collect();
+    let place = of_lock.partition_point(|hold| hold.from < subject.from);
+    let mut drawn = of_lock[place.saturating_sub(BEFORE)..of_lock.len().min(place + AFTER)].to_vec();
+    // An overlap is drawn with both of its holds, however early the first began.
+    let overlapped: Vec<&Hold> = drawn.iter().filter_map(|hold| Some(&holds.0[hold.overlaps?])).collect();
+    drawn.extend(overlapped);
+    drawn.sort_by_key(|hold| hold.from);
+    drawn.dedup();
+
+    let data = |hold: &&Hold| {
+        json!({
+            "process": hold.process,
+            "from": hold.from,
+            "to": hold.to,
+            "overlaps": hold.overlaps.and_then(|other| drawn.iter().position(|hold| **hold == holds.0[other])),
+        })
+    };
+    json!({ "key": subject.key, "all": of_lock.len(), "holds": drawn.iter().map(data).collect::<Vec<Value>>() })
+}

@@ -1,0 +1,69 @@
+//! Histories for the tests of the page.
+
+use history::{History, Operation, Reader};
+use serde_json::{Value, json};
+
+pub(super) const SECOND: u64 = 1_000_000_000;
+
+/// A history that is written op by op, with times in seconds.
+#[derive(Default)]
+pub(super) struct Script {
+    lines: Vec<Value>,
+    /// The key of the ops that follow.
+    key: Option<&'static str>,
+}
+
+impl Script {
+    pub(super) fn key(&mut self, key: &'static str) -> &mut Script {
+        self.key = Some(key);
+        self
+    }
+
+    /// An op of a new process, which begins and ends at these times.
+    pub(super) fn op(&mut self, times: [u64; 2], outcome: &str, f: &str, value: &Value) -> &mut Script {
+        self.op_of(self.lines.len(), times, outcome, f, value)
+    }
+
+    pub(super) fn op_of(
+        &mut self,
+        process: usize,
+        times: [u64; 2],
+        outcome: &str,
+        f: &str,
+        value: &Value,
+    ) -> &mut Script {
+        let asked = if f == "read" { &Value::Null } else { value };
+        for (time, kind, value) in [(times[0], "invoke", asked), (times[1], outcome, value)] {
+            let mut line =
+                json!({ "time": time * SECOND, "process": process, "type": kind, "f": f, "value": value });
+            if let Some(key) = self.key {
+                line["key"] = key.into();
+            }
+            self.lines.push(line);
+        }
+        self
+    }
+
+    /// Sets the `result` of the last op.
+    pub(super) fn result(&mut self, result: Value) -> &mut Script {
+        self.lines.last_mut().unwrap()["result"] = result;
+        self
+    }
+
+    /// A fault of node n1 between these times.
+    pub(super) fn fault(&mut self, [from, to]: [u64; 2], f: &str) -> &mut Script {
+        for (time, f) in [(from, f.to_owned()), (to, format!("heal-{f}"))] {
+            let (time, value) = (time * SECOND, json!({ "nodes": ["n1"] }));
+            self.lines
+                .push(json!({ "time": time, "process": "nemesis", "type": "info", "f": f, "value": value }));
+        }
+        self
+    }
+
+    pub(super) fn history<O: Operation>(&self) -> History<O, O::Ret> {
+        let mut lines = self.lines.clone();
+        lines.sort_by_key(|line| line["time"].as_u64());
+        let text = lines.iter().fold(String::new(), |text, line| text + &line.to_string() + "\n");
+        Reader::<_, O>::new(text.as_bytes()).read_all().unwrap()
+    }
+}

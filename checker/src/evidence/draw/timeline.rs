@@ -1,0 +1,238 @@
+//! The data of the timeline, which shows ops one by one, and of the overview above it.
+//!
+//! Its size is bounded, however long the history is. Ops are drawn if they belong to the witness or are near it,
+//! first those of the same key, then others; without a witness, those at the beginning. All others are only
+//! counted, in the overview.
+//!
+//! Lines on which no drawn op begins or ends take no space. So ops close to each other stay so even if other
+//! keys have a hundred thousand lines in between. Distances therefore do not show time; the axis does.
+//!
+//! For a contradiction, arrows join the needed ops of which one had ended before the other began, since they
+//! forbid every order. For a valid history, dots show the moments of the linearization.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use history::{Attempt, History, Key, NodeId, Operation, Process};
+use rustc_hash::FxHashMap;
+use serde_json::{Value, json};
+
+use crate::evidence::draw::charts::start;
+use crate::evidence::draw::impact::{Hold, Holds};
+use crate::evidence::draw::text::{label, shortened};
+use crate::evidence::draw::words::{grouped, pairs};
+use crate::evidence::explain::witness_op;
+use crate::span::Span;
+use crate::verdict::{Linearization, Verdict, Witness};
+
+/// How many ops are drawn one by one.
+const MOST_DRAWN: usize = 1_200;
+
+/// How many of them may have other keys than the witness.
+const MOST_OTHERS: usize = 400;
+
+/// Ops up to this many lines away from the witness may be drawn.
+const AROUND: u64 = 400;
+
+/// How many characters of a value are shown.
+const VALUE: usize = 40;
+
+/// How many columns the overview has.
+const STRIP: usize = 280;
+
+// --- what is drawn --------------------------------------------------------------------------------
+
+/// The ops that are drawn, as rising indexes, and the first and last line of the drawn part.
+pub(super) struct Drawn {
+    pub(super) ops: Vec<usize>,
+    window: (u64, u64),
+    /// The keys of the ops of the witness.
+    keys: BTreeSet<Option<Key>>,
+}
+
+pub(super) fn choose<O: Operation>(history: &History<O, O::Ret>, witness: Option<&Witness>) -> Drawn {
+    let Some(witness) = witness.filter(|witness| !witness.ops.is_empty()) else {
+        let ops: Vec<usize> = (0..history.attempts.len().min(MOST_DRAWN)).collect();
+        let last = ops.last().map_or(0, |&op| history.attempts[op].invoked.index);
+        return Drawn { ops, window: (0, last), keys: BTreeSet::new() };
+    };
+    let shown: BTreeSet<u64> = witness.ops.iter().map(|op| op.invoked).collect();
+    let of_witness = history.attempts.iter().filter(|attempt| shown.contains(&attempt.invoked.index));
+    let keys: BTreeSet<Option<Key>> = of_witness.map(|attempt| attempt.key.clone()).collect();
+    let first = shown.first().copied().unwrap_or(0).saturating_sub(AROUND);
+    let last = witness.prefix_ends.saturating_add(AROUND);
+    // Sorted by rank (witness, same key, other keys), then by the distance from the end of the prefix.
+    let mut near: Vec<(u8, u64, usize)> = Vec::new();
+    for (place, attempt) in history.attempts.iter().enumerate() {
+        let from = attempt.invoked.index;
+        let rank = if shown.contains(&from) { 0 } else { 1 + u8::from(!keys.contains(&attempt.key)) };
+        let inside = from <= last && from >= first;
+        if rank == 0 || inside {
+            near.push((rank, from.abs_diff(witness.prefix_ends), place));
+        }
+    }
+    near.sort_unstable();
+    let others = near.partition_point(|&(rank, ..)| rank < 2);
+    near.truncate(MOST_DRAWN.min(others + MOST_OTHERS));
+    let mut ops: Vec<usize> = near.into_iter().map(|(_, _, place)| place).collect();
+    ops.sort_unstable();
+    let line = |op: Option<&usize>| op.map_or(0, |&op| history.attempts[op].invoked.index);
+    let window = (line(ops.first()), line(ops.last()).max(witness.prefix_ends));
+    Drawn { ops, window, keys }
+}
+
+// --- the data of the page -------------------------------------------------------------------------
+
+pub(super) fn figure<O: Operation>(
+    history: &History<O, O::Ret>,
+    verdict: &Verdict,
+    witness: Option<&Witness>,
+    drawn: &Drawn,
+    holds: &Holds,
+) -> Value {
+    let (lanes, start) = (Lanes::of(history, drawn), start(history));
+    let shown = witness.map_or(&[][..], |witness| &witness.ops);
+    let orders = match verdict {
+        Verdict::Valid { linearization: Some(linearization), .. } => orders(linearization, history, drawn),
+        _ => FxHashMap::default(),
+    };
+    let holds: FxHashMap<u64, &Hold> = holds.0.iter().map(|hold| (hold.asked, hold)).collect();
+    let culprit = witness.map(|witness| witness.prefix_ends);
+    let ops = drawn.ops.iter().map(|&place| {
+        let attempt = &history.attempts[place];
+        let (span, from) = (span(attempt), attempt.invoked.index);
+        let known = shown.iter().find(|op| op.invoked == from);
+        let needed = known.is_some_and(|op| op.needed);
+        json!({
+            "lane": lanes.of[&attempt.process],
+            "key": attempt.key,
+            "from": from,
+            "began": attempt.invoked.time,
+            "to": attempt.completed.map(|at| at.index),
+            "ended": attempt.completed.map(|at| at.time),
+            "outcome": if is_refused(attempt) || attempt.failed() { 1 } else if span.to().is_some() { 0 } else { 2 },
+            "label": label(&witness_op(&span, false, false), VALUE),
+            "name": witness.zip(known).and_then(|(witness, op)| witness.name_of(op)),
+            "hold": holds.get(&from).map(|hold| json!({ "to": hold.to })),
+            "tip": tip(attempt, start),
+            "needed": needed,
+            "named": known.is_some_and(|op| op.named),
+            "culprit": needed && span.to().is_some() && span.to() == culprit,
+            "other": !drawn.keys.is_empty() && !drawn.keys.contains(&attempt.key),
+            "order": orders.get(&from),
+        })
+    });
+    let lines = history.lines;
+    json!({
+        "ops": ops.collect::<Vec<Value>>(),
+        "lanes": lanes.names,
+        "pairs": witness.map_or_else(Vec::new, |witness| {
+            pairs(witness).into_iter().map(|(one, two)| (one.invoked, two.invoked)).collect::<Vec<_>>()
+        }),
+        "needs": witness.is_some_and(|witness| witness.ops.iter().any(|op| op.needed)),
+        "since": witness.and_then(|witness| witness.since),
+        "ends": culprit,
+        "lines": lines,
+        "window": [drawn.window.0, drawn.window.1],
+        "density": density(history),
+        "caption": format!(
+            "The whole history: {} ops in {} lines. All lines are equally wide, whatever their time. The frame is the part drawn below, which scrolls.",
+            grouped(history.attempts.len() as u64),
+            grouped(lines)
+        ),
+    })
+}
+
+/// Whether the answer is that nothing was done.
+fn is_refused<O: Operation>(attempt: &Attempt<O, O::Ret>) -> bool {
+    attempt.ret().is_some_and(|ret| attempt.op.answer(ret).result == Some(Value::Bool(false)))
+}
+
+fn span<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Span<'_, O> {
+    Span::new(attempt, attempt.ret().and(attempt.completed).map(|at| at.index))
+}
+
+/// One lane for each process with drawn ops, sorted by node.
+struct Lanes {
+    of: FxHashMap<Process, usize>,
+    names: Vec<String>,
+}
+
+impl Lanes {
+    fn of<O: Operation>(history: &History<O, O::Ret>, drawn: &Drawn) -> Lanes {
+        let ops = drawn.ops.iter().map(|&place| &history.attempts[place]);
+        let all: FxHashMap<Process, Option<NodeId>> = ops.map(|op| (op.process, op.node)).collect();
+        let mut sorted: Vec<(Option<NodeId>, Process)> =
+            all.into_iter().map(|(process, node)| (node, process)).collect();
+        sorted.sort_unstable();
+        let name = |(node, process): &(Option<NodeId>, Process)| match node {
+            Some(node) => format!("{node} · p{process}"),
+            None => format!("process {process}"),
+        };
+        Lanes {
+            names: sorted.iter().map(name).collect(),
+            of: sorted.iter().enumerate().map(|(lane, &(_, process))| (process, lane)).collect(),
+        }
+    }
+}
+
+/// For the drawn ops, by the lines that invoke them: their places in the order of their key.
+fn orders<O: Operation>(
+    linearization: &Linearization,
+    history: &History<O, O::Ret>,
+    drawn: &Drawn,
+) -> FxHashMap<u64, usize> {
+    let drawn: BTreeSet<u64> = drawn.ops.iter().map(|&op| history.attempts[op].invoked.index).collect();
+    let all = linearization.keys.iter().flat_map(|key| key.order.iter().enumerate());
+    all.filter(|(_, from)| drawn.contains(from)).map(|(place, &from)| (from, place)).collect()
+}
+
+/// For each part of the history, how many of the ops invoked there ended with ok, fail, and an unknown
+/// outcome.
+fn density<O: Operation>(history: &History<O, O::Ret>) -> Vec<[u32; 3]> {
+    let mut parts = vec![[0; 3]; STRIP];
+    let lines = u128::from(history.lines.max(1));
+    for attempt in &history.attempts {
+        let part = u128::from(attempt.invoked.index) * STRIP as u128 / lines;
+        let part = usize::try_from(part).map_or(STRIP - 1, |part| part.min(STRIP - 1));
+        let outcome = if attempt.failed() { 1 } else { usize::from(attempt.is_open()) * 2 };
+        parts[part][outcome] += 1;
+    }
+    parts
+}
+
+/// The text that appears when the mouse is over an op.
+fn tip<O: Operation>(attempt: &Attempt<O, O::Ret>, start: u64) -> String {
+    let seconds = |time: u64| seconds(time.saturating_sub(start));
+    let shown = witness_op(&span(attempt), false, false);
+    let node = attempt.node.map_or_else(String::new, |node| format!(" at {node}"));
+    let key = attempt.key.as_ref().map_or_else(String::new, |key| format!(", key {key}"));
+    let mut tip = format!("{}\nprocess {}{node}{key}\n", label(&shown, 200), attempt.process);
+    let began = attempt.invoked;
+    let _ = match attempt.completed {
+        Some(ended) => write!(
+            tip,
+            "index {} to {}\n{} to {}, {} µs",
+            began.index,
+            ended.index,
+            seconds(began.time),
+            seconds(ended.time),
+            grouped(ended.time.saturating_sub(began.time) / 1_000)
+        ),
+        None => write!(tip, "index {}, never answered\nfrom {}", began.index, seconds(began.time)),
+    };
+    match &attempt.outcome {
+        history::Outcome::Ok(_) => {}
+        history::Outcome::Fail(why) => {
+            let _ = write!(tip, "\nfailed: {}", shortened(why, 160));
+        }
+        history::Outcome::Info(why) => {
+            let _ = write!(tip, "\noutcome unknown: {}", shortened(why, 160));
+        }
+    }
+    tip
+}
+
+fn seconds(nanoseconds: u64) -> String {
+    format!("{}.{:06} s", nanoseconds / 1_000_000_000, nanoseconds / 1_000 % 1_000_000)
+}
