@@ -101,7 +101,7 @@ impl<'a> Answers<'a> {
                 "Two clients held the same lock at the same time".to_owned()
             }
             ("invalid", _) if self.witness.is_some() => {
-                "Clients got answers that no correct system would give".to_owned()
+                "Clients got answers that cannot be explained".to_owned()
             }
             ("invalid", _) => "The run found a violation".to_owned(),
             _ => "There is no verdict".to_owned(),
@@ -135,7 +135,7 @@ impl<'a> Answers<'a> {
         } else if acknowledged == 0 {
             ("plain", "Nothing to lose".to_owned(), "No write was acknowledged.".to_owned())
         } else if kept == acknowledged {
-            ("good", "Nothing lost".to_owned(), format!("The last reads show every one of {all}."))
+            ("good", "No write is missing".to_owned(), format!("The last reads show every one of {all}."))
         } else if kept > 0 {
             let detail =
                 format!("Reads confirm {} of {all}, and cannot tell for the rest.", grouped(kept as u64));
@@ -213,11 +213,14 @@ impl<'a> Answers<'a> {
     /// The faults and changes of leader around the loss, the violation or the outage: the first that there is.
     fn circumstances(&self) -> Option<Answer> {
         self.start?;
-        let answer =
-            |short, detail| Some(Answer { question: "Under which fault?", tone: "plain", short, detail });
         let lost = self.lost_between();
-        let outage = self.outage.map(|outage| (outage.from, outage.to));
-        let (from, to) = lost.or(self.violation).or(outage)?;
+        let (question, (from, to)) = match (lost, self.violation, self.outage) {
+            (Some(period), ..) => ("Under which fault were writes lost?", period),
+            (_, Some(period), _) => ("Under which fault did it go wrong?", period),
+            (.., Some(outage)) => ("Under which fault did writes stop?", (outage.from, outage.to)),
+            (None, None, None) => return None,
+        };
+        let answer = |short, detail| Some(Answer { question, tone: "plain", short, detail });
         if self.injected().next().is_none() {
             let detail = format!("The history records no fault.{}", self.leaders_within(0, u64::MAX));
             return answer("No fault".to_owned(), detail);

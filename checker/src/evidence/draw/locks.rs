@@ -19,6 +19,11 @@ pub(super) fn figure(holds: &Holds, witness: Option<&Witness>) -> Value {
     let of_lock: Vec<&Hold> = holds.0.iter().filter(|hold| hold.key == subject.key).collect();
     let place = of_lock.partition_point(|hold| hold.from < subject.from);
     let mut drawn = of_lock[place.saturating_sub(BEFORE)..of_lock.len().min(place + AFTER)].to_vec();
+    // Later holds would only stretch the time axis, and shrink the overlap.
+    if let Some(earlier) = subject.overlaps {
+        let end = subject.end().max(holds.0[earlier].end());
+        drawn.retain(|hold| hold.from.index < end);
+    }
     // An overlap is drawn with both of its holds, however early the first began.
     let overlapped: Vec<&Hold> = drawn.iter().filter_map(|hold| Some(&holds.0[hold.overlaps?])).collect();
     drawn.extend(overlapped);

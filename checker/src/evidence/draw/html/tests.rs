@@ -145,7 +145,7 @@ fn top_says_what_was_lost_for_how_long_and_under_which_fault() {
         "Of 3 acknowledged writes, 1 is missing from the final reads. It was acknowledged at 4.0 s.",
         ">16.0 s<",
         "From 4.0 s to 20.0 s, during partition n1. Meanwhile 1 read succeeded.",
-        ">During partition n1<",
+        "were writes lost?</h2><b>During partition n1<",
         "It lasted from 2.0 s to 20.0 s. n2 became leader at 19.0 s.</p>",
     ] {
         assert!(page.contains(text), "{text}");
@@ -160,7 +160,7 @@ fn nothing_lost_is_claimed_only_if_reads_show_every_write() {
     let valid = Verdict::Valid { linearization: None };
     let mut script = Script::default();
     script.op([0, 1], "ok", "add", &json!(1)).op([2, 3], "ok", "read", &json!([1]));
-    assert!(page("", &script.history::<set::Op>(), &valid).contains(">Nothing lost<"));
+    assert!(page("", &script.history::<set::Op>(), &valid).contains(">No write is missing<"));
     script.op([4, 5], "ok", "add", &json!(2));
     assert!(page("", &script.history::<set::Op>(), &valid).contains(">None seen<"));
     assert!(drawn(&history("k", 20, None)).contains(">Cannot tell<"));
@@ -184,7 +184,7 @@ fn level_that_is_not_refuted_is_no_pass_under_a_loss() {
 fn lock_is_drawn_as_holds_with_their_overlaps() {
     let none = &Value::Null;
     let mut script = Script::default();
-    script.op_of(0, [0, 1], "ok", "acquire", none).op_of(0, [900, 901], "ok", "release", none);
+    script.op_of(0, [0, 1], "ok", "acquire", none).op_of(0, [42, 43], "ok", "release", none);
     for round in 1..=100 {
         let time = 4 * round;
         script.op_of(1, [time, time + 1], "ok", "acquire", none);
@@ -193,10 +193,10 @@ fn lock_is_drawn_as_holds_with_their_overlaps() {
     let history = script.history::<lock::Op>();
     let page = page("", &history, &lock::Lock.check(&history, &Budget::default()));
     assert!(page.contains("<h1>Two clients held the same lock at the same time</h1>"));
-    assert!(page.contains(">Yes, 100 times<"));
+    assert!(page.contains(">Yes, 10 times<"));
     let scene = scene_of(&page);
     let holds = scene["locks"]["holds"].as_array().unwrap();
     assert_eq!(scene["timeline"]["ops"][0]["hold"]["to"], holds[0]["to"]);
-    assert_eq!((holds.len(), &scene["locks"]["all"]), (25, &json!(101)));
-    assert_eq!((&holds[0]["to"]["time"], &holds[1]["overlaps"]), (&json!(900 * SECOND), &json!(0)));
+    assert_eq!((holds.len(), &scene["locks"]["all"]), (11, &json!(101)));
+    assert_eq!((&holds[0]["to"]["time"], &holds[1]["overlaps"]), (&json!(42 * SECOND), &json!(0)));
 }
