@@ -56,7 +56,7 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
         time: 0,
         process: process?,
         kind,
-        f: f.to_owned(),
+        f: if has_steps { "txn".into() } else { f.to_owned().into() },
         key,
         value: value.unwrap_or(Value::Null),
         result,

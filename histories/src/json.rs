@@ -23,7 +23,8 @@ pub(crate) struct RawLine {
     pub(crate) process: Actor,
     #[serde(rename = "type")]
     pub(crate) kind: Type,
-    pub(crate) f: String,
+    /// Borrowed for transactions, which saves an allocation for each of millions of lines.
+    pub(crate) f: Cow<'static, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key: Option<Key>,
     pub(crate) value: Value,
@@ -181,7 +182,7 @@ impl<'de> Visitor<'de> for LineVisitor {
             time: 0,
             process: required(process, "process", &unknown)?,
             kind: required(kind, "type", &unknown)?,
-            f: required(f.or_else(|| txn::implied(value.as_ref())), "f", &unknown)?,
+            f: required(f.or_else(|| txn::implied(value.as_ref())), "f", &unknown)?.into(),
             key: key.flatten(),
             value: value.unwrap_or(Value::Null),
             // `null` is an answer, and not the lack of one.

@@ -94,8 +94,21 @@ impl fmt::Display for Process {
 }
 
 /// A key: the register, set, … that an op works on. Cheap to clone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Eq, PartialOrd, Ord, Debug)]
 pub struct Key(Arc<str>);
+
+impl PartialEq for Key {
+    /// A reader shares one copy of each key, so equal keys rarely need a comparison of their text.
+    fn eq(&self, other: &Key) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
+impl std::hash::Hash for Key {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
+    }
+}
 
 impl Key {
     /// The key with this name.

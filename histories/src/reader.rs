@@ -11,6 +11,7 @@
 mod completions;
 mod ops;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, BufRead};
@@ -66,7 +67,7 @@ pub struct MixedKeys {
 #[derive(Clone, Debug)]
 struct Begun<O> {
     invocation: Invocation<O>,
-    f: String,
+    f: Cow<'static, str>,
     node: Option<NodeId>,
     key: Option<Key>,
     began: Began,
@@ -386,7 +387,7 @@ impl<O> Open<Begun<O>> {
 }
 
 fn nemesis<Op, Ret>(RawLine { index, time, f, value, error, .. }: RawLine) -> Line<Op, Ret> {
-    Line::Nemesis(NemesisOp { index, time, f, value, error })
+    Line::Nemesis(NemesisOp { index, time, f: f.into_owned(), value, error })
 }
 
 fn text_or_none(name: Option<&impl ToString>) -> String {

@@ -7,6 +7,7 @@
 //! The writer numbers the lines and refuses those that break a rule ([`Breach`]). It does not sync: a history
 //! must survive a crash of the harness, not of the machine.
 
+use std::borrow::Cow;
 use std::io;
 
 use crate::formats::jepsen_edn;
@@ -91,7 +92,8 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
     ) -> Result<Observation<O, O::Ret>, WriteError> {
         self.rules.check_invoke(process)?;
         let Asked { f, value } = op.ask();
-        let raw = RawLine { f, key: key.clone(), value, node, ..self.blank(time, process, Type::Invoke) };
+        let raw =
+            RawLine { f: f.into(), key: key.clone(), value, node, ..self.blank(time, process, Type::Invoke) };
         self.append(&raw)?;
         self.rules.began(raw.index, process, Open { op: op.clone(), node, key: key.clone() });
         self.rules.added(raw.index, time);
@@ -107,7 +109,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
     ) -> Result<Observation<O, O::Ret>, WriteError> {
         let Open { op, node, key } = self.rules.check_end(process)?.data.clone();
         let Asked { f, value } = op.ask();
-        let raw = RawLine { f, key: key.clone(), node, ..self.blank(time, process, Type::Ok) };
+        let raw = RawLine { f: f.into(), key: key.clone(), node, ..self.blank(time, process, Type::Ok) };
         let raw = match &outcome {
             Outcome::Ok(ret) => {
                 let answered = op.answer(ret);
@@ -131,7 +133,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
         error: Option<String>,
     ) -> Result<NemesisOp, WriteError> {
         let raw = RawLine {
-            f: f.into(),
+            f: Cow::Owned(f.into()),
             value,
             error,
             process: Actor::Nemesis,
@@ -139,7 +141,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
         };
         self.append(&raw)?;
         self.rules.added(raw.index, time);
-        Ok(NemesisOp { index: raw.index, time, f: raw.f, value: raw.value, error: raw.error })
+        Ok(NemesisOp { index: raw.index, time, f: raw.f.into_owned(), value: raw.value, error: raw.error })
     }
 
     /// Returns the underlying writer.
@@ -153,7 +155,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
             time,
             process: Actor::Client(process),
             kind,
-            f: String::new(),
+            f: Cow::default(),
             key: None,
             value: serde_json::Value::Null,
             result: None,

@@ -148,10 +148,13 @@ impl Database<'_> {
     fn explains_reads(&self, transaction: &Transaction) -> bool {
         // The keys that it has written so far, as it sees them.
         let mut own: FxHashMap<&Key, Seen> = FxHashMap::default();
-        // Only these are copied: a long list that is only appended to would cost too much.
+        // Only keys that are read after a write are copied: a long list that is only appended to would cost too much.
         let is_read = |op: &&MicroOp| matches!(op, MicroOp::Read(_));
-        let read: FxHashSet<&Key> = transaction.op.0.iter().filter(is_read).map(key_of).collect();
-        for (op, seen) in answered(transaction).filter(|(op, _)| read.contains(key_of(op))) {
+        let after_first_write = transaction.op.0.iter().skip_while(is_read);
+        let read_later: FxHashSet<&Key> = after_first_write.filter(is_read).map(key_of).collect();
+        for (op, seen) in
+            answered(transaction).filter(|(op, _)| is_read(op) || read_later.contains(key_of(op)))
+        {
             match (op, seen) {
                 (MicroOp::Append(key, _) | MicroOp::Write(key, _), _) => {
                     apply(op, own.entry(key).or_insert_with(|| self.content(key).clone()));

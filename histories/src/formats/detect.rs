@@ -163,7 +163,7 @@ impl<R: BufRead> Opening<R> {
                 if first_f.is_none() && raw.kind != Type::Invoke && txn::is_txn(&raw.f, &raw.value) {
                     untimed = Some(Untimed::Completions);
                 }
-                first_f.get_or_insert_with(|| raw.f.clone());
+                first_f.get_or_insert_with(|| raw.f.to_string());
                 let (answered, result) = (raw.kind == Type::Ok, raw.result.as_ref());
                 if enough(Glimpse { f: &raw.f, value: &raw.value, answered, result }) {
                     break;

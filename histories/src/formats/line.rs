@@ -55,7 +55,7 @@ impl LineFields {
             time: 0,
             process,
             kind,
-            f,
+            f: f.into(),
             key,
             value,
             result,

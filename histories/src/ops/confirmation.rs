@@ -41,9 +41,8 @@ fn is_descriptive(name: &str, value: &Value) -> bool {
     }
     match value {
         // As in `"applied": false` or `"modified": 0`.
-        Value::Bool(false) => false,
+        Value::Bool(false) | Value::Array(_) => false,
         Value::Number(_) => *value != 0,
-        Value::Array(_) => false,
         Value::Object(_) => only_confirms(value),
         Value::Null | Value::Bool(true) | Value::String(_) => true,
     }

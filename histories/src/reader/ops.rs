@@ -36,9 +36,9 @@ impl<O: Operation> Invocation<O> {
             };
             ((as_txn.op)(txn), Value::Null, reads)
         } else {
-            let asked = Asked { f: take(&mut raw.f), value: raw.value.take() };
+            let asked = Asked { f: take(&mut raw.f).into_owned(), value: raw.value.take() };
             let op = O::read_ask(&asked)?;
-            raw.f = asked.f;
+            raw.f = asked.f.into();
             (op, asked.value, TxnRead(Vec::new()))
         };
         let has_result = raw.result.as_ref().is_some_and(|result| !result.is_null());
@@ -105,5 +105,5 @@ fn take_steps(raw: &mut RawLine) -> Result<Steps, Unreadable> {
 }
 
 fn bad(raw: &RawLine, field: &'static str, expected: &'static str, found: &Value) -> Unreadable {
-    Unreadable::BadValue { field, f: raw.f.clone(), expected, found: found.to_string() }
+    Unreadable::BadValue { field, f: raw.f.to_string(), expected, found: found.to_string() }
 }
