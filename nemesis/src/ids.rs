@@ -102,6 +102,7 @@ impl FromStr for Link {
 pub struct Time(pub u64);
 
 const SECOND: u64 = 1_000_000_000;
+const MINUTE: u64 = 60 * SECOND;
 
 impl Time {
     /// This many seconds after the start.
@@ -143,12 +144,12 @@ impl FromStr for Time {
     }
 }
 
-/// The nanoseconds of `2.5s` or `250ms`.
+/// The nanoseconds of `2.5s`, `250 ms` or `2m`.
 pub(crate) fn nanoseconds(text: &str) -> Option<u64> {
-    let units = [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", SECOND)];
+    let units = [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", SECOND), ("m", MINUTE), ("min", MINUTE)];
     let (number, unit) =
         units.into_iter().find_map(|(suffix, unit)| Some((text.strip_suffix(suffix)?, unit)))?;
-    exact(number, unit)
+    exact(number.trim_end(), unit)
 }
 
 /// `number` times `unit`, if that is a whole number that fits.

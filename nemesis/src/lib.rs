@@ -26,6 +26,7 @@ pub mod aim;
 mod earlier_names;
 pub mod fault;
 pub mod ids;
+mod roles;
 pub mod schedule;
 pub mod span;
 
@@ -41,6 +42,7 @@ pub use fault::evidence::{
 pub use fault::kind::{Kind, Kinds, UnknownFault};
 pub use fault::{Claim, Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble, leave_quorum};
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
+pub use roles::{BadTarget, Role, Roles, Targets};
 pub use schedule::file::BadSchedule;
 pub use schedule::player::{Action, GivenUp, Nemesis, Seen};
 pub use schedule::random::{RandomFaults, Weights};

@@ -60,7 +60,7 @@ impl FromStr for Span {
     fn from_str(text: &str) -> Result<Span, Malformed> {
         let found = nanoseconds(text).map(Span);
         found.ok_or_else(|| {
-            Malformed::new(text, "a duration such as \"2.5s\" or \"40ms\", in s, ms, us or ns")
+            Malformed::new(text, "a duration such as \"2.5s\" or \"40ms\", in m, s, ms, us or ns")
         })
     }
 }
@@ -94,7 +94,7 @@ impl FromStr for Shift {
     /// `+2.5s`, `-300ms`; without a sign it is ahead.
     fn from_str(text: &str) -> Result<Shift, Malformed> {
         let malformed =
-            || Malformed::new(text, "a shift in time such as \"+2.5s\" or \"-300ms\", in s, ms, us or ns");
+            || Malformed::new(text, "a shift in time such as \"+2.5s\" or \"-300ms\", in m, s, ms, us or ns");
         let (sign, size) = match text.strip_prefix('-') {
             Some(size) => (-1, size),
             None => (1, text.strip_prefix('+').unwrap_or(text)),

@@ -43,6 +43,9 @@
 //! nodes = "leader"                   # or one, or a list of one node
 //! ```
 //!
+//! In a cluster with [roles](Roles), `nodes`, `shape` and `links` can name one: `"etcd.majority"`, `"etcd.halves"`,
+//! `["app->db"]`. In lists, a role stands for all of its nodes.
+//!
 //! Random faults, in alternating calm and fault phases:
 //!
 //! ```toml
@@ -73,6 +76,7 @@ use toml::Spanned;
 use crate::aim::Aim;
 use crate::fault::kind::{Kind, Kinds, guess};
 use crate::ids::{Nodes, Time};
+use crate::roles::{Roles, Scope, Targets};
 use crate::schedule::random::{RandomFaults, Weights};
 use crate::schedule::{AppliedFault, End, Happening, Schedule, Start, Step};
 use crate::span::{Span, Wait};
@@ -161,12 +165,24 @@ fn problem(message: &str, text: &str, at: usize) -> String {
 impl Schedule {
     /// Parses a schedule for a cluster of these nodes.
     pub fn parse(text: &str, nodes: &Nodes) -> Result<Schedule, BadSchedule> {
-        let reader = Reader { text, nodes };
+        let (schedule, _) = Schedule::parse_with_roles(text, &Roles::single(nodes.clone()))?;
+        Ok(schedule)
+    }
+
+    /// Parses a schedule whose steps may name roles. Both results go to [`Nemesis::with_roles`](crate::Nemesis::with_roles).
+    pub fn parse_with_roles(text: &str, roles: &Roles) -> Result<(Schedule, Targets), BadSchedule> {
+        let reader = Reader { text, roles, nodes: &roles.nodes() };
         let document: Document = toml::from_str(text).map_err(|error| {
             let span = error.span().unwrap_or_default();
             reader.error(&span, problem(error.message(), text, span.start))
         })?;
-        let steps = document.step.iter().map(|entry| reader.step(entry)).collect::<Result<Vec<Step>, _>>()?;
+        let mut steps = Vec::new();
+        let mut targets = Targets::default();
+        for (index, entry) in document.step.iter().enumerate() {
+            let (step, scope) = reader.step(entry)?;
+            steps.push(step);
+            targets.of_steps.extend(scope.map(|scope| (index, scope)));
+        }
         reader.check_overlaps(&document.step, &steps)?;
         let random = match (&document.random, &document.weights) {
             (None, Some(weights)) => {
@@ -176,7 +192,7 @@ impl Schedule {
             (Some(random), weights) => Some(reader.random(random, weights.as_ref())?),
         };
         let until = document.until.as_ref().map(|until| reader.read::<Time>(until)).transpose()?;
-        Ok(Schedule { steps, random, until })
+        Ok((Schedule { steps, random, until }, targets))
     }
 }
 
@@ -210,11 +226,18 @@ impl Reader<'_> {
         Ok(wait)
     }
 
-    fn step(&self, entry: &Spanned<Entry>) -> Result<Step, BadSchedule> {
+    fn step(&self, entry: &Spanned<Entry>) -> Result<(Step, Option<Scope>), BadSchedule> {
         let start = self.start(entry)?;
         let every = entry.get_ref().every.as_ref().map(|every| self.wait(every)).transpose()?;
         let end = self.end(entry, start, every)?;
-        Ok(Step { start, every, end, aim: self.aim(entry)? })
+        let kind = self.kind(&entry.get_ref().fault)?;
+        let target = self.target(entry, kind)?;
+        let aim = self.aim(entry, kind)?;
+        let (aim, scope) = match target {
+            Some(target) => target.apply(aim),
+            None => (aim, None),
+        };
+        Ok((Step { start, every, end, aim }, scope))
     }
 
     fn start(&self, entry: &Spanned<Entry>) -> Result<Start, BadSchedule> {
@@ -288,10 +311,9 @@ impl Reader<'_> {
         })
     }
 
-    fn aim(&self, entry: &Spanned<Entry>) -> Result<Aim, BadSchedule> {
-        let kind = self.kind(&entry.get_ref().fault)?;
+    fn aim(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Aim, BadSchedule> {
         let fields = match kind {
-            Kind::Partition => &[Field::Shape, Field::Blocks, Field::Links, Field::Sever][..],
+            Kind::Partition => &[Field::Shape, Field::Blocks, Field::Links, Field::Nodes, Field::Sever][..],
             Kind::Packets => &[Field::Links, Field::Conditions],
             Kind::Clock => &[Field::Nodes, Field::Skew],
             Kind::SlowDisk => &[Field::Nodes, Field::Pace],

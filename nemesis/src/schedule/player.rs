@@ -18,6 +18,7 @@ use crate::aim::Aim;
 use crate::aim::shape::Impossible;
 use crate::fault::{Claim, Fault};
 use crate::ids::{NodeId, Nodes, Time};
+use crate::roles::{Roles, Scope, Targets};
 use crate::schedule::{AppliedFault, End, Happening, Schedule, Start, Step};
 
 /// The time until the next call if a step waits for something that has no known time.
@@ -84,7 +85,9 @@ impl fmt::Display for GivenUp {
 /// A schedule in progress.
 #[derive(Clone, Debug)]
 pub struct Nemesis {
-    nodes: Nodes,
+    roles: Roles,
+    /// The leaders of other roles than the default one.
+    leaders: BTreeMap<String, NodeId>,
     seed: u64,
     /// Nothing repeats after this moment.
     horizon: Time,
@@ -114,6 +117,7 @@ pub struct Nemesis {
 #[derive(Clone, Debug)]
 struct Planned {
     step: Step,
+    scope: Option<Scope>,
     rng: ChaCha8Rng,
     /// Whether it was due at least once.
     started: bool,
@@ -154,17 +158,31 @@ impl Nemesis {
     /// Prepares to play this schedule on these nodes, in a run that ends at `limit`. The seed determines all
     /// random choices.
     pub fn new(schedule: Schedule, nodes: Nodes, seed: u64, limit: Time) -> Nemesis {
+        Nemesis::with_roles(schedule, Roles::single(nodes), &Targets::default(), seed, limit)
+    }
+
+    /// The same for a cluster with several kinds of nodes. [`Seen::leader`] is the leader of the default role.
+    pub fn with_roles(
+        schedule: Schedule,
+        roles: Roles,
+        targets: &Targets,
+        seed: u64,
+        limit: Time,
+    ) -> Nemesis {
+        let nodes = roles.default_role().nodes();
         let horizon = schedule.until.map_or(limit, |until| until.min(limit));
         let mut steps = schedule.steps;
         steps.extend(schedule.random.into_iter().flat_map(|random| random.draw(seed, nodes.len(), horizon)));
-        let planned = steps.into_iter().zip(FIRST_STEP_STREAM..).map(|(step, stream)| {
-            let mut rng = ChaCha8Rng::seed_from_u64(seed);
-            rng.set_stream(stream);
-            Planned { step, rng, started: false, settled: None }
-        });
+        let planned =
+            targets.apply(steps).into_iter().zip(FIRST_STEP_STREAM..).map(|((step, scope), stream)| {
+                let mut rng = ChaCha8Rng::seed_from_u64(seed);
+                rng.set_stream(stream);
+                Planned { step, scope, rng, started: false, settled: None }
+            });
         let steps: Vec<Planned> = planned.collect();
         let mut nemesis = Nemesis {
-            nodes,
+            roles,
+            leaders: BTreeMap::new(),
             seed,
             horizon,
             timed: BTreeSet::new(),
@@ -185,6 +203,38 @@ impl Nemesis {
             }
         }
         nemesis
+    }
+
+    /// Tells it the current leader of another role than the default one.
+    pub fn observe_leader(&mut self, role: &str, leader: Option<NodeId>) {
+        let before = match leader {
+            Some(leader) => self.leaders.insert(role.to_owned(), leader),
+            None => self.leaders.remove(role),
+        };
+        if before != leader {
+            self.due.iter_mut().for_each(|due| due.failed_in = None);
+        }
+    }
+
+    /// Moves all that has not happened yet by this time, including the end of active faults.
+    pub fn postpone(&mut self, by: Duration) {
+        self.horizon = self.horizon.after(by);
+        self.timed = self.timed.iter().map(|(at, index)| (at.after(by), *index)).collect();
+        for planned in &mut self.steps {
+            if let End::Until(until) = &mut planned.step.end {
+                *until = until.after(by);
+            }
+        }
+        for due in &mut self.due {
+            due.deadline = due.deadline.after(by);
+            if let DueEnd::Until(until) = &mut due.end {
+                *until = until.after(by);
+            }
+        }
+        for index in &self.active {
+            let until = &mut self.applied[*index].until;
+            *until = until.after(by);
+        }
     }
 
     /// What to do now. The caller does it, and calls again.
@@ -346,11 +396,11 @@ impl Nemesis {
         } else if due.failed_in == Some(state) {
             return None;
         } else {
-            match self.resolve(&self.steps[due_index].step.aim, seen) {
+            match self.resolve(&self.steps[due_index], seen) {
                 Ok(fault) if !may_begin(&fault) => (false, GivenUp::NotRecovered),
                 Ok(fault) => {
                     let index = self.applied.len();
-                    let aim = self.steps[due_index].step.aim.clone();
+                    let aim = self.aim_to_repeat(&self.steps[due_index], &fault);
                     for other in &self.active {
                         if self.applied[*other].fault.kind() == fault.kind() {
                             self.beside_leader.extend(aim.follows_leader().then_some(*other));
@@ -381,18 +431,30 @@ impl Nemesis {
     }
 
     /// Resolves an aim to a fault that does not clash with active ones.
-    fn resolve(&self, aim: &Aim, seen: &Seen) -> Result<Fault, GivenUp> {
+    fn resolve(&self, planned: &Planned, seen: &Seen) -> Result<Fault, GivenUp> {
+        let Planned { step: Step { aim, .. }, scope, .. } = planned;
+        let role = self.roles.role_for(aim.kind(), scope.as_ref());
+        let is_default = role == self.roles.default_role();
+        let leader = if is_default { seen.leader } else { self.leaders.get(role.name()).copied() };
         let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
         rng.set_stream(self.applied.len() as u64 + 1); // stream 0 may have drawn the schedule
         let mut clash = None;
         for _ in 0..RESOLVE_ATTEMPTS {
-            let fault = aim.resolve(&self.nodes, seen.leader, &mut rng).map_err(GivenUp::Impossible)?;
+            let fault =
+                self.roles.resolve(aim, scope.as_ref(), leader, &mut rng).map_err(GivenUp::Impossible)?;
             match fault.claims().iter().find_map(|claim| self.claimed.get(claim)) {
                 None => return Ok(fault),
                 Some(other) => clash = Some(self.applied[*other].fault.clone()),
             }
         }
         Err(clash.map_or(GivenUp::Late, GivenUp::Clash))
+    }
+
+    /// A recorded schedule names no role, so "the leader" can only be kept for the default role.
+    fn aim_to_repeat(&self, planned: &Planned, fault: &Fault) -> Aim {
+        let role = self.roles.role_for(fault.kind(), planned.scope.as_ref());
+        let keeps_aim = role == self.roles.default_role() && role.has_leader();
+        if keeps_aim { planned.step.aim.clone() } else { Aim::Exactly(fault.clone()) }
     }
 
     fn settle(&mut self, turn: usize, seen: &Seen) -> Option<Due> {

@@ -216,8 +216,8 @@ fn invalid_partitions_are_refused_with_line_and_reason() {
         ("", "line 1: a partition needs exactly one of"),
         ("shape = \"one\"\nsever = \"burn\"", "line 6: unknown value `burn` for `sever`; known: hold, cut"),
         (
-            "shape = \"one\"\nnodes = \"all\"",
-            "line 6: fault `partition` has no field `nodes`; its fields are `shape`, `blocks`,",
+            "shape = \"one\"\npace = \"stuck\"",
+            "line 6: fault `partition` has no field `pace`; its fields are `shape`, `blocks`,",
         ),
     ];
     for (lines, expected) in cases {

@@ -5,3 +5,4 @@ mod faults;
 mod files;
 mod play;
 mod random_schedules;
+mod roles;

@@ -15,7 +15,8 @@ use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge, Sever};
-use crate::ids::{Link, NodeId, Nodes, list};
+use crate::ids::{Link, NodeId, Nodes};
+use crate::roles::{Roles, Target};
 
 /// A role, or a list of names.
 #[derive(Deserialize)]
@@ -63,6 +64,8 @@ impl Field {
 
 pub(super) struct Reader<'a> {
     pub(super) text: &'a str,
+    pub(super) roles: &'a Roles,
+    /// The nodes of all roles.
     pub(super) nodes: &'a Nodes,
 }
 
@@ -116,21 +119,23 @@ impl Reader<'_> {
                 }
             },
         };
-        let grudge = match (&entry.shape, &entry.blocks, &entry.links) {
-            (Some(shape), None, None) => {
-                let place = shape.span();
-                let shape = self.read::<Shape>(shape)?;
-                if self.nodes.len() < shape.least() {
-                    let (least, there) = (shape.least(), self.nodes.len());
-                    return Err(
-                        self.error(&place, format!("`{shape}` needs {least} nodes, but there are {there}"))
-                    );
-                }
-                return Ok(Aim::Partition { shape, sever });
+        // The target of the step replaces this.
+        let for_target = Aim::Partition { shape: Shape::One, sever };
+        let nodes = entry.nodes.as_ref();
+        let grudge = match (&entry.shape, &entry.blocks, &entry.links, nodes) {
+            (Some(shape), None, None, None) => {
+                return Ok(Aim::Partition { shape: self.shape(shape)?, sever });
             }
-            (None, Some(blocks), None) => self.blocks(blocks)?,
-            (None, None, Some(links)) => match links.get_ref() {
+            (None, None, None, Some(nodes)) => match nodes.get_ref() {
+                RoleOrList::Role(_) => return Ok(for_target),
+                RoleOrList::List(_) => {
+                    return Err(self.error(&nodes.span(), "to cut off a list of nodes, use `blocks`"));
+                }
+            },
+            (None, Some(blocks), None, None) => self.blocks(blocks)?,
+            (None, None, Some(links), None) => match links.get_ref() {
                 RoleOrList::List(names) => Grudge::Links(self.links(names, &links.span())?),
+                RoleOrList::Role(name) if self.is_target(name) => return Ok(for_target),
                 RoleOrList::Role(_) => {
                     let problem =
                         "the `links` of a partition are a list such as [\"n1→n2\"]; for a role, set `shape`";
@@ -138,11 +143,31 @@ impl Reader<'_> {
                 }
             },
             _ => {
-                let problem = "a partition needs exactly one of `shape`, `blocks` and `links`";
+                let problem = "a partition needs exactly one of `shape`, `blocks`, `links` and `nodes`";
                 return Err(self.error(&spanned.span(), problem));
             }
         };
         Ok(Aim::Exactly(Fault::Partition { grudge, sever }))
+    }
+
+    /// `ring`, or with a role `etcd.ring`.
+    fn shape(&self, field: &Spanned<String>) -> Result<Shape, BadSchedule> {
+        let text = field.get_ref();
+        let (role, name) = match text.split_once('.') {
+            Some((role, name)) => (self.roles.get(role), name),
+            None => (None, text.as_str()),
+        };
+        let shape = self.read::<Shape>(&Spanned::new(field.span(), name.to_owned()))?;
+        let role = role.unwrap_or(self.roles.role_for(Kind::Partition, None));
+        // The only node of a role can still be cut off from the other roles.
+        let there = role.nodes().len().max(self.nodes.len().min(2));
+        let least = shape.least();
+        if there < least {
+            return Err(
+                self.error(&field.span(), format!("`{shape}` needs {least} nodes, but there are {there}"))
+            );
+        }
+        Ok(shape)
     }
 
     pub(super) fn packets(&self, spanned: &Spanned<Entry>) -> Result<Aim, BadSchedule> {
@@ -158,6 +183,8 @@ impl Reader<'_> {
             RoleOrList::Role(_) if self.nodes.len() < 2 => {
                 return Err(self.error(&place, "a single node has no links"));
             }
+            // The target of the step replaces the route.
+            RoleOrList::Role(name) if self.is_target(name) => Aim::Packets { route: Route::All, weather },
             RoleOrList::Role(role) => {
                 let route = role.parse::<Route>().map_err(|error| self.error(&place, error.to_string()))?;
                 Aim::Packets { route, weather }
@@ -169,7 +196,7 @@ impl Reader<'_> {
         let place = field.span();
         let blocks = field.get_ref().iter().map(|block| self.known(block, &place));
         let blocks = blocks.collect::<Result<Vec<Nodes>, _>>()?;
-        let named: usize = field.get_ref().iter().map(Vec::len).sum();
+        let named: usize = blocks.iter().map(Nodes::len).sum();
         let grudge = Grudge::Blocks(blocks);
         if grudge.nodes().len() < named {
             return Err(self.error(&place, "a node is in two blocks"));
@@ -181,12 +208,13 @@ impl Reader<'_> {
     }
 
     fn links(&self, names: &[String], place: &Range<usize>) -> Result<BTreeSet<Link>, BadSchedule> {
-        let links = names.iter().map(|text| text.parse::<Link>()).collect::<Result<BTreeSet<Link>, _>>();
-        let links = links.map_err(|error| self.error(place, error.to_string()))?;
+        let mut links = BTreeSet::new();
+        for name in names {
+            links.extend(self.roles.links_named(name).map_err(|error| self.error(place, error.to_string()))?);
+        }
         if links.is_empty() {
             return Err(self.error(place, "the list of links is empty"));
         }
-        self.present(&links.iter().flat_map(|link| [link.from, link.to]).collect(), place)?;
         Ok(links)
     }
 
@@ -205,6 +233,8 @@ impl Reader<'_> {
                 }
                 nodes => Ok(Who::These(nodes)),
             },
+            // The target of the step replaces this.
+            RoleOrList::Role(name) if self.is_target(name) => Ok(Who::One),
             RoleOrList::Role(role) => {
                 let found = Who::ROLES.into_iter().find(|who| who.to_string() == *role);
                 found.ok_or_else(|| {
@@ -217,18 +247,47 @@ impl Reader<'_> {
     }
 
     fn known(&self, names: &[String], place: &Range<usize>) -> Result<Nodes, BadSchedule> {
-        let nodes = names.iter().map(|name| name.parse::<NodeId>()).collect::<Result<Nodes, _>>();
-        let nodes = nodes.map_err(|error| self.error(place, error.to_string()))?;
-        self.present(&nodes, place)?;
+        let mut nodes = Nodes::new();
+        for name in names {
+            nodes.extend(self.roles.nodes_named(name).map_err(|error| self.error(place, error.to_string()))?);
+        }
         Ok(nodes)
     }
 
-    fn present(&self, nodes: &Nodes, place: &Range<usize>) -> Result<(), BadSchedule> {
-        match nodes.difference(self.nodes).find(|node| **node != NodeId::CLIENTS) {
-            None => Ok(()),
-            Some(unknown) => {
-                Err(self.error(place, format!("there is no {unknown}; the nodes are {}", list(self.nodes))))
-            }
+    /// The role that a step names in `nodes`, `links` or `shape`.
+    pub(super) fn target(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Option<Target>, BadSchedule> {
+        let Entry { nodes, links, shape, .. } = entry.get_ref();
+        if let Some(shape) = shape
+            && let Some((role, _)) = shape.get_ref().split_once('.')
+        {
+            return self.parse_target(role, kind, &shape.span());
         }
+        let Some(field) = nodes.as_ref().or(links.as_ref()) else { return Ok(None) };
+        let RoleOrList::Role(name) = field.get_ref() else { return Ok(None) };
+        if self.is_target(name) {
+            // A role by itself means all of its nodes, as it does in a list.
+            let is_role = self.roles.get(name).is_some();
+            let name = if is_role { format!("{name}.all") } else { name.clone() };
+            return self.parse_target(&name, kind, &field.span());
+        }
+        if kind == Kind::Partition && nodes.is_some() {
+            let name = format!("{}.{name}", self.roles.role_for(kind, None).name());
+            return self.parse_target(&name, kind, &field.span());
+        }
+        Ok(None)
+    }
+
+    /// Whether this names a role of the cluster, and not only "leader", "all" or the like.
+    fn is_target(&self, name: &str) -> bool {
+        name.contains(['.', '→']) || name.contains("->") || self.roles.get(name).is_some()
+    }
+
+    fn parse_target(
+        &self,
+        name: &str,
+        kind: Kind,
+        place: &Range<usize>,
+    ) -> Result<Option<Target>, BadSchedule> {
+        Target::parse(name, kind, self.roles).map(Some).map_err(|error| self.error(place, error.to_string()))
     }
 }

@@ -1,0 +1,200 @@
+//! Clusters with several kinds of nodes, such as databases, the store in which they elect a leader, and a proxy.
+//!
+//! An [`Aim`] says "the leader" or "a majority"; a *role* says of which nodes. Faults that name no role go to the
+//! default role. A partition has its shape within one role, and the nodes of other roles stay with the last side, which
+//! is the larger one: a leader that could still reach the store would never be replaced. Nodes whose role does not
+//! allow partitions stay connected to both sides, as clients do.
+
+mod targets;
+
+use std::collections::BTreeSet;
+
+use itertools::Itertools as _;
+use rand::Rng;
+use rand::seq::IteratorRandom as _;
+
+use crate::aim::route::Route;
+use crate::aim::shape::{Impossible, Shape};
+use crate::aim::{Aim, Who};
+use crate::fault::kind::Kind;
+use crate::fault::{Fault, Grudge};
+use crate::ids::{Link, NodeId, Nodes, list};
+
+pub use targets::{BadTarget, Targets};
+pub(crate) use targets::{Scope, Target};
+
+/// One kind of node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Role {
+    name: String,
+    nodes: Nodes,
+    faults: Vec<Kind>,
+    has_leader: bool,
+}
+
+impl Role {
+    /// A role with at least one node, to which these faults can be applied.
+    pub fn new(name: &str, nodes: Nodes, faults: &[Kind], has_leader: bool) -> Role {
+        Role { name: name.to_owned(), nodes, faults: faults.to_vec(), has_leader }
+    }
+
+    /// Its name in flags and schedules.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Its nodes.
+    pub fn nodes(&self) -> &Nodes {
+        &self.nodes
+    }
+
+    /// Whether faults can be aimed at its leader.
+    pub fn has_leader(&self) -> bool {
+        self.has_leader
+    }
+
+    fn allows(&self, kind: Kind) -> bool {
+        self.faults.contains(&kind)
+    }
+}
+
+/// All roles of a cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Roles {
+    all: Vec<Role>,
+    default: usize,
+}
+
+impl Roles {
+    /// The name of the role in a cluster whose nodes are all alike.
+    pub const ONLY: &str = "node";
+
+    /// A cluster whose nodes are all alike.
+    pub fn single(nodes: Nodes) -> Roles {
+        Roles::new(vec![Role::new(Roles::ONLY, nodes, &Kind::ALL, true)], 0)
+    }
+
+    /// These roles. Faults that name no role go to the one with the index `default`.
+    pub fn new(all: Vec<Role>, default: usize) -> Roles {
+        assert!(default < all.len(), "the default role exists");
+        Roles { all, default }
+    }
+
+    /// All roles.
+    pub fn as_slice(&self) -> &[Role] {
+        &self.all
+    }
+
+    /// The role whose leader is the leader of the cluster.
+    pub fn default_role(&self) -> &Role {
+        &self.all[self.default]
+    }
+
+    /// The role with this name.
+    pub fn get(&self, name: &str) -> Option<&Role> {
+        self.all.iter().find(|role| role.name == name)
+    }
+
+    /// The nodes of all roles.
+    pub fn nodes(&self) -> Nodes {
+        self.all.iter().flat_map(|role| role.nodes.iter().copied()).collect()
+    }
+
+    /// The role that a fault of this kind goes to.
+    pub(crate) fn role_for(&self, kind: Kind, scope: Option<&Scope>) -> &Role {
+        if let Some(scope) = scope {
+            return self.get(&scope.role).expect("a scope was parsed for these roles");
+        }
+        let mut candidates = [self.default_role()].into_iter().chain(&self.all);
+        candidates.find(|role| role.allows(kind)).unwrap_or(self.default_role())
+    }
+
+    /// The fault that an aim currently means. `leader` is the leader of [its role](Roles::role_for).
+    pub(crate) fn resolve(
+        &self,
+        aim: &Aim,
+        scope: Option<&Scope>,
+        leader: Option<NodeId>,
+        rng: &mut impl Rng,
+    ) -> Result<Fault, Impossible> {
+        let role = self.role_for(aim.kind(), scope);
+        // Without a leader, any node takes its place.
+        let leader = if role.has_leader { leader } else { role.nodes.iter().copied().choose(rng) };
+        let isolated = scope.and_then(|scope| scope.isolated.as_ref());
+        match aim {
+            Aim::Partition { shape, sever } if self.all.len() > 1 || isolated.is_some() => {
+                let grudge = self.partition(role, *shape, isolated, leader, rng)?;
+                Ok(Fault::Partition { grudge, sever: *sever })
+            }
+            Aim::Packets { route, weather } if self.all.len() > 1 => {
+                Ok(Fault::Packets { links: self.links(role, *route, leader, rng)?, weather: *weather })
+            }
+            _ => aim.resolve(&role.nodes, leader, rng),
+        }
+    }
+
+    fn partition(
+        &self,
+        role: &Role,
+        shape: Shape,
+        isolated: Option<&Who>,
+        leader: Option<NodeId>,
+        rng: &mut impl Rng,
+    ) -> Result<Grudge, Impossible> {
+        // A single node has only one shape.
+        let isolated = isolated.or((role.nodes.len() == 1).then_some(&Who::All));
+        let mut grudge = match isolated {
+            Some(who) => {
+                let nodes = who.resolve(&role.nodes, leader, rng)?;
+                let rest = &role.nodes - &nodes;
+                Grudge::Blocks(vec![nodes, rest])
+            }
+            None => shape.grudge(&role.nodes, leader, rng)?,
+        };
+        if let Grudge::Blocks(blocks) = &mut grudge
+            && let Some(last) = blocks.last_mut()
+        {
+            last.extend(&self.nodes_that_allow(Kind::Partition) - &role.nodes);
+        }
+        if grudge.links().is_empty() { Err(Impossible::NoLinks) } else { Ok(grudge) }
+    }
+
+    /// The links between the chosen nodes of the role and all other nodes.
+    fn links(
+        &self,
+        role: &Role,
+        route: Route,
+        leader: Option<NodeId>,
+        rng: &mut impl Rng,
+    ) -> Result<BTreeSet<Link>, Impossible> {
+        let who = match route {
+            Route::All | Route::OneLink => Who::All,
+            Route::Leader => Who::Leader,
+            Route::OneNode => Who::One,
+        };
+        let mut links = self.links_of(&who.resolve(&role.nodes, leader, rng)?);
+        if route == Route::OneLink {
+            links = links.into_iter().choose(rng).into_iter().collect();
+        }
+        if links.is_empty() { Err(Impossible::NoLinks) } else { Ok(links) }
+    }
+
+    fn links_of(&self, nodes: &Nodes) -> BTreeSet<Link> {
+        let pairs = self.nodes_that_allow(Kind::Packets).into_iter().permutations(2);
+        let links = pairs.map(|pair| Link::new(pair[0], pair[1]));
+        links.filter(|link| nodes.contains(&link.from) || nodes.contains(&link.to)).collect()
+    }
+
+    fn nodes_that_allow(&self, kind: Kind) -> Nodes {
+        let roles = self.all.iter().filter(|role| role.allows(kind));
+        roles.flat_map(|role| role.nodes.iter().copied()).collect()
+    }
+}
+
+impl std::fmt::Display for Roles {
+    /// `db: n1 n2 n3; etcd: n4`.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let roles = self.all.iter().map(|role| format!("{}: {}", role.name, list(&role.nodes)));
+        write!(f, "{}", roles.format("; "))
+    }
+}

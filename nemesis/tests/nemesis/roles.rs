@@ -1,0 +1,111 @@
+//! Faults in a cluster with several kinds of nodes.
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use std::time::Duration;
+
+use nemesis::{Action, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Targets, Time};
+
+/// Databases n1 to n3, a store n4 to n6 without a known leader, and a proxy n7 without faults.
+fn roles() -> Roles {
+    let nodes = |numbers: std::ops::RangeInclusive<u16>| numbers.map(NodeId).collect();
+    let db = Role::new("db", nodes(1..=3), &Kind::ALL, true);
+    let store = Role::new("store", nodes(4..=6), &Kind::ALL, false);
+    Roles::new(vec![db, store, Role::new("proxy", nodes(7..=7), &[], false)], 0)
+}
+
+const SEEN: Seen = Seen { leader: Some(NodeId(2)), ops: 0, leader_changes: 0 };
+
+/// All faults of a schedule, while n2 leads.
+fn injected(schedule: Schedule, targets: &Targets) -> Vec<String> {
+    let mut nemesis = Nemesis::with_roles(schedule, roles(), targets, 1, Time::seconds(20));
+    let mut now = Time::default();
+    let mut faults = Vec::new();
+    loop {
+        match nemesis.next(now, &SEEN) {
+            Action::Inject(fault) => faults.push(fault.to_string()),
+            Action::Wait(until) => now = until,
+            Action::Heal(_) => {}
+            Action::Skip(aim, why) => panic!("{aim}: {why}"),
+            Action::Done => return faults,
+        }
+    }
+}
+
+fn of_flag(text: &str) -> Vec<String> {
+    let (names, targets) = Targets::parse(text, &roles()).unwrap();
+    let kinds = Kinds::parse(&names, &Kind::ALL).unwrap();
+    injected(Schedule::draw(1, &kinds, 3, Rhythm::default(), Time::seconds(20)), &targets)
+}
+
+fn of_step(fields: &str) -> Result<String, String> {
+    let text = format!("[[step]]\nat = '1s'\nlasting = '1s'\n{fields}");
+    let (schedule, targets) =
+        Schedule::parse_with_roles(&text, &roles()).map_err(|error| error.to_string())?;
+    Ok(injected(schedule, &targets).remove(0))
+}
+
+#[test]
+fn isolated_leader_loses_other_roles_but_not_the_proxy() {
+    assert_eq!(of_flag("partition")[0], "partition n2 | n1 n3 n4 n5 n6 (hold)");
+}
+
+#[test]
+fn targets_of_one_kind_take_turns() {
+    assert_eq!(of_flag("kill:store.all,kill:db.leader"), ["kill n4 n5 n6", "kill n2"]);
+}
+
+#[test]
+fn role_without_a_leader_loses_any_node() {
+    let first = of_flag("pause:store").remove(0);
+    assert!(["pause n4", "pause n5", "pause n6"].contains(&first.as_str()), "{first}");
+}
+
+#[test]
+fn steps_name_roles() {
+    for (fields, expected) in [
+        ("fault = 'kill'\nnodes = 'store'", "kill n4 n5 n6"),
+        ("fault = 'kill'\nnodes = ['n1', 'store']", "kill n1 n4 n5 n6"),
+        ("fault = 'partition'\nnodes = 'store.all'", "partition n4 n5 n6 | n1 n2 n3 (hold)"),
+        ("fault = 'partition'\nblocks = [['proxy'], ['db']]", "partition n7 | n1 n2 n3 (hold)"),
+        ("fault = 'partition'\nlinks = ['proxy->db']", "partition n7→n1 n7→n2 n7→n3 (hold)"),
+        ("fault = 'partition'\nshape = 'db.isolate-leader'", "partition n2 | n1 n3 n4 n5 n6 (hold)"),
+    ] {
+        assert_eq!(of_step(fields).as_deref(), Ok(expected), "{fields}");
+    }
+    let majority = of_step("fault = 'pause'\nnodes = 'store.majority'").unwrap();
+    assert_eq!(majority.matches(['4', '5', '6']).count(), 2, "{majority}");
+}
+
+#[test]
+fn wrong_target_is_refused_with_its_line() {
+    for (nodes, expected) in [
+        ("cache.one", "line 5: unknown role `cache`; known: db, store, proxy"),
+        ("store.leader", "line 5: the leader of `store` is not known"),
+        ("db.half", "line 5: unknown nodes `db.half`"),
+        ("proxy.one", "line 5: the role `proxy` does not allow the fault `kill`"),
+        ("db->store", "line 5: `kill` acts on nodes"),
+    ] {
+        let error = of_step(&format!("fault = 'kill'\nnodes = '{nodes}'")).unwrap_err();
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn postponing_moves_the_heal_and_later_faults() {
+    let kills = Schedule::draw(1, &Kinds::of([Kind::Kill]), 3, Rhythm::default(), Time::seconds(20));
+    let mut nemesis = Nemesis::new(kills, nemesis::cluster(3), 1, Time::seconds(20));
+    assert!(matches!(nemesis.next(Time::seconds(2), &SEEN), Action::Inject(_)));
+
+    nemesis.postpone(Duration::from_secs(30));
+
+    assert_eq!(nemesis.next(Time::seconds(32), &SEEN), Action::Wait(Time::seconds(37)));
+    assert!(matches!(nemesis.next(Time::seconds(37), &SEEN), Action::Heal(_)));
+    assert_eq!(nemesis.next(Time::seconds(37), &SEEN), Action::Wait(Time::seconds(42)));
+    assert!(matches!(nemesis.next(Time::seconds(42), &SEEN), Action::Inject(_)));
+}
+
+#[test]
+fn durations_may_have_a_space_and_minutes() {
+    assert_eq!("500 ms".parse(), Ok(Time(500_000_000)));
+    assert_eq!("1.5m".parse(), Ok(Time::seconds(90)));
+}
