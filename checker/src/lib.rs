@@ -33,6 +33,7 @@ pub use engine::setup::{Choice, Reductions, Setup};
 pub use evidence::certificate::{NotALinearization, verify_linearization};
 pub use evidence::explain::{Explanation, Refuted};
 pub use evidence::shrink::Contradiction;
+pub use evidence::writes::Writes;
 pub use evidence::{draw, proof};
 pub use interface::{Audit, Budget, Caveat, Checker, Interval, Model, RetOf};
 pub use linearizable::Linearizable;

@@ -6,3 +6,4 @@ pub(crate) mod explain;
 pub(crate) mod explain_states;
 pub mod proof;
 pub(crate) mod shrink;
+pub(crate) mod writes;

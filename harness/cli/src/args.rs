@@ -17,6 +17,7 @@ use suite::SuiteArgs;
 
 #[cfg(feature = "full")]
 use crate::completions::CompletionsArgs;
+use crate::init::InitArgs;
 use crate::script::ScriptArgs;
 use crate::toxiproxy::ToxiproxyArgs;
 
@@ -67,7 +68,8 @@ fn with_suggestion(mut error: clap::Error, names: &[String]) -> clap::Error {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    Run(RunArgs),
+    Run(Box<RunArgs>),
+    Init(InitArgs),
     Check(CheckArgs),
     Sim(SimArgs),
     Merge(MergeArgs),

@@ -1,16 +1,18 @@
 //! The flags that `run` and `sim` share. Each error names the flag.
 
 use std::cmp::Ordering::{Equal, Greater, Less};
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::num::ParseIntError;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use nemesis::{Kind, Kinds, Schedule};
+use nemesis::{Kinds, Roles, Schedule, Targets};
 use terminal::bugs;
 use terminal::exit::Refusal;
-use terminal::flags::{count, in_seconds, of, seconds, unknown};
+use terminal::flags::{count, in_seconds, seconds, unknown};
 
 /// The flags that `run` and `sim` share.
 #[derive(Args, Debug)]
@@ -23,25 +25,31 @@ pub(crate) struct Common {
     /// What the clients do, and which guarantee is checked [see: harness list] [default: register;
     /// event-store: events]
     #[arg(long, value_name = "WORKLOAD")]
-    workload: Option<String>,
+    pub(crate) workload: Option<String>,
 
     /// Comma-separated faults to inject; `all` selects every fault that the system should tolerate and this
-    /// command supports [see: harness list]
+    /// command supports [see: harness list]. In `run`, a fault can name a target, as in kill:etcd.majority or
+    /// 'partition:app->db'
     #[arg(long, value_name = "FAULTS", default_value = "none")]
-    nemesis: String,
+    pub(crate) nemesis: String,
 
-    /// Number of nodes [default: 3; redis, postgres, mariadb: 1]
-    #[arg(long, value_name = "N")]
-    pub(crate) nodes: Option<u16>,
+    /// Number of nodes. In `run`, ROLE=N selects another role than the one that clients use; repeatable [default:
+    /// what the system says, mostly 3]
+    #[arg(long = "nodes", value_name = "[ROLE=]N", value_parser = node_count)]
+    pub(crate) node_counts: Vec<(Option<String>, u16)>,
+
+    /// The number of nodes without `--nodes`, if the system decides.
+    #[arg(skip)]
+    pub(crate) usual_nodes: Option<u16>,
 
     /// Number of concurrent clients, or a multiple of the number of nodes, such as 2n [default: 2n; SQL databases: 12]
     #[arg(long, value_name = "N|Nn", allow_hyphen_values = true)]
-    concurrency: Option<String>,
+    pub(crate) concurrency: Option<String>,
 
     /// Total ops per second across all clients; 0 is unlimited [default: 0 for real processes, 30 in the
     /// simulator]
     #[arg(long, value_name = "OPS_PER_S", allow_negative_numbers = true)]
-    rate: Option<f64>,
+    pub(crate) rate: Option<f64>,
 
     /// How long to run clients and inject faults; afterwards all faults are healed and every key is read once
     /// more [default: 30; `run` extends it if needed to inject each requested kind of fault once; with
@@ -100,7 +108,17 @@ impl Common {
     }
 
     fn node_count(&self) -> u16 {
-        self.nodes.unwrap_or(3)
+        self.chosen_nodes().or(self.usual_nodes).unwrap_or(3)
+    }
+
+    /// The number that `--nodes` gives without a role.
+    pub(crate) fn chosen_nodes(&self) -> Option<u16> {
+        self.node_counts.iter().rfind(|(role, _)| role.is_none()).map(|(_, count)| *count)
+    }
+
+    /// The numbers that `--nodes` gives for roles.
+    pub(crate) fn role_nodes(&self) -> BTreeMap<String, u16> {
+        self.node_counts.iter().filter_map(|(role, count)| Some((role.clone()?, *count))).collect()
     }
 
     /// The number of clients, from 1 to `most`: `6`, or `2n` for twice the number of nodes.
@@ -122,8 +140,19 @@ impl Common {
         }
     }
 
+    /// The schedule for a cluster whose nodes are all alike.
     pub(crate) fn schedule(&self) -> Result<Option<Schedule>, Refusal> {
-        self.schedule.as_deref().map(|path| read_schedule(path, self.node_count())).transpose()
+        if let Some(role) = self.role_nodes().keys().next() {
+            return Err(Refusal::wrong(format_args!(
+                "--nodes: there is no role `{role}`; all nodes are alike"
+            )));
+        }
+        let roles = Roles::single(nemesis::cluster(self.node_count()));
+        Ok(self.schedule_for(&roles)?.map(|(schedule, _)| schedule))
+    }
+
+    pub(crate) fn schedule_for(&self, roles: &Roles) -> Result<Option<(Schedule, Targets)>, Refusal> {
+        self.schedule.as_deref().map(|path| read_schedule(path, roles)).transpose()
     }
 
     /// The time limit, at most `most`; by default, until the last fault of the schedule is healed.
@@ -136,16 +165,6 @@ impl Common {
             Some(limit) => seconds("--time-limit", limit, most),
             None => Ok(schedule.and_then(until_healed).unwrap_or(TIME_LIMIT)),
         }
-    }
-
-    /// The requested faults among those that are supported; and the faults of `all` that need more nodes.
-    pub(crate) fn kinds(&self, supported: &[Kind]) -> Result<(Kinds, Kinds), Refusal> {
-        Kinds::parse_for(&self.nemesis, supported, self.node_count().into()).map_err(of("--nemesis"))
-    }
-
-    /// The faults that `--nemesis` names, supported or not.
-    pub(crate) fn named_kinds(&self) -> impl Iterator<Item = Kind> {
-        self.nemesis.split(',').filter_map(|name| name.trim().parse().ok())
     }
 
     /// Whether a time limit was given.
@@ -167,14 +186,25 @@ pub(crate) fn left_out_of_all(kinds: &Kinds, nodes: u16) -> String {
     format!("not injected, since they need more than {}: {kinds}\n", count(nodes.into(), "node"))
 }
 
-fn read_schedule(path: &Path, nodes: u16) -> Result<Schedule, Refusal> {
+/// Parses `3` or `etcd=3`.
+fn node_count(text: &str) -> Result<(Option<String>, u16), ParseIntError> {
+    match text.split_once('=') {
+        Some((role, count)) => Ok((Some(role.to_owned()), count.parse()?)),
+        None => Ok((None, text.parse()?)),
+    }
+}
+
+fn read_schedule(path: &Path, roles: &Roles) -> Result<(Schedule, Targets), Refusal> {
     let wrong = |why: &dyn Display| Refusal::wrong(format_args!("--schedule {}: {why}", path.display()));
     let text = history::read_text(path).map_err(|error| wrong(&error))?;
-    let parse = |nodes: u16| Schedule::parse(&text, &nemesis::cluster(nodes));
-    parse(nodes).map_err(|error| match parse(MAX_NODES) {
-        // The schedule is for a larger cluster.
-        Ok(_) => wrong(&format_args!("{error}; the cluster is too small with --nodes {nodes}")),
-        Err(_) => wrong(&error),
+    let nodes = roles.nodes().len();
+    Schedule::parse_with_roles(&text, roles).map_err(|error| {
+        let fits_larger_cluster = Schedule::parse(&text, &nemesis::cluster(MAX_NODES)).is_ok();
+        if fits_larger_cluster && roles.as_slice().len() == 1 {
+            wrong(&format_args!("{error}; the cluster is too small with --nodes {nodes}"))
+        } else {
+            wrong(&error)
+        }
     })
 }
 

@@ -2,6 +2,9 @@
 
 use std::fmt::Write as _;
 
+use rayon::prelude::*;
+use runner::Plan;
+use runner::system::catalogue;
 use serde_json::{Map, Value, json};
 use terminal::bugs::{self, KnownBug, SUITES};
 use terminal::exit::{Exit, Refusal};
@@ -14,15 +17,48 @@ use crate::args::ListArgs;
 /// A heading, and names with a description each.
 type Section = (&'static str, Vec<(String, String)>);
 
-fn sections() -> Vec<Section> {
-    let systems =
-        runner::system::systems().map(|system| (system.name().to_owned(), system.description().to_owned()));
+/// A system that needs no file of the user.
+struct ListedSystem {
+    name: String,
+    description: String,
+    /// Why it cannot run on this machine.
+    missing: Option<String>,
+}
+
+impl ListedSystem {
+    fn named(name: String) -> ListedSystem {
+        let system = runner::system::find(&name).expect("it is in the catalogue");
+        let workload = system.protocol().workloads()[0];
+        let plan = Plan { system: name.clone(), nodes: system.usual_nodes(), workload, ..Plan::default() };
+        let missing = system.check(&plan).err().map(|error| error.to_string());
+        let missing = missing.map(|why| why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned());
+        ListedSystem { name, description: system.description().to_owned(), missing }
+    }
+
+    fn row(&self) -> (String, String) {
+        (self.name.clone(), self.description.clone())
+    }
+}
+
+/// The options of all systems, for `--set`.
+fn options() -> Vec<(String, String)> {
+    let mut rows = Vec::new();
+    for entry in catalogue::entries() {
+        for (name, default, about) in entry.options() {
+            rows.push((name, format!("{}: {about} [default: {default}]", entry.name())));
+        }
+    }
+    rows
+}
+
+fn sections(systems: &[ListedSystem]) -> Vec<Section> {
     let workloads = Name::EVERY.map(|name| (name.to_string(), name.description().to_owned()));
     let faults = nemesis::Kind::ALL
         .map(|kind| (kind.to_string(), format!("{}: {}", commands(kind), kind.description())));
     let models = Model::ALL.map(|model| (model.name().to_owned(), model.description().to_owned()));
     vec![
-        ("systems", systems.into()),
+        ("systems", systems.iter().map(ListedSystem::row).collect()),
+        ("options", options()),
         ("workloads", workloads.into()),
         ("faults", faults.into()),
         ("models", models.into()),
@@ -55,9 +91,11 @@ fn bugs() -> Vec<(String, String)> {
 
 /// Prints the catalogue.
 pub(crate) fn list(args: &ListArgs) -> Result<Exit, Refusal> {
-    let sections = sections();
+    // Some checks start an interpreter.
+    let systems: Vec<ListedSystem> = catalogue::names().into_par_iter().map(ListedSystem::named).collect();
+    let sections = sections(&systems);
     if args.json {
-        let object: Map<String, Value> = sections
+        let mut object: Map<String, Value> = sections
             .into_iter()
             .map(|(heading, rows)| {
                 let rows = rows
@@ -66,6 +104,10 @@ pub(crate) fn list(args: &ListArgs) -> Result<Exit, Refusal> {
                 (heading.to_owned(), rows.collect())
             })
             .collect();
+        for (row, system) in object["systems"].as_array_mut().into_iter().flatten().zip(&systems) {
+            row["installed"] = json!(system.missing.is_none());
+            row["missing"] = json!(system.missing);
+        }
         render::json(&object)?;
         return Ok(Exit::Valid);
     }
@@ -75,7 +117,12 @@ pub(crate) fn list(args: &ListArgs) -> Result<Exit, Refusal> {
         text.push('\n');
         let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
         for (name, description) in &rows {
-            let _ = writeln!(text, "  {name:width$}  {description}");
+            let system = systems.iter().find(|system| heading == "systems" && system.name == *name);
+            let _ = match system.map(|system| &system.missing) {
+                None => writeln!(text, "  {name:width$}  {description}"),
+                Some(None) => writeln!(text, "  {name:width$}  {description} [installed]"),
+                Some(Some(why)) => writeln!(text, "  {name:width$}  {description} [{why}]"),
+            };
         }
         if rows.is_empty() {
             text.push_str("  none in this build\n");

@@ -15,6 +15,7 @@ mod common;
 #[cfg(feature = "full")]
 mod completions;
 mod convert;
+mod init;
 mod list;
 #[cfg(feature = "full")]
 mod model;
@@ -68,7 +69,7 @@ fn harness(arguments: Vec<OsString>) -> Exit {
     }
     let result = match Harness::parse_from_words(arguments) {
         Err(error) => return exit::of_clap(&error, json),
-        Ok(Harness { command: Command::Run(args) }) => run::run(args, words),
+        Ok(Harness { command: Command::Run(args) }) => run::run(*args, words),
         Ok(Harness { command: Command::Check(args) }) => check::check(&args),
         Ok(Harness { command: Command::Merge(args) }) => parts::merge(args),
         Ok(Harness { command: Command::Convert(args) }) => convert::convert(&args),
@@ -87,6 +88,7 @@ fn harness(arguments: Vec<OsString>) -> Exit {
         Ok(Harness { command: Command::Model(args) }) => model::model(&args),
         #[cfg(feature = "full")]
         Ok(Harness { command: Command::Suite(args) }) => suite::suite(&args),
+        Ok(Harness { command: Command::Init(args) }) => init::init(args),
         Ok(Harness { command: Command::List(args) }) => list::list(&args),
         Ok(Harness { command: Command::Toxiproxy(args) }) => toxiproxy::toxiproxy(&args),
         #[cfg(feature = "full")]

@@ -8,11 +8,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use checker::WitnessOp;
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use history::{Answered, Asked, Key};
 use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
+use workload::PATIENCE;
 use workload::redis::{Command, Dialect, Reply as RedisReply};
 use workload::sql::Terms;
 use workload::store::{InvalidResponse, Reply, Request};
@@ -47,6 +49,11 @@ pub trait Protocol: Send + Sync {
 
     /// Whether clients can ask for an isolation level.
     fn isolates(&self) -> bool {
+        false
+    }
+
+    /// Whether a client is a program, which needs time to start. Faults and the time limit wait for its first answer.
+    fn starts_programs(&self) -> bool {
         false
     }
 
@@ -179,6 +186,11 @@ pub trait PendingOp: Send {
 
     /// It may have happened, or may still happen.
     fn unknown(&mut self, why: String);
+
+    /// How long the client waits for its outcome.
+    fn timeout(&self) -> Duration {
+        PATIENCE
+    }
 
     /// The first call to a [store](workload::store).
     fn request(&mut self) -> Request;

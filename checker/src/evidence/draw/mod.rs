@@ -13,7 +13,7 @@ mod bands;
 mod charts;
 mod cycle;
 pub mod html;
-mod impact;
+pub(super) mod impact;
 mod locks;
 mod run;
 #[cfg(test)]

@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use parts::PartArgs;
 use runner::{Keep, NetworkKind, Reads};
 use terminal::build_server::BuildServer;
+use terminal::flags::in_seconds;
 use transactions::Isolation;
 
 use crate::common::Common;
@@ -41,9 +42,10 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) build_server: BuildServer,
 
-    /// Duration of each fault, and of the fault-free period after it, in seconds
-    #[arg(long, value_name = "ON,OFF", default_value = "5,5")]
-    pub(crate) interval: String,
+    /// Duration of each fault, and of the fault-free period after it, in seconds. With this flag, faults do
+    /// not wait for a failover [default: 5,5]
+    #[arg(long, value_name = "ON,OFF")]
+    pub(crate) interval: Option<String>,
 
     /// What happens to unsynced writes when a node is killed
     #[arg(long, value_name = "DISK", value_enum, default_value_t = DiskArg::Real)]
@@ -97,15 +99,34 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "URL")]
     pub(crate) toxiproxy: Option<String>,
 
-    /// Pass a flag to every node, such as election-timeout=300, or to one node, such as n1:sync-delay=80;
-    /// repeatable [see: raft-node --help, etcd --help]
+    /// Set an option of the system, such as sync=on [see: harness list], or pass a flag to its nodes, such as
+    /// election-timeout=300. A prefix selects a role or a node, as in n1:sync-delay=80; repeatable
     #[arg(long = "set", value_name = "FLAG=VALUE", value_parser = setting)]
     pub(crate) settings: Vec<(String, String)>,
 
     /// Server executable to run on each node [default: built in for raft, cache and event-store; otherwise
-    /// found on the PATH]
-    #[arg(long, value_name = "PATH")]
-    pub(crate) bin: Option<PathBuf>,
+    /// found on the PATH]. ROLE=PATH selects another role than the one that clients use; repeatable
+    #[arg(long, value_name = "[ROLE=]PATH")]
+    pub(crate) bin: Vec<PathBuf>,
+
+    /// How long the nodes may take to start, and to recover after the last fault [default: 30, or what the
+    /// system says]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    pub(crate) start_timeout: Option<f64>,
+
+    /// How long each `prepare` or `setup` command of a system file may take [default: as --start-timeout]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    pub(crate) setup_timeout: Option<f64>,
+
+    /// How long a client waits for the outcome of an op [default: 1, or what the system says]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    pub(crate) op_timeout: Option<f64>,
+
+    /// Keep the first fault of each kind at the leader for up to this long, until another node leads and
+    /// takes writes; otherwise the verdict is unknown [default: what the system says]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds,
+        conflicts_with_all = ["interval", "schedule"])]
+    pub(crate) failover_timeout: Option<f64>,
 
     /// When to keep the nodes' data in the run folder
     #[arg(long, value_name = "WHEN", value_enum, default_value_t = KeepArg::UnlessValid)]

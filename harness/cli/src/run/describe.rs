@@ -2,14 +2,15 @@
 
 use std::ops::Range;
 
-use checker::Verdict;
-use nemesis::Kinds;
+use checker::{Verdict, Writes};
 use runner::recorder::Counts;
 use runner::report::Sent;
-use runner::{Disk, Plan, Reads, Report};
+use runner::system::LeaderSource;
+use runner::{Disk, Plan, Reads, Report, Results};
 use terminal::flags::{count, quote};
 use terminal::render::Lines;
 
+use super::Settings;
 use crate::common::left_out_of_all;
 
 /// How many ops with their requests, requests of one op, and invalid responses are printed.
@@ -21,13 +22,13 @@ pub(super) fn title(plan: &Plan) -> String {
 }
 
 /// What is about to run.
-pub(super) fn announce(plan: &Plan, left_out: &Kinds) -> String {
-    format!("seed: {}\n{}", plan.seed, conditions(plan, left_out))
+pub(super) fn announce(plan: &Plan, settings: &Settings) -> String {
+    format!("seed: {}\n{}", plan.seed, conditions(plan, settings))
 }
 
 /// The same for a series of seeds.
-pub(super) fn announce_many(plan: &Plan, left_out: &Kinds, seeds: &Range<u64>) -> String {
-    format!("seeds: {}..{}\n{}", seeds.start, seeds.end, conditions(plan, left_out))
+pub(super) fn announce_many(plan: &Plan, settings: &Settings, seeds: &Range<u64>) -> String {
+    format!("seeds: {}..{}\n{}", seeds.start, seeds.end, conditions(plan, settings))
 }
 
 /// One run of a series: one line, and for a run that is not valid the reason, the page and the command that
@@ -51,8 +52,8 @@ pub(super) fn summary_line(report: &Report) -> String {
 }
 
 /// The last lines of a series.
-pub(super) fn summary(reports: &[Report], wanted: usize, verdict: &str) -> String {
-    let of = |word: &str| reports.iter().filter(|report| report.verdict == word).count();
+pub(super) fn summary(reports: &[Results], wanted: usize, verdict: &str) -> String {
+    let of = |word: &str| reports.iter().filter(|results| results.report.verdict == word).count();
     let words = ["valid", "invalid", "unknown"].map(|word| format!("{} {word}", of(word)));
     let runs = count(reports.len() as u64, "run");
     let of = if reports.len() < wanted {
@@ -63,7 +64,7 @@ pub(super) fn summary(reports: &[Report], wanted: usize, verdict: &str) -> Strin
     format!("{runs}{of}: {}\nverdict: {verdict}\n", words.join(", "))
 }
 
-fn conditions(plan: &Plan, left_out: &Kinds) -> String {
+fn conditions(plan: &Plan, settings: &Settings) -> String {
     let bugs = if plan.bugs.is_empty() { String::new() } else { format!(", with {}", plan.bugs.join(", ")) };
     let disk = if plan.disk == Disk::Lossy { ", lossy disks" } else { "" };
     let reads = if plan.reads == Reads::Local { ", local reads" } else { "" };
@@ -83,20 +84,33 @@ fn conditions(plan: &Plan, left_out: &Kinds) -> String {
         String::new()
     };
     let expected = plan.expect.map_or_else(String::new, |level| format!(", checked for {level}"));
+    let Settings { layout, overrides, .. } = settings;
+    let roles = if layout.roles().as_slice().len() > 1 {
+        format!("roles: {}\n", layout.roles())
+    } else {
+        String::new()
+    };
+    let waits = layout.can_show_failover() && !plan.nemesis.is_empty() && !overrides.keeps_fault_durations;
+    let failover = match overrides.timeouts.failover.or(layout.failover_timeout()) {
+        Some(limit) if waits => {
+            format!("the first fault of each kind at the leader waits up to {limit:?} for a failover\n")
+        }
+        _ => String::new(),
+    };
     format!(
-        "{} on {}{network}{disk}{reads}{bugs}; {}{level}{expected} with {} for {} s; faults: {}\n{}{too_short}",
+        "{} on {}{network}{disk}{reads}{bugs}; {}{level}{expected} with {} for {} s; faults: {}\n{roles}{failover}{}{too_short}",
         plan.system,
-        count(plan.nodes.into(), "node"),
+        count(layout.roles().nodes().len() as u64, "node"),
         plan.workload,
         count(plan.concurrency() as u64, "client"),
         plan.time_limit.as_secs_f64(),
         plan.faults(),
-        left_out_of_all(left_out, plan.nodes),
+        left_out_of_all(&settings.left_out, plan.nodes),
     )
 }
 
 /// The report. Its last lines are the reason and the verdict.
-pub(super) fn report(report: &Report) -> String {
+pub(super) fn report(report: &Report, leader: LeaderSource, writes: &Writes) -> String {
     let mut out = Lines::default();
     out.add(format_args!("tested: {}", report.program));
     let figures = &report.figures;
@@ -113,10 +127,20 @@ pub(super) fn report(report: &Report) -> String {
     if let (Some(median), Some(high)) = (figures.p50_ms, figures.p99_ms) {
         out.add(format_args!("latency: {median:.1} ms (median), {high:.1} ms (p99)"));
     }
-    let changes = count(figures.leader_changes, "leader change");
+    let changes = match leader {
+        LeaderSource::Assumed(node) => format!("leader not known ({node} assumed)"),
+        _ => count(figures.leader_changes, "leader change"),
+    };
     let lasting = count(figures.ok_under_fault, "ok op");
     let took = figures.check_seconds;
     out.add(format_args!("{lasting} during faults, {changes}, checked in {took:.2} s"));
+    if let Some(outage) = writes.longest_outage() {
+        out.add(format_args!("longest time without a successful write: {:.2} s", outage.as_secs_f64()));
+    }
+    if let Some(lost) = writes.lost() {
+        let at_least = if writes.is_exact() { "" } else { "at least " };
+        out.add(format_args!("acknowledged writes lost: {at_least}{lost} of {}", writes.acknowledged()));
+    }
     for fault in &report.faults {
         out.add(fault);
     }
@@ -187,7 +211,7 @@ mod tests {
         run.program.version = Some(forged());
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
-        let text = report(&run) + &summary_line(&run);
+        let text = report(&run, LeaderSource::Observed, &Writes::default()) + &summary_line(&run);
         let verdicts: Vec<&str> = text.lines().filter(|line| line.starts_with("verdict:")).collect();
         assert_eq!(verdicts, ["verdict: invalid"]);
         assert!(text.len() < 10_000 && text.contains("… and 968 more"), "{text}");

@@ -2,31 +2,26 @@
 
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use checker::Verdict;
-use nemesis::{Kind, Kinds, Schedule};
+use nemesis::{Kind, Schedule};
 use parts::{Case, Part, Progress, Results, Search, Tally};
 use runner::{Check, Plan, Report};
 use terminal::exit::{Exit, Refusal};
 use terminal::render;
 
-use super::{Runs, describe, with_seed};
+use super::{Runs, Settings, describe, with_seed};
 use crate::common::ENOUGH_RUNS;
 
 impl Runs {
     /// An error ends the part, since it would most likely repeat. Its seed stays unfinished.
-    pub(super) fn part(
-        &self,
-        plan: &Plan,
-        left_out: &Kinds,
-        seeds: &Range<u64>,
-        part: Part,
-    ) -> Result<Exit, Refusal> {
-        let mut progress = Progress::open(&plan.out, search(plan, seeds), part)?;
-        self.print(&(describe::announce_many(plan, left_out, seeds) + &progress.announce()))?;
+    pub(super) fn part(&self, plan: &Plan, seeds: &Range<u64>, part: Part) -> Result<Exit, Refusal> {
+        let mut progress = Progress::open(&plan.out, search(plan, &self.settings, seeds), part)?;
+        self.print(&(describe::announce_many(plan, &self.settings, seeds) + &progress.announce()))?;
         for seed in progress.unfinished() {
-            let report = self.run(Plan { out: progress.folder().to_owned(), ..with_seed(plan, seed) }).0?;
+            let report =
+                self.run(Plan { out: progress.folder().to_owned(), ..with_seed(plan, seed) }).0?.report;
             let is_interrupted = self.cancel.is_cancelled();
             // An interrupted run is repeated at the next start, unless it has found something.
             if !is_interrupted || report.verdict == "invalid" {
@@ -43,11 +38,14 @@ impl Runs {
 }
 
 /// Paths may differ between machines, so files count by their content.
-fn search(plan: &Plan, seeds: &Range<u64>) -> Search {
+fn search(plan: &Plan, settings: &Settings, seeds: &Range<u64>) -> Search {
     let system = runner::system::find(&plan.system)
         .map_or_else(|_| plan.system.clone(), |found| found.name().to_owned());
     let same = Plan { system, bin: None, toxiproxy: None, seed: 0, out: Plan::default().out, ..plan.clone() };
     let flags = runner::again::flags(&same).replacen(" --seed 0", "", 1);
+    let mut overrides = settings.overrides.clone();
+    let role_programs = std::mem::take(&mut overrides.role_programs);
+    let flags = flags + &runner::again::more_flags(plan, &overrides, &settings.layout);
     let faults = match plan.schedule {
         Some(_) => "--schedule …".to_owned(),
         None => format!(
@@ -62,8 +60,10 @@ fn search(plan: &Plan, seeds: &Range<u64>) -> Search {
     let contents = paths
         .into_iter()
         .flatten()
+        .chain(role_programs.values().map(PathBuf::as_path))
         .map(|path| fs::read(path).unwrap_or_else(|_| path.as_os_str().as_encoded_bytes().into()));
     let contents = contents.chain(plan.schedule.as_ref().map(Schedule::to_toml).map(String::into_bytes));
+    let contents = contents.chain([overrides.targets.to_string().into_bytes()]);
     Search {
         command: format!("run {flags} {faults}"),
         files: contents.fold(0, |sum, content| crc32c::crc32c_append(sum, &content)),

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use history::printable;
 use nemesis::Kinds;
-use runner::{Keep, Plan, Report};
+use runner::{Keep, Plan, Results};
 use serde_json::Value;
 use terminal::exit::Exit;
 use terminal::flags::count;
@@ -24,8 +24,10 @@ pub(super) fn plan(plan: Plan) -> Plan {
 }
 
 /// The report, and whether every kind of op works.
-pub(super) fn report(plan: &Plan, report: &Report) -> (String, Exit) {
-    let mut out = format!("{} of {}: started and ready\n", count(plan.nodes.into(), "node"), report.program);
+pub(super) fn report(plan: &Plan, results: &Results) -> (String, Exit) {
+    let report = &results.report;
+    let nodes = results.roles.values().flatten().count() as u64;
+    let mut out = format!("{} of {}: started and ready\n", count(nodes, "node"), report.program);
     let ops = ops(&report.folder.join("history.jsonl"));
     for (f, nodes) in &ops {
         let works = nodes.values().any(Attempts::works);

@@ -9,7 +9,7 @@ use nemesis::{Kind, Kinds, LinkConditions, Schedule};
 use sim::{Plan, SweepResult, System};
 use suite::simulated::{command, only};
 use terminal::exit::Refusal;
-use terminal::flags::{count, quote, writable_folder};
+use terminal::flags::{count, of, quote, writable_folder};
 
 use crate::args::SimArgs;
 use crate::common::{Common, left_out_of_all, seeds};
@@ -65,7 +65,8 @@ impl Arguments {
         }
         let (kinds, left_out) = match &schedule {
             Some(schedule) => (schedule.kinds(), Kinds::default()),
-            None => common.kinds(&available_faults(system))?,
+            None => Kinds::parse_for(&common.nemesis, &available_faults(system), nodes.into())
+                .map_err(of("--nemesis"))?,
         };
         let seeds = seeds(&args.seeds)?;
         let seed_count = seeds.end - seeds.start;

@@ -10,15 +10,15 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::probe::Leadership;
 
-/// The most changes that are recorded: the report cannot show more.
-const MOST: usize = 1_000;
+/// The most changes that are recorded, which bounds the memory of a very long run.
+const MOST: usize = 100_000;
 
 /// A change of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaderChange {
     /// When it was observed.
     pub at: Time,
-    /// The new leader; it may be the same as before, in a later term.
+    /// The new leader, which is another node than the previous one.
     pub leader: NodeId,
 }
 
@@ -47,14 +47,15 @@ impl Leaders {
         let seen: Arc<Mutex<Vec<LeaderChange>>> = Arc::default();
         let noted = Arc::clone(&seen);
         let task = tokio::spawn(async move {
-            let mut known = leadership.borrow_and_update().changes;
+            let mut previous = leadership.borrow_and_update().leader;
             while leadership.changed().await.is_ok() {
-                let Leadership { leader, changes, .. } = *leadership.borrow_and_update();
+                let Some(leader) = leadership.borrow_and_update().leader else { continue };
+                // A node that is elected again, or is found again after a partition, has replaced no leader.
+                let is_change = previous.replace(leader).is_some_and(|previous| previous != leader);
                 let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
-                if let Some(leader) = leader.filter(|_| changes > known && noted.len() < MOST) {
+                if is_change && noted.len() < MOST {
                     noted.push(LeaderChange { at: now(), leader });
                 }
-                known = changes;
             }
         });
         Leaders { seen, _task: AbortOnDropHandle::new(task) }

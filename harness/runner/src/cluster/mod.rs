@@ -5,6 +5,7 @@
 mod clocks;
 mod disks;
 pub(crate) mod faketime;
+mod inquiries;
 pub(crate) mod leaders;
 pub(crate) mod membership;
 mod mending;
@@ -36,9 +37,11 @@ use crate::cluster::disks::Disks;
 use crate::cluster::faketime::Faketime;
 use crate::cluster::network::Network;
 use crate::cluster::node_slots::NodeSlots;
+use crate::cluster::programs::Programs;
 use crate::probe::Probes;
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
+use crate::system::layout::Layout;
 
 /// How long to wait for the answer of a restarted node before the run continues.
 const RESTART: Duration = Duration::from_secs(10);
@@ -53,6 +56,12 @@ const LAST_LINES: usize = 12;
 /// The nodes of a run.
 pub struct Cluster {
     pub(crate) system: Arc<dyn System>,
+    /// Its time limits are those of the run.
+    pub(crate) layout: Layout,
+    /// The commands of a system file that ask about the cluster, and what runs them.
+    agree: Option<Launch>,
+    version: Option<Launch>,
+    programs: Programs,
     pub(crate) runtime: Handle,
     members: BTreeMap<NodeId, Member>,
     network: Box<dyn Network>,
@@ -97,6 +106,13 @@ struct Member {
 }
 
 impl Member {
+    /// The file that says why it has ended. Some programs write everything to standard output.
+    fn log(&self) -> &Path {
+        let has_errors = fs::metadata(&self.launch.stderr).is_ok_and(|file| file.len() > 0);
+        let has_output = fs::metadata(&self.launch.stdout).is_ok_and(|file| file.len() > 0);
+        if has_output && !has_errors { &self.launch.stdout } else { &self.launch.stderr }
+    }
+
     /// Starts its process, and returns the id.
     fn start(&mut self, node: NodeId, network: &dyn Network) -> Result<u32, LaunchError> {
         let pid = self.process.insert(network.spawn(node, self.launch.clone())?).pid();
@@ -177,7 +193,7 @@ impl Cluster {
     }
 
     fn exit_report(&self, node: NodeId, status: &str) -> String {
-        let output = self.members.get(&node).map(|member| excerpt(&member.launch.stderr));
+        let output = self.members.get(&node).map(|member| excerpt(member.log()));
         let words = output.as_deref().and_then(|output| output.lines().last()).unwrap_or_default();
         format!("{node} ended by itself ({status}); last line of its output: {words}")
     }
@@ -187,9 +203,9 @@ impl Cluster {
         self.probes.clone()
     }
 
-    /// The client address of each node.
+    /// The client address of each node that clients use.
     pub fn addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
-        self.members.iter().map(|(node, member)| (*node, member.endpoints.client)).collect()
+        self.layout.clients.iter().map(|node| (*node, self.members[node].endpoints.client)).collect()
     }
 
     /// All addresses of each node.

@@ -5,11 +5,14 @@
 //! records the names of the nodes that it hit.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
 use nemesis::{NodeId, Nodes};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -46,6 +49,11 @@ impl Probes {
     /// Probes of these nodes of a system.
     pub fn new<'a>(system: &dyn System, nodes: impl IntoIterator<Item = (NodeId, &'a Endpoints)>) -> Probes {
         Probes(nodes.into_iter().map(|(node, endpoints)| (node, system.probe(node, endpoints))).collect())
+    }
+
+    /// The probes of these nodes.
+    pub(crate) fn only(&self, nodes: &Nodes) -> Probes {
+        Probes(self.0.iter().filter(|(node, _)| nodes.contains(node)).cloned().collect())
     }
 
     /// The probe of one node.
@@ -94,6 +102,36 @@ impl Probes {
             changes_to.send_if_modified(|known| known.update(seen));
         }
     }
+}
+
+/// A probe for a node of an unknown protocol: it only knows the address.
+pub(crate) struct Listening {
+    node: NodeId,
+    assumed_leader: Option<NodeId>,
+    address: SocketAddr,
+}
+
+impl Listening {
+    pub(crate) fn new(node: NodeId, assumed_leader: Option<NodeId>, address: SocketAddr) -> Listening {
+        Listening { node, assumed_leader, address }
+    }
+}
+
+impl Probe for Listening {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        let leader = self.assumed_leader.map_or(0, |leader| leader.0.into());
+        let status = NodeStatus { member: self.node.0.into(), term: 0, leader, version: String::new() };
+        listens(self.address).map(|listens| listens.then_some(status)).boxed()
+    }
+
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        listens(self.address).boxed()
+    }
+}
+
+/// Whether this address accepts connections.
+pub(crate) async fn listens(address: SocketAddr) -> bool {
+    matches!(timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
 /// The current leader, and the number of changes.

@@ -1,12 +1,15 @@
-//! Programs of the user beside the nodes: clients, and commands that check whether a node serves.
+//! Programs of the user beside the nodes: clients, and commands that ask about the cluster.
 
-use std::path::{Path, PathBuf};
+use std::io;
+use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use nemesis_net::process::LaunchError;
-use nemesis_net::{Launch, Supervisor};
+use nemesis_net::{Launch, Process, Supervisor};
 
-use crate::system::placeholders::Places;
+/// The interval of checks whether a program has ended.
+const POLL: Duration = Duration::from_millis(5);
 
 /// Starts such programs. They end with the harness, as nodes do. Clones share one thread.
 #[derive(Clone, Default)]
@@ -21,17 +24,20 @@ impl Programs {
             None => Ok(known.insert(Supervisor::start()?).clone()),
         }
     }
+
+    /// Runs a program to its end. It is killed if the future is dropped.
+    pub(crate) async fn run(&self, launch: &Launch) -> io::Result<ExitStatus> {
+        let process = self.supervisor().and_then(|supervisor| supervisor.spawn(launch.clone()));
+        exit_status(process.map_err(io::Error::other)?).await
+    }
 }
 
-/// How to start a command of a system file. A program with a path is relative to the folder of the file.
-pub(crate) fn launch(command: &[String], places: &Places, folder: &Path) -> Launch {
-    let mut words = command.iter().map(|word| places.fill(word));
-    let program = PathBuf::from(words.next().expect("a command has a program"));
-    let is_path = program.components().count() > 1;
-    Launch {
-        program: if is_path { folder.join(program.strip_prefix(".").unwrap_or(&program)) } else { program },
-        arguments: words.map(Into::into).collect(),
-        folder: Some(folder.to_owned()),
-        ..Launch::default()
+/// Waits for the end of a process. It is killed if the future is dropped.
+pub(crate) async fn exit_status(mut process: Process) -> io::Result<ExitStatus> {
+    loop {
+        if let Some(status) = process.ended()? {
+            return Ok(status);
+        }
+        tokio::time::sleep(POLL).await;
     }
 }

@@ -4,32 +4,39 @@ use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use futures_util::future::try_join_all;
 use itertools::Itertools as _;
-use nemesis::{Kind, NodeId};
+use nemesis::{Kind, NodeId, Nodes};
 use nemesis_net::Launch;
 use nemesis_net::process::describe;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 
 use super::{Cluster, Member, POLL, excerpt, faketime, network};
 use crate::cluster::clocks::Clocks;
 use crate::cluster::disks::Disks;
 use crate::cluster::faketime::Faketime;
 use crate::cluster::node_slots::NodeSlots;
+use crate::cluster::programs::{Programs, exit_status};
 use crate::error::Error;
 use crate::folder::Folder;
 use crate::plan::Plan;
 use crate::probe::Probes;
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
+use crate::system::layout::{Commands, Stage, Timeouts};
+
+/// The interval of checks that run a command of the system file.
+const SETTLE_POLL: Duration = Duration::from_millis(500);
 
 /// How far a node has started.
 #[derive(Clone, Copy)]
-enum Stage {
+enum Readiness {
     /// It accepts connections.
     Listening,
     /// It serves clients.
@@ -39,7 +46,20 @@ enum Stage {
 impl Cluster {
     /// Starts all nodes, and returns when each of them serves clients.
     pub async fn start(system: Arc<dyn System>, plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
-        let (network, map) = network::open(&*system, plan, folder).await?;
+        Cluster::start_with(system, plan, folder, Timeouts::default()).await
+    }
+
+    /// The same, with these time limits in place of the system's.
+    pub(crate) async fn start_with(
+        system: Arc<dyn System>,
+        plan: &Plan,
+        folder: &Folder,
+        timeouts: Timeouts,
+    ) -> Result<Cluster, Error> {
+        let mut layout = plan.layout(&*system)?;
+        layout.timeouts = timeouts.or(layout.timeouts);
+        let (network, map) = network::open(&*system, &layout, plan, folder).await?;
+        let Commands { stages, agree, version } = system.commands(&map, plan)?;
         let preloads = plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir();
         let member = |node: NodeId| {
             let endpoints = map.nodes[&node].clone();
@@ -59,6 +79,10 @@ impl Cluster {
         let runtime = Handle::current();
         let mut cluster = Cluster {
             system,
+            layout,
+            agree: agree.map(|launch| with_output(launch, folder.file("agree"))),
+            version: version.map(|launch| with_output(launch, folder.file("version"))),
+            programs: Programs::default(),
             runtime,
             network,
             cut_from_clients: [].into(),
@@ -72,52 +96,98 @@ impl Cluster {
             clocks: Clocks::default(),
             _faketime: faketime,
         };
-        for (node, member) in &mut cluster.members {
-            // Not every program creates its data folder.
-            let data = member.endpoints.data();
-            DirBuilder::new().recursive(true).mode(0o700).create(&data).map_err(Error::file(&data))?;
-            member.start(*node, &*cluster.network)?;
-        }
-        let setup = cluster.system.setup(&map);
-        match cluster.come_up(setup, folder).await {
+        match cluster.come_up(stages, folder).await {
             Err(error) if cluster.system.is_user_defined() => Err(Error::OwnSystem(Box::new(error))),
             started => started.map(|()| cluster),
         }
     }
 
-    async fn come_up(&mut self, setup: Option<Launch>, folder: &Folder) -> Result<(), Error> {
-        if let Some(setup) = setup {
-            self.await_start(Stage::Listening).await?;
-            self.set_up(setup, folder.path().join("setup")).await?;
+    async fn come_up(&mut self, stages: Vec<Stage>, folder: &Folder) -> Result<(), Error> {
+        for stage in stages {
+            self.start_stage(stage, folder).await?;
         }
-        self.await_start(Stage::Serving).await
+        self.await_settled().await
     }
 
-    /// Runs the system's setup command, on the host of the first node.
-    async fn set_up(&self, setup: Launch, output: PathBuf) -> Result<(), Error> {
-        let setup = Launch { stdout: output.clone(), stderr: output.clone(), ..setup };
-        let mut process = self.network.spawn(NodeId(1), setup)?;
-        let limit = self.system.start_time();
-        let deadline = Instant::now() + limit;
-        let how = loop {
-            match process.ended().map_err(Error::file(&output))? {
-                Some(status) if status.success() => return Ok(()),
-                Some(status) => break describe(status),
-                None if Instant::now() >= deadline => break format!("timed out after {} s", limit.as_secs()),
-                None => tokio::time::sleep(POLL).await,
+    /// Starts the nodes of one role, and waits until they serve.
+    async fn start_stage(&mut self, stage: Stage, folder: &Folder) -> Result<(), Error> {
+        let Stage { nodes, prepare, setup } = stage;
+        for node in &nodes {
+            // Not every program creates its data folder.
+            let data = self.members[node].endpoints.data();
+            DirBuilder::new().recursive(true).mode(0o700).create(&data).map_err(Error::file(&data))?;
+        }
+        try_join_all(prepare.into_iter().map(|(node, launch)| self.prepare(node, launch))).await?;
+
+        for (node, member) in self.members.iter_mut().filter(|(node, _)| nodes.contains(node)) {
+            member.start(*node, &*self.network)?;
+        }
+        if let Some(setup) = setup {
+            self.await_start(&nodes, Readiness::Listening).await?;
+            let first = *nodes.first().expect("a stage has a node");
+            let output = folder.file("setup");
+            if let Some(how) = self.run_on(first, setup, &output).await? {
+                return Err(Error::Setup { how, output: excerpt(&output) });
             }
-        };
-        Err(Error::Setup { how, output: excerpt(&output) })
+        }
+        self.await_start(&nodes, Readiness::Serving).await
     }
 
-    /// The nodes that have not reached this stage.
-    async fn behind(&self, stage: Stage) -> Vec<NodeId> {
-        match stage {
-            Stage::Serving => self.probes.missing().await,
-            Stage::Listening => {
+    async fn prepare(&self, node: NodeId, launch: Launch) -> Result<(), Error> {
+        let output = self.members[&node].endpoints.folder.join("prepare");
+        match self.run_on(node, launch, &output).await? {
+            Some(how) => Err(Error::Plan(format!(
+                "`prepare` failed on {node} ({how}); its output:\n{}",
+                excerpt(&output)
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Runs a command on the host of a node. Returns how it has failed, if so.
+    async fn run_on(&self, node: NodeId, launch: Launch, output: &Path) -> Result<Option<String>, Error> {
+        let process = self.network.spawn(node, with_output(launch, output.to_owned()))?;
+        let limit = self.layout.timeouts.for_setup();
+        let Ok(status) = timeout(limit, exit_status(process)).await else {
+            return Ok(Some(format!("it did not end within {limit:?}; --setup-timeout changes that")));
+        };
+        let status = status.map_err(Error::file(output))?;
+        Ok((!status.success()).then(|| describe(status)))
+    }
+
+    /// Waits for what else the system file can tell: that a node leads, and that all agree.
+    async fn await_settled(&mut self) -> Result<(), Error> {
+        let limit = self.layout.timeouts.for_start();
+        let deadline = Instant::now() + limit;
+        while let Err(missing) = self.settled().await {
+            self.check_running()?;
+            if Instant::now() >= deadline {
+                return Err(Error::NotReady { seconds: limit.as_secs(), missing });
+            }
+            tokio::time::sleep(SETTLE_POLL).await;
+        }
+        Ok(())
+    }
+
+    async fn settled(&self) -> Result<(), String> {
+        let nodes = self.layout.roles.default_role().nodes();
+        if self.layout.needs_leader && self.probes.only(nodes).current_leader().await.is_none() {
+            return Err(format!(
+                "none of {} says that it leads; check the key `leader`",
+                nodes.iter().join(" ")
+            ));
+        }
+        self.agrees().await.map_err(|why| format!("the command `agree` fails ({why})"))
+    }
+
+    /// The nodes among these that are not that far.
+    async fn behind(&self, nodes: &Nodes, readiness: Readiness) -> Vec<NodeId> {
+        match readiness {
+            Readiness::Serving => self.probes.only(nodes).missing().await,
+            Readiness::Listening => {
                 let mut silent = Vec::new();
-                for (node, member) in &self.members {
-                    if TcpStream::connect(member.endpoints.client).await.is_err() {
+                for node in nodes {
+                    if TcpStream::connect(self.members[node].endpoints.client).await.is_err() {
                         silent.push(*node);
                     }
                 }
@@ -148,25 +218,35 @@ impl Cluster {
         format!("{node} {state}, and its output is in {}", folder.display())
     }
 
-    async fn await_start(&mut self, stage: Stage) -> Result<(), Error> {
-        let limit = self.system.start_time();
+    /// Fails if a node has ended.
+    fn check_running(&mut self) -> Result<(), Error> {
+        let Some((node, status)) = self.ended().into_iter().next() else { return Ok(()) };
+        let log = self.members[&node].log();
+        Err(Error::Start { node, status, stderr: log.to_owned(), output: excerpt(log) })
+    }
+
+    async fn await_start(&mut self, nodes: &Nodes, readiness: Readiness) -> Result<(), Error> {
+        let limit = self.layout.timeouts.for_start();
         let deadline = Instant::now() + limit;
         loop {
-            let missing = self.behind(stage).await;
+            let asked = Instant::now();
+            let missing = self.behind(nodes, readiness).await;
             if missing.is_empty() {
                 return Ok(());
             }
-            if let Some((node, status)) = self.ended().into_iter().next() {
-                let stderr = self.members[&node].launch.stderr.clone();
-                let output = excerpt(&stderr);
-                return Err(Error::Start { node, status, stderr, output });
-            }
+            self.check_running()?;
             if Instant::now() >= deadline {
+                let why = self.why_not_ready(missing[0]).await;
                 let missing =
-                    format!("{}; {}", missing.iter().join(" "), self.why_not_ready(missing[0]).await);
+                    format!("{}; {why}; --start-timeout allows more time", missing.iter().join(" "));
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
-            tokio::time::sleep(POLL).await;
+            // A check that starts a program must leave processor time for the nodes.
+            tokio::time::sleep(asked.elapsed().clamp(POLL, SETTLE_POLL)).await;
         }
     }
+}
+
+fn with_output(launch: Launch, output: PathBuf) -> Launch {
+    Launch { stdout: output.clone(), stderr: output, ..launch }
 }

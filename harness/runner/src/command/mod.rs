@@ -11,7 +11,7 @@
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,15 +32,13 @@ use tokio::task::block_in_place;
 use tokio::time::timeout;
 use workload::PATIENCE;
 
-use crate::cluster::programs::{self, Programs};
+use crate::cluster::programs::Programs;
 use crate::plan::Reads;
-use crate::protocol::{self, ClientError, NodeStatus, PendingOp, Protocol};
+use crate::probe::Listening;
+use crate::protocol::{self, ClientError, PendingOp, Protocol};
 use crate::system::addresses::Endpoints;
-use crate::system::placeholders::Places;
-use crate::system::ready::listens;
+use crate::system::described::{CommandLine, Launchers};
 
-/// How much longer the first answer of a program may take: it has to start and to connect.
-const START: Duration = Duration::from_secs(10);
 /// How many bytes of the standard error of clients are kept. What is older is dropped.
 const MOST_OUTPUT: u64 = 64 << 20;
 /// The longest answer, in bytes.
@@ -48,31 +46,38 @@ const LONGEST: u64 = 64 << 20;
 
 /// The protocol of client programs.
 pub struct Command {
+    line: CommandLine,
+    launchers: Launchers,
     program: Arc<Program>,
     primary: NodeId,
 }
 
 /// The data that all clients share.
 struct Program {
-    words: Vec<String>,
-    folder: PathBuf,
     programs: Programs,
+    /// How much longer the first answer of a program may take: it has to start and to connect.
+    start_timeout: Duration,
     /// Whether any program has answered so far. If none ever does, faults are not the reason.
     answered: AtomicBool,
 }
 
 impl Command {
-    /// `words` are the command that starts a client, in this folder.
-    pub(crate) fn new(words: Vec<String>, folder: PathBuf, primary: NodeId, programs: Programs) -> Command {
-        let answered = AtomicBool::new(false);
-        Command { program: Arc::new(Program { words, folder, programs, answered }), primary }
+    /// Clients that run this command. `primary` is the node that is assumed to lead.
+    pub(crate) fn new(
+        command: CommandLine,
+        launchers: Launchers,
+        programs: Programs,
+        primary: NodeId,
+        start_timeout: Duration,
+    ) -> Command {
+        let program = Program { programs, start_timeout, answered: AtomicBool::new(false) };
+        Command { line: command, launchers, program: Arc::new(program), primary }
     }
 }
 
 impl Protocol for Command {
     fn client(&self, node: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
-        let places = Places::of_client(node, endpoints.client);
-        let launch = programs::launch(&self.program.words, &places, &self.program.folder);
+        let launch = self.launchers.of(node, endpoints).launch(&self.line);
         let stderr = endpoints.folder.join("clients");
         Box::new(Client {
             program: Arc::clone(&self.program),
@@ -85,8 +90,12 @@ impl Protocol for Command {
         false
     }
 
+    fn starts_programs(&self) -> bool {
+        true
+    }
+
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
-        Arc::new(Probe { node, primary: self.primary, address: endpoints.client })
+        Arc::new(Listening::new(node, Some(self.primary), endpoints.client))
     }
 }
 
@@ -171,7 +180,8 @@ impl Client {
                 "it printed `{line}` without being sent an op; it must print one line for each op"
             )));
         }
-        let patience = if running.answered { PATIENCE } else { PATIENCE + START };
+        let patience =
+            if running.answered { pending.timeout() } else { pending.timeout() + self.program.start_timeout };
         let why = match timeout(patience, running.exchange(&sent)).await {
             Ok(Ok(answer)) if answer.ends_with(b"\n") => {
                 running.answered = true;
@@ -332,33 +342,6 @@ fn end_of(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut end = Vec::new();
     file.read_to_end(&mut end)?;
     Ok(end)
-}
-
-/// A probe for a node of an unknown protocol: it only knows the address.
-struct Probe {
-    node: NodeId,
-    primary: NodeId,
-    address: std::net::SocketAddr,
-}
-
-impl protocol::Probe for Probe {
-    /// The leader is the `primary` of the system file.
-    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
-        async {
-            let (member, leader) = (self.node.0.into(), self.primary.0.into());
-            listens(self.address).await.then(|| NodeStatus {
-                member,
-                term: 0,
-                leader,
-                version: String::new(),
-            })
-        }
-        .boxed()
-    }
-
-    fn serves(&self) -> BoxFuture<'_, bool> {
-        listens(self.address).boxed()
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,10 @@ use workload::{Registers, Sets};
 
 use super::*;
 use crate::execution::ops;
+use crate::system::described::Files;
 use crate::testing::{DEADLINE, let_ops_time_out, stop_clock};
+
+const START: Duration = Duration::from_secs(10);
 
 /// Clients that run this script in a folder of their own.
 struct Clients {
@@ -19,7 +22,8 @@ impl Clients {
     fn of(script: &str) -> Clients {
         let folder = tempfile::tempdir().unwrap();
         let words = ["sh", "-c", script].map(str::to_owned).into();
-        let protocol = Command::new(words, folder.path().to_owned(), NodeId(1), Programs::default());
+        let command = CommandLine { words, files: Files::Folder(folder.path().to_owned()) };
+        let protocol = Command::new(command, Launchers::default(), Programs::default(), NodeId(1), START);
         Clients { folder, protocol }
     }
 
@@ -149,10 +153,9 @@ async fn op_is_info_if_the_program_ends_within_a_line() {
 #[tokio::test(flavor = "multi_thread")]
 async fn program_that_stands_still_is_stopped_until_its_next_op() {
     let clients = Clients::of(r#"echo $$ > pid; while read line; do echo '{"type": "ok"}'; done"#);
-    let Command { program, .. } = &clients.protocol;
-    let places = Places::of_client(NodeId(1), ([127, 0, 0, 1], 7001).into());
-    let launch = programs::launch(&program.words, &places, &program.folder);
-    let launch = Launch { stderr: program.folder.join("clients"), ..launch };
+    let Command { line, launchers, program, .. } = &clients.protocol;
+    let launch = launchers.of(NodeId(1), &Endpoints::at(([127, 0, 0, 1], 7001).into())).launch(line);
+    let launch = Launch { stderr: clients.folder.path().join("clients"), ..launch };
     let mut client = Client { program: Arc::clone(program), launch, running: None };
     assert_eq!(ask(&mut client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
     protocol::Client::stand_still(&mut client);

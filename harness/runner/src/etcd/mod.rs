@@ -130,7 +130,8 @@ impl protocol::Client for Client {
 
 impl Client {
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
-        let deadline = Instant::now() + PATIENCE;
+        let limit = pending.timeout();
+        let deadline = Instant::now() + limit;
         // Only ops that are reads: a change must be based on a linearizable read, or the client refuses what
         // the node would do.
         let serializable = self.reads == Reads::Local && pending.asked().1.f == "read";
@@ -143,7 +144,7 @@ impl Client {
                     Some(answer) => next = pending.replied(Reply { revision: Revision(0), answer })?,
                     None => classify(pending, changes, &status),
                 },
-                Err(_elapsed) => pending.unanswered(changes, format!("no answer within {PATIENCE:?}")),
+                Err(_elapsed) => pending.unanswered(changes, format!("no answer within {limit:?}")),
             }
         }
         Ok(())

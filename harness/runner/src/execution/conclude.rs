@@ -13,7 +13,8 @@ use crate::folder::Folder;
 use crate::plan::Plan;
 use crate::play::{Played, untested, vacuous};
 use crate::recorder::{Recorder, Tally};
-use crate::report::{Check, Figures, Report};
+use crate::report::{Check, Figures, Report, Results};
+use crate::system::{Layout, LeaderSource};
 
 /// What is known at the end of a run, beside its history and the failures of nodes.
 #[derive(Default)]
@@ -26,8 +27,6 @@ pub(super) struct Ending {
     pub(super) interrupted: bool,
     /// The line of the history at which the final reads began, if all nodes had the same data then.
     pub(super) agreed_from: Option<u64>,
-    /// How often leadership changed.
-    pub(super) leader_changes: u64,
     /// How long clients and faults were active.
     pub(super) lasted: Duration,
 }
@@ -36,19 +35,22 @@ pub(super) struct Ending {
 pub(super) fn conclude(
     mut report: Report,
     plan: &Plan,
+    layout: &Layout,
     folder: &Folder,
     recorder: &Recorder,
     ending: Ending,
     checked: Checked,
-) -> Result<Report, Error> {
-    let Ending { played, mut doubts, interrupted, leader_changes, lasted, .. } = ending;
+) -> Result<Results, Error> {
+    let Ending { played, mut doubts, interrupted, lasted, .. } = ending;
     let (requested, tally) = (plan.faults(), recorder.tally());
     doubts.extend(report.failings.ended.iter().chain(&report.failings.stuck).cloned());
     // If the run ended early, faults may be missing or not over.
     if checked.found_online.is_none() && !interrupted {
         doubts.extend(vacuous(requested.as_slice(), &played));
         report.untested = untested(requested.as_slice(), &played);
+        doubts.extend(played.failovers.missing.iter().cloned());
     }
+    report.notes.extend(note_on_leader(&report, layout, &played));
     doubts.extend(never_acknowledged(&tally));
     if plan.strict {
         doubts.extend(report.untested.iter().map(|fault| format!("requested but not tested: {fault}")));
@@ -77,11 +79,12 @@ pub(super) fn conclude(
         folder.drop_data()?;
     }
     report.data = folder.data();
-    report.figures = Figures::new(tally, leader_changes, lasted);
+    report.figures = Figures::new(tally, report.leaders.len() as u64, lasted);
     report.figures.check_seconds = checked.took.as_secs_f64();
     report.faults = played.faults;
     report.skipped = played.skipped.into_iter().map(|(_, line)| line).collect();
 
+    let writes = (checked.writes)(report.verdict == "invalid");
     let title = format!("{}, {}, faults: {requested}, seed {}", plan.system, plan.workload, plan.seed);
     let unchecked = Verdict::Valid { linearization: None };
     let shown = wrong.or(checked.checks.first()).map_or(&unchecked, |check| &check.verdict);
@@ -90,8 +93,27 @@ pub(super) fn conclude(
     folder.write("report.html", (checked.page)(&title, shown, &summary))?;
     report.checks = checked.checks;
     keep_certificates(folder, &mut report.checks)?;
-    folder.write_json("results.json", &report)?;
-    Ok(report)
+    let results = Results::new(report, layout, writes);
+    folder.write_json("results.json", &results)?;
+    Ok(results)
+}
+
+/// Says so if faults at the leader have not tested a failover.
+fn note_on_leader(report: &Report, layout: &Layout, played: &Played) -> Option<String> {
+    let fault = played.failovers.first_hit.as_ref()?;
+    if layout.roles.default_role().nodes().len() == 1 {
+        return None;
+    }
+    if let LeaderSource::Assumed(node) = layout.leader {
+        return Some(format!(
+            "the leader is not known, so faults at the leader hit {node}, which is assumed to lead; the key `leader` \
+             says how to find it"
+        ));
+    }
+    let is_untested = report.leaders.is_empty() && played.failovers.missing.is_empty();
+    is_untested.then(|| {
+        format!("no other node took over during `{fault}`, so no failover was tested; --interval makes faults longer")
+    })
 }
 
 /// Names a kind of op that clients invoked often and that never succeeded.

@@ -13,11 +13,13 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use history::Process;
 use nemesis::{NodeId, Time};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use workload::Turn;
 
 use crate::error::Error;
 use crate::execution::ops::{AnyOp, Ops};
+use crate::probe::Leadership;
 use crate::protocol::{Client, ClientError};
 use crate::recorder::Recorder;
 use crate::system::addresses::Endpoints;
@@ -47,10 +49,14 @@ pub enum End {
 /// An op that has ended, and its client.
 struct Ended {
     process: Process,
+    node: NodeId,
     client: Box<dyn Client>,
     op: Box<dyn AnyOp>,
     result: Result<(), ClientError>,
 }
+
+/// A client without an op, with its process and its node.
+type Idle = (Process, NodeId, Box<dyn Client>);
 
 /// Creates a client of a node.
 type Connect<'a> = Box<dyn Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a>;
@@ -65,7 +71,9 @@ pub struct Drive<'a> {
     recorder: &'a Recorder,
     nodes: BTreeMap<NodeId, Endpoints>,
     /// The idle clients, by client slot.
-    clients: Vec<Option<(Process, Box<dyn Client>)>>,
+    clients: Vec<Option<Idle>>,
+    /// The leader, if clients connect only to that node.
+    leader: Option<watch::Receiver<Leadership>>,
     open: FuturesUnordered<BoxFuture<'static, Ended>>,
     /// How often a client has stood still on purpose.
     pub stood_still: usize,
@@ -91,32 +99,57 @@ impl<'a> Drive<'a> {
     ) -> Drive<'a> {
         let clients = (0..ops.slots().count()).map(|_| None).collect();
         let (connect, open) = (Box::new(connect), FuturesUnordered::new());
-        Drive { ops, connect, recorder, nodes, clients, open, stood_still: 0 }
+        Drive { ops, connect, recorder, nodes, clients, leader: None, open, stood_still: 0 }
+    }
+
+    /// From now on, clients connect to the node that was last known to lead.
+    pub(crate) fn follow(&mut self, mut leader: watch::Receiver<Leadership>) {
+        leader.mark_changed();
+        self.leader = Some(leader);
+    }
+
+    /// Gives the clients their first ops, and waits until these have ended.
+    pub(crate) async fn warm_up(&mut self, cancel: &CancellationToken) -> Result<(), Error> {
+        // At a low rate, the first op may not be due yet.
+        while let Rest::Until(Some(due)) = self.hand_out()?
+            && self.open.is_empty()
+            && !cancel.is_cancelled()
+        {
+            cancel.run_until_cancelled(tokio::time::sleep_until(self.recorder.instant(due).into())).await;
+        }
+        while let Some(Some(ended)) = cancel.run_until_cancelled(self.open.next()).await {
+            self.end(ended)?;
+        }
+        Ok(())
     }
 
     /// Carries out ops until the generator is done or the deadline has passed, and then lets open ops end.
     pub async fn run(&mut self, deadline: Instant, cancel: &CancellationToken) -> Result<End, Error> {
-        self.run_while(deadline, cancel, || false).await
+        self.run_until(cancel, || deadline).await
     }
 
     /// The same, but as long as a fault is being injected, clients go on after the deadline, and a little longer: the fault
-    /// is to meet them.
+    /// is to meet them. They also go on during the overtime of the run.
     pub async fn run_past(&mut self, deadline: Instant, cancel: &CancellationToken) -> Result<End, Error> {
         let recorder = self.recorder;
-        self.run_while(deadline, cancel, || recorder.is_injecting()).await
+        let mut after_injection = deadline;
+        let latest = || {
+            if recorder.is_injecting() {
+                after_injection = Instant::now() + MEET_FAULT;
+            }
+            after_injection.max(deadline + recorder.overtime())
+        };
+        self.run_until(cancel, latest).await
     }
 
-    async fn run_while(
+    async fn run_until(
         &mut self,
-        mut deadline: Instant,
         cancel: &CancellationToken,
-        continues: impl Fn() -> bool,
+        mut deadline: impl FnMut() -> Instant,
     ) -> Result<End, Error> {
         let mut end = End::Done;
         loop {
-            if continues() {
-                deadline = deadline.max(Instant::now() + MEET_FAULT);
-            }
+            let deadline = deadline();
             // Checked in each turn: outcomes may arrive without a pause.
             if end == End::Done && Instant::now() >= deadline {
                 end = End::OutOfTime;
@@ -150,6 +183,12 @@ impl<'a> Drive<'a> {
 
     /// Invokes ops until no process is free or the generator has to wait.
     fn hand_out(&mut self) -> Result<Rest, Error> {
+        if let Some(leadership) = &mut self.leader
+            && leadership.has_changed().unwrap_or(false)
+            && let Some(leader) = leadership.borrow_and_update().leader
+        {
+            self.ops.slots().talk_to(vec![history::NodeId(leader.0)]);
+        }
         loop {
             match self.ops.next()? {
                 Turn::Ask { process, node, op, .. } => self.begin(process, NodeId(node.0), op),
@@ -161,18 +200,18 @@ impl<'a> Drive<'a> {
 
     fn begin(&mut self, process: Process, node: NodeId, mut op: Box<dyn AnyOp>) {
         let known = self.clients[self.ops.slots().place(process)].take();
-        let mut client = match known.filter(|(owner, _)| *owner == process) {
-            Some((_, client)) => client,
+        let mut client = match known.filter(|(owner, target, _)| *owner == process && *target == node) {
+            Some((_, _, client)) => client,
             None => (self.connect)(node, &self.nodes[&node]),
         };
         self.open.push(Box::pin(async move {
             let result = client.ask(&mut *op).await;
-            Ended { process, client, op, result }
+            Ended { process, node, client, op, result }
         }));
     }
 
     fn end(&mut self, ended: Ended) -> Result<(), Error> {
-        let Ended { process, mut client, op, result } = ended;
+        let Ended { process, node, mut client, op, result } = ended;
         let invalid = match result {
             Ok(()) => None,
             Err(ClientError::InvalidResponse(what)) => Some(what),
@@ -183,7 +222,7 @@ impl<'a> Drive<'a> {
             client.stand_still();
             self.stood_still += 1;
         }
-        self.clients[self.ops.slots().place(process)] = Some((process, client));
+        self.clients[self.ops.slots().place(process)] = Some((process, node, client));
         Ok(())
     }
 }

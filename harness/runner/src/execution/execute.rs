@@ -1,9 +1,10 @@
 //! The course of a run, from the first process to the verdict.
 //!
 //! ```text
-//! start all nodes ─ wait until each serves
+//! start the nodes, role by role ─ wait until each serves
 //! create what clients need                   the time of the history begins after that
-//! clients and faults are active              until the time limit
+//! client programs answer their first op      the time of the schedule begins after that
+//! clients and faults are active              until the time limit, plus the wait for failovers
 //! heal all faults ─ wait until each serves   with a deadline: TCP and elections need a moment
 //! clients continue for half a second         only a later write shows that the system works again
 //! wait until the nodes agree                 with a deadline: replicas need a moment
@@ -13,7 +14,7 @@
 //!
 //! A verdict is *valid* only if the run could have found something: if faults were requested, one must have had
 //! an effect; if a kind of op was invoked ten times, one must have succeeded; no node may have ended by itself;
-//! the cluster must have recovered after the heal; and every final read must have been answered. The history
+//! the cluster must have recovered after the heal; a failover that the system promises must have happened; and every final read must have been answered. The history
 //! itself must [be able to show a violation](checker::proof). Otherwise a history without a contradiction is
 //! *unknown*, with the reason, and so is one of a workload without a checker. A contradiction is *invalid*
 //! whatever else went wrong. So are a response with data that no client wrote, and nodes that hold different
@@ -22,15 +23,17 @@
 //! If one kind of fault had no effect and others had, the verdict stays as it is, and the report names that
 //! kind.
 
+mod final_reads;
+mod observer;
+
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use checker::Verdict;
 use futures_util::future::BoxFuture;
-use nemesis::{Nemesis, Target as _, Time, ids};
-use serde_json::{Value, json};
+use nemesis::{Nemesis, Time};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::block_in_place;
@@ -38,39 +41,32 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use self::observer::{Observer, several_leaders};
 use crate::again::Commands;
 use crate::cluster::Cluster;
-use crate::cluster::leaders::Leaders;
 use crate::drive::{Drive, End};
 use crate::error::Error;
 use crate::execution::conclude::{Ending, conclude};
+use crate::execution::failover::{Failovers, Waiting};
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
 use crate::execution::run_record::{RunRecord, fingerprint, resolved, table};
 use crate::execution::schedule::schedule_of;
 use crate::folder::Folder;
+use crate::overrides::Overrides;
 use crate::plan::Plan;
 use crate::play::{Player, Recovery};
 use crate::probe::Leadership;
 use crate::progress::{Live, Phase, Progress};
-use crate::protocol::NoAgreement;
 use crate::recorder::Recorder;
-use crate::report::{Check, Program, Report, Sent};
+use crate::report::{Check, Program, Report, Results, Sent};
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
 use crate::system::programs::is_file;
+use crate::system::{Layout, LeaderSource};
 
-/// How long it may take to create what clients need.
+/// How long it may take at least to create what clients need.
 const PREPARATION: Duration = Duration::from_mins(2);
-/// How long a healed cluster may take to serve clients again.
-const RECOVERY: Duration = Duration::from_secs(30);
-/// How long clients continue after the heal.
-const AFTER_HEAL: Duration = Duration::from_millis(500);
-/// How long the nodes may take to agree, and how often they are compared meanwhile.
-const AGREEMENT: Duration = Duration::from_secs(30);
-const COMPARE_EVERY: Duration = Duration::from_millis(100);
-/// How long the final reads may take.
-const FINAL_READS: Duration = Duration::from_mins(1);
 /// How often the progress is reported.
 const TICK: Duration = Duration::from_millis(200);
 
@@ -82,34 +78,66 @@ pub fn run(
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
 ) -> BoxFuture<'static, Result<Report, Error>> {
-    // Boxed, since an `async fn` is compiled again in each crate that awaits it.
-    Box::pin(start(plan, progress, cancel))
+    let run = run_with(plan, Overrides::default(), progress, cancel);
+    Box::pin(async { Ok(run.await?.report) })
 }
 
-async fn start(plan: Plan, progress: Arc<dyn Progress>, cancel: CancellationToken) -> Result<Report, Error> {
-    let system = plan.check()?;
+/// The same, with what the user changes about roles and time limits, and with more results.
+pub fn run_with(
+    plan: Plan,
+    overrides: Overrides,
+    progress: Arc<dyn Progress>,
+    cancel: CancellationToken,
+) -> BoxFuture<'static, Result<Results, Error>> {
+    // Boxed, since an `async fn` is compiled again in each crate that awaits it.
+    Box::pin(start(plan, overrides, progress, cancel))
+}
+
+async fn start(
+    plan: Plan,
+    overrides: Overrides,
+    progress: Arc<dyn Progress>,
+    cancel: CancellationToken,
+) -> Result<Results, Error> {
+    let system = plan.check_with(&overrides)?;
+    let mut layout = plan.layout(&*system)?;
+    layout.timeouts = overrides.timeouts.or(layout.timeouts);
     let folder = Folder::create(&plan, &*system, SystemTime::now())?;
-    let is_empty = plan.schedule.as_ref().is_some_and(|schedule| schedule.last().is_none());
     let report = Report {
-        notes: is_empty.then(|| "the schedule has no faults".to_owned()).into_iter().collect(),
         program: Program { system: system.name().to_owned(), ..Program::default() },
         seed: plan.seed,
         folder: folder.path().to_owned(),
-        commands: Commands::of(&plan, folder.path()),
         ..Report::default()
     };
-    let plan = plan.settled(&*system);
     progress.begun(plan.seed, folder.path());
-    let online = OnlineCheck::new(cancel.child_token());
-    Run { system, plan, folder, progress, cancel, online, report, ending: Ending::default() }
-        .carry_out()
-        .await
+    let mut run = Run {
+        plan: plan.clone().settled(&*system),
+        online: OnlineCheck::new(cancel.child_token()),
+        ending: Ending::default(),
+        system,
+        layout,
+        overrides,
+        folder,
+        progress,
+        cancel,
+        report,
+    };
+    if plan.schedule.is_some() && plan.faults().is_empty() {
+        run.warn("the schedule has no faults".to_owned());
+    }
+    for warning in run.layout.warnings.clone() {
+        run.warn(warning);
+    }
+    run.carry_out(plan).await
 }
 
 /// A run under way.
 struct Run {
     system: Arc<dyn System>,
+    /// Its time limits are those of the run.
+    layout: Layout,
     plan: Plan,
+    overrides: Overrides,
     folder: Folder,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
@@ -120,12 +148,14 @@ struct Run {
 }
 
 impl Run {
-    async fn carry_out(mut self) -> Result<Report, Error> {
-        let mut record = RunRecord::default();
+    /// `requested` is the plan as the user gave it.
+    async fn carry_out(mut self, mut requested: Plan) -> Result<Results, Error> {
+        let timeouts = self.layout.timeouts;
+        let mut record = RunRecord { timeouts, ..RunRecord::default() };
         record.write(&self.plan, &self.folder)?;
         self.progress.phase(Phase::Starting);
         let mut cluster = tokio::select! {
-            started = Cluster::start(Arc::clone(&self.system), &self.plan, &self.folder) => Some(started?),
+            started = Cluster::start_with(Arc::clone(&self.system), &self.plan, &self.folder, timeouts) => Some(started?),
             () = self.cancel.cancelled() => None,
         };
         if let Some(cluster) = &mut cluster {
@@ -137,9 +167,10 @@ impl Run {
                 }
                 return Err(error);
             }
+            self.identify(cluster, &mut record).await;
         }
         let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
-        let mut ops = ops_of(&self.plan, &recorder);
+        let mut ops = ops_of(&self.plan, timeouts.for_op(), &recorder);
         if let Some(cluster) = cluster {
             self.carry_out_on(cluster, &mut *ops, &recorder, &mut record).await?;
         } else {
@@ -164,14 +195,44 @@ impl Run {
             let requests = protocol.sent(op, &self.plan);
             self.report.sent.extend((!requests.is_empty()).then(|| Sent::of(witness, op, requests)));
         }
-        conclude(self.report, &self.plan, &self.folder, &recorder, self.ending, checked)
+
+        // The recorded schedule has the faults as long as they were, so a repetition needs the longer run.
+        requested.time_limit += Duration::from_secs_f64(recorder.overtime().as_secs_f64().ceil());
+        self.report.commands = Commands::with(&requested, &self.overrides, &self.layout, self.folder.path());
+        conclude(self.report, &self.plan, &self.layout, &self.folder, &recorder, self.ending, checked)
+    }
+
+    /// Tells the user at once, and again in the report.
+    fn warn(&mut self, warning: String) {
+        self.progress.warning(&warning);
+        self.report.notes.push(warning);
+    }
+
+    /// Finds out which version runs, and whether the leader is clear.
+    async fn identify(&mut self, cluster: &Cluster, record: &mut RunRecord) {
+        let statuses = cluster.probes().statuses().await;
+        record.versions = statuses.into_iter().map(|(node, status)| (node, status.version)).collect();
+        let of_protocol =
+            record.versions.values().next().cloned().filter(|_| self.system.reports_own_version());
+        self.report.program.version = match cluster.version().await {
+            None => of_protocol,
+            Some(Ok(version)) => Some(version),
+            Some(Err(why)) => {
+                self.warn(format!("the version is not known: the command `version` failed ({why})"));
+                None
+            }
+        };
+        if let Some(warning) = several_leaders(cluster).await {
+            self.warn(warning);
+        }
     }
 
     /// Creates what clients need, and refuses a cluster that cannot be tested.
     async fn prepare(&self, cluster: &Cluster) -> Result<(), Error> {
         let (protocol, nodes) = (self.system.protocol(), cluster.addresses());
-        let prepared = timeout(PREPARATION, protocol.prepare(&nodes)).await;
-        if let Err(why) = prepared.unwrap_or_else(|_| Err(format!("timed out after {PREPARATION:?}"))) {
+        let limit = self.layout.timeouts.for_setup().max(PREPARATION);
+        let prepared = timeout(limit, protocol.prepare(&nodes)).await;
+        if let Err(why) = prepared.unwrap_or_else(|_| Err(format!("timed out after {limit:?}"))) {
             let error = Error::Machine { what: "creating the tables", source: io::Error::other(why) };
             return Err(if self.system.is_user_defined() {
                 Error::OwnSystem(Box::new(error))
@@ -201,27 +262,23 @@ impl Run {
         recorder: &Arc<Recorder>,
         record: &mut RunRecord,
     ) -> Result<(), Error> {
-        let program = cluster.table().next().map(|node| self.system.program(node.launch));
+        let tested = self.layout.roles.default_role().nodes();
+        let first = cluster.table().find(|started| tested.contains(&started.node));
+        let program = first.map(|node| self.system.program(node.launch));
         self.report.program.path = if is_file(&self.plan.system) {
             Some(PathBuf::from(&self.plan.system))
         } else {
-            program.as_deref().map(resolved)
+            program
+                .as_deref()
+                .map(resolved)
+                .filter(|_| !self.system.is_user_defined() || self.plan.bin.is_some())
         };
         let binary = tokio::task::spawn_blocking(move || program.map(|path| fingerprint(&path)));
 
-        let (changes, leadership) = watch::channel(Leadership::default());
-        let probes = cluster.probes();
-        record.versions =
-            probes.statuses().await.into_iter().map(|(node, status)| (node, status.version)).collect();
-        self.report.program.version =
-            record.versions.values().next().cloned().filter(|_| self.system.reports_own_version());
-        let _watch = AbortOnDropHandle::new(tokio::spawn(probes.watch(changes)));
-        let clock = Arc::clone(recorder);
-        let leaders = Leaders::record(leadership.clone(), move || clock.time());
-
-        let mut cluster = self.work(cluster, ops, recorder, &leadership).await?;
-        self.report.leaders = leaders.changes();
-        self.ending.leader_changes = leadership.borrow().changes;
+        let observer = Observer::start(&cluster, recorder).await;
+        let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
+        self.report.leaders = observer.changes.changes();
+        drop(observer);
         self.report.failings.ended.extend(cluster.unexpected_exits());
         self.report.failings.stuck.extend(cluster.doubts());
         self.report.notes.extend(cluster.losses());
@@ -238,30 +295,13 @@ impl Run {
         cluster: Cluster,
         ops: &mut dyn Ops,
         recorder: &Arc<Recorder>,
-        leadership: &watch::Receiver<Leadership>,
+        observer: &Observer,
     ) -> Result<Cluster, Error> {
-        let limit = Time::default().after(self.plan.time_limit);
-        let nodes = cluster.endpoints();
         let (faults_sender, active_faults) = watch::channel(Vec::new());
-        let _ticker = self.ticker(recorder, leadership, active_faults);
-        let player = Player {
-            nemesis: self.nemesis(limit),
-            cluster,
-            recorder: Arc::clone(recorder),
-            folder: self.folder.clone(),
-            leader: leadership.clone(),
-            progress: Arc::clone(&self.progress),
-            active_faults: faults_sender,
-            recovery: Recovery::default(),
-        };
+        let _ticker = self.ticker(recorder, &observer.leader, active_faults);
         if self.plan.fail_fast {
             ops.check_online(&mut self.online);
         }
-        // If a contradiction ends the run, faults are healed as usual, which shows their effects.
-        let (stop, cancel, runtime) = (CancellationToken::new(), self.cancel.clone(), Handle::current());
-        let _stops_when_dropped = stop.clone().drop_guard();
-        let stopped = stop.clone();
-        let mut nemesis = tokio::task::spawn_blocking(move || player.play(&runtime, &stopped, &cancel));
 
         self.progress.phase(Phase::Running);
         let outlive_all_nodes = ops.outlive_all_nodes();
@@ -269,8 +309,35 @@ impl Run {
         let protocol = system.protocol();
         let reads = self.plan.reads;
         let connect = |node, endpoints: &Endpoints| protocol.client(node, endpoints, reads);
-        let mut drive = Drive::of(ops, connect, recorder, nodes);
-        let deadline = recorder.instant(limit);
+        let mut drive = Drive::of(ops, connect, recorder, cluster.endpoints());
+        if self.layout.follows_leader {
+            drive.follow(observer.leader.clone());
+        }
+        if protocol.starts_programs() && !self.warm_up(&mut drive, recorder).await? {
+            return Ok(cluster);
+        }
+
+        let limit = Time::default().after(self.plan.time_limit);
+        let player = Player {
+            nemesis: self.nemesis(limit),
+            cluster,
+            recorder: Arc::clone(recorder),
+            folder: self.folder.clone(),
+            leader: observer.leader.clone(),
+            progress: Arc::clone(&self.progress),
+            active_faults: faults_sender,
+            recovery: Recovery::default(),
+        };
+        // If a contradiction ends the run, faults are healed as usual, which shows their effects.
+        let (stop, cancel, runtime) = (CancellationToken::new(), self.cancel.clone(), Handle::current());
+        let _stops_when_dropped = stop.clone().drop_guard();
+        let stopped = stop.clone();
+        let failovers = self.failovers();
+        let other_roles = observer.other_roles.clone();
+        let play = move || player.play_with(failovers, &other_roles, &runtime, &stopped, &cancel);
+        let mut nemesis = tokio::task::spawn_blocking(play);
+
+        let deadline = recorder.schedule_instant(limit);
         let mut failed = None;
         let mut driven = Ok(End::Done);
         tokio::select! {
@@ -304,73 +371,8 @@ impl Run {
             self.interrupt(format!("interrupted after {lasted:.1?}"));
             return Ok(cluster);
         }
-        self.recover(&mut cluster, recorder).await?;
-        if !self.plan.faults().is_empty() {
-            // Reads alone do not show that the system works again.
-            drive.go_on();
-            drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
-        }
-
-        // Only the nodes of SQL databases are compared row by row.
-        let agree = self.await_agreement(&cluster).await && protocol.isolates();
-        self.ending.agreed_from = agree.then(|| recorder.next_index());
-        self.progress.phase(Phase::FinalReads);
-        self.read_all(&mut drive).await?;
-        if outlive_all_nodes && !self.system.loses_data() && !self.ending.interrupted {
-            restart_all(&mut cluster, recorder)?;
-            self.recover(&mut cluster, recorder).await?;
-            self.await_agreement(&cluster).await;
-            self.read_all(&mut drive).await?;
-        }
-        if self.report.failings.disagreement.is_none() {
-            self.report.failings.disagreement = protocol.disagreement(&cluster.addresses()).await;
-        }
+        self.finish(&mut cluster, &mut drive, recorder, outlive_all_nodes).await?;
         Ok(cluster)
-    }
-
-    /// Waits until the nodes agree: a final read at a replica that is behind would look like a lost write.
-    /// Returns whether they do.
-    async fn await_agreement(&mut self, cluster: &Cluster) -> bool {
-        let (nodes, deadline) = (cluster.addresses(), Instant::now() + AGREEMENT);
-        // Nodes that have not recovered need not agree, and the report names them already.
-        if nodes.len() == 1 || !self.report.failings.stuck.is_empty() || cluster.breakdown().is_some() {
-            return nodes.len() == 1;
-        }
-        let protocol = self.system.protocol();
-        let seconds = AGREEMENT.as_secs();
-        while let Some(Err(why)) = self.cancel.run_until_cancelled(protocol.agreement(&nodes)).await {
-            match why {
-                _ if Instant::now() < deadline => tokio::time::sleep(COMPARE_EVERY).await,
-                NoAgreement::Difference(what) => {
-                    let finding = format!(
-                        "the nodes still differ after {seconds} s with no faults or client traffic: {what}"
-                    );
-                    self.report.failings.disagreement = Some(finding);
-                    return false;
-                }
-                NoAgreement::Unreadable(node, why) => {
-                    self.ending.doubts.push(format!("{node} could not be compared with the others: {why}"));
-                    return false;
-                }
-            }
-        }
-        !self.cancel.is_cancelled()
-    }
-
-    /// The final reads.
-    async fn read_all(&mut self, drive: &mut Drive<'_>) -> Result<(), Error> {
-        drive.conclude();
-        match drive.run(Instant::now() + FINAL_READS, &self.cancel).await? {
-            End::Done => match drive.given_up() {
-                0 => {}
-                some => self.ending.doubts.push(format!("{some} of the final reads were never answered")),
-            },
-            End::OutOfTime => {
-                self.ending.doubts.push(format!("the final reads did not finish within {FINAL_READS:?}"));
-            }
-            End::Cancelled => self.interrupt("interrupted during the final reads".to_owned()),
-        }
-        Ok(())
     }
 
     fn interrupt(&mut self, doubt: String) {
@@ -378,27 +380,37 @@ impl Run {
         self.ending.doubts.push(doubt);
     }
 
-    fn nemesis(&self, limit: Time) -> Nemesis {
-        let schedule = schedule_of(&self.plan, &*self.system, limit);
-        Nemesis::new(schedule, ids::cluster(self.plan.nodes), self.plan.seed, limit)
+    /// Starts the client programs, and then the clock of the schedule. Returns whether the run can go on.
+    async fn warm_up(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<bool, Error> {
+        drive.warm_up(&self.cancel).await?;
+        recorder.start_schedule();
+        let counts = recorder.counts();
+        let limit = self.layout.timeouts.for_client();
+        let is_silent = counts.ok + counts.fail == 0 && recorder.time().since(Time::default()) >= limit;
+        if is_silent {
+            self.interrupt(format!(
+                "no client program answered its first op within {limit:?}; it must flush each line that it prints, and \
+                 `timeouts.client` gives it more time to start"
+            ));
+        }
+        Ok(!is_silent)
     }
 
-    /// Gives the healed cluster time to recover, and records the beginning and the result.
-    async fn recover(&mut self, cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
-        recorder.nemesis("await-health", Value::Null)?;
-        let missing = tokio::select! {
-            missing = cluster.await_health(RECOVERY) => missing,
-            () = self.cancel.cancelled() => return Ok(()),
-        };
-        recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
-        if !missing.is_empty() {
-            let nodes = itertools::join(&missing, " ");
-            self.report
-                .failings
-                .stuck
-                .push(format!("{nodes} did not resume serving clients after the faults were healed"));
-        }
-        Ok(())
+    fn nemesis(&self, limit: Time) -> Nemesis {
+        let roles = self.layout.roles.clone();
+        let schedule = schedule_of(&self.plan, &*self.system, roles.default_role().nodes().len(), limit);
+        Nemesis::with_roles(schedule, roles, &self.overrides.targets, self.plan.seed, limit)
+    }
+
+    fn failovers(&self) -> Failovers {
+        let timeouts = self.layout.timeouts;
+        let has_durations = self.plan.schedule.is_some() || self.overrides.keeps_fault_durations;
+        let failover = timeouts.failover.filter(|_| self.layout.can_show_failover() && !has_durations);
+        Failovers::new(failover.map(|failover| Waiting {
+            failover,
+            recovery: timeouts.for_recovery(),
+            extends_run: !self.overrides.keeps_time_limit,
+        }))
     }
 
     fn ticker(
@@ -409,28 +421,17 @@ impl Run {
     ) -> AbortOnDropHandle<()> {
         let (recorder, leadership) = (Arc::clone(recorder), leadership.clone());
         let progress = Arc::clone(&self.progress);
+        let is_observed = self.layout.leader == LeaderSource::Observed;
         AbortOnDropHandle::new(tokio::spawn(async move {
             let mut tick = tokio::time::interval(TICK);
             loop {
                 tick.tick().await;
                 let time = recorder.time().since(Time::default());
-                let (faults, leader) = (active_faults.borrow().clone(), leadership.borrow().leader);
+                let faults = active_faults.borrow().clone();
+                let leader = leadership.borrow().leader.filter(|_| is_observed);
+                progress.extended(recorder.overtime());
                 progress.tick(&Live { time, counts: recorder.counts(), faults, leader });
             }
         }))
     }
-}
-
-/// Kills all nodes and starts them again: only what is on their disks is left.
-fn restart_all(cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
-    recorder.nemesis("restart-all", Value::Null)?;
-    let nodes = cluster.addresses().into_keys().collect();
-    let killed = block_in_place(|| {
-        let killed = cluster.kill(&nodes)?.len();
-        cluster.restart(&nodes).map(|_| killed)
-    });
-    let killed =
-        killed.map_err(|source| Error::Machine { what: "killing and restarting all nodes", source })?;
-    recorder.nemesis("restart-all", json!({ "killed": killed }))?;
-    Ok(())
 }

@@ -3,6 +3,7 @@
 mod conclude;
 pub mod drive;
 pub mod execute;
+mod failover;
 mod online_check;
 pub(crate) mod ops;
 pub mod play;

@@ -2,18 +2,19 @@
 //! compiled once for each. So there is little of it: [`Ops`] hides the types from the rest of the run.
 
 use std::any::Any;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use checker::draw::html::{self, RunSummary};
-use checker::{Budget, Verdict, proof};
+use checker::{Budget, Verdict, Writes, proof};
 use history::{Answered, Asked, Key, Kind, Line, Observation, Operation as _, Outcome, Pairing, Process};
 use nemesis::{NodeId, Nodes};
 use workload::redis::{Command, Dialect, Reply as RedisReply};
 use workload::sql::Terms;
 use workload::store::{self, InvalidResponse, Reply, Request};
-use workload::{Askable, ClientSlots, Generator, Slots, Turn, Visitor};
+use workload::{Askable, ClientSlots, Generator, PATIENCE, Slots, Turn, Visitor};
 
 use crate::error::Error;
 use crate::execution::online_check::{OnlineCheck, WAITING};
@@ -82,17 +83,20 @@ pub(crate) struct Checked {
     pub(crate) found_online: Option<String>,
     /// Why the history could not have shown a violation, if so.
     pub(crate) unproven: Option<String>,
+    /// Measures outages and losses, given whether the run is invalid.
+    pub(crate) writes: Box<dyn FnOnce(bool) -> Writes>,
     /// Draws the history as a page for browsers.
     pub(crate) page: Page,
 }
 
 /// The ops of this plan's workload.
-pub(crate) fn ops_of<'a>(plan: &Plan, recorder: &'a Recorder) -> Box<dyn Ops + 'a> {
-    plan.workload.visit(Start { plan, recorder })
+pub(crate) fn ops_of<'a>(plan: &Plan, timeout: Duration, recorder: &'a Recorder) -> Box<dyn Ops + 'a> {
+    plan.workload.visit(Start { plan, timeout, recorder })
 }
 
 struct Start<'p, 'a> {
     plan: &'p Plan,
+    timeout: Duration,
     recorder: &'a Recorder,
 }
 
@@ -113,6 +117,7 @@ impl<'a> Visitor for Start<'_, 'a> {
         let generator = Box::new(workload::stagger(rate, seed, workload.generator(seed)));
         let nodes = nemesis::cluster(nodes);
         let mut ops = OpsOf::new(workload, self.recorder, nodes, self.plan.concurrency(), generator);
+        ops.timeout = self.timeout;
         ops.sql = self.plan.workload.table(self.plan.fencing).map(|table| Terms {
             table,
             isolation: self.plan.isolation,
@@ -131,6 +136,8 @@ pub(crate) struct OpsOf<'a, W: Askable> {
     /// Checkers that get every line at once. Without its type, since a queue is much code.
     online: Vec<SyncSender<Box<dyn Any + Send>>>,
     sql: Option<Terms>,
+    /// How long clients wait for the outcome of an op.
+    timeout: Duration,
 }
 
 impl<'a, W: Askable> OpsOf<'a, W> {
@@ -150,6 +157,7 @@ impl<'a, W: Askable> OpsOf<'a, W> {
             history: Pairing::default(),
             online: Vec::new(),
             sql: None,
+            timeout: PATIENCE,
         }
     }
 
@@ -181,7 +189,7 @@ impl<W: Askable> Ops for OpsOf<'_, W> {
                 self.observe(line, Kind::Invoke(op.clone()));
                 let workload = Arc::clone(&self.workload);
                 let sql = self.sql.map(|terms| Terms { stays_open: workload.stays_open(&op), ..terms });
-                let open = Open::new(workload, key.clone(), op, sql);
+                let open = Open { timeout: self.timeout, ..Open::new(workload, key.clone(), op, sql) };
                 Turn::Ask { process, node, key, op: Box::new(open) }
             }
             Turn::Wait { until } => Turn::Wait { until },
@@ -205,6 +213,12 @@ impl<W: Askable> Ops for OpsOf<'_, W> {
             self.workload.taken(&op, outcome, since.elapsed()).map_err(Error::Client)?
         };
         let line = self.recorder.complete(process, outcome.map(|ret| op.answer(ret)), invalid)?;
+        if let Outcome::Ok(ret) = &outcome
+            && op.is_write()
+            && !op.is_refused(ret)
+        {
+            self.recorder.count_write(line.node);
+        }
         // A workload may take a failure for an unknown outcome. Then the process is gone.
         let is_conflict = is_conflict && matches!(outcome, Outcome::Fail(_));
         self.observe(line, outcome.into());
@@ -287,9 +301,12 @@ impl<W: Askable> Ops for OpsOf<'_, W> {
             remarks: Vec::new(),
         });
         let (checks, took) = (lost.into_iter().chain(checks).collect(), began.elapsed());
+        let history = Rc::new(history);
+        let measured = Rc::clone(&history);
+        let writes = Box::new(move |is_invalid| Writes::of(&untyped(&measured), is_invalid));
         let page =
             move |title: &str, verdict: &_, run: &_| html::run_page(title, &untyped(&history), verdict, run);
-        Checked { checks, is_excused, took, found_online, unproven, page: Box::new(page) }
+        Checked { checks, is_excused, took, found_online, unproven, writes, page: Box::new(page) }
     }
 }
 
@@ -305,6 +322,7 @@ struct Open<W: Askable> {
     op: W::Op,
     /// When it began.
     since: Instant,
+    timeout: Duration,
     sql: Option<Terms>,
     /// What the workload must remember between two calls to a store.
     between: Option<<W as store::Asking>::Open>,
@@ -316,13 +334,27 @@ struct Open<W: Askable> {
 impl<W: Askable> Open<W> {
     fn new(workload: Arc<W>, key: Option<Key>, op: W::Op, sql: Option<Terms>) -> Open<W> {
         let since = Instant::now();
-        Open { workload, key, op, since, sql, between: None, outcome: None, is_conflict: false }
+        Open {
+            workload,
+            key,
+            op,
+            since,
+            timeout: PATIENCE,
+            sql,
+            between: None,
+            outcome: None,
+            is_conflict: false,
+        }
     }
 }
 
 impl<W: Askable> AnyOp for Open<W> {}
 
 impl<W: Askable> PendingOp for Open<W> {
+    fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     fn asked(&self) -> (Option<&Key>, Asked) {
         (self.key.as_ref(), self.op.ask())
     }

@@ -16,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::Cluster;
 use crate::error::Error;
+use crate::execution::failover::Failovers;
 use crate::folder::Folder;
 use crate::probe::Leadership;
 use crate::progress::Progress;
@@ -85,6 +86,7 @@ pub struct Played {
     postponed: Vec<Fault>,
     /// Why the system may lose data and still keeps its promises, and from which line on.
     pub(crate) excuse: Option<(String, u64)>,
+    pub(crate) failovers: Failovers,
 }
 
 /// Whether the heal of a fault waits until no fault but wrong clocks is active. A new member needs a quorum of the
@@ -102,33 +104,53 @@ impl Player {
     /// Injects and heals faults until `stop`, then heals those that are active. If the whole run is cancelled,
     /// they stay: the cluster is about to be stopped anyway. Returns the cluster.
     pub fn play(
-        mut self,
+        self,
         runtime: &Handle,
         stop: &CancellationToken,
         cancel: &CancellationToken,
     ) -> (Cluster, Result<Played, Error>) {
-        let played = self.play_until(runtime, stop, cancel);
+        self.play_with(Failovers::default(), &[], runtime, stop, cancel)
+    }
+
+    /// The same, but it waits for these failovers. `leaders` has those of other roles than the default one.
+    pub(crate) fn play_with(
+        mut self,
+        failovers: Failovers,
+        leaders: &[(String, watch::Receiver<Leadership>)],
+        runtime: &Handle,
+        stop: &CancellationToken,
+        cancel: &CancellationToken,
+    ) -> (Cluster, Result<Played, Error>) {
+        let played =
+            self.play_until(Played { failovers, ..Played::default() }, leaders, runtime, stop, cancel);
         (self.cluster, played)
     }
 
     fn play_until(
         &mut self,
+        mut played: Played,
+        leaders: &[(String, watch::Receiver<Leadership>)],
         runtime: &Handle,
         stop: &CancellationToken,
         cancel: &CancellationToken,
     ) -> Result<Played, Error> {
-        let mut played = Played::default();
         self.keep_schedule()?;
         while !stop.is_cancelled() {
             let seen = self.seen();
+            for (role, leadership) in leaders {
+                self.nemesis.observe_leader(role, leadership.borrow().leader);
+            }
             let is_ending = played.active.iter().any(|active| ends_nodes(&active.fault));
             let (cluster, recovery) = (&self.cluster, &mut self.recovery);
             let mut may_begin = |fault: &Fault| {
                 let is_safe = !ends_nodes(fault) || !cluster.loses_data();
                 is_safe || !is_ending && recovery.is_complete(cluster, runtime)
             };
-            match self.nemesis.next_if(self.recorder.time(), &seen, &mut may_begin) {
-                Action::Inject(fault) => self.inject(fault, &mut played)?,
+            match self.nemesis.next_if(self.recorder.schedule_time(), &seen, &mut may_begin) {
+                Action::Inject(fault) => {
+                    self.inject(fault.clone(), &mut played)?;
+                    played.failovers.after_injection(self, stop, &fault, seen.leader);
+                }
                 Action::Heal(fault) if heals_last(&fault) => {
                     played.postponed.push(fault);
                     self.heal_postponed(&mut played)?;
@@ -136,6 +158,7 @@ impl Player {
                 Action::Heal(fault) => {
                     self.heal(&fault, &mut played)?;
                     self.heal_postponed(&mut played)?;
+                    played.failovers.after_heal(self, stop, runtime, &fault);
                 }
                 Action::Skip(aim, why) => {
                     let line = format!("{aim}: not injected, {why}");
@@ -143,7 +166,7 @@ impl Player {
                     played.skipped.push((aim.kind(), line));
                 }
                 Action::Wait(until) => {
-                    let until = self.recorder.instant(until);
+                    let until = self.recorder.schedule_instant(until);
                     runtime.block_on(pause(until, stop));
                 }
                 Action::Done => runtime.block_on(stop.cancelled()),
@@ -159,7 +182,7 @@ impl Player {
         });
         played.skipped.extend(late);
         let (late, at_once): (Vec<Fault>, Vec<Fault>) =
-            self.nemesis.stop(self.recorder.time()).into_iter().partition(heals_last);
+            self.nemesis.stop(self.recorder.schedule_time()).into_iter().partition(heals_last);
         for fault in at_once {
             self.heal(&fault, &mut played)?;
         }
@@ -178,6 +201,11 @@ impl Player {
             }
         }
         Ok(())
+    }
+
+    /// Whether all nodes served when they were last asked. It does not wait for their answers.
+    pub(super) fn all_nodes_serve(&mut self, runtime: &Handle) -> bool {
+        self.recovery.is_complete(&self.cluster, runtime)
     }
 
     /// What the nemesis may know about the cluster.
@@ -247,7 +275,7 @@ impl Player {
         self.active_faults.send_replace(active.collect());
     }
 
-    fn report(&self, line: &str) {
+    pub(super) fn report(&self, line: &str) {
         self.cluster.comment(line);
         self.progress.fault(self.recorder.time().since(Time::default()), line);
     }

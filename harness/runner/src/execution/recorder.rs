@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::mem;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -100,6 +100,8 @@ pub struct Recorder {
     inner: Mutex<Inner>,
     /// Whether a fault is being injected.
     injects: AtomicBool,
+    /// How much later than planned the run ends, in nanoseconds.
+    overtime: AtomicU64,
 }
 
 struct Inner {
@@ -115,6 +117,10 @@ struct Inner {
     violations: Vec<Violation>,
     /// How many faults are active.
     faults: usize,
+    /// How many writes each node has acknowledged.
+    writes: BTreeMap<Option<history::NodeId>, u64>,
+    /// The time of the history at which the schedule of faults has begun.
+    schedule_start: Duration,
 }
 
 /// The open op of a process.
@@ -147,8 +153,15 @@ impl Recorder {
             lost: BTreeMap::new(),
             violations: Vec::new(),
             faults: 0,
+            writes: BTreeMap::new(),
+            schedule_start: Duration::ZERO,
         };
-        Recorder { start: Instant::now(), inner: Mutex::new(inner), injects: AtomicBool::new(false) }
+        Recorder {
+            start: Instant::now(),
+            inner: Mutex::new(inner),
+            injects: AtomicBool::new(false),
+            overtime: AtomicU64::new(0),
+        }
     }
 
     /// The current time.
@@ -159,6 +172,43 @@ impl Recorder {
     /// That time on the machine's clock.
     pub fn instant(&self, time: Time) -> Instant {
         self.start + Duration::from_nanos(time.0)
+    }
+
+    /// The schedule of faults begins now.
+    pub(crate) fn start_schedule(&self) {
+        self.lock().schedule_start = self.start.elapsed();
+    }
+
+    /// The current time in the schedule of faults.
+    pub(crate) fn schedule_time(&self) -> Time {
+        Time::default().after(self.start.elapsed().saturating_sub(self.lock().schedule_start))
+    }
+
+    /// A time of the schedule on the machine's clock.
+    pub(crate) fn schedule_instant(&self, time: Time) -> Instant {
+        self.instant(time) + self.lock().schedule_start
+    }
+
+    /// The run ends this much later.
+    pub(crate) fn add_overtime(&self, more: Duration) {
+        self.overtime.fetch_add(Time::default().after(more).0, Ordering::Relaxed);
+    }
+
+    /// How much later than planned the run ends.
+    pub(crate) fn overtime(&self) -> Duration {
+        Duration::from_nanos(self.overtime.load(Ordering::Relaxed))
+    }
+
+    /// This node has acknowledged a write.
+    pub(crate) fn count_write(&self, node: Option<history::NodeId>) {
+        *self.lock().writes.entry(node).or_default() += 1;
+    }
+
+    /// How many writes the other nodes have acknowledged.
+    pub(crate) fn writes_except_at(&self, node: NodeId) -> u64 {
+        let inner = self.lock();
+        let others = inner.writes.iter().filter(|(other, _)| **other != Some(history::NodeId(node.0)));
+        others.map(|(_, count)| count).sum()
     }
 
     /// The figures so far.

@@ -5,17 +5,19 @@ use std::path::{Path, PathBuf};
 
 use nemesis::NodeId;
 use serde_json::{Value, json};
-use workload::{Isolation, PATIENCE};
+use workload::Isolation;
 
 use crate::cluster::{Cluster, Started};
 use crate::error::Error;
 use crate::folder::Folder;
 use crate::plan::{NetworkKind, Plan};
+use crate::system::Timeouts;
 use crate::system::programs::find_program_of;
 
 /// What is known of the nodes so far.
 #[derive(Default)]
 pub(super) struct RunRecord {
+    pub(super) timeouts: Timeouts,
     /// The addresses and the command of each.
     pub(super) nodes: Value,
     /// The versions that they reported.
@@ -43,7 +45,9 @@ impl RunRecord {
             "binary": self.binary,
             "concurrency": plan.concurrency(),
             "rate": plan.rate,
-            "op_timeout_s": PATIENCE.as_secs_f64(),
+            "op_timeout_s": self.timeouts.for_op().as_secs_f64(),
+            "start_timeout_s": self.timeouts.for_start().as_secs_f64(),
+            "failover_timeout_s": self.timeouts.failover.map(|limit| limit.as_secs_f64()),
             "time_limit_s": plan.time_limit.as_secs_f64(),
             "interval_s": [plan.rhythm.on.as_secs_f64(), plan.rhythm.off.as_secs_f64()],
             "bugs": plan.bugs,
@@ -70,7 +74,9 @@ impl RunRecord {
 pub(super) fn table(cluster: &Cluster) -> Value {
     let rows = cluster.table().map(|Started { node, launch, endpoints, pid }| {
         let arguments: Vec<_> = launch.arguments.iter().map(|argument| argument.to_string_lossy()).collect();
+        let role = cluster.layout.roles.as_slice().iter().find(|role| role.nodes().contains(&node));
         let row = json!({
+            "role": role.map(nemesis::Role::name),
             "client": endpoints.client.to_string(),
             "peer": endpoints.peer.to_string(),
             "metrics": endpoints.metrics.to_string(),

@@ -12,9 +12,8 @@ use crate::system::interface::System;
 /// The setting by which leaders of `raft-node` trust their clocks: the drift that they allow for, in thousandths.
 const READ_LEASE: &str = "read-lease";
 
-/// The schedule of a run that ends at `limit`.
-pub(super) fn schedule_of(plan: &Plan, system: &dyn System, limit: Time) -> Schedule {
-    let nodes = ids::cluster(plan.nodes).len();
+/// The schedule of a run that ends at `limit`. `nodes` is the size of the role that faults go to by default.
+pub(super) fn schedule_of(plan: &Plan, system: &dyn System, nodes: usize, limit: Time) -> Schedule {
     let (listed, drawn) = if let Some(mut schedule) = plan.schedule.clone() {
         let end = schedule.until.map_or(limit, |until| until.min(limit));
         let random = schedule.random.take();
@@ -236,7 +235,7 @@ mod tests {
             Aim::Harm { harm: Harm::Clock(Skew::Drift { percent }), .. } => Some(*percent),
             _ => None,
         };
-        schedule_of(&plan, &Raft, Time::seconds(5_000)).steps.iter().filter_map(drift).collect()
+        schedule_of(&plan, &Raft, 3, Time::seconds(5_000)).steps.iter().filter_map(drift).collect()
     }
 
     #[test]

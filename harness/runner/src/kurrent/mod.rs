@@ -35,7 +35,6 @@ use wire::event_store::client::wrong_expected_version::CurrentStreamRevisionOpti
 use wire::event_store::client::{
     AllStreamPosition, Empty, StreamIdentifier, Uuid, WrongExpectedVersion, uuid,
 };
-use workload::PATIENCE;
 use workload::store::InvalidResponse;
 
 use crate::cluster::Cluster;
@@ -134,10 +133,11 @@ impl protocol::Client for Client {
 
 impl Client {
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+        let limit = pending.timeout();
         let (key, asked) = pending.asked();
         let stream = key.cloned().ok_or_else(|| ClientError::Program("an op without a stream".to_owned()))?;
         if let Ok(op) = projection::Op::read_ask(&asked) {
-            let heard = self.transfer_or_query(&stream, &op).await?;
+            let heard = self.transfer_or_query(&stream, &op, limit).await?;
             return record(&op, heard, pending);
         }
         let op = Op::read_ask(&asked).map_err(|why| ClientError::Program(why.to_string()))?;
@@ -148,16 +148,16 @@ impl Client {
             },
             Op::Append { expected, events } => {
                 let request = append(&stream, *expected, events);
-                match timeout(PATIENCE, self.append(request)).await {
+                match timeout(limit, self.append(request)).await {
                     Ok(heard) => heard?,
-                    Err(_elapsed) => Heard::Doubt(format!("no answer within {PATIENCE:?}")),
+                    Err(_elapsed) => Heard::Doubt(format!("no answer within {limit:?}")),
                 }
             }
             Op::Delete { .. } | Op::SetMetadata { .. } => {
                 return Err(ClientError::Program("only simulated clients delete streams".to_owned()));
             }
             Op::Read { last } => {
-                let patience = if stream.as_str() == ALL { LONG } else { PATIENCE };
+                let patience = if stream.as_str() == ALL { LONG.max(limit) } else { limit };
                 match timeout(patience, self.read(&stream, *last)).await {
                     Ok(Ok(events)) => Heard::Answer(Ret::Events(Arc::new(events?))),
                     // A read changes nothing.

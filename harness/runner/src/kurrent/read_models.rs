@@ -13,7 +13,6 @@ use tonic::{Code, Request, Status};
 use wire::event_store::client::streams::read_resp::{Content, RecordedEvent};
 use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{CreateRequest, GetRequest, ReplaceRequest, Wanted};
-use workload::PATIENCE;
 use workload::store::InvalidResponse;
 
 use crate::grpc::{CREATE, REPLACE};
@@ -105,15 +104,16 @@ impl Client {
         &mut self,
         key: &Key,
         op: &Op,
+        limit: Duration,
     ) -> Result<Heard<Ret>, InvalidResponse> {
         match op {
-            Op::Transfer(transfer) => self.transfer(key, transfer).await,
+            Op::Transfer(transfer) => self.transfer(key, transfer, limit).await,
             Op::Query { .. } if key.as_str() == ALL => match timeout(LONG, self.transfers()).await {
                 Ok(Ok(all)) => Ok(Heard::Answer(Ret::Transfers(Arc::new(all?)))),
                 Ok(Err(status)) => Ok(Heard::Refusal(told(&status))),
                 Err(_elapsed) => Ok(Heard::Refusal(format!("no answer within {LONG:?}"))),
             },
-            Op::Query { after } => match timeout(PATIENCE, self.read_models.balance(key, *after)).await {
+            Op::Query { after } => match timeout(limit, self.read_models.balance(key, *after)).await {
                 Ok(Ok((record, position))) => {
                     let record = record.map(|text| serde_json::from_str::<Value>(&text)).transpose();
                     let record = record.map_err(|why| invalid(why.to_string()))?;
@@ -123,19 +123,24 @@ impl Client {
                     Ok(Heard::Answer(Ret::Balance { balance, position }))
                 }
                 Ok(Err(status)) => Ok(Heard::Refusal(told(&status))),
-                Err(_elapsed) => Ok(Heard::Refusal(format!("no answer within {PATIENCE:?}"))),
+                Err(_elapsed) => Ok(Heard::Refusal(format!("no answer within {limit:?}"))),
             },
         }
     }
 
-    async fn transfer(&mut self, stream: &Key, transfer: &Transfer) -> Result<Heard<Ret>, InvalidResponse> {
+    async fn transfer(
+        &mut self,
+        stream: &Key,
+        transfer: &Transfer,
+        limit: Duration,
+    ) -> Result<Heard<Ret>, InvalidResponse> {
         use checker::events::{Expected, Ret as Event};
         let Transfer { event, from, to, amount } = transfer;
         let data = json!({ "from": from, "to": to, "amount": amount }).to_string();
         let request = append_of("transferred", stream, Expected::Any, vec![(*event, data)]);
-        let heard = match timeout(PATIENCE, self.append(request)).await {
+        let heard = match timeout(limit, self.append(request)).await {
             Ok(heard) => heard?,
-            Err(_elapsed) => Heard::Doubt(format!("no answer within {PATIENCE:?}")),
+            Err(_elapsed) => Heard::Doubt(format!("no answer within {limit:?}")),
         };
         match heard {
             Heard::Answer(Event::Appended { position, .. }) => Ok(Heard::Answer(Ret::Appended { position })),

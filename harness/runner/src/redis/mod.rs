@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
@@ -23,7 +24,6 @@ use futures_util::future::BoxFuture;
 use nemesis::NodeId;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
-use workload::PATIENCE;
 use workload::redis::{Answer, Dialect, REDIRECTIONS, Reply, is_definite, moved};
 
 use crate::plan::Reads;
@@ -90,7 +90,7 @@ impl Client {
         {
             return Ok(pending.redis_replied(reply)?);
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + pending.timeout();
         let mut address = self.address;
         for _ in 0..REDIRECTIONS {
             match self.ask_at(address, deadline, pending).await? {
@@ -110,6 +110,7 @@ impl Client {
         pending: &mut dyn PendingOp,
     ) -> Result<Option<Moved>, ClientError> {
         let keeps_values = pending.keeps_values();
+        let limit = pending.timeout();
         let open = async {
             if keeps_values {
                 Connection::open_tracking(address).await
@@ -121,7 +122,7 @@ impl Client {
             Some(connection) => Ok(connection),
             None => match timeout_at(deadline, open).await {
                 Ok(opened) => opened.map_err(|error| error.to_string()),
-                Err(_elapsed) => Err(late()),
+                Err(_elapsed) => Err(late(limit)),
             },
         };
         let mut connection = match opened {
@@ -169,21 +170,23 @@ impl Client {
             // The connection is closed, and with it the source of invalidations.
             failed if keeps_values => {
                 self.kept.forget(address);
-                let why = failed
-                    .map_or_else(|_| late(), |said| said.map_or_else(|why| why.to_string(), |_| late()));
+                let why = failed.map_or_else(
+                    |_| late(limit),
+                    |said| said.map_or_else(|why| why.to_string(), |_| late(limit)),
+                );
                 pending.unanswered(command.changes, why);
             }
             // The answer may still arrive. So the next command uses another connection, or it would get this
             // answer.
             Ok(Err(error)) => pending.unanswered(command.changes, error.to_string()),
-            Err(_elapsed) => pending.unanswered(command.changes, late()),
+            Err(_elapsed) => pending.unanswered(command.changes, late(limit)),
         }
         Ok(None)
     }
 }
 
-fn late() -> String {
-    format!("no answer within {PATIENCE:?}")
+fn late(limit: Duration) -> String {
+    format!("no answer within {limit:?}")
 }
 
 /// The address that a node redirects to.

@@ -45,7 +45,8 @@ impl protocol::Probe for Probe {
 impl Probe {
     async fn read_status(&self) -> Option<NodeStatus> {
         let info = info(self.redis).await?;
-        let version = info.get("redis_version")?.to_owned();
+        // Valkey reports the last version of Redis that it is compatible with, too.
+        let version = info.get("valkey_version").or(info.get("redis_version"))?.to_owned();
         if info.get("cluster_enabled") == Some("1") {
             let member = member_id(text(&call(self.redis, &["CLUSTER", "MYID"]).await?)?);
             let latest = primaries(self.redis).await?.pop_last();

@@ -48,8 +48,7 @@ impl System for Redis {
     }
 
     fn description(&self) -> &'static str {
-        "Redis: one node, or with --nodes 3 a primary, two replicas and Sentinels (apt-get install \
-         redis-server)"
+        "Redis: one node, or with --nodes 3 a primary, two replicas and Sentinels"
     }
 
     fn protocol(&self) -> &dyn Protocol {

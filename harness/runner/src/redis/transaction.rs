@@ -4,6 +4,7 @@
 //! `MULTI` may still be open.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
@@ -23,18 +24,19 @@ impl Client {
         deadline: Instant,
         pending: &mut dyn PendingOp,
     ) -> Result<Option<Moved>, ClientError> {
-        let watched = match connection.reply(&[&["MGET".into()], keys].concat(), deadline).await {
+        let limit = pending.timeout();
+        let watched = match connection.reply(&[&["MGET".into()], keys].concat(), deadline, limit).await {
             Ok(watched) => watched,
             Err(why) => return Ok(not_executed(why, pending)),
         };
         let mut queued = vec![vec!["MULTI".into()]];
         queued.extend(pending.transaction(&watched)?.into_iter().map(|command| command.words));
         for words in queued {
-            if let Err(why) = connection.reply(&words, deadline).await {
+            if let Err(why) = connection.reply(&words, deadline, limit).await {
                 return Ok(not_executed(why, pending));
             }
         }
-        match connection.reply(&["EXEC".into()], deadline).await {
+        match connection.reply(&["EXEC".into()], deadline, limit).await {
             Ok(reply) => {
                 self.connections.insert(address, connection);
                 match reply {
@@ -62,12 +64,12 @@ fn not_executed(why: String, pending: &mut dyn PendingOp) -> Option<Moved> {
 
 impl Connection {
     /// The reply to a command, or why there is none.
-    async fn reply(&mut self, words: &[Bytes], deadline: Instant) -> Result<Reply, String> {
+    async fn reply(&mut self, words: &[Bytes], deadline: Instant, limit: Duration) -> Result<Reply, String> {
         match timeout_at(deadline, self.call(words)).await {
             Ok(Ok(Answer::Reply(reply))) => Ok(reply),
             Ok(Ok(Answer::Error(said))) => Err(said),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_elapsed) => Err(late()),
+            Err(_elapsed) => Err(late(limit)),
         }
     }
 }

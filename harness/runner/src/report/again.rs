@@ -9,8 +9,10 @@ use std::path::Path;
 use history::printable;
 use serde::{Deserialize, Serialize};
 
+use crate::overrides::Overrides;
 use crate::plan::{Disk, Plan, Reads};
 use crate::system::programs::is_file;
+use crate::system::{Layout, Timeouts};
 
 /// Shell commands that check or repeat a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -41,6 +43,15 @@ impl Commands {
             same_faults: faults.then(|| format!("{program} run --schedule {schedule} {}", flags(plan))),
             repeat: repeat.join(" "),
         }
+    }
+
+    /// The same for a run with these overrides, on a system with this layout.
+    pub(crate) fn with(plan: &Plan, overrides: &Overrides, layout: &Layout, folder: &Path) -> Commands {
+        let mut commands = Commands::of(plan, folder);
+        if let Some(command) = &mut commands.same_faults {
+            command.push_str(&more_flags(plan, overrides, layout));
+        }
+        commands
     }
 }
 
@@ -112,6 +123,38 @@ pub fn flags(plan: &Plan) -> String {
         flags.push_str(" --strict");
     }
     flags
+}
+
+/// What [`flags`] leaves out: the overrides, and usual values for which the system has another default. Each flag begins
+/// with a space.
+pub fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
+    let mut more = String::new();
+    for (role, count) in &overrides.role_nodes {
+        let _ = write!(more, " --nodes {role}={count}");
+    }
+    for (role, program) in &overrides.role_programs {
+        let _ = write!(more, " --bin {}", quote(&format!("{role}={}", absolute(program))));
+    }
+    let Timeouts { start, setup, op, failover, .. } = overrides.timeouts;
+    for (name, limit) in [("start", start), ("setup", setup), ("op", op), ("failover", failover)] {
+        if let Some(limit) = limit {
+            let _ = write!(more, " --{name}-timeout {}", limit.as_secs_f64());
+        }
+    }
+
+    let usual = Plan::default();
+    let omitted = [
+        ("isolation", (plan.isolation == usual.isolation).then(|| usual.isolation.to_string())),
+        ("stay-open", (plan.stay_open == usual.stay_open).then(|| usual.stay_open.to_string())),
+        ("rate", (plan.rate <= 0.0).then(|| "0".to_owned())),
+        ("link-delay", plan.link_delay.is_zero().then(|| "0".to_owned())),
+    ];
+    for (flag, value) in omitted {
+        if let Some(value) = value.filter(|_| layout.defaults.contains_key(flag)) {
+            let _ = write!(more, " --{flag} {value}");
+        }
+    }
+    more
 }
 
 /// The command may be pasted in another folder.

@@ -5,6 +5,7 @@ pub mod figures;
 pub mod folder;
 pub mod latency;
 pub mod progress;
+mod results;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use checker::{Verdict, Witness, WitnessOp};
 use nemesis::{Effect, Fault, Time};
 use serde::{Serialize, Serializer};
 
+pub use self::results::Results;
 use crate::again::Commands;
 use crate::cluster::leaders::LeaderChange;
 use crate::recorder::{Counts, Tally, Violation};
@@ -226,7 +228,7 @@ pub struct Figures {
     pub reasons: Vec<(String, u64)>,
     /// Ops that succeeded while a fault was active.
     pub ok_under_fault: u64,
-    /// How often leadership changed.
+    /// How often another node became the leader.
     pub leader_changes: u64,
     /// How long clients and faults were active, in seconds.
     pub seconds: f64,

@@ -35,7 +35,7 @@ use history::{Asked, Operation as _, Txn};
 use nemesis::NodeId;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
-use workload::{Isolation, ListAppend, Name, PATIENCE, Workload as _};
+use workload::{Isolation, ListAppend, Name, Workload as _};
 
 use self::dialect::Dialect;
 use self::postgres::Connection;
@@ -218,7 +218,8 @@ impl protocol::Client for Client {
 impl Client {
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let terms = pending.sql().expect("a plan with another workload is refused");
-        let deadline = Instant::now() + PATIENCE;
+        let limit = pending.timeout();
+        let deadline = Instant::now() + limit;
         let mut session = match self.session.take() {
             Some(session) => session,
             None => match timeout_at(deadline, self.connect()).await {
@@ -228,14 +229,14 @@ impl Client {
                     return Ok(());
                 }
                 Err(_elapsed) => {
-                    pending.failed(format!("could not connect within {PATIENCE:?}"));
+                    pending.failed(format!("could not connect within {limit:?}"));
                     return Ok(());
                 }
             },
         };
         let (key, asked) = pending.asked();
         let key = key.map(ToString::to_string).unwrap_or_default();
-        let mut transaction = Transaction::new(&mut *session, self.dialect, terms.isolation, deadline);
+        let mut transaction = Transaction::new(&mut *session, self.dialect, terms.isolation, deadline, limit);
         match ops::carry_out(&mut transaction, &terms, &key, &asked, &self.shared).await {
             Ok(answered) => {
                 self.shared.committed();

@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use checker::register::{Op, Ret};
 use history::{Answered, Outcome};
 use serde_json::json;
-use workload::Registers;
 use workload::sql::{Table, Terms};
+use workload::{PATIENCE, Registers};
 
 use super::session::Answer;
 use super::*;
@@ -88,7 +88,8 @@ async fn value_that_no_client_wrote_is_a_violation() {
 /// Carries out a transaction with these steps. Returns its outcome: `Ok`, or the failure and whether it is in doubt.
 async fn transaction(client: &mut Client, steps: Value) -> Result<Answered, (Failure, bool)> {
     let (session, level) = (client.session.as_deref_mut().unwrap(), Isolation::Serializable);
-    let mut transaction = Transaction::new(session, client.dialect, level, Instant::now() + PATIENCE);
+    let mut transaction =
+        Transaction::new(session, client.dialect, level, Instant::now() + PATIENCE, PATIENCE);
     let terms = Terms { table: Table::Lists, isolation: level, stays_open: 0 };
     let asked = Asked { f: "txn".to_owned(), value: steps };
     let done = ops::carry_out(&mut transaction, &terms, "", &asked, &client.shared).await;

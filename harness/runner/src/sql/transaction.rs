@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
+use workload::Isolation;
 use workload::store::InvalidResponse;
-use workload::{Isolation, PATIENCE};
 
 use super::dialect::Dialect;
 use super::session::{Answer, Failure, Session};
@@ -17,6 +17,8 @@ pub(super) struct Transaction<'a> {
     level: Isolation,
     /// When the client gives up.
     deadline: Instant,
+    /// The time that the op was given, for messages.
+    limit: Duration,
     /// Whether the server was asked to commit a change.
     may_have_committed: bool,
     /// Whether a transaction was begun and not ended.
@@ -42,8 +44,9 @@ impl<'a> Transaction<'a> {
         dialect: Dialect,
         level: Isolation,
         deadline: Instant,
+        limit: Duration,
     ) -> Transaction<'a> {
-        Transaction { session, dialect, level, deadline, may_have_committed: false, is_open: false }
+        Transaction { session, dialect, level, deadline, limit, may_have_committed: false, is_open: false }
     }
 
     /// The client waits on purpose.
@@ -69,7 +72,7 @@ impl<'a> Transaction<'a> {
     }
 
     async fn send(&mut self, sql: &str) -> Result<Answer, Failure> {
-        let late = |_| Failure::Lost(format!("no answer within {PATIENCE:?}"));
+        let late = |_| Failure::Lost(format!("no answer within {:?}", self.limit));
         timeout_at(self.deadline, self.session.run(sql)).await.map_err(late)?
     }
 

@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::plan::{Disk, Plan};
 use crate::protocol::{Probe, Protocol};
 use crate::system::addresses::{ClusterMap, Endpoints, Links, Ports, url};
+use crate::system::layout::{Commands, Layout, START_TIMEOUT, Stage};
 
 /// How many clients there are for transactions: with few, hardly any overlap.
 const TRANSACTION_CLIENTS: usize = 12;
@@ -102,7 +103,7 @@ pub trait System: Send + Sync {
 
     /// How long a cluster may take to start.
     fn start_time(&self) -> Duration {
-        Duration::from_secs(30)
+        START_TIMEOUT
     }
 
     /// A command that runs once, when all nodes accept connections.
@@ -138,6 +139,19 @@ pub trait System: Send + Sync {
     /// Refuses a plan that this system does not support, or a system that is not installed.
     fn check(&self, _plan: &Plan) -> Result<(), Error> {
         Ok(())
+    }
+
+    /// The roles of a cluster with these settings, in which clients use this many nodes, or else the usual number.
+    fn layout(&self, nodes: Option<u16>, _settings: &BTreeMap<String, String>) -> Result<Layout, Error> {
+        Ok(Layout::of_one_role(self, nodes.unwrap_or(self.usual_nodes())))
+    }
+
+    /// Writes the files that the nodes need, and returns the steps that start them. It is called once for each cluster,
+    /// before its probes and clients are created.
+    fn commands(&self, map: &ClusterMap, _plan: &Plan) -> Result<Commands, Error> {
+        let stage =
+            Stage { nodes: map.nodes.keys().copied().collect(), setup: self.setup(map), ..Stage::default() };
+        Ok(Commands { stages: vec![stage], ..Commands::default() })
     }
 
     /// How to start this node. The cluster adds the files for its output.

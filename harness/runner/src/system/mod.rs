@@ -2,18 +2,19 @@
 
 pub(crate) mod addresses;
 pub(crate) mod bundled;
+pub mod catalogue;
+pub(crate) mod described;
 pub mod file;
 pub(crate) mod interface;
+pub(crate) mod layout;
 mod network_choice;
-pub(crate) mod placeholders;
 pub(crate) mod programs;
 pub(crate) mod protocols;
-pub(crate) mod ready;
 pub(crate) mod register;
-mod user_defined;
 
 pub use addresses::{ClusterMap, Endpoints, Links, Ports};
 pub use interface::System;
+pub use layout::{Commands, Layout, LeaderSource, Timeouts};
 pub use programs::is_file;
 pub use protocols::{PROTOCOLS, named};
-pub use register::{find, systems};
+pub use register::{find, find_with, systems};

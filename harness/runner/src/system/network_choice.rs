@@ -11,10 +11,11 @@ use super::addresses::Links;
 use super::interface::System;
 use super::programs::refuses_missing_program;
 use crate::error::Error;
+use crate::overrides::Overrides;
 use crate::plan::{NetworkKind, Plan};
 
 /// The part of a plan that is not possible with proxies.
-fn needs_private(plan: &Plan, system: &dyn System) -> Option<String> {
+fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     let mut conditions = plan.schedule.iter().flat_map(Schedule::link_conditions);
     if system.needs_private_network() {
         Some(system.name().to_owned())
@@ -22,6 +23,8 @@ fn needs_private(plan: &Plan, system: &dyn System) -> Option<String> {
         Some("--capture".to_owned())
     } else if plan.schedule.as_ref().is_some_and(Schedule::names_clients) {
         Some("--schedule: a fault between clients and nodes".to_owned())
+    } else if overrides.targets.names_clients() {
+        Some("--nemesis: a fault between clients and nodes".to_owned())
     } else if let Some(hidden) = conditions.find(|conditions| conditions.is_fine_on_connections()) {
         Some(format!("--schedule: packets ({hidden})"))
     } else {
@@ -39,7 +42,7 @@ fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
 }
 
 /// Why no network fits the plan.
-pub(super) fn conflict(plan: &Plan, system: &dyn System) -> Option<String> {
+pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     let flag = match plan.network {
         Some(NetworkKind::Proxy) => "--network proxy",
         _ if plan.toxiproxy.is_some() => "--toxiproxy",
@@ -47,7 +50,7 @@ pub(super) fn conflict(plan: &Plan, system: &dyn System) -> Option<String> {
     };
     Some(format!(
         "{} needs a private network, so it cannot be combined with {flag}",
-        needs_private(plan, system)?
+        needs_private(plan, system, overrides)?
     ))
 }
 
@@ -55,8 +58,13 @@ impl Plan {
     /// Decides on the [network](Plan::network), and for a private one [moves this process](private_net::enter) there.
     /// Returns why proxies are used instead, if this machine allows no better.
     pub fn enter_network(&mut self) -> Result<Option<String>, Error> {
-        let system = self.check()?;
-        let needs = needs_private(self, &*system);
+        self.enter_network_with(&Overrides::default())
+    }
+
+    /// The same, with what the user changes about roles.
+    pub fn enter_network_with(&mut self, overrides: &Overrides) -> Result<Option<String>, Error> {
+        let system = self.check_with(overrides)?;
+        let needs = needs_private(self, &*system, overrides);
         if needs.is_none() && !prefers_private(self, &*system) {
             return Ok(None);
         }

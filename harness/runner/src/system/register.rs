@@ -4,20 +4,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use nemesis::ids;
+use nemesis::Roles;
 use workload::Isolation;
 
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::folder::Folder;
+use crate::overrides::Overrides;
 use crate::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
+use crate::system::described::{Described, Description};
 use crate::system::interface::System;
-use crate::system::network_choice;
+use crate::system::layout::Layout;
 use crate::system::programs::is_file;
-use crate::system::user_defined::Own;
+use crate::system::{catalogue, network_choice};
 use crate::{etcd, kurrent, redis, sql};
 
-/// The systems that need no file.
+/// The systems that are written in Rust. The others are in the [catalogue].
 pub fn systems() -> [Arc<dyn System>; 8] {
     [
         Arc::new(etcd::systems::Raft),
@@ -33,17 +35,30 @@ pub fn systems() -> [Arc<dyn System>; 8] {
 
 /// The system with this name or file.
 pub fn find(name: &str) -> Result<Arc<dyn System>, Error> {
-    let known = systems();
-    if let Some(system) = known.iter().find(|system| system.name() == name) {
-        return Ok(Arc::clone(system));
+    find_with(name, &Overrides::default())
+}
+
+/// The same, with what the user changes about its roles.
+pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
+    if let Some(system) = systems().into_iter().find(|system| system.name() == name) {
+        if let Some(role) = overrides.role_nodes.keys().chain(overrides.role_programs.keys()).next() {
+            return Err(Error::Plan(format!(
+                "{name} has only one kind of node, so there is no role `{role}`"
+            )));
+        }
+        return Ok(system);
     }
-    if is_file(name) {
-        return Ok(Arc::new(Own::read(Path::new(name))?));
-    }
-    let known = itertools::join(known.iter().map(|system| system.name()), ", ");
-    Err(Error::Plan(format!(
-        "unknown system `{name}`; known: {known}, or a system file such as ./system.toml"
-    )))
+    let file = match catalogue::find(name) {
+        Some(entry) => Description::built_in(entry),
+        None if is_file(name) => Description::read(Path::new(name))?,
+        None => {
+            let known = catalogue::names().join(", ");
+            let why =
+                format!("unknown system `{name}`; known: {known}, or a system file such as ./system.toml");
+            return Err(Error::Plan(why));
+        }
+    };
+    Ok(Arc::new(Described::new(file, overrides)?))
 }
 
 /// Starts the cluster of a plan for a benchmark.
@@ -74,7 +89,12 @@ impl Plan {
 
     /// Refuses a plan that cannot be run, before anything is started.
     pub fn check(&self) -> Result<Arc<dyn System>, Error> {
-        let system = find(&self.system)?;
+        self.check_with(&Overrides::default())
+    }
+
+    /// The same, with what the user changes about roles and time limits.
+    pub fn check_with(&self, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
+        let system = find_with(&self.system, overrides)?;
         let turn = self.rhythm.on.saturating_add(self.rhythm.off);
         let in_the_way = if self.nodes == 0 || self.nodes > MOST_NODES {
             format!("{} nodes: the cluster size must be between 1 and {MOST_NODES}", self.nodes)
@@ -94,11 +114,10 @@ impl Plan {
                 "random faults for {:?}: a run with random faults is limited to {LONGEST_CHANCE:?}",
                 self.time_limit
             )
-        } else if let Some(why) = network_choice::conflict(self, &*system) {
+        } else if let Some(why) = network_choice::conflict(self, &*system, overrides) {
             why
-        } else if let Some(name) = self.settings.keys().find(|name| !self.has_node_of(name)) {
-            let nodes = itertools::join(ids::cluster(self.nodes), " ");
-            format!("--set {name}: there is no such node; the nodes are {nodes}")
+        } else if let Some(why) = self.setting_without_nodes(&self.layout(&*system)?) {
+            why
         } else if let Some(kind) =
             self.faults().as_slice().iter().find(|kind| !system.faults().contains(kind))
         {
@@ -127,10 +146,27 @@ impl Plan {
         Err(Error::Plan(in_the_way))
     }
 
-    /// Whether the node that a setting names exists; true for settings of all nodes.
-    fn has_node_of(&self, name: &str) -> bool {
-        let whose = name.split_once(':').map(|(whose, _)| whose);
-        whose.is_none_or(|whose| ids::cluster(self.nodes).iter().any(|node| node.to_string() == whose))
+    /// The roles of this plan's cluster.
+    pub fn layout(&self, system: &dyn System) -> Result<Layout, Error> {
+        system.layout(Some(self.nodes), &self.settings)
+    }
+
+    /// Names a setting for a node or role that does not exist.
+    fn setting_without_nodes(&self, layout: &Layout) -> Option<String> {
+        let roles = layout.roles();
+        let nodes = roles.nodes();
+        let has_roles = roles.as_slice().len() > 1 || roles.default_role().name() != Roles::ONLY;
+        let is_node = |owner: &str| nodes.iter().any(|node| node.to_string() == owner);
+        let is_known = |owner: &str| is_node(owner) || (has_roles && roles.get(owner).is_some());
+        let name = self
+            .settings
+            .keys()
+            .find(|name| name.split_once(':').is_some_and(|(owner, _)| !is_known(owner)))?;
+        Some(if has_roles {
+            format!("--set {name}: there is no such node or role; this run has {roles}")
+        } else {
+            format!("--set {name}: there is no such node; the nodes are {}", itertools::join(nodes, " "))
+        })
     }
 }
 

@@ -95,12 +95,13 @@ impl Board {
 pub struct Screen {
     board: Board,
     limit: Duration,
+    overtime: Mutex<Duration>,
 }
 
 impl Screen {
     /// `limit` is the time limit of the run.
     pub fn new(limit: Duration) -> Screen {
-        Screen { board: Board::new(), limit }
+        Screen { board: Board::new(), limit, overtime: Mutex::default() }
     }
 
     /// Removes the status line.
@@ -109,12 +110,14 @@ impl Screen {
     }
 
     fn summary(&self, live: &Live) -> String {
-        let leader = live.leader.map_or_else(|| "no leader".to_owned(), |leader| format!("{leader} leads"));
+        let leader =
+            live.leader.map_or_else(|| "leader not known".to_owned(), |leader| format!("{leader} leads"));
         let faults = if live.faults.is_empty() { "calm".to_owned() } else { live.faults.join(", ") };
+        let overtime = *self.overtime.lock().unwrap_or_else(PoisonError::into_inner);
         format!(
             "{:5.1}/{:.0} s  ok {}  fail {}  info {}  {leader}  {faults}",
             live.time.as_secs_f64(),
-            self.limit.as_secs_f64(),
+            (self.limit + overtime).as_secs_f64(),
             live.counts.ok,
             live.counts.fail,
             live.counts.info,
@@ -133,6 +136,14 @@ impl Progress for Screen {
 
     fn fault(&self, time: Duration, line: &str) {
         self.board.line(&format!("{:6.1} s  {line}", time.as_secs_f64()));
+    }
+
+    fn warning(&self, line: &str) {
+        self.board.line(&format!("warning: {line}"));
+    }
+
+    fn extended(&self, overtime: Duration) {
+        *self.overtime.lock().unwrap_or_else(PoisonError::into_inner) = overtime;
     }
 
     fn tick(&self, live: &Live) {

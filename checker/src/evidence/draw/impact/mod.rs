@@ -11,8 +11,8 @@ mod outage;
 use history::{Attempt, Moment, Operation};
 
 pub(super) use holds::{Hold, Holds};
-pub(super) use loss::Loss;
-pub(super) use outage::Outage;
+pub(crate) use loss::Loss;
+pub(crate) use outage::Outage;
 
 /// When an op was acknowledged; `None` if it failed, was refused, or has an unknown outcome.
 pub(super) fn succeeded<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<Moment> {

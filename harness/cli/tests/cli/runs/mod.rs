@@ -27,6 +27,7 @@ mod raft_node;
 mod searches;
 mod sql;
 mod sql_deployments;
+mod system_files;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples");
 

@@ -16,6 +16,7 @@ use crate::folder::Folder;
 use crate::plan::Plan;
 use crate::system::addresses::ClusterMap;
 use crate::system::interface::System;
+use crate::system::layout::Layout;
 
 /// Connects the nodes, and carries out the faults of links. Those calls block.
 pub(super) trait Network: Send + Sync {
@@ -60,13 +61,14 @@ pub(super) trait Network: Send + Sync {
 /// Opens the network of a plan, and gives each node its addresses.
 pub(super) async fn open(
     system: &dyn System,
+    layout: &Layout,
     plan: &Plan,
     folder: &Folder,
 ) -> Result<(Box<dyn Network>, ClusterMap), Error> {
     let (nodes, dial, second_ports) = Default::default();
     let mut map = ClusterMap { token: token(folder), nodes, dial, second_ports };
     let network: Box<dyn Network> = if plan.is_private() || system.needs_private_network() {
-        Box::new(private::Private::open(system, plan, folder, &mut map)?)
+        Box::new(private::Private::open(layout, plan, folder, &mut map)?)
     } else {
         Box::new(proxies::Proxies::open(system, plan, folder, &mut map).await?)
     };

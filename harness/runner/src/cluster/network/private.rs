@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever, ids};
+use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever};
 use nemesis_net::{Launch, LaunchError, Process, Supervisor, process};
 use private_net::{HELPER, Settings, address, on_host, variable_on_host};
 
@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::folder::Folder;
 use crate::plan::Plan;
 use crate::system::addresses::{ClusterMap, Endpoints};
-use crate::system::interface::System;
+use crate::system::layout::Layout;
 
 /// The file of `--capture` in the folder of a run.
 const CAPTURE: &str = "traffic.pcapng";
@@ -29,13 +29,13 @@ pub(super) struct Private {
 impl Private {
     /// Opens the network, and writes all addresses to `map`.
     pub(super) fn open(
-        system: &dyn System,
+        layout: &Layout,
         plan: &Plan,
         folder: &Folder,
         map: &mut ClusterMap,
     ) -> Result<Private, Error> {
         let failed = |source| Error::Machine { what: "the private network", source };
-        let (nodes, ports) = (ids::cluster(plan.nodes), system.ports());
+        let nodes = layout.roles.nodes();
         let capture = plan.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
         let settings = Settings { delay: plan.link_delay, seed: plan.seed, capture };
         let network = private_net::Network::open(&nodes, folder.path(), settings).map_err(failed)?;
@@ -45,10 +45,15 @@ impl Private {
             let settings = process::Settings::on(plan.cores).deleting_sockets_in(folder.clone());
             let supervisor = network.within(node, || Supervisor::start_with(settings)).map_err(failed)??;
             hosts.insert(node, (supervisor, folder.clone()));
-            let peer = at(if system.one_port() { ports.client } else { ports.peer });
+            let ports = layout.ports[&node];
             map.nodes.insert(
                 node,
-                Endpoints { client: at(ports.client), peer, metrics: at(ports.metrics), folder },
+                Endpoints {
+                    client: at(ports.client),
+                    peer: at(ports.peer),
+                    metrics: at(ports.metrics),
+                    folder,
+                },
             );
         }
         map.dial = map.direct_links().collect();

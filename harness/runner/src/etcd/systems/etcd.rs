@@ -40,7 +40,7 @@ impl System for Etcd {
     }
 
     fn description(&self) -> &'static str {
-        "etcd, which must be installed (apt-get install etcd-server)"
+        "etcd: three members"
     }
 
     fn protocol(&self) -> &dyn Protocol {

@@ -62,7 +62,7 @@ impl System for Galera {
     }
 
     fn description(&self) -> &'static str {
-        "MariaDB with Galera: every node accepts writes (apt-get install mariadb-server)"
+        "MariaDB with Galera: every node accepts writes"
     }
 
     fn protocol(&self) -> &dyn Protocol {

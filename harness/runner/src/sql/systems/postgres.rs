@@ -57,7 +57,7 @@ impl System for Postgres {
     }
 
     fn description(&self) -> &'static str {
-        "PostgreSQL: one node (apt-get install postgresql)"
+        "PostgreSQL: one node"
     }
 
     fn protocol(&self) -> &dyn Protocol {

@@ -1,0 +1,52 @@
+//! The two numbers that an operator asks for: how long no write succeeded, and how many writes were lost.
+
+use std::time::Duration;
+
+use history::{History, Operation};
+use serde::Serialize;
+
+use super::draw::impact::{Loss, Outage};
+
+/// What became of the writes of a history. The page of a run shows the same numbers.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
+pub struct Writes {
+    acknowledged: usize,
+    lost: Option<usize>,
+    lost_is_exact: bool,
+    longest_outage_s: Option<f64>,
+}
+
+impl Writes {
+    /// `is_invalid` says whether the run that recorded the history is invalid. Otherwise some models allow for stale reads.
+    pub fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Writes {
+        let loss = Loss::of(history, is_invalid);
+        let is_exact = loss.is_exact() && loss.acknowledged > 0;
+        let outage = Outage::longest(history).map(|outage| Duration::from_nanos(outage.duration()));
+        Writes {
+            acknowledged: loss.acknowledged,
+            lost: (is_exact || loss.lost > 0).then_some(loss.lost),
+            lost_is_exact: is_exact,
+            longest_outage_s: outage.map(|outage| outage.as_secs_f64()),
+        }
+    }
+
+    /// How many writes were acknowledged.
+    pub fn acknowledged(&self) -> usize {
+        self.acknowledged
+    }
+
+    /// How many of them the final reads do not show; none if the workload cannot tell.
+    pub fn lost(&self) -> Option<usize> {
+        self.lost
+    }
+
+    /// Whether each write is known to be kept or lost. Otherwise, more may be lost.
+    pub fn is_exact(&self) -> bool {
+        self.lost_is_exact
+    }
+
+    /// The longest time in which clients tried to write and no write succeeded; none if they never tried.
+    pub fn longest_outage(&self) -> Option<Duration> {
+        self.longest_outage_s.map(Duration::from_secs_f64)
+    }
+}

@@ -1,0 +1,269 @@
+//! From the flags of `harness run` and the defaults of its system to the settings of a run.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use nemesis::{Kind, Kinds, Rhythm, Targets};
+use runner::plan::{MOST_CLIENTS, MOST_NODES};
+use runner::system::{Layout, System, catalogue};
+use runner::{Disk, Overrides, Plan};
+use terminal::exit::Refusal;
+use terminal::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
+use transactions::Isolation;
+
+use crate::args::{Command, DiskArg, Harness, RunArgs};
+
+/// All that the runs of one command have in common, beside their plan.
+pub(super) struct Settings {
+    pub(super) overrides: Overrides,
+    pub(super) layout: Layout,
+    /// The faults of `all` that need more nodes.
+    pub(super) left_out: Kinds,
+}
+
+/// The plan and the settings for these flags, which were parsed from `argv`.
+pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Settings), Refusal> {
+    let (bin, mut overrides) = overrides(&args)?;
+    let system = runner::system::find_with(&args.common.system, &overrides).map_err(|error| {
+        let near = did_you_mean(&args.common.system, &catalogue::names());
+        let is_name = !runner::system::is_file(&args.common.system)
+            && !catalogue::names().contains(&args.common.system);
+        Refusal::wrong(format_args!("--system: {error}{}", if is_name { &near } else { "" }))
+    })?;
+    let settings: BTreeMap<String, String> = args.settings.iter().cloned().collect();
+    args.common.nodes(MOST_NODES)?;
+    let layout = system.layout(args.common.chosen_nodes(), &settings).map_err(Refusal::wrong)?;
+    if overrides.timeouts.failover.is_some() && !layout.can_show_failover() {
+        return Err(Refusal::wrong(
+            "--failover-timeout needs several nodes, and a way to see which one leads",
+        ));
+    }
+
+    apply_defaults(&mut args, &argv, &layout)?;
+    args.common.usual_nodes = u16::try_from(layout.client_nodes().len()).ok();
+    if let Some(clients) = system.usual_clients() {
+        args.common.default_concurrency(clients);
+    }
+    // Where clients cannot ask for a level, it is only what is checked.
+    let expect = args.expect.or(args.isolation.filter(|_| !system.protocol().isolates()));
+
+    let common = &args.common;
+    let nodes = common.nodes(MOST_NODES)?;
+    let (nemesis, left_out, of_kinds) = faults(&common.nemesis, &*system, &layout)?;
+    let (schedule, of_steps) = common.schedule_for(layout.roles())?.unzip();
+    overrides.targets = of_steps.unwrap_or(of_kinds);
+
+    // Without a limit, the run is long enough for each fault at each of its targets.
+    let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;
+    let mut time_limit = common.time_limit(schedule.as_ref(), LONGEST)?;
+    if !common.is_limited() {
+        let for_all =
+            runner::time_for_all(&*system, &nemesis, rhythm).saturating_mul(overrides.targets.rounds());
+        time_limit = time_limit.max(for_all.min(LONGEST));
+    }
+
+    let plan = Plan {
+        workload: common.workload()?,
+        time_limit,
+        schedule,
+        rhythm,
+        concurrency: Some(common.concurrency(MOST_CLIENTS)?),
+        rate: common.rate(0.0)?,
+        fail_fast: args.fail_fast,
+        seed: args.seed.unwrap_or_else(|| u64::from(rand::random::<u32>())),
+        bugs: common.bugs()?,
+        disk: match args.disk {
+            DiskArg::Real => Disk::Real,
+            DiskArg::Lossy => Disk::Lossy,
+        },
+        reads: args.reads.into(),
+        fencing: args.fencing,
+        requests_progress: !args.no_progress_requests,
+        isolation: args.isolation.unwrap_or(Isolation::Serializable),
+        expect,
+        stay_open: args.stay_open,
+        nemesis,
+        nodes,
+        bin,
+        settings,
+        link_delay: Duration::from_millis(args.link_delay),
+        toxiproxy: args.toxiproxy,
+        network: args.network.map(Into::into),
+        capture: args.capture,
+        direct: false,
+        cores: None,
+        strict: common.strict,
+        keep: args.keep.into(),
+        system: args.common.system,
+        out: args.common.out,
+        argv,
+    };
+    plan.check_with(&overrides).map_err(Refusal::wrong)?;
+    Ok((plan, Settings { overrides, layout, left_out }))
+}
+
+/// The program of the role that clients use, and what the flags say about other roles and about time.
+fn overrides(args: &RunArgs) -> Result<(Option<PathBuf>, Overrides), Refusal> {
+    let mut overrides = Overrides::default();
+    overrides.role_nodes = args.common.role_nodes();
+    overrides.keeps_fault_durations = args.interval.is_some();
+    overrides.keeps_time_limit = args.common.is_limited();
+
+    let timeout = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
+    overrides.timeouts.start = timeout("--start-timeout", args.start_timeout)?;
+    overrides.timeouts.setup = timeout("--setup-timeout", args.setup_timeout)?;
+    overrides.timeouts.op = timeout("--op-timeout", args.op_timeout)?;
+    overrides.timeouts.failover = timeout("--failover-timeout", args.failover_timeout)?;
+
+    let mut bin = None;
+    for path in &args.bin {
+        // The name of a file can contain `=`, too.
+        let of_role =
+            path.to_str().and_then(|text| text.split_once('=')).filter(|(role, _)| !role.contains('/'));
+        match of_role.filter(|_| !path.exists()) {
+            Some((role, program)) => drop(overrides.role_programs.insert(role.to_owned(), program.into())),
+            None => bin = Some(path.clone()),
+        }
+    }
+    Ok((bin, overrides))
+}
+
+/// Takes the system's defaults for the flags that the user has not given.
+fn apply_defaults(args: &mut RunArgs, argv: &[String], layout: &Layout) -> Result<(), Refusal> {
+    for (name, value) in layout.defaults() {
+        let flag = format!("--{name}");
+        if argv.iter().any(|word| word.split('=').next() == Some(&flag)) {
+            continue;
+        }
+        let words = ["harness", "run", &format!("{flag}={value}")].map(Into::into);
+        let default = match Harness::parse_from_words(words.into()) {
+            Ok(Harness { command: Command::Run(default) }) => default,
+            Ok(_) => unreachable!("the command is `run`"),
+            Err(error) => {
+                let message = error.to_string();
+                let why = message.lines().next().unwrap_or_default().trim_start_matches("error: ");
+                return Err(Refusal::wrong(format_args!("{}: `defaults`: {why}", args.common.system)));
+            }
+        };
+        match name.as_str() {
+            "concurrency" => args.common.concurrency = default.common.concurrency,
+            "isolation" => args.isolation = default.isolation,
+            "link-delay" => args.link_delay = default.link_delay,
+            "rate" => args.common.rate = default.common.rate,
+            "stay-open" => args.stay_open = default.stay_open,
+            "workload" => args.common.workload = default.common.workload,
+            _ => unreachable!("a system file can have no other default"),
+        }
+    }
+    Ok(())
+}
+
+/// The faults of `--nemesis`, those of `all` that need more nodes, and their targets.
+fn faults(text: &str, system: &dyn System, layout: &Layout) -> Result<(Kinds, Kinds, Targets), Refusal> {
+    let mut names = text.split(',').filter_map(|entry| entry.split(':').next()?.trim().parse::<Kind>().ok());
+    if let Some((kind, why)) = names.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
+        return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
+    }
+    let (names, targets) = Targets::parse(text, layout.roles()).map_err(of("--nemesis"))?;
+    let hosts = layout.roles().nodes().len() + usize::from(targets.names_clients());
+    let (kinds, left_out) = Kinds::parse_for(&names, system.faults(), hosts).map_err(of("--nemesis"))?;
+    Ok((kinds, left_out, targets))
+}
+
+fn rhythm(text: &str) -> Result<Rhythm, Refusal> {
+    let parse =
+        |part: &str| in_seconds(part).ok().and_then(|value| seconds("--interval", value, LONGEST).ok());
+    let both = text.split_once(',').and_then(|(on, off)| Some((parse(on)?, parse(off)?)));
+    match both {
+        Some((on, off)) => Ok(Rhythm { on, off, ..Rhythm::default() }),
+        None => Err(Refusal::wrong(format_args!(
+            "--interval {text}: expected the seconds with and without a fault, such as 5,5"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::process::Command;
+
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::args::Command as Asked;
+    use crate::run::with_seed;
+
+    fn planned(words: &[String]) -> Plan {
+        match Harness::try_parse_from(words).unwrap().command {
+            Asked::Run(args) => of_flags(*args, words.to_vec()).unwrap().0,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Splits a command into words, as a shell does.
+    fn words(command: &str) -> Vec<String> {
+        let output = Command::new("sh").args(["-c", &format!("printf '%s\\0' {command}")]).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        text.split_terminator('\0').map(str::to_owned).collect()
+    }
+
+    /// Everything that defines a run, except the faults.
+    fn without_faults(plan: &Plan) -> String {
+        let same = Plan {
+            nemesis: Kinds::default(),
+            schedule: None,
+            rhythm: Rhythm::default(),
+            argv: Vec::new(),
+            out: "out".into(),
+            ..plan.clone()
+        };
+        format!("{same:?}")
+    }
+
+    #[test]
+    fn printed_commands_run_the_same_plan() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path().join("a run's folder");
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::write(folder.join("schedule.toml"), "").unwrap();
+        for flags in [
+            "--nemesis kill",
+            "--nemesis packets --network private --capture",
+            "--system etcd --bin /bin/true --nemesis kill,pause --interval 1,1s --concurrency 60 --time-limit 40s",
+            "--nemesis all --nodes 5 --workload bank --rate 12.5 --bug skip-read-quorum --disk lossy --link-delay 7",
+            "--system postgres --isolation repeatable-read --expect serializable --stay-open 9 --bin /bin/true --nemesis kill",
+            "--nemesis kill --set 'n1:sync-delay=80' --set 'note=a b' --fail-fast --strict --seed 9 --reads serializable",
+        ] {
+            let plan = planned(&words(&format!("harness run {flags}")));
+            let commands = runner::Commands::of(&plan, &folder);
+            // `cargo harness` is an alias of this program.
+            let parse = |command: &str| planned(&words(&command.replacen("cargo harness", "harness", 1)));
+            let same = parse(&commands.same_faults.unwrap());
+            assert_eq!(without_faults(&same), without_faults(&plan));
+            assert!(same.schedule.is_some());
+            let repeat = parse(&commands.repeat);
+            assert_eq!((without_faults(&repeat), repeat.nemesis), (without_faults(&plan), plan.nemesis));
+        }
+    }
+
+    #[test]
+    fn run_of_a_series_is_repeated_by_its_own_seed() {
+        for seeds in ["--seeds 3..5", "--seeds=3..5", "--part 2/2 --seeds 3..5"] {
+            let plan = with_seed(&planned(&words(&format!("harness run {seeds} --nemesis kill"))), 4);
+            let commands = runner::Commands::of(&plan, Path::new("/runs/1"));
+            assert!(commands.repeat.ends_with("run --nemesis kill --seed 4"), "{}", commands.repeat);
+        }
+    }
+
+    #[test]
+    fn default_time_limit_covers_every_fault() {
+        let limit = |flags: &str| planned(&words(&format!("harness run {flags}"))).time_limit.as_secs();
+        assert_eq!(limit(""), 30);
+        assert_eq!(limit("--nemesis partition"), 30);
+        assert_eq!(limit("--nemesis clock"), 30);
+        assert_eq!(limit("--nemesis all"), 2 + 9 * 10);
+        assert_eq!(limit("--nemesis all --interval 1,1"), 30);
+        assert_eq!(limit("--nemesis all --time-limit 10"), 10, "what was asked for");
+    }
+}

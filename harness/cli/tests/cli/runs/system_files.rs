@@ -1,0 +1,237 @@
+//! What a system file can say: leaders, failovers, roles, options and time limits.
+//!
+//! The systems here are shell commands around a folder that all nodes share, so they are correct and cost no time.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::{folder, has_namespaces, is_installed, record, run};
+
+/// Registers in files. A rename is atomic, so they are linearizable.
+const CLIENT: &str = r#"
+import json, os, pathlib, sys, time
+time.sleep(float(os.environ.get("HARNESS_DELAY", 0)))
+for line in sys.stdin:
+    op = json.loads(line)
+    file, new = pathlib.Path(op["key"]), pathlib.Path(f"new-{os.getpid()}")
+    if op["f"] == "write":
+        new.write_text(json.dumps(op["value"]))
+        new.rename(file)
+        outcome = {"type": "ok"}
+    elif op["f"] == "read":
+        outcome = {"type": "ok", "value": json.loads(file.read_text()) if file.exists() else None}
+    else:
+        outcome = {"type": "fail", "error": "not supported"}
+    print(json.dumps(outcome), flush=True)
+"#;
+
+const HEAD: &str = r#"
+protocol = "command"
+client = ["python3", "client.py"]
+defaults = { rate = 50, concurrency = 2 }
+"#;
+
+/// The node that holds a file lock leads. A successor waits for `takeover` seconds first.
+const ELECTION: &str = r#"
+start = ["flock", "lock", "sh", "-c", '''
+    [ ! -e leader ] || sleep {takeover}
+    echo {node} >leader
+    exec sleep 1000''']
+ready = ["true"]
+leader = ["grep", "-qx", "{node}", "leader"]
+connect-to = "leader"
+timeouts = { failover = "1m", op = "1m", client = "1m" }
+options.takeover = { default = 1 }
+"#;
+
+const ONE_NODE: &str = "nodes = 1\nstart = ['sleep', '1000']\nready = ['true']\n";
+
+/// A folder with a system file that has this text behind [`HEAD`]; none without Python.
+fn system(text: &str) -> Option<TempDir> {
+    let file = format!("{HEAD}{text}");
+    is_installed("python3").then(|| folder(&[("system.toml", &file), ("client.py", CLIENT)]))
+}
+
+fn seconds(time: &serde_json::Value) -> f64 {
+    time.as_str().unwrap().trim_end_matches('s').parse().unwrap()
+}
+
+#[test]
+fn fault_lasts_until_another_node_takes_writes() {
+    let Some(folder) = system(ELECTION) else { return };
+    let run = run(&folder, "--system system.toml --nemesis kill --set takeover=6 --time-limit 14");
+
+    run.assert_correct();
+    assert_eq!(run.report["leader"], json!({ "source": "observed" }));
+    if run.is_valid() {
+        let (kill, change) = (&run.faults()[0], &run.report["leaders"][0]);
+        assert_ne!(kill["nodes"][0], change["leader"], "{run}");
+        assert!(change["seconds"].as_f64().unwrap() < seconds(&kill["heal_requested"]), "{run}");
+        let history = fs::read_to_string(folder.path().join("latest/history.jsonl")).unwrap();
+        assert!(history.contains(&format!("\"node\":{}", change["leader"])), "clients follow the leader");
+    }
+}
+
+#[test]
+fn run_without_the_promised_failover_is_unknown() {
+    let Some(folder) = system(ELECTION) else { return };
+    let run = run(
+        &folder,
+        "--system system.toml --nemesis kill --set takeover=1000 --failover-timeout 1 --time-limit 7",
+    );
+
+    run.assert_verdict("unknown");
+    let was_injected = !run.faults().is_empty();
+    assert!(!was_injected || run.reason().contains("no other node took over from"), "{run}");
+}
+
+#[test]
+fn several_leaders_are_reported_before_the_run() {
+    let Some(folder) = system(&ELECTION.replace(r#"["grep", "-qx", "{node}", "leader"]"#, r#"["true"]"#))
+    else {
+        return;
+    };
+    let run = run(&folder, "--system system.toml --time-limit 1");
+
+    let before_the_run = run.stderr.split("running").next().unwrap();
+    assert!(before_the_run.contains("warning: n1 n2 n3 all seem to lead"), "{run}");
+}
+
+#[test]
+fn leader_that_is_not_observed_is_called_assumed() {
+    let Some(folder) = system(&format!("{ONE_NODE}version = ['echo', 'db v1.2.3 (test)']")) else { return };
+    let run = run(&folder, "--system system.toml --time-limit 1 --op-timeout 60");
+
+    assert_eq!(run.report["leader"], json!({ "source": "assumed", "node": "n1" }), "{run}");
+    assert_eq!(run.report["program"]["version"], "1.2.3");
+    assert!(run.report["writes"]["longest_outage_s"].is_number(), "{run}");
+    assert_eq!(record(&folder, "run.json")["op_timeout_s"], 60.0);
+    assert_eq!(record(&folder, "run.json")["rate"], 50.0, "the default of the file");
+}
+
+#[test]
+fn clock_starts_when_the_clients_have_answered() {
+    let Some(folder) = system(&format!("{ONE_NODE}options.delay.default = 2\ntimeouts.client = '1m'")) else {
+        return;
+    };
+    let run = run(&folder, "--system system.toml --time-limit 1 --rate 0");
+
+    // Each client has one op that waits for its start.
+    assert!(run.report["figures"]["ops"]["ok"].as_u64().unwrap() > 2, "{run}");
+    assert!(run.report["figures"]["seconds"].as_f64().unwrap() >= 3.0, "{run}");
+}
+
+#[test]
+fn client_that_never_answers_ends_the_run_at_once() {
+    let Some(folder) = system(&format!("{ONE_NODE}options.delay.default = 1000\ntimeouts.client = '100ms'"))
+    else {
+        return;
+    };
+    let run = run(&folder, "--system system.toml --time-limit 1000");
+
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("no client program answered its first op"), "{run}");
+}
+
+#[test]
+fn final_reads_wait_for_the_command_agree() {
+    // It succeeds at the start, fails once at the end, and then succeeds again.
+    let agree = "agree = ['sh', '-c', 'echo >>asked; [ $(wc -l <asked) != 2 ]']";
+    let Some(folder) = system(&format!("{ONE_NODE}{agree}")) else { return };
+    run(&folder, "--system system.toml --time-limit 1");
+
+    assert_eq!(fs::read_to_string(folder.path().join("asked")).unwrap().lines().count(), 3);
+}
+
+const ROLES: &str = r#"
+connect-to = "app"
+options.greeting = { default = "hello" }
+
+[role.app]
+nodes = 1
+after = "store"
+templates = ["app.conf"]
+prepare = ["sh", "-c", '[ -e started-2 ] && echo "$HARNESS_NODE" >>prepared']
+start = ["sleep", "1000"]
+ready = ["true"]
+
+[role.store]
+nodes = 3
+start = ["sh", "-c", "touch started-{index}; exec sleep 1000"]
+ready = ["test", "-e", "started-{index}"]
+"#;
+
+#[test]
+fn roles_start_in_order_and_take_their_own_faults() {
+    let Some(folder) = system(ROLES).filter(|_| has_namespaces()) else { return };
+    fs::write(folder.path().join("app.conf"), "{greeting} {workload}\nstore {store.each.node}\n").unwrap();
+    let faults = "--nemesis kill:store.all --interval 1,1 --time-limit 4";
+    let run = run(&folder, &format!("--system system.toml --nodes store=2 --set greeting=hi {faults}"));
+
+    run.assert_correct();
+    assert_eq!(run.report["roles"], json!({ "app": ["n1"], "store": ["n2", "n3"] }));
+    assert!(run.faults().iter().all(|fault| fault["nodes"] == json!(["n2", "n3"])), "{run}");
+    let read = |path: &str| fs::read_to_string(folder.path().join(path)).unwrap();
+    assert_eq!(read("latest/nodes/n1/config/app.conf"), "hi register\nstore n2\nstore n3\n");
+    assert_eq!(read("prepared"), "n1\n");
+    assert!(run.report["commands"]["same_faults"].as_str().unwrap().contains("--nodes store=2"), "{run}");
+}
+
+#[test]
+fn system_of_the_program_can_be_a_role() {
+    let file = "protocol = 'etcd'\nconnect-to = 'store'\n[role.other]\nsystem = 'raft'\nnodes = 2\n[role.store]\nsystem = 'raft'\nnodes = 1";
+    if has_namespaces() {
+        let run = run(
+            &folder(&[("system.toml", file)]),
+            "--system system.toml --time-limit 1 --rate 50 --op-timeout 60",
+        );
+        run.assert_verdict("valid");
+        assert_eq!(run.report["roles"]["other"], json!(["n2", "n3"]));
+    }
+}
+
+#[test]
+fn mistake_gets_one_sentence_before_the_run() {
+    let node = "nodes = 1\nstart = ['sleep', '1000']\n";
+    for (text, flags, expected) in [
+        (
+            format!("{node}needs.no-such-db = 'apt-get install it'"),
+            "",
+            "no-such-db is not installed: apt-get install it",
+        ),
+        (
+            format!("{node}prepare = ['sh', '-c', 'echo no licence; exit 7']"),
+            "",
+            "`prepare` failed on n1 (exit 7); its output:\nno licence",
+        ),
+        ("start = ['sh', '-c', 'echo only on stdout; exit 3']".to_owned(), "", "only on stdout"),
+        (node.to_owned(), "--start-timeout 1", "within 1 s: n1"),
+        (format!("{node}timeouts.failover = '1m'"), "", "`timeouts.failover` needs the key `leader`"),
+        (format!("{ONE_NODE}leader = ['false']"), "--start-timeout 5", "none of n1 says that it leads"),
+        (node.to_owned(), "--nodes etcd=1", "there is no role `etcd`"),
+        (node.to_owned(), "--nemesis kill:db.leader", "--nemesis: unknown role `db`"),
+    ] {
+        let Some(folder) = system(&text) else { return };
+        let run = run(&folder, &format!("--system system.toml {flags}"));
+        assert!(run.code == Some(254) && run.stderr.contains(expected), "{text}: {run}");
+    }
+}
+
+#[test]
+fn init_copies_a_system_that_runs() {
+    let folder = folder(&[]);
+    let init =
+        || Command::new(env!("CARGO_BIN_EXE_harness")).arg("init").current_dir(&folder).output().unwrap();
+    assert!(init().status.success());
+    assert_eq!(init().status.code(), Some(254), "files are never overwritten");
+
+    if is_installed("python3") {
+        for system in ["example/system.toml", "example"] {
+            run(&folder, &format!("--system {system} --time-limit 1 --rate 50 --op-timeout 60"))
+                .assert_verdict("valid");
+        }
+    }
+}

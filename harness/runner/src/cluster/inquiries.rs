@@ -1,0 +1,82 @@
+//! Commands of a system file that ask about the whole cluster: whether its nodes agree, and which version they run.
+
+use std::fs;
+use std::path::Path;
+
+use nemesis_net::Launch;
+use nemesis_net::process::describe;
+use tokio::time::timeout;
+
+use super::Cluster;
+
+impl Cluster {
+    /// Whether the system file has a command that tells whether the nodes agree.
+    pub(crate) fn has_agree_command(&self) -> bool {
+        self.agree.is_some()
+    }
+
+    /// Runs that command once. The error says how it ended, with the last line of its output.
+    pub(crate) async fn agrees(&self) -> Result<(), String> {
+        match &self.agree {
+            Some(agree) => self.output_of(agree).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// The version that the command of the system file prints; none without such a command.
+    pub(crate) async fn version(&self) -> Option<Result<String, String>> {
+        let output = self.output_of(self.version.as_ref()?).await;
+        Some(output.and_then(|text| version_in(&text).ok_or_else(|| "it printed no version".to_owned())))
+    }
+
+    async fn output_of(&self, launch: &Launch) -> Result<String, String> {
+        // Output is appended, and only that of this attempt counts.
+        fs::write(&launch.stdout, "").map_err(|error| format!("{}: {error}", launch.stdout.display()))?;
+        let limit = self.layout.timeouts.for_setup();
+        let Ok(status) = timeout(limit, self.programs.run(launch)).await else {
+            return Err(format!("it did not end within {limit:?}"));
+        };
+        let status = status.map_err(|error| error.to_string())?;
+        let output = read(&launch.stdout);
+        if status.success() {
+            return Ok(output);
+        }
+        match output.lines().rfind(|line| !line.trim().is_empty()) {
+            Some(last) => Err(format!("{}: {last}", describe(status))),
+            None => Err(describe(status)),
+        }
+    }
+}
+
+fn read(path: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+}
+
+/// The first word that looks like a version, such as `3.8.0` in `Zookeeper version: 3.8.0, built on …`.
+fn version_in(output: &str) -> Option<String> {
+    let words = output.split(|letter: char| letter.is_whitespace() || "=,;()\"".contains(letter));
+    let mut candidates = words.map(|word| word.trim_start_matches('v'));
+    let found = candidates
+        .find(|word| word.starts_with(|letter: char| letter.is_ascii_digit()) && word.contains('.'));
+    let only_line = output.lines().next().filter(|_| output.trim().lines().count() == 1);
+    found.or(only_line).map(|version| version.trim().chars().take(80).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_is_found_in_what_programs_print() {
+        for (output, version) in [
+            ("patroni 4.1.5\n", Some("4.1.5")),
+            ("db version v8.3.7\nBuild Info: {}\n", Some("8.3.7")),
+            ("Valkey server v=9.1.0 sha=00000000:0\n", Some("9.1.0")),
+            ("5f0c21ab\n", Some("5f0c21ab")),
+            ("usage: db\n  --help\n", None),
+            ("", None),
+        ] {
+            assert_eq!(version_in(output).as_deref(), version, "{output}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The end of a run: the healed cluster recovers, its nodes agree, and clients read every key once more.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use nemesis::Target as _;
+use serde_json::{Value, json};
+use tokio::task::block_in_place;
+
+use super::Run;
+use crate::cluster::Cluster;
+use crate::drive::{Drive, End};
+use crate::error::Error;
+use crate::progress::Phase;
+use crate::protocol::NoAgreement;
+use crate::recorder::Recorder;
+
+/// How long clients continue after the heal.
+const AFTER_HEAL: Duration = Duration::from_millis(500);
+/// How often the nodes are compared until they agree: by the harness, and by a command of the system file.
+const COMPARE_EVERY: Duration = Duration::from_millis(100);
+const ASK_EVERY: Duration = Duration::from_millis(500);
+/// How long the final reads may take.
+const FINAL_READS: Duration = Duration::from_mins(1);
+
+impl Run {
+    /// All that follows the heal. If `outlive_all_nodes`, the reads are repeated after all nodes were killed.
+    pub(super) async fn finish(
+        &mut self,
+        cluster: &mut Cluster,
+        drive: &mut Drive<'_>,
+        recorder: &Recorder,
+        outlive_all_nodes: bool,
+    ) -> Result<(), Error> {
+        let system = Arc::clone(&self.system);
+        let protocol = system.protocol();
+        self.recover(cluster, recorder).await?;
+        if !self.plan.faults().is_empty() {
+            // Reads alone do not show that the system works again.
+            drive.go_on();
+            drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
+        }
+
+        // Only the nodes of SQL databases are compared row by row.
+        let agree = self.await_agreement(cluster).await && protocol.isolates();
+        self.ending.agreed_from = agree.then(|| recorder.next_index());
+        self.progress.phase(Phase::FinalReads);
+        self.read_all(drive).await?;
+        if outlive_all_nodes && !self.system.loses_data() && !self.ending.interrupted {
+            restart_all(cluster, recorder)?;
+            self.recover(cluster, recorder).await?;
+            self.await_agreement(cluster).await;
+            self.read_all(drive).await?;
+        }
+        if self.report.failings.disagreement.is_none() {
+            self.report.failings.disagreement = protocol.disagreement(&cluster.addresses()).await;
+        }
+        Ok(())
+    }
+
+    /// Gives the healed cluster time to recover, and records the beginning and the result.
+    async fn recover(&mut self, cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
+        recorder.nemesis("await-health", Value::Null)?;
+        let limit = cluster.layout.timeouts.for_recovery();
+        let missing = tokio::select! {
+            missing = cluster.await_health(limit) => missing,
+            () = self.cancel.cancelled() => return Ok(()),
+        };
+        recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
+        if !missing.is_empty() {
+            let nodes = itertools::join(&missing, " ");
+            self.report
+                .failings
+                .stuck
+                .push(format!("{nodes} did not resume serving clients after the faults were healed"));
+        }
+        Ok(())
+    }
+
+    /// Waits until the nodes agree: a final read at a replica that is behind would look like a lost write.
+    /// Returns whether they do.
+    async fn await_agreement(&mut self, cluster: &Cluster) -> bool {
+        let nodes = cluster.addresses();
+        if nodes.len() == 1 && !cluster.has_agree_command() {
+            return true;
+        }
+        // Nodes that have not recovered need not agree, and the report names them already.
+        if !self.report.failings.stuck.is_empty() || cluster.breakdown().is_some() {
+            return false;
+        }
+
+        let limit = cluster.layout.timeouts.for_recovery();
+        let deadline = Instant::now() + limit;
+        let seconds = limit.as_secs();
+        while let Some(Err(why)) = self.cancel.run_until_cancelled(cluster.agrees()).await {
+            if Instant::now() >= deadline {
+                self.ending.doubts.push(format!("the command `agree` still fails after {seconds} s ({why})"));
+                return false;
+            }
+            tokio::time::sleep(ASK_EVERY).await;
+        }
+
+        let protocol = self.system.protocol();
+        while nodes.len() > 1
+            && let Some(Err(why)) = self.cancel.run_until_cancelled(protocol.agreement(&nodes)).await
+        {
+            match why {
+                _ if Instant::now() < deadline => tokio::time::sleep(COMPARE_EVERY).await,
+                NoAgreement::Difference(what) => {
+                    let finding = format!(
+                        "the nodes still differ after {seconds} s with no faults or client traffic: {what}"
+                    );
+                    self.report.failings.disagreement = Some(finding);
+                    return false;
+                }
+                NoAgreement::Unreadable(node, why) => {
+                    self.ending.doubts.push(format!("{node} could not be compared with the others: {why}"));
+                    return false;
+                }
+            }
+        }
+        !self.cancel.is_cancelled()
+    }
+
+    /// The final reads.
+    async fn read_all(&mut self, drive: &mut Drive<'_>) -> Result<(), Error> {
+        drive.conclude();
+        match drive.run(Instant::now() + FINAL_READS, &self.cancel).await? {
+            End::Done => match drive.given_up() {
+                0 => {}
+                some => self.ending.doubts.push(format!("{some} of the final reads were never answered")),
+            },
+            End::OutOfTime => {
+                self.ending.doubts.push(format!("the final reads did not finish within {FINAL_READS:?}"));
+            }
+            End::Cancelled => self.interrupt("interrupted during the final reads".to_owned()),
+        }
+        Ok(())
+    }
+}
+
+/// Kills all nodes and starts them again: only what is on their disks is left.
+fn restart_all(cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
+    recorder.nemesis("restart-all", Value::Null)?;
+    let nodes = cluster.layout.roles.nodes();
+    let killed = block_in_place(|| {
+        let killed = cluster.kill(&nodes)?.len();
+        cluster.restart(&nodes).map(|_| killed)
+    });
+    let killed =
+        killed.map_err(|source| Error::Machine { what: "killing and restarting all nodes", source })?;
+    recorder.nemesis("restart-all", json!({ "killed": killed }))?;
+    Ok(())
+}

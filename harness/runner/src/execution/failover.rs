@@ -1,0 +1,160 @@
+//! Makes sure that a fault at the leader causes a failover.
+//!
+//! Faults last 5 s, and many clusters need 20 s to replace a leader. A run in which the old leader simply comes back says
+//! nothing about a failover, which is when most writes are lost. So if the system says how long a failover may take, the
+//! schedule stands still during the first fault of each kind that takes the leader away, until another node leads and
+//! has taken a write. After that fault it stands still again, until the old leader serves.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use nemesis::{Fault, Grudge, Kind, NodeId, Nodes};
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use super::play::Player;
+
+/// The interval of checks while the schedule stands still.
+const POLL: Duration = Duration::from_millis(50);
+
+/// The failovers of a run.
+#[derive(Default)]
+pub(crate) struct Failovers {
+    /// None if faults keep their durations.
+    waiting: Option<Waiting>,
+    /// The kinds of fault that have had their failover.
+    done: BTreeSet<Kind>,
+    /// The active fault for which the schedule has waited.
+    awaited: Option<Fault>,
+    /// How long the schedule has stood still.
+    pub(crate) waited: Duration,
+    /// The first fault that took the leader away.
+    pub(crate) first_hit: Option<Fault>,
+    /// A sentence for each failover that did not happen.
+    pub(crate) missing: Vec<String>,
+}
+
+/// How a run waits for failovers.
+#[derive(Clone, Copy)]
+pub(crate) struct Waiting {
+    pub(crate) failover: Duration,
+    pub(crate) recovery: Duration,
+    /// Whether the run gets longer by the time that it waits.
+    pub(crate) extends_run: bool,
+}
+
+impl Failovers {
+    pub(crate) fn new(waiting: Option<Waiting>) -> Failovers {
+        Failovers { waiting, ..Failovers::default() }
+    }
+
+    /// Waits for a failover if this fault, which was just injected, is the first of its kind to take `leader` away.
+    pub(crate) fn after_injection(
+        &mut self,
+        player: &mut Player,
+        stop: &CancellationToken,
+        fault: &Fault,
+        leader: Option<NodeId>,
+    ) {
+        let Some(old) = leader.filter(|leader| takes_away(fault, *leader)) else { return };
+        self.first_hit.get_or_insert_with(|| fault.clone());
+        let Some(waiting) = self.waiting.filter(|_| self.done.insert(fault.kind())) else { return };
+        self.awaited = Some(fault.clone());
+
+        // Only a write that is acknowledged after the change shows that the new leader works.
+        let mut successor: Option<(NodeId, u64)> = None;
+        let waited_before = self.waited;
+        let has_failed_over = self.wait(player, stop, waiting, waiting.failover, |player| {
+            let writes = player.recorder.writes_except_at(old);
+            let new = player.leader.borrow().leader.filter(|leader| *leader != old);
+            successor = successor.or(new.map(|leader| (leader, writes)));
+            successor.is_some_and(|(_, before)| writes > before)
+        });
+
+        let seconds = self.waited.saturating_sub(waited_before).as_secs_f64();
+        let remedy = if stop.is_cancelled() {
+            "the run ended first"
+        } else {
+            "see `timeouts.failover` and the nodes' logs"
+        };
+        match successor {
+            Some((new, _)) if has_failed_over => player.report(&format!("failover: {new} has replaced {old}, and takes writes")),
+            Some((new, _)) => self.missing.push(format!(
+                "{new} took over from {old} during `{fault}`, but no write succeeded within {seconds:.0} s; {remedy}"
+            )),
+            None => self.missing.push(format!(
+                "no other node took over from {old} within {seconds:.0} s of `{fault}`, so no failover was tested; {remedy}"
+            )),
+        }
+    }
+
+    /// Waits until all nodes serve, if this fault has caused a failover. The next fault needs a successor, too.
+    pub(crate) fn after_heal(
+        &mut self,
+        player: &mut Player,
+        stop: &CancellationToken,
+        runtime: &Handle,
+        fault: &Fault,
+    ) {
+        if self.awaited.take_if(|awaited| awaited == fault).is_some()
+            && let Some(waiting) = self.waiting
+        {
+            // A node that does not recover is reported at the end of the run.
+            self.wait(player, stop, waiting, waiting.recovery, |player| player.all_nodes_serve(runtime));
+        }
+    }
+
+    /// Stops the clock of the schedule until the condition holds. Returns whether it did so within the limit.
+    fn wait(
+        &mut self,
+        player: &mut Player,
+        stop: &CancellationToken,
+        waiting: Waiting,
+        limit: Duration,
+        mut condition: impl FnMut(&mut Player) -> bool,
+    ) -> bool {
+        let began = Instant::now();
+        let mut checked = began;
+        while !condition(player) {
+            if stop.is_cancelled() || began.elapsed() >= limit {
+                return false;
+            }
+            std::thread::sleep(POLL);
+            let step = checked.elapsed();
+            checked += step;
+            self.waited += step;
+            player.nemesis.postpone(step);
+            if waiting.extends_run {
+                player.recorder.add_overtime(step);
+            }
+        }
+        true
+    }
+}
+
+/// Whether a fault stops the leader or cuts it off, and no other node with it.
+fn takes_away(fault: &Fault, leader: NodeId) -> bool {
+    let only_leader = Nodes::from([leader]);
+    match fault {
+        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => blocks.first() == Some(&only_leader),
+        Fault::Kill { .. } | Fault::Pause { .. } | Fault::Restart { .. } => fault.nodes() == only_leader,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::{Sever, cluster};
+
+    use super::*;
+
+    #[test]
+    fn only_a_fault_of_the_leader_alone_takes_it_away() {
+        let cut_off =
+            |node| Fault::Partition { grudge: Grudge::apart(NodeId(node), &cluster(3)), sever: Sever::Hold };
+        assert!(takes_away(&cut_off(1), NodeId(1)));
+        assert!(takes_away(&Fault::Pause { nodes: cluster(1) }, NodeId(1)));
+        assert!(!takes_away(&cut_off(2), NodeId(1)));
+        assert!(!takes_away(&Fault::Kill { nodes: cluster(3) }, NodeId(1)), "no node is left to take over");
+    }
+}

@@ -1,0 +1,109 @@
+//! The systems of others that are built into the program as files. They use nothing that a user's file could not.
+//!
+//! To add one, write a folder in `harness/runner/catalogue` and a line here.
+
+use std::path::Path;
+use std::{fs, io};
+
+use super::described::Description;
+use super::systems;
+
+/// A folder of files, one of which is `system.toml`.
+#[derive(Debug)]
+pub struct Entry {
+    name: &'static str,
+    /// The name and the text of each file.
+    files: &'static [(&'static str, &'static str)],
+}
+
+/// An entry whose files are in this folder, relative to the crate.
+macro_rules! entry {
+    ($name:literal in $folder:literal: $($file:literal),+) => {
+        Entry {
+            name: $name,
+            files: &[$(($file, include_str!(concat!("../../", $folder, "/", $file)))),+],
+        }
+    };
+}
+
+static ENTRIES: &[Entry] = &[
+    entry!("patroni" in "catalogue/patroni": "system.toml", "patroni.yml", "haproxy.cfg", "agree.py"),
+    entry!("mongodb" in "catalogue/mongodb": "system.toml", "client.py", "admin.py", "leads.py"),
+    entry!("zookeeper" in "catalogue/zookeeper": "system.toml", "zoo.cfg", "client.py", "status.sh"),
+    entry!("valkey" in "catalogue/valkey": "system.toml", "valkey.conf", "sentinel.conf", "start.sh"),
+    entry!("redis-cluster" in "../../docs/examples/redis-cluster": "system.toml"),
+    entry!("redis-sentinel" in "../../docs/examples/redis-sentinel": "system.toml", "start.sh"),
+    entry!("postgres-replicas" in "../../docs/examples/postgres-replicas": "system.toml", "start.sh"),
+    entry!("example" in "../../docs/examples/own-system": "system.toml", "server.py", "client.py"),
+];
+
+/// All entries.
+pub fn entries() -> &'static [Entry] {
+    ENTRIES
+}
+
+/// The entry with this name.
+pub fn find(name: &str) -> Option<&'static Entry> {
+    ENTRIES.iter().find(|entry| entry.name == name)
+}
+
+/// The names of all systems that need no file of the user.
+pub fn names() -> Vec<String> {
+    let in_rust = systems().map(|system| system.name().to_owned());
+    in_rust.into_iter().chain(ENTRIES.iter().map(|entry| entry.name.to_owned())).collect()
+}
+
+impl Entry {
+    /// Its name for `--system`.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// The names of its files.
+    pub fn file_names(&self) -> impl Iterator<Item = &'static str> {
+        self.files.iter().map(|(name, _)| *name)
+    }
+
+    /// Its options: the name, the default, and what each does.
+    pub fn options(&'static self) -> Vec<(String, String, String)> {
+        let options = Description::built_in(self).options.into_iter();
+        options.map(|(name, option)| (name, option.default, option.about)).collect()
+    }
+
+    pub(crate) fn file(&self, name: &str) -> Option<&'static str> {
+        self.files.iter().find(|(other, _)| *other == name).map(|(_, text)| *text)
+    }
+
+    /// Writes its files into a folder, which is created if necessary.
+    pub fn unpack(&self, folder: &Path) -> io::Result<()> {
+        fs::create_dir_all(folder)?;
+        self.files.iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_entry_is_a_system_with_a_description() {
+        for entry in entries() {
+            let system = crate::system::find(entry.name).unwrap();
+            assert_eq!(system.name(), entry.name);
+            assert!(!system.description().contains("described by a file"), "{}", entry.name);
+            for (name, _, about) in entry.options() {
+                assert!(!about.is_empty(), "{}: {name}", entry.name);
+            }
+        }
+    }
+
+    #[test]
+    fn unpacked_entry_is_the_same_system() {
+        for entry in entries() {
+            let folder = tempfile::tempdir().unwrap();
+            entry.unpack(folder.path()).unwrap();
+            let copy = Description::read(&folder.path().join("system.toml")).unwrap();
+            assert_eq!(copy.about, Description::built_in(entry).about);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Refuses a plan that a described system cannot run, before anything starts.
+
+use std::path::PathBuf;
+
+use nemesis::Kind;
+
+use super::description::{Check, CommandLine, RoleSpec, Runs};
+use super::installed::SearchPath;
+use super::placeholders::{names, node_number};
+use super::roster::{Role, Roster};
+use super::{Described, borrowed};
+use crate::cluster::faketime;
+use crate::error::Error;
+use crate::plan::Plan;
+use crate::system::file::Speaks;
+use crate::system::interface::refuses_bugs_and_lossy_disks;
+
+pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
+    refuses_bugs_and_lossy_disks(system, plan)?;
+    for program in clocked_programs(roster) {
+        faketime::check(plan, &program)?;
+    }
+    let checked = references(system, roster).and_then(|()| programs(system, roster));
+    checked.map_err(|why| Error::Plan(format!("{}: {why}", system.file.name)))?;
+    for role in &roster.roles {
+        if let Some(system) = &role.system {
+            borrowed::check(roster, role, &**system, plan)?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses nodes and roles that the file names and this run does not have.
+fn references(system: &Described, roster: &Roster) -> Result<(), String> {
+    let primary = system.file.primary;
+    let client_nodes = &roster.roles[roster.client_role].nodes;
+    if !client_nodes.contains(&primary) {
+        return Err(format!("the primary is {primary}, but there are only {} nodes", client_nodes.len()));
+    }
+
+    let count: usize = roster.roles.iter().map(|role| role.nodes.len()).sum();
+    let is_absent = |name: &str| {
+        let is_declared = system.file.roles.iter().any(|role| role.name == name);
+        is_declared && roster.roles.iter().all(|role| role.spec.name != name)
+    };
+    for name in roster.roles.iter().flat_map(|role| placeholders_of(&role.spec)) {
+        if node_number(name).is_some_and(|number| usize::from(number) > count) {
+            return Err(format!("it refers to {{{name}}}, but `--nodes` is only {count}"));
+        }
+        // A line with `each` is repeated for no node, which is fine.
+        if let Some((role, field)) = name.split_once('.')
+            && is_absent(role)
+            && !field.starts_with("each.")
+        {
+            return Err(format!("it refers to {{{name}}}, but the options switch the role `{role}` off"));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a system whose programs are not installed. The file's own advice comes first.
+fn programs(system: &Described, roster: &Roster) -> Result<(), String> {
+    let path = SearchPath::with(&roster.path);
+    let is_replaced = |name: &str| {
+        let starts = |role: &Role| matches!(&role.spec.runs, Runs::Command(start) if start.words[0] == name);
+        roster.roles.iter().any(|role| role.program.is_some() && starts(role))
+    };
+    if let Some(need) = roster.needs.iter().find(|need| !is_replaced(&need.name) && !path.satisfies(need)) {
+        return Err(format!("{} is not installed: {}", need.name, need.install));
+    }
+
+    let client = match &system.file.protocol {
+        Speaks::Command(words) => {
+            Some(CommandLine { words: words.clone(), files: system.file.files.clone() })
+        }
+        Speaks::Known(_) => None,
+    };
+    let of_file = [("client", &client), ("agree", &roster.agree)];
+    let of_file = of_file.into_iter().filter_map(|(key, command)| Some((key, command.as_ref()?)));
+    let of_roles = roster.roles.iter().flat_map(|role| {
+        commands_of(&role.spec).into_iter().filter(|(key, _)| *key != "start" || role.program.is_none())
+    });
+    for (key, command) in of_roles.chain(of_file) {
+        path.find_program(command).map_err(|why| format!("`{key}`: {why}"))?;
+    }
+    Ok(())
+}
+
+/// The programs of the roles whose clocks may be made wrong.
+pub(super) fn clocked_programs(roster: &Roster) -> impl Iterator<Item = PathBuf> {
+    let roles = roster.roles.iter().filter(|role| role.faults().contains(&Kind::Clock));
+    roles.filter_map(|role| {
+        let Runs::Command(start) = &role.spec.runs else { return None };
+        let program = PathBuf::from(&start.words[0]);
+        let is_path = program.components().count() > 1;
+        let of_file = if is_path { start.files.folder("".as_ref()).join(program) } else { program };
+        Some(role.program.clone().unwrap_or(of_file))
+    })
+}
+
+/// The commands of a role, each with its key.
+fn commands_of(role: &RoleSpec) -> Vec<(&'static str, &CommandLine)> {
+    let mut commands = Vec::new();
+    if let Runs::Command(start) = &role.runs {
+        commands.push(("start", start));
+    }
+    commands.extend(role.prepare.iter().map(|command| ("prepare", command)));
+    commands.extend(role.setup.iter().map(|command| ("setup", command)));
+    for (key, check) in [("ready", &role.ready), ("leader", &role.leader)] {
+        if let Some(Check::Command(command)) = check {
+            commands.push((key, command));
+        }
+    }
+    commands
+}
+
+/// The names of all placeholders in the commands, environment and templates of a role.
+pub(super) fn placeholders_of(role: &RoleSpec) -> impl Iterator<Item = &str> {
+    let words = commands_of(role).into_iter().flat_map(|(_, command)| &command.words);
+    let templates = role.templates.iter().map(|template| &template.text);
+    words.chain(role.environment.values()).chain(templates).flat_map(|text| names(text))
+}

@@ -1,0 +1,63 @@
+//! Decides which node leads, from nodes that only answer yes or no.
+//!
+//! A leader that is cut off or paused may still say yes when its successor does, too. There are no terms to tell them
+//! apart, so the newest claim wins. The terms here only number the claims.
+
+use std::collections::BTreeMap;
+
+use nemesis::NodeId;
+
+/// The nodes of one role whose last answer was yes.
+#[derive(Debug, Default)]
+pub(super) struct Claims {
+    terms: BTreeMap<NodeId, u64>,
+    last_term: u64,
+}
+
+impl Claims {
+    /// Takes the answer of a node. Returns the term of its claim, if it has one.
+    pub(super) fn update(&mut self, node: NodeId, leads: bool) -> Option<u64> {
+        if leads {
+            if !self.terms.contains_key(&node) {
+                self.claim(node);
+            }
+            return self.terms.get(&node).copied();
+        }
+
+        // If the newest claim ends, the one before it counts again. An old term would be taken for an outdated answer.
+        let was_newest = self.terms.remove(&node) == Some(self.last_term);
+        let previous = self.terms.iter().max_by_key(|(_, term)| **term).map(|(node, _)| *node);
+        if let Some(previous) = previous.filter(|_| was_newest) {
+            self.claim(previous);
+        }
+        None
+    }
+
+    fn claim(&mut self, node: NodeId) {
+        self.last_term += 1;
+        self.terms.insert(node, self.last_term);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_leader_that_still_says_yes_does_not_lead_again() {
+        let mut claims = Claims::default();
+        assert_eq!(claims.update(NodeId(1), true), Some(1));
+        assert_eq!(claims.update(NodeId(2), false), None);
+        assert_eq!(claims.update(NodeId(2), true), Some(2));
+        assert_eq!(claims.update(NodeId(1), true), Some(1));
+    }
+
+    #[test]
+    fn older_claim_counts_when_the_newest_ends() {
+        let mut claims = Claims::default();
+        claims.update(NodeId(1), true);
+        claims.update(NodeId(2), true);
+        claims.update(NodeId(2), false);
+        assert_eq!(claims.update(NodeId(1), true), Some(3));
+    }
+}

@@ -1,0 +1,176 @@
+//! Turns the commands of a system file into launches for one node.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use itertools::Itertools as _;
+use nemesis::{Link, NodeId};
+use nemesis_net::Launch;
+
+use super::description::CommandLine;
+use super::installed::SearchPath;
+use super::placeholders::Places;
+use super::roster::{Role, Roster};
+use crate::plan::Plan;
+use crate::system::addresses::{ClusterMap, Endpoints, Links};
+
+/// All that the commands for one node depend on.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Launcher {
+    pub(super) places: Places,
+    search_path: SearchPath,
+    run_folder: PathBuf,
+}
+
+impl Launcher {
+    /// The launcher of a node in this cluster.
+    pub(super) fn new(
+        node: NodeId,
+        roster: &Roster,
+        map: &ClusterMap,
+        links: Links,
+        plan: &Plan,
+    ) -> Launcher {
+        let view = View { node, map, links };
+        let role = roster.role_of(node);
+        let endpoints = &map.nodes[&node];
+        let advertised = map.advertised(node);
+
+        let mut places = own_places(role, node, map);
+        places.set("advertised-address", advertised);
+        places.set("advertised-port", advertised.port());
+        places.set("data", endpoints.data().display());
+        places.set("config", config_folder(endpoints).display());
+        places.set("workload", plan.workload);
+        places.set("first", first_endpoints(role, map).client.ip());
+        places.set(
+            "peers",
+            view.members(role).filter(|(other, _)| *other != node).map(|(_, text)| text).join(","),
+        );
+        places.add("", &view.lists(role));
+        for other in map.nodes.keys() {
+            places.set(&other.to_string(), view.reaches(*other));
+        }
+
+        // An alias never hides the name of a role.
+        let aliases = roster.roles.iter().flat_map(|role| role.aliases.iter().map(move |name| (name, role)));
+        for (name, role) in aliases.chain(roster.roles.iter().map(|role| (&role.spec.name, role))) {
+            let mut of_role = view.lists(role);
+            let first = first_endpoints(role, map).client;
+            of_role.set("address", first);
+            of_role.set("host", first.ip());
+            of_role.set("port", first.port());
+            places.add(&format!("{name}."), &of_role);
+        }
+
+        let (options, _) = roster.settings_of(node, &plan.settings);
+        for (name, value) in options {
+            places.set(&name, value);
+        }
+        Launcher { places, search_path: SearchPath::with(&roster.path), run_folder: run_folder(map) }
+    }
+
+    /// How to start this command. A program with a path is relative to the folder of its system file.
+    pub(crate) fn launch(&self, command: &CommandLine) -> Launch {
+        let folder = command.files.folder(&self.run_folder);
+        let mut words = command.words.iter().map(|word| self.places.fill(word));
+        let program = PathBuf::from(words.next().expect("a command has a program"));
+        let is_path = program.components().count() > 1;
+        let variables = self.places.variables().map(|(name, value)| (name.into(), Some(value.into())));
+        let path = self.search_path.variable().map(|path| (OsString::from("PATH"), Some(path)));
+        Launch {
+            program: if is_path {
+                folder.join(program.strip_prefix(".").unwrap_or(&program))
+            } else {
+                program
+            },
+            arguments: words.map(Into::into).collect(),
+            folder: Some(folder),
+            environment: variables.chain(path).collect(),
+            ..Launch::default()
+        }
+    }
+}
+
+/// The launchers of the cluster that was started last. Clients and probes share them, since they are created from the
+/// address of a node alone.
+#[derive(Clone, Default)]
+pub(crate) struct Launchers(Arc<Mutex<BTreeMap<NodeId, Launcher>>>);
+
+impl Launchers {
+    pub(super) fn replace(&self, launchers: BTreeMap<NodeId, Launcher>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = launchers;
+    }
+
+    /// Without a cluster, it has only the placeholders that follow from the address.
+    pub(crate) fn of(&self, node: NodeId, endpoints: &Endpoints) -> Launcher {
+        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
+        known.unwrap_or_else(|| Launcher {
+            places: Places::of_address(node, node.0.into(), endpoints.client),
+            ..Launcher::default()
+        })
+    }
+}
+
+/// The cluster as one node sees it.
+struct View<'a> {
+    node: NodeId,
+    map: &'a ClusterMap,
+    links: Links,
+}
+
+impl View<'_> {
+    /// Other nodes are reached through the proxies, if there are any.
+    fn reaches(&self, other: NodeId) -> std::net::SocketAddr {
+        match self.links {
+            Links::PerDestination => self.map.advertised(other),
+            Links::PerPair => {
+                let proxy = self.map.dial.get(&Link::new(self.node, other));
+                proxy.copied().unwrap_or(self.map.nodes[&other].peer)
+            }
+        }
+    }
+
+    /// Each node of a role, written as its key `member` says.
+    fn members<'r>(&'r self, role: &'r Role) -> impl Iterator<Item = (NodeId, String)> + 'r {
+        role.nodes.iter().zip(1..).map(|(other, index)| {
+            let places = Places::of_address(*other, index, self.reaches(*other));
+            (*other, places.fill(&role.spec.member))
+        })
+    }
+
+    fn lists(&self, role: &Role) -> Places {
+        let mut places = Places::default();
+        places.set("members", self.members(role).map(|(_, text)| text).join(","));
+        places.set("addresses", role.nodes.iter().map(|node| self.map.nodes[node].client).join(","));
+        places.set("nodes", role.nodes.len());
+        places
+    }
+}
+
+/// The name and the addresses of a node.
+pub(super) fn own_places(role: &Role, node: NodeId, map: &ClusterMap) -> Places {
+    let endpoints = &map.nodes[&node];
+    let index = role.nodes.range(..=node).count();
+    let mut places = Places::of_address(node, index, endpoints.client);
+    places.set("peer-address", endpoints.peer);
+    places.set("peer-port", endpoints.peer.port());
+    places
+}
+
+fn first_endpoints<'a>(role: &Role, map: &'a ClusterMap) -> &'a Endpoints {
+    &map.nodes[role.nodes.first().expect("a role has a node")]
+}
+
+/// The folder for a node's templates. Its data folder will not do: some programs need that to be empty.
+pub(super) fn config_folder(endpoints: &Endpoints) -> PathBuf {
+    endpoints.folder.join("config")
+}
+
+/// The folders of nodes are `RUN/nodes/NODE`.
+pub(super) fn run_folder(map: &ClusterMap) -> PathBuf {
+    let of_node = map.nodes.values().next().and_then(|endpoints| endpoints.folder.ancestors().nth(2));
+    of_node.unwrap_or(Path::new("")).to_owned()
+}

@@ -1,0 +1,402 @@
+//! A system that a file describes: a file of the user, or one of the catalogue.
+//!
+//! ```text
+//! text ─ parse ─▶ Description ─ options and flags ─▶ Roster ─ addresses ─▶ a Launcher for each node
+//! ```
+//!
+//! [`Described`] presents the result as a [`System`]. `docs/testing/system-files.md` describes the format.
+
+mod borrowed;
+mod check;
+mod claims;
+mod description;
+mod installed;
+mod launcher;
+mod parse;
+mod placeholders;
+mod probe;
+mod question;
+mod roster;
+mod templates;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use itertools::Itertools as _;
+use nemesis::{Kind, NodeId, Roles};
+use nemesis_net::Launch;
+
+use self::claims::Claims;
+pub(crate) use self::description::{Check, CommandLine, Description, Files, Runs};
+pub(crate) use self::launcher::Launchers;
+use self::launcher::{Launcher, config_folder, own_places, run_folder};
+use self::placeholders::Places;
+use self::probe::{FileProbe, LeaderQuestion};
+use self::question::Question;
+use self::roster::{Role, Roster, Settings};
+use super::addresses::{ClusterMap, Endpoints, Links, Ports};
+use super::file::Speaks;
+use super::interface::System;
+use super::layout::{Commands, Layout, LeaderSource, Stage, ports_of};
+use super::protocols::named;
+use crate::cluster::faketime;
+use crate::cluster::programs::Programs;
+use crate::command::Command;
+use crate::error::Error;
+use crate::overrides::Overrides;
+use crate::plan::{NetworkKind, Plan};
+use crate::probe::Listening;
+use crate::protocol::{Probe, Protocol};
+use crate::sql::Sql;
+
+/// A system that a file describes.
+pub(super) struct Described {
+    file: Description,
+    overrides: Overrides,
+    protocol: Box<dyn Protocol>,
+    /// The faults of all roles.
+    faults: Vec<Kind>,
+    /// Why its clocks cannot be made wrong, if the file says that they can.
+    no_clock: Option<String>,
+    programs: Programs,
+    launchers: Launchers,
+    /// The cluster that was started last; before that, the default one.
+    current: Mutex<Arc<Current>>,
+}
+
+/// What the probes of a cluster need.
+struct Current {
+    roster: Roster,
+    /// By role.
+    claims: BTreeMap<String, Arc<Mutex<Claims>>>,
+}
+
+impl Current {
+    fn of(roster: Roster) -> Arc<Current> {
+        let claims = roster.roles.iter().map(|role| (role.spec.name.clone(), Arc::default())).collect();
+        Arc::new(Current { roster, claims })
+    }
+}
+
+impl Described {
+    pub(super) fn new(file: Description, overrides: &Overrides) -> Result<Described, Error> {
+        let roster = Roster::new(&file, None, &Settings::new(), &Overrides::default());
+        let roster = roster.map_err(|why| Error::Plan(format!("{}: {why}", file.name)))?;
+
+        // An option may add a role, so the faults of the file count as well.
+        let of_file = file.roles.iter().flat_map(|role| role.faults.iter().flatten());
+        let mut faults =
+            roster.roles.iter().flat_map(Role::faults).chain(of_file).copied().unique().collect_vec();
+        let no_clock = check::clocked_programs(&roster).find_map(|program| faketime::obstacle(&program));
+        faults.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
+
+        let programs = Programs::default();
+        let launchers = Launchers::default();
+        let protocol: Box<dyn Protocol> = match (&file.protocol, &file.login) {
+            (Speaks::Known(name), Some(login)) => Box::new(Sql::named(name, login.clone())),
+            (Speaks::Known(name), None) => named(name).expect("the file was checked"),
+            (Speaks::Command(words), _) => {
+                let client = CommandLine { words: words.clone(), files: file.files.clone() };
+                let start_timeout = overrides.timeouts.or(file.timeouts).for_client();
+                Box::new(Command::new(
+                    client,
+                    launchers.clone(),
+                    programs.clone(),
+                    file.primary,
+                    start_timeout,
+                ))
+            }
+        };
+        let current = Mutex::new(Current::of(roster));
+        Ok(Described {
+            file,
+            overrides: overrides.clone(),
+            protocol,
+            faults,
+            no_clock,
+            programs,
+            launchers,
+            current,
+        })
+    }
+
+    fn roster(&self, nodes: Option<u16>, settings: &Settings) -> Result<Roster, Error> {
+        let roster = Roster::new(&self.file, nodes, settings, &self.overrides);
+        roster.map_err(|why| Error::Plan(format!("{}: {why}", self.file.name)))
+    }
+
+    /// The roster of a plan, whose `--bin` belongs to the role that clients use.
+    fn roster_of(&self, plan: &Plan) -> Result<Roster, Error> {
+        let mut roster = self.roster(Some(plan.nodes), &plan.settings)?;
+        let program = &mut roster.roles[roster.client_role].program;
+        *program = plan.bin.clone().or(program.take());
+        Ok(roster)
+    }
+
+    fn current(&self) -> Arc<Current> {
+        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Whether the nodes of this role tell which of them leads.
+    fn observes_leader(&self, role: &Role, is_client_role: bool) -> bool {
+        let speaks_protocol = is_client_role && matches!(self.file.protocol, Speaks::Known(_));
+        role.spec.leader.is_some() || role.system.is_some() || role.spec.protocol.is_some() || speaks_protocol
+    }
+
+    fn ports_of(&self, role: &Role) -> Ports {
+        if let Some(system) = &role.system {
+            return ports_of(&**system);
+        }
+        let protocol = role.spec.protocol.and_then(named);
+        let usual = protocol.as_ref().unwrap_or(&self.protocol).ports();
+        let client = role.spec.port.unwrap_or(usual.client);
+        let peer = if role.spec.one_port { client } else { role.spec.peer_port.unwrap_or(usual.peer) };
+        Ports { client, peer, ..usual }
+    }
+
+    /// The probe that speaks the protocol of a role, or else only connects.
+    fn protocol_probe(
+        &self,
+        roster: &Roster,
+        role: &Role,
+        node: NodeId,
+        endpoints: &Endpoints,
+    ) -> Arc<dyn Probe> {
+        let is_client_role = role.nodes == roster.roles[roster.client_role].nodes;
+        let speaks_known = matches!(self.file.protocol, Speaks::Known(_));
+        match (&role.system, role.spec.protocol.and_then(named)) {
+            (Some(system), _) => system.probe(node, endpoints),
+            // The protocol of the file has its login.
+            _ if is_client_role && speaks_known => self.protocol.probe(node, endpoints),
+            (None, Some(protocol)) => protocol.probe(node, endpoints),
+            _ if is_client_role => self.protocol.probe(node, endpoints),
+            _ => Arc::new(Listening::new(node, None, endpoints.client)),
+        }
+    }
+
+    /// Writes the files that commands need: those of the catalogue, and the templates of each node.
+    fn write_files(
+        roster: &Roster,
+        map: &ClusterMap,
+        launchers: &BTreeMap<NodeId, Launcher>,
+    ) -> Result<(), Error> {
+        for files in &roster.files {
+            if let Files::BuiltIn(entry) = files {
+                let folder = files.folder(&run_folder(map));
+                entry.unpack(&folder).map_err(Error::file(&folder))?;
+            }
+        }
+        for (node, launcher) in launchers {
+            let own_role = roster.role_of(*node);
+            let nodes_of = |name: &str| -> Vec<Places> {
+                let named = roster.roles.iter().find(|role| role.names().any(|other| other == name));
+                let role = if name.is_empty() { Some(own_role) } else { named };
+                role.iter()
+                    .flat_map(|role| role.nodes.iter().map(|node| own_places(role, *node, map)))
+                    .collect()
+            };
+            let folder = config_folder(&map.nodes[node]);
+            for template in &own_role.spec.templates {
+                fs::create_dir_all(&folder).map_err(Error::file(&folder))?;
+                let path = folder.join(&template.name);
+                fs::write(&path, template.fill(&launcher.places, nodes_of)).map_err(Error::file(&path))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// How to start a command on a node, with the environment of its role.
+fn on_node(command: &CommandLine, role: &Role, launcher: &Launcher) -> Launch {
+    let mut launch = launcher.launch(command);
+    for (name, value) in &role.spec.environment {
+        launch.environment.push((name.into(), Some(launcher.places.fill(value).into())));
+    }
+    launch
+}
+
+impl System for Described {
+    fn name(&self) -> &str {
+        &self.file.name
+    }
+
+    fn description(&self) -> &str {
+        &self.file.about
+    }
+
+    fn protocol(&self) -> &dyn Protocol {
+        &*self.protocol
+    }
+
+    fn faults(&self) -> &[Kind] {
+        &self.faults
+    }
+
+    fn obstacle(&self, fault: Kind) -> Option<String> {
+        self.no_clock.clone().filter(|_| fault == Kind::Clock)
+    }
+
+    fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
+        let Current { roster, claims } = &*self.current();
+        let role = roster.roles.iter().find(|role| role.nodes.contains(&node));
+        let role = role.unwrap_or(&roster.roles[roster.client_role]);
+        let launcher = self.launchers.of(node, endpoints);
+        let question = |check, name| Question::new(check, name, &launcher, endpoints, &self.programs);
+        let claims = Arc::clone(&claims[&role.spec.name]);
+        Arc::new(FileProbe {
+            protocol: self.protocol_probe(roster, role, node, endpoints),
+            ready: role.spec.ready.as_ref().map(|check| question(check, "ready")),
+            leader: role
+                .spec
+                .leader
+                .as_ref()
+                .map(|check| LeaderQuestion::new(node, question(check, "leader"), claims)),
+        })
+    }
+
+    fn is_user_defined(&self) -> bool {
+        true
+    }
+
+    /// A node that tells the others its address has only one.
+    fn links(&self) -> Links {
+        let advertises =
+            self.file.roles.iter().flat_map(check::placeholders_of).any(placeholders::is_advertised);
+        if advertises || self.file.roles.len() > 1 { Links::PerDestination } else { Links::PerPair }
+    }
+
+    fn needs_private_network(&self) -> bool {
+        self.file.network == NetworkKind::Private
+    }
+
+    fn ports(&self) -> Ports {
+        let Current { roster, .. } = &*self.current();
+        self.ports_of(&roster.roles[roster.client_role])
+    }
+
+    fn one_port(&self) -> bool {
+        self.file.default_client_role().one_port
+    }
+
+    fn loses_data(&self) -> bool {
+        self.file.forgets
+    }
+
+    fn setup(&self, map: &ClusterMap) -> Option<Launch> {
+        let Current { roster, .. } = &*self.current();
+        let role = &roster.roles[roster.client_role];
+        let (first, endpoints) = map.nodes.first_key_value()?;
+        Some(on_node(role.spec.setup.as_ref()?, role, &self.launchers.of(*first, endpoints)))
+    }
+
+    fn usual_nodes(&self) -> u16 {
+        let Current { roster, .. } = &*self.current();
+        roster.roles[roster.client_role].spec.nodes.expect("each role has got a default")
+    }
+
+    fn reports_own_version(&self) -> bool {
+        !matches!(self.file.protocol, Speaks::Command(_))
+    }
+
+    fn check(&self, plan: &Plan) -> Result<(), Error> {
+        check::plan(self, &self.roster_of(plan)?, plan)
+    }
+
+    fn layout(&self, nodes: Option<u16>, settings: &Settings) -> Result<Layout, Error> {
+        let roster = self.roster(nodes, settings)?;
+        let client_role = &roster.roles[roster.client_role];
+
+        // A proxy or an application in front of a cluster has no leader of its own.
+        let has_leader_key = |index: &usize| roster.roles[*index].spec.leader.is_some();
+        let mut candidates = [roster.client_role].into_iter().chain(0..roster.roles.len());
+        let default = candidates.find(has_leader_key).unwrap_or(roster.client_role);
+        let is_observed = self.observes_leader(&roster.roles[default], default == roster.client_role);
+        if roster.follows_leader && !(is_observed && default == roster.client_role) {
+            let (file, role) = (&self.file.name, &client_role.spec.name);
+            return Err(Error::Plan(format!(
+                "{file}: clients follow the leader of `{role}`, which needs the key `leader`"
+            )));
+        }
+
+        let mut roles = Vec::new();
+        let mut ports = BTreeMap::new();
+        for (index, role) in roster.roles.iter().enumerate() {
+            let has_leader = index == default || self.observes_leader(role, false);
+            roles.push(nemesis::Role::new(&role.spec.name, role.nodes.clone(), role.faults(), has_leader));
+            ports.extend(role.nodes.iter().map(|node| (*node, self.ports_of(role))));
+        }
+        if roster.timeouts.failover.is_some() && !is_observed {
+            let file = &self.file.name;
+            return Err(Error::Plan(format!(
+                "{file}: `timeouts.failover` needs the key `leader`, to see a failover"
+            )));
+        }
+        Ok(Layout {
+            roles: Roles::new(roles, default),
+            clients: client_role.nodes.clone(),
+            follows_leader: roster.follows_leader,
+            leader: if is_observed {
+                LeaderSource::Observed
+            } else {
+                LeaderSource::Assumed(self.file.primary)
+            },
+            needs_leader: has_leader_key(&default) || roster.follows_leader,
+            ports,
+            timeouts: roster.timeouts,
+            defaults: self.file.defaults.clone(),
+            warnings: self
+                .file
+                .warnings
+                .iter()
+                .map(|warning| format!("{}: {warning}", self.file.name))
+                .collect(),
+        })
+    }
+
+    fn commands(&self, map: &ClusterMap, plan: &Plan) -> Result<Commands, Error> {
+        let roster = self.roster_of(plan)?;
+        let launcher_of = |node: &NodeId| (*node, Launcher::new(*node, &roster, map, self.links(), plan));
+        let launchers: BTreeMap<NodeId, Launcher> = map.nodes.keys().map(launcher_of).collect();
+        Described::write_files(&roster, map, &launchers)?;
+
+        let mut stages = Vec::new();
+        for role in &roster.roles {
+            let first = &launchers[role.nodes.first().expect("a role has a node")];
+            let mut stage = Stage { nodes: role.nodes.clone(), ..Stage::default() };
+            if let Some(prepare) = &role.spec.prepare {
+                stage.prepare =
+                    role.nodes.iter().map(|node| (*node, on_node(prepare, role, &launchers[node]))).collect();
+            }
+            stage.setup = role.spec.setup.as_ref().map(|setup| on_node(setup, role, first));
+            stages.push(stage);
+        }
+        let on_clients_host = |command: &CommandLine| launchers[&NodeId(1)].launch(command);
+        let agree = roster.agree.as_ref().map(on_clients_host);
+        let version = self.file.version.as_ref().map(on_clients_host);
+
+        self.launchers.replace(launchers);
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Current::of(roster);
+        Ok(Commands { stages, agree, version })
+    }
+
+    fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
+        let roster = self.roster_of(plan).expect("the plan was checked");
+        let role = roster.role_of(node);
+        let Runs::Command(start) = &role.spec.runs else { return borrowed::launch(&roster, node, map, plan) };
+        let mut launch = on_node(start, role, &Launcher::new(node, &roster, map, self.links(), plan));
+        if let Some(program) = &role.program {
+            launch.program = std::path::absolute(program).unwrap_or_else(|_| program.clone());
+        }
+
+        let (_, passed_on) = roster.settings_of(node, &plan.settings);
+        for (name, value) in passed_on {
+            let mut setting = Places::default();
+            setting.set("name", name);
+            setting.set("value", value);
+            launch.arguments.extend(role.spec.set_as.iter().map(|word| OsString::from(setting.fill(word))));
+        }
+        launch
+    }
+}

@@ -1,0 +1,226 @@
+//! Reads a role: a table `[role.NAME]`, or the top level of a file without roles.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use itertools::Itertools as _;
+use nemesis::Kind;
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::reader::{CheckEntry, Names, NeedEntry, Reader, Scalar};
+use crate::plan::{MOST_NODES, NetworkKind};
+use crate::system::PROTOCOLS;
+use crate::system::described::description::{Check, OptionSpec, RoleSpec, Runs};
+use crate::system::described::placeholders::Known;
+use crate::system::described::templates::Template;
+
+/// The keys that describe nodes. A file without roles has them at its top level.
+pub(super) const NODE_KEYS: [&str; 16] = [
+    "environment",
+    "faults",
+    "leader",
+    "max-nodes",
+    "member",
+    "nodes",
+    "one-port",
+    "peer-port",
+    "port",
+    "prepare",
+    "ready",
+    "set",
+    "set-as",
+    "setup",
+    "start",
+    "templates",
+];
+/// The other keys of a role.
+pub(super) const ROLE_KEYS: [&str; 5] = ["after", "needs", "only-if", "protocol", "system"];
+/// The keys of a role that runs another system, which has the rest.
+pub(super) const SYSTEM_KEYS: [&str; 9] =
+    ["after", "faults", "leader", "nodes", "only-if", "ready", "set", "setup", "system"];
+
+/// The faults that need only signals and links, so that every system supports them.
+pub(super) const DEFAULT_FAULTS: [Kind; 5] =
+    [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Packets, Kind::Restart];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct RoleEntry {
+    start: Option<Spanned<Vec<String>>>,
+    system: Option<String>,
+    nodes: Option<Spanned<u16>>,
+    max_nodes: Option<Spanned<u16>>,
+    faults: Option<Vec<Spanned<String>>>,
+    pub(super) after: Option<Spanned<Names>>,
+    only_if: Option<Spanned<String>>,
+    protocol: Option<Spanned<String>>,
+    prepare: Option<Spanned<Vec<String>>>,
+    setup: Option<Spanned<Vec<String>>>,
+    ready: Option<Spanned<CheckEntry>>,
+    leader: Option<Spanned<CheckEntry>>,
+    #[serde(default)]
+    templates: Vec<Spanned<String>>,
+    member: Option<Spanned<String>>,
+    port: Option<Spanned<i64>>,
+    peer_port: Option<Spanned<i64>>,
+    #[serde(default)]
+    one_port: bool,
+    #[serde(default)]
+    pub(super) environment: BTreeMap<Spanned<String>, Spanned<String>>,
+    #[serde(default)]
+    set: BTreeMap<String, Scalar>,
+    set_as: Option<Vec<String>>,
+    #[serde(default)]
+    needs: BTreeMap<String, Spanned<NeedEntry>>,
+}
+
+impl RoleEntry {
+    /// Drops the keys that have another meaning at the top level of a file.
+    pub(super) fn at_top_level(self) -> RoleEntry {
+        RoleEntry { protocol: None, needs: BTreeMap::new(), ..self }
+    }
+}
+
+/// What a role depends on in the rest of its file.
+pub(super) struct Context<'a> {
+    pub(super) network: NetworkKind,
+    pub(super) default_nodes: u16,
+    pub(super) options: &'a BTreeMap<String, OptionSpec>,
+}
+
+impl Reader<'_> {
+    pub(super) fn role(
+        &self,
+        name: &str,
+        span: Range<usize>,
+        entry: RoleEntry,
+        context: &Context<'_>,
+    ) -> Result<RoleSpec, String> {
+        let runs = match (entry.start, entry.system) {
+            (Some(start), _) => Runs::Command(self.command(start)?),
+            (None, Some(system)) => Runs::System(system),
+            (None, None) => {
+                return Err(self.error(span, "missing field `start`: the command that starts a node"));
+            }
+        };
+
+        // Another system has defaults of its own.
+        let mut nodes = entry.nodes.map(|nodes| self.nodes(&nodes)).transpose()?;
+        let mut faults =
+            entry.faults.map(|names| names.iter().map(|name| self.fault(name)).collect()).transpose()?;
+        let max_nodes = entry.max_nodes.map(|nodes| self.nodes(&nodes)).transpose()?;
+        if matches!(runs, Runs::Command(_)) {
+            nodes.get_or_insert(context.default_nodes.min(max_nodes.unwrap_or(MOST_NODES)));
+            faults.get_or_insert_with(|| DEFAULT_FAULTS.to_vec());
+        }
+
+        let mut environment = BTreeMap::new();
+        for (variable, value) in entry.environment {
+            environment.insert(variable.into_inner(), self.text(value)?);
+        }
+        Ok(RoleSpec {
+            name: name.to_owned(),
+            line: self.line(&span),
+            runs,
+            nodes,
+            max_nodes,
+            faults,
+            only_if: entry
+                .only_if
+                .map(|condition| self.condition(&condition, context.options))
+                .transpose()?,
+            protocol: entry.protocol.map(|name| self.probed_protocol(&name)).transpose()?,
+            prepare: self.optional_command(entry.prepare)?,
+            setup: self.optional_command(entry.setup)?,
+            ready: entry.ready.map(|ready| self.check(ready)).transpose()?,
+            leader: entry.leader.map(|leader| self.leader(leader)).transpose()?,
+            templates: entry.templates.iter().map(|name| self.template(name)).try_collect()?,
+            member: entry.member.map_or(Ok("{address}".to_owned()), |member| self.member(member))?,
+            port: entry.port.map(|port| self.port(&port, context.network)).transpose()?,
+            peer_port: entry.peer_port.map(|port| self.port(&port, context.network)).transpose()?,
+            one_port: entry.one_port,
+            environment,
+            set: entry.set.into_iter().map(|(name, value)| (name, value.to_text())).collect(),
+            set_as: entry.set_as.unwrap_or_else(|| vec!["--{name}".to_owned(), "{value}".to_owned()]),
+            needs: self.needs(entry.needs)?,
+        })
+    }
+
+    fn nodes(&self, nodes: &Spanned<u16>) -> Result<u16, String> {
+        if (1..=MOST_NODES).contains(nodes.get_ref()) {
+            return Ok(*nodes.get_ref());
+        }
+        Err(self.error(nodes.span(), format!("the number of nodes must be between 1 and {MOST_NODES}")))
+    }
+
+    /// Not every program notices a wrong clock, so that fault is no default.
+    fn fault(&self, name: &Spanned<String>) -> Result<Kind, String> {
+        let kind: Kind = name.get_ref().parse().map_err(|why| self.error(name.span(), why))?;
+        if DEFAULT_FAULTS.contains(&kind) || kind == Kind::Clock {
+            return Ok(kind);
+        }
+        let known = format!("{}, {}", DEFAULT_FAULTS.iter().join(", "), Kind::Clock);
+        Err(self.error(
+            name.span(),
+            format!("the fault `{kind}` is not available in a system file (available: {known})"),
+        ))
+    }
+
+    /// `haproxy=on`.
+    fn condition(
+        &self,
+        text: &Spanned<String>,
+        options: &BTreeMap<String, OptionSpec>,
+    ) -> Result<(String, String), String> {
+        let Some((name, value)) = text.get_ref().split_once('=') else {
+            return Err(self.error(text.span(), "expected an option and its value, such as \"proxy=on\""));
+        };
+        let (name, value) = (name.trim(), value.trim());
+        self.check_name("option", name, text.span(), &options.keys().map(String::as_str).collect_vec())?;
+        let values = options[name].values.iter().map(String::as_str).collect_vec();
+        if !values.is_empty() {
+            self.check_name("value", value, text.span(), &values)?;
+        }
+        Ok((name.to_owned(), value.to_owned()))
+    }
+
+    fn probed_protocol(&self, name: &Spanned<String>) -> Result<&'static str, String> {
+        self.check_name("protocol", name.get_ref(), name.span(), &PROTOCOLS)?;
+        Ok(PROTOCOLS.into_iter().find(|known| known == name.get_ref()).expect("the name was checked"))
+    }
+
+    fn leader(&self, entry: Spanned<CheckEntry>) -> Result<Check, String> {
+        match entry.get_ref() {
+            CheckEntry::Text(text) if !text.starts_with("http://") => {
+                let expected = "an address that begins with http://, or a command given as a list";
+                Err(self.error(
+                    entry.span(),
+                    format!("`leader` must be {expected}; to assume a leader, use `primary`"),
+                ))
+            }
+            _ => self.check(entry),
+        }
+    }
+
+    fn template(&self, name: &Spanned<String>) -> Result<Template, String> {
+        let refuse = |why: String| self.error(name.span(), format!("template {}: {why}", name.get_ref()));
+        let text = self.files.read(name.get_ref()).map_err(|error| refuse(error.to_string()))?;
+        Template::parse(name.get_ref(), text, &self.known).map_err(refuse)
+    }
+
+    fn member(&self, member: Spanned<String>) -> Result<String, String> {
+        Known::check_member(member.get_ref()).map_err(|why| self.error(member.span(), why))?;
+        Ok(member.into_inner())
+    }
+
+    fn port(&self, port: &Spanned<i64>, network: NetworkKind) -> Result<u16, String> {
+        match (u16::try_from(*port.get_ref()), network) {
+            (_, NetworkKind::Proxy) => {
+                Err(self.error(port.span(), "a fixed port needs `network = \"private\"`"))
+            }
+            (Ok(port @ 1..), _) => Ok(port),
+            _ => Err(self.error(port.span(), "a port must be between 1 and 65535")),
+        }
+    }
+}

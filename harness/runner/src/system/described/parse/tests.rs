@@ -1,0 +1,148 @@
+//! What is read from system files, and what is refused.
+
+use std::path::Path;
+
+use super::*;
+use crate::system::described::parse::role::DEFAULT_FAULTS;
+
+const SMALLEST: &str =
+    "protocol = \"command\"\nstart = [\"./server\", \"{port}\"]\nclient = [\"./client\"]\n";
+
+fn parse(text: &str) -> Result<Description, String> {
+    description(text, &Files::Folder(Path::new("/systems/my db").to_owned()))
+}
+
+#[test]
+fn file_needs_protocol_start_and_client() {
+    let file = parse(SMALLEST).unwrap();
+    assert_eq!((file.name.as_str(), file.roles[0].nodes, file.primary), ("my-db", Some(3), NodeId(1)));
+    assert_eq!(file.protocol, Speaks::Command(vec!["./client".to_owned()]));
+    assert_eq!(file.roles[0].faults, Some(DEFAULT_FAULTS.to_vec()));
+    assert!(parse("protocol = \"redis\"\nstart = [\"redis-server\"]").is_ok());
+}
+
+#[test]
+fn login_is_the_usual_one_unless_given() {
+    let login = |text: &str| {
+        let login = parse(&format!("start = [\"db\"]\n{text}")).unwrap().login.unwrap();
+        [login.user, login.password, login.database]
+    };
+    assert_eq!(login("protocol = \"mysql\""), ["root", "", "test"]);
+    let given = "protocol = \"postgres\"\nuser = \"root\"\npassword = \"p\"\ndatabase = \"defaultdb\"";
+    assert_eq!(login(given), ["root", "p", "defaultdb"]);
+    let error = parse("protocol = \"redis\"\nstart = [\"db\"]\nuser = \"a\"").unwrap_err();
+    assert_eq!(error, "line 3: login settings are only for the protocols postgres and mysql");
+}
+
+#[test]
+fn errors_name_the_line_and_the_nearest_match() {
+    for (more, said) in [
+        ("strt = 1", "line 4: unknown key `strt`; did you mean `start`? (known: about, "),
+        ("network = \"own\"", "line 4: unknown network `own` (known: private, proxy)"),
+        ("port = 80", "line 4: a fixed port needs `network = "),
+        ("port = 0\nnetwork = \"private\"", "line 4: a port must be between 1"),
+        ("nodes = 99", "line 4: the number of nodes must be between 1 and 15"),
+        ("nodes = \"3\"", "line 4: "),
+        ("ready = \"udp\"", "line 4: `udp` must be `tcp`, an address"),
+        (
+            "ready = [\"pg_isready\", \"{prt}\"]",
+            "line 4: unknown placeholder `{prt}`; did you mean `{port}`?",
+        ),
+        ("faults = [\"kil\"]", "line 4: "),
+        (
+            "faults = [\"power\"]",
+            "line 4: the fault `power` is not available in a system file (available: partition, ",
+        ),
+        ("primary = \"m1\"", "line 4: nodes are named n1 to n15"),
+        ("name = \"a/b\"", "line 4: a name may contain only"),
+        ("setup = []", "line 4: a command must be a list"),
+        ("environment = { A = \"{nod}\" }", "line 4: unknown placeholder `{nod}`; did you mean `{node}`?"),
+        ("= 3", "line 4: "),
+        ("leader = 'n1'", "line 4: `leader` must be an address"),
+        ("templates = ['db.conf']", "line 4: template db.conf: "),
+        ("timeouts = { op = '0s' }", "line 4: a time limit must be more than 0"),
+        ("timeouts = { stat = '1s' }", "line 4: unknown field `stat`"),
+        ("defaults = { isolaton = 'x' }", "line 4: unknown flag `isolaton`; did you mean `isolation`?"),
+        ("options.port = { default = 1 }", "line 4: `port` is a placeholder already"),
+        ("options.sync = { default = 'no', values = ['on'] }", "line 4: the default `no` is not one of"),
+    ] {
+        let error = parse(&format!("{SMALLEST}{more}\n")).unwrap_err();
+        assert!(error.starts_with(said), "{more}: {error}");
+    }
+    for (text, said) in [
+        ("start = [\"x\"]", "line 1: missing field `protocol`"),
+        ("start = [\"x\"]\nprotocol = \"command\"", "line 2: `command` needs a `client`"),
+        ("start = [\"x\"]\nprotocol = \"etcd\"\nclient = [\"y\"]", "line 3: `client` is only for"),
+        (
+            "start = [\"x\"]\nprotocol = \"oracle\"",
+            "line 2: unknown protocol `oracle` (known: command, etcd, redis, kurrent, postgres, mysql)",
+        ),
+    ] {
+        let error = parse(text).unwrap_err();
+        assert!(error.starts_with(said), "{text}: {error}");
+    }
+}
+
+const ROLES: &str = "\
+protocol = 'redis'
+connect-to = 'app'
+options.cache = { default = 'off', values = ['off', 'on'] }
+[role.app]
+start = ['app', '{db.address}']
+after = 'db'
+[role.db]
+start = ['db']
+";
+
+#[test]
+fn roles_are_in_the_order_of_their_start() {
+    let file = parse(ROLES).unwrap();
+    assert_eq!(file.roles.iter().map(|role| role.name.as_str()).collect_vec(), ["db", "app"]);
+    assert_eq!(file.network, NetworkKind::Private);
+}
+
+#[test]
+fn mistakes_with_roles_name_their_line() {
+    for (from, to, expected) in [
+        ("after = 'db'", "after = 'bd'", "line 6: unknown role `bd`"),
+        (
+            "start = ['db']",
+            "start = ['db']\nafter = 'app'",
+            "line 6: roles wait for each other, so none can start: app after db after app",
+        ),
+        ("connect-to = 'app'", "connect-to = 'web.leader'", "line 2: unknown role `web` (known: app, db)"),
+        ("connect-to = 'app'", "", "line 1: missing field `connect-to`"),
+        ("connect-to = 'app'", "nodes = 3", "line 2: in a file with roles, `nodes` belongs to a [role.NAME]"),
+        ("connect-to = 'app'", "network = 'proxy'", "line 2: a file with roles needs the private network"),
+        ("{db.address}", "{store.address}", "line 5: unknown role in `{store.address}`"),
+        ("start = ['db']", "nodes = 1", "line 7: missing field `start`"),
+        ("start = ['db']", "strat = ['db']", "line 8: unknown key `strat`; did you mean `start`?"),
+        (
+            "start = ['db']",
+            "start = ['db']\nagree = ['true']",
+            "line 9: `agree` must come before the first table",
+        ),
+        ("start = ['db']", "system = 'redis'\nport = 1", "line 9: a role with `system` cannot have `port`"),
+        ("after = 'db'", "only-if = 'cache=yes'", "line 6: unknown value `yes`"),
+        (
+            "after = 'db'",
+            "only-if = 'cache=on'",
+            "line 2: `connect-to` must end with a role that has no `only-if`",
+        ),
+        ("[role.app]", "[role.all]", "line 4: a role cannot be named `all`"),
+    ] {
+        let error = parse(&ROLES.replace(from, to)).unwrap_err();
+        assert!(error.starts_with(expected), "{to}: {error}");
+    }
+}
+
+#[test]
+fn key_below_environment_gets_a_warning() {
+    let warnings = |more: &str| parse(&format!("{SMALLEST}{more}")).unwrap().warnings;
+    let misplaced = warnings("[environment]\nHOME = '/'\nnetwork = 'private'");
+    assert!(
+        matches!(&misplaced[..], [only] if only.starts_with("line 6: `network` is below")),
+        "{misplaced:?}"
+    );
+    assert_eq!(warnings("environment = { user = 'me' }"), [""; 0]);
+}

@@ -1,0 +1,98 @@
+//! The probe of a node of a described system: the checks of its file, and a protocol's probe for the rest.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use nemesis::NodeId;
+
+use super::claims::Claims;
+use super::question::Question;
+use crate::protocol::{NodeStatus, Probe};
+
+/// A node is asked whether it leads at most this often.
+const MIN_INTERVAL: Duration = Duration::from_millis(200);
+/// After an answer, the next question waits this many times as long as it took: a command may start an interpreter, and
+/// must not take the processors from the nodes.
+const PAUSE_FACTOR: u32 = 3;
+/// A failover is noticed after this time at the latest, plus the time of one answer.
+const MAX_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct FileProbe {
+    pub(super) protocol: Arc<dyn Probe>,
+    pub(super) ready: Option<Question>,
+    pub(super) leader: Option<LeaderQuestion>,
+}
+
+impl Probe for FileProbe {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        match &self.leader {
+            Some(leader) => leader.status(&*self.protocol).boxed(),
+            None => self.protocol.status(),
+        }
+    }
+
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        match &self.ready {
+            Some(ready) => ready.ask().map(|answer| answer == Some(true)).boxed(),
+            None => self.protocol.serves(),
+        }
+    }
+
+    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+        self.protocol.refusal()
+    }
+}
+
+/// Asks one node whether it leads.
+pub(super) struct LeaderQuestion {
+    node: NodeId,
+    question: Question,
+    /// Shared by the nodes of the role.
+    claims: Arc<Mutex<Claims>>,
+    last: tokio::sync::Mutex<Option<Answer>>,
+}
+
+struct Answer {
+    /// None if the node did not answer in time.
+    leads: Option<bool>,
+    /// None until the node has answered in its protocol.
+    version: Option<String>,
+    expires: Instant,
+}
+
+impl LeaderQuestion {
+    pub(super) fn new(node: NodeId, question: Question, claims: Arc<Mutex<Claims>>) -> LeaderQuestion {
+        LeaderQuestion { node, question, claims, last: tokio::sync::Mutex::default() }
+    }
+
+    async fn status(&self, protocol: &dyn Probe) -> Option<NodeStatus> {
+        let mut last = self.last.lock().await;
+        let answer = match last.take() {
+            Some(answer) if Instant::now() < answer.expires => answer,
+            old => self.ask(protocol, old.and_then(|old| old.version)).await,
+        };
+        let answer = last.insert(answer);
+
+        let term =
+            self.claims.lock().unwrap_or_else(PoisonError::into_inner).update(self.node, answer.leads?);
+        let member = self.node.0.into();
+        Some(NodeStatus {
+            member,
+            term: term.unwrap_or(0),
+            leader: if term.is_some() { member } else { 0 },
+            version: answer.version.clone().unwrap_or_default(),
+        })
+    }
+
+    async fn ask(&self, protocol: &dyn Probe, mut version: Option<String>) -> Answer {
+        if version.is_none() {
+            version = protocol.status().await.map(|status| status.version);
+        }
+        let began = Instant::now();
+        let leads = self.question.ask().await;
+        let pause = (began.elapsed() * PAUSE_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        Answer { leads, version, expires: Instant::now() + pause }
+    }
+}
