@@ -5,7 +5,7 @@ on:
   schedule:
     - cron: "17 3 * * *"
 env:
-  WHEEL: https://example.com/distributed_harness.whl   # the address of the wheel for x86_64, from a release of harness
+  WHEEL: https://example.com/distributed_harness.whl   # where you host the wheel that .ci/package has built
 jobs:
   part:
     strategy:

@@ -30,6 +30,7 @@ static ENTRIES: &[Entry] = &[
     entry!("patroni" in "catalogue/patroni": "system.toml", "patroni.yml", "haproxy.cfg", "agree.py"),
     entry!("mongodb" in "catalogue/mongodb": "system.toml", "client.py", "admin.py", "leads.py"),
     entry!("zookeeper" in "catalogue/zookeeper": "system.toml", "zoo.cfg", "client.py", "status.sh"),
+    entry!("mysql" in "catalogue/mysql": "system.toml", "init.sql"),
     entry!("valkey" in "catalogue/valkey": "system.toml", "valkey.conf", "sentinel.conf", "start.sh"),
     entry!("redis-cluster" in "../../docs/examples/redis-cluster": "system.toml"),
     entry!("redis-sentinel" in "../../docs/examples/redis-sentinel": "system.toml", "start.sh"),

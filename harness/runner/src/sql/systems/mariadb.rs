@@ -50,7 +50,7 @@ impl System for MariaDb {
     }
 
     fn description(&self) -> &'static str {
-        "MariaDB, or MySQL with --bin mysqld: one node"
+        "MariaDB: one node"
     }
 
     fn protocol(&self) -> &dyn Protocol {

@@ -89,13 +89,7 @@ fn programs(system: &Described, roster: &Roster) -> Result<(), String> {
 /// The programs of the roles whose clocks may be made wrong.
 pub(super) fn clocked_programs(roster: &Roster) -> impl Iterator<Item = PathBuf> {
     let roles = roster.roles.iter().filter(|role| role.faults().contains(&Kind::Clock));
-    roles.filter_map(|role| {
-        let Runs::Command(start) = &role.spec.runs else { return None };
-        let program = PathBuf::from(&start.words[0]);
-        let is_path = program.components().count() > 1;
-        let of_file = if is_path { start.files.folder("".as_ref()).join(program) } else { program };
-        Some(role.program.clone().unwrap_or(of_file))
-    })
+    roles.filter_map(Role::program)
 }
 
 /// The commands of a role, each with its key.

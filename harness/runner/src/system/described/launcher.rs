@@ -44,6 +44,7 @@ impl Launcher {
         places.set("data", endpoints.data().display());
         places.set("config", config_folder(endpoints).display());
         places.set("workload", plan.workload);
+        places.set("program", role.program().unwrap_or_default().display());
         places.set("first", first_endpoints(role, map).client.ip());
         places.set(
             "peers",

@@ -386,8 +386,8 @@ impl System for Described {
         let role = roster.role_of(node);
         let Runs::Command(start) = &role.spec.runs else { return borrowed::launch(&roster, node, map, plan) };
         let mut launch = on_node(start, role, &Launcher::new(node, &roster, map, self.links(), plan));
-        if let Some(program) = &role.program {
-            launch.program = std::path::absolute(program).unwrap_or_else(|_| program.clone());
+        if let Some(program) = role.program().filter(|_| role.program.is_some()) {
+            launch.program = program;
         }
 
         let (_, passed_on) = roster.settings_of(node, &plan.settings);

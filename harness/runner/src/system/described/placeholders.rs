@@ -14,7 +14,7 @@ const OF_ADDRESS: [&str; 6] = ["address", "host", "index", "node", "number", "po
 /// Where all other nodes reach this one.
 const ADVERTISED: [&str; 2] = ["advertised-address", "advertised-port"];
 /// The other placeholders of a node, beside `{n1}`, `{n2}` and so on.
-const OF_NODE: [&str; 10] = [
+const OF_NODE: [&str; 11] = [
     "addresses",
     "config",
     "data",
@@ -24,6 +24,7 @@ const OF_NODE: [&str; 10] = [
     "peer-address",
     "peer-port",
     "peers",
+    "program",
     "workload",
 ];
 /// What can follow the name of a role.

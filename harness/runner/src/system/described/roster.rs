@@ -58,6 +58,17 @@ impl Role {
         self.spec.faults.as_deref().unwrap_or_default()
     }
 
+    /// The program of its nodes: its path, or its name in `PATH`. None if another system starts them.
+    pub(super) fn program(&self) -> Option<PathBuf> {
+        let Runs::Command(start) = &self.spec.runs else { return None };
+        if let Some(program) = &self.program {
+            return Some(std::path::absolute(program).unwrap_or_else(|_| program.clone()));
+        }
+        let program = PathBuf::from(&start.words[0]);
+        let is_path = program.components().count() > 1;
+        Some(if is_path { start.files.folder("".as_ref()).join(program) } else { program })
+    }
+
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
         [&self.spec.name].into_iter().chain(&self.aliases)
     }
