@@ -16,6 +16,8 @@ use crate::common::left_out_of_all;
 /// How many ops with their requests, requests of one op, and invalid responses are printed.
 const MOST_SHOWN: usize = 32;
 
+const NOT_TESTED: &str = "not tested: ";
+
 /// A short title: system, workload and faults.
 pub(super) fn title(plan: &Plan) -> String {
     format!("{}, {}, faults: {}", plan.system, plan.workload, plan.faults())
@@ -134,17 +136,13 @@ pub(super) fn report(report: &Report, leader: LeaderSource, writes: &Writes) -> 
     let lasting = count(figures.ok_under_fault, "ok op");
     let took = figures.check_seconds;
     out.add(format_args!("{lasting} during faults, {changes}, checked in {took:.2} s"));
-    if let Some(outage) = writes.longest_outage() {
-        out.add(format_args!("longest time without a successful write: {:.2} s", outage.as_secs_f64()));
-    }
-    if let Some(lost) = writes.lost() {
-        let at_least = if writes.is_exact() { "" } else { "at least " };
-        out.add(format_args!("acknowledged writes lost: {at_least}{lost} of {}", writes.acknowledged()));
-    }
     for fault in &report.faults {
         out.add(fault);
     }
-    for line in report.skipped.iter().chain(&report.notes) {
+    // What a verdict does not cover stands next to it.
+    let (untested, notes): (Vec<_>, Vec<_>) =
+        report.notes.iter().partition(|note| note.starts_with(NOT_TESTED));
+    for line in report.skipped.iter().chain(notes) {
         out.add(line);
     }
     for check in &report.checks {
@@ -180,8 +178,18 @@ pub(super) fn report(report: &Report, leader: LeaderSource, writes: &Writes) -> 
         out.add_whole(format_args!("same faults again: {same}"));
     }
     out.add_whole(format_args!("repeat: {}", commands.repeat));
+    if let Some(outage) = writes.longest_outage() {
+        out.add(format_args!("longest time without a successful write: {:.2} s", outage.as_secs_f64()));
+    }
+    if let Some(lost) = writes.lost() {
+        let at_least = if writes.is_exact() { "" } else { "at least " };
+        out.add(format_args!("acknowledged writes lost: {at_least}{lost} of {}", writes.acknowledged()));
+    }
     for fault in &report.untested {
-        out.add(format_args!("not tested: {fault}"));
+        out.add(format_args!("{NOT_TESTED}{fault}"));
+    }
+    for note in untested {
+        out.add(note);
     }
     if let Some(reason) = &report.reason {
         out.add(format_args!("reason: {reason}"));

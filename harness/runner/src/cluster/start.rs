@@ -172,12 +172,19 @@ impl Cluster {
     async fn settled(&self) -> Result<(), String> {
         let nodes = self.layout.roles.default_role().nodes();
         if self.layout.needs_leader && self.probes.only(nodes).current_leader().await.is_none() {
+            let answer = self.last_answer(*nodes.first().expect("a role has a node"), "leader");
             return Err(format!(
-                "none of {} says that it leads; check the key `leader`",
+                "none of {} says that it leads{answer}; check the key `leader`",
                 nodes.iter().join(" ")
             ));
         }
         self.agrees().await.map_err(|why| format!("the command `agree` fails ({why})"))
+    }
+
+    /// The last output of a node's check `ready` or `leader`, in parentheses; empty if there is none.
+    fn last_answer(&self, node: NodeId, check: &str) -> String {
+        let output = excerpt(&self.members[&node].endpoints.folder.join(check));
+        output.lines().last().map_or_else(String::new, |line| format!(" (`{check}` of {node}: {line})"))
     }
 
     /// The nodes among these that are not that far.
@@ -236,7 +243,7 @@ impl Cluster {
             }
             self.check_running()?;
             if Instant::now() >= deadline {
-                let why = self.why_not_ready(missing[0]).await;
+                let why = self.why_not_ready(missing[0]).await + &self.last_answer(missing[0], "ready");
                 let missing =
                     format!("{}; {why}; --start-timeout allows more time", missing.iter().join(" "));
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });

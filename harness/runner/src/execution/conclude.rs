@@ -112,7 +112,9 @@ fn note_on_leader(report: &Report, layout: &Layout, played: &Played) -> Option<S
     }
     let is_untested = report.leaders.is_empty() && played.failovers.missing.is_empty();
     is_untested.then(|| {
-        format!("no other node took over during `{fault}`, so no failover was tested; --interval makes faults longer")
+        format!(
+            "not tested: a failover, since no other node took over during `{fault}`; --failover-timeout waits for one"
+        )
     })
 }
 

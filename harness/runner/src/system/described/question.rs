@@ -1,8 +1,9 @@
 //! Asks a node a question of its system file: whether it is ready, or whether it leads.
 
-use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
+use std::{fs, io};
 
 use nemesis_net::Launch;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -21,12 +22,12 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 /// A check of a system file, for one node.
 pub(super) enum Question {
     Tcp(SocketAddr),
-    Http { address: String, path: String },
+    Http { address: String, path: String, output: PathBuf },
     Command(Box<Launch>, Programs),
 }
 
 impl Question {
-    /// The output of a command goes to the file with this name in the node's folder.
+    /// The output of a command, or why a request has failed, goes to the file with this name in the node's folder.
     pub(super) fn new(
         check: &Check,
         name: &str,
@@ -34,16 +35,16 @@ impl Question {
         endpoints: &Endpoints,
         programs: &Programs,
     ) -> Question {
+        let output = endpoints.folder.join(name);
         match check {
             Check::Tcp => Question::Tcp(endpoints.client),
             Check::Http(url) => {
                 let url = launcher.places.fill(url);
                 let rest = url.trim_start_matches("http://");
                 let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
-                Question::Http { address: address.to_owned(), path: format!("/{path}") }
+                Question::Http { address: address.to_owned(), path: format!("/{path}"), output }
             }
             Check::Command(command) => {
-                let output = endpoints.folder.join(name);
                 let launch = Launch { stdout: output.clone(), stderr: output, ..launcher.launch(command) };
                 Question::Command(Box::new(launch), programs.clone())
             }
@@ -54,9 +55,16 @@ impl Question {
     pub(super) async fn ask(&self) -> Option<bool> {
         match self {
             Question::Tcp(address) => Some(listens(*address).await),
-            Question::Http { address, path } => {
+            Question::Http { address, path, output } => {
                 let status = timeout(PROBE_TIMEOUT, get(address, path)).await.ok()?;
-                Some(matches!(status, Ok(200..=299)))
+                let outcome = match status {
+                    Ok(200..=299) => return Some(true),
+                    Ok(status) => format!("status {status}"),
+                    Err(error) => error.to_string(),
+                };
+                // It only explains a start that fails, so the run can do without it.
+                drop(fs::write(output, format!("GET http://{address}{path}: {outcome}\n")));
+                Some(false)
             }
             Question::Command(launch, programs) => {
                 let status = timeout(COMMAND_TIMEOUT, programs.run(launch)).await.ok()?;
