@@ -2,6 +2,7 @@
 //! `sim` share them, and otherwise beside their commands.
 
 mod histories;
+mod registered;
 mod run;
 mod searches;
 

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use checker::bank::{Balances, Bank};
 use checker::{
-    Budget, Checker, Linearizable, Model as DataType, RetOf, async_set, bank, cached, counter, events, kv,
-    lock, log, mutex, projection, register, set, unique_ids,
+    Budget, Checker, Linearizable, Model as DataType, RetOf, bank, cached, counter, kv, log, mutex, register,
+    set,
 };
 use history::{Answered, Operation, Seen, printable, show_value, value_number};
 use serde_json::{Value, json};
@@ -24,6 +24,8 @@ use terminal::render;
 use terminal::source::{Model, RunRecord, Source};
 use terminal::threads;
 use transactions::{Check, Isolation};
+use workload::Workload;
+use workload::registry::{self, Choice, Definition, Visitor};
 
 use crate::args::CheckArgs;
 use found::{Findings, at_once, by_line, load, load_untimed};
@@ -96,7 +98,8 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     let initial = Initial(args.initial.as_deref());
     let context = Context { args, budget };
     let held = |ret| if let register::Ret::Value(value) = ret { Some(value) } else { None };
-    let model = source.ops(args.model)?;
+    let workload = source.workload(&args.model_name)?;
+    let model = if workload.is_some() { Model::Auto } else { source.ops(args.model())? };
     if args.isolation.is_some() && model != Model::Transactions {
         return Err(Refusal::wrong("--isolation: only transactions have an isolation level"));
     }
@@ -105,7 +108,7 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
             let checker = initial.of(register::register(), &register::Op::Read, held)?;
             context.check(&*checker, source, |op| !matches!(op, register::Op::Cas { .. }))
         }
-        Model::Auto | Model::CasRegister => {
+        Model::CasRegister => {
             context
                 .check(&*initial.of(register::cas_register(), &register::Op::Read, held)?, source, |_| true)
         }
@@ -124,22 +127,25 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
                 |ret| if let bank::Ret::Balances(all) = ret { Some(Balances::Known(all)) } else { None };
             context.check(&*initial.of(bank::bank(model), &bank::Op::Read, known)?, source, |_| true)
         }
-        Model::Events => context.check(&*initial.none(Box::new(events::Events))?, source, |_| true),
-        Model::Projection => {
-            context.check(&*initial.none(Box::new(projection::Projection))?, source, |_| true)
-        }
         Model::CachedReads => {
             let checker = initial.none(Box::new(cached::CachedReads::default()))?;
             context.check(&*checker, source, |op| !matches!(op, register::Op::Cas { .. }))
         }
-        Model::AsyncSet => context.check(&*initial.none(Box::new(async_set::AsyncSet))?, source, |_| true),
         Model::Kv => context.check(&*initial.none(Box::new(kv::kv()))?, source, |_| true),
-        Model::Lock => context.check(&*initial.none(Box::new(lock::Lock))?, source, |_| true),
-        Model::Watch => context.check(&*initial.none(Box::new(checker::watch::Watch))?, source, |_| true),
         Model::Mutex => context.check(&*initial.none(mutex::mutex().into())?, source, |_| true),
         Model::Log => context.check(&*initial.none(log::log().into())?, source, |_| true),
-        Model::UniqueIds => {
-            context.check(&*initial.none(Box::new(unique_ids::unique_ids()))?, source, |_| true)
+        // The other histories are checked as their workload does it.
+        Model::Auto
+        | Model::AsyncSet
+        | Model::Events
+        | Model::Lock
+        | Model::Projection
+        | Model::UniqueIds
+        | Model::Watch => {
+            let entry = workload
+                .or_else(|| registry::find(model.name()))
+                .expect("a workload has the name of the model");
+            entry.visit(AsWorkload { choice: Choice::new(entry), context, initial, source })
         }
         Model::Transactions => {
             let of_run = source.run.as_ref().and_then(|run| run.isolation);
@@ -148,6 +154,23 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
             let checked = context.check_transactions(&check, source)?;
             Ok(Checked { level: Some(level), ..checked })
         }
+    }
+}
+
+/// Checks a history with the checker of a workload.
+struct AsWorkload<'a> {
+    choice: Choice,
+    context: Context<'a>,
+    initial: Initial<'a>,
+    source: Source,
+}
+
+impl Visitor for AsWorkload<'_> {
+    type Out = Result<Checked, Refusal>;
+
+    fn visit<W: Workload>(self, definition: Definition<W>) -> Result<Checked, Refusal> {
+        let checker = definition.build(&self.choice).checkers().pop().expect("a workload has a checker");
+        self.context.check(&*self.initial.none(checker)?, self.source, |_| true)
     }
 }
 
@@ -217,7 +240,7 @@ impl Context<'_> {
         &self,
         checker: &dyn Checker<O, O::Ret>,
         source: Source,
-        knows: impl Fn(&O) -> bool,
+        knows: fn(&O) -> bool,
     ) -> Result<Checked, Refusal> {
         let Context { args, budget } = *self;
         self.report(checker.name(), source, |source, run| {

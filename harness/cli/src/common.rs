@@ -13,6 +13,7 @@ use nemesis::{Kinds, Roles, Schedule, Targets};
 use terminal::bugs;
 use terminal::exit::Refusal;
 use terminal::flags::{count, in_seconds, seconds, unknown};
+use workload::registry::{self, Entry};
 
 /// The flags that `run` and `sim` share.
 #[derive(Args, Debug)]
@@ -87,15 +88,22 @@ const MAX_NODES: u16 = 15;
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 impl Common {
-    pub(crate) fn workload(&self) -> Result<workload::Name, Refusal> {
+    /// The chosen workload, or else the default one of the system.
+    pub(crate) fn registered_workload(&self) -> Result<&'static Entry, Refusal> {
         if let Some(name) = &self.workload {
-            let known = workload::Name::EVERY.map(|known| known.to_string());
-            return name.parse().map_err(|_| unknown("--workload", "workload", name, &known));
+            let known: Vec<&str> = registry::entries().iter().map(Entry::name).collect();
+            return registry::find(name).ok_or_else(|| unknown("--workload", "workload", name, &known));
         }
-        // The first workload that the system supports. An unknown system is reported elsewhere.
+        // An unknown system is reported elsewhere.
         let system = runner::system::find(&self.system).ok();
         let first = system.and_then(|system| system.protocol().workloads().first().copied());
-        Ok(first.unwrap_or(workload::Name::Register))
+        Ok(first.unwrap_or(workload::Name::Register).entry())
+    }
+
+    /// The same for the simulator, which has a closed list of workloads.
+    pub(crate) fn workload(&self) -> Result<workload::Name, Refusal> {
+        let name = self.registered_workload()?.name();
+        name.parse().map_err(|_| Refusal::wrong(format_args!("--workload: {name} cannot be simulated")))
     }
 
     /// The number of nodes, from 1 to `most`.

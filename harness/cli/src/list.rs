@@ -2,15 +2,15 @@
 
 use std::fmt::Write as _;
 
+use nemesis::Kind;
 use rayon::prelude::*;
-use runner::Plan;
 use runner::system::catalogue;
+use runner::{Plan, registry};
 use serde_json::{Map, Value, json};
 use terminal::bugs::{self, KnownBug, SUITES};
 use terminal::exit::{Exit, Refusal};
 use terminal::render;
-use terminal::source::Model;
-use workload::Name;
+use terminal::source::{Model, workloads_without_model};
 
 use crate::args::ListArgs;
 
@@ -23,6 +23,7 @@ struct ListedSystem {
     description: String,
     /// Why it cannot run on this machine.
     missing: Option<String>,
+    faults: Vec<Kind>,
 }
 
 impl ListedSystem {
@@ -32,7 +33,12 @@ impl ListedSystem {
         let plan = Plan { system: name.clone(), nodes: system.usual_nodes(), workload, ..Plan::default() };
         let missing = system.check(&plan).err().map(|error| error.to_string());
         let missing = missing.map(|why| why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned());
-        ListedSystem { name, description: system.description().to_owned(), missing }
+        ListedSystem {
+            name,
+            description: system.description().to_owned(),
+            missing,
+            faults: system.faults().to_vec(),
+        }
     }
 
     fn row(&self) -> (String, String) {
@@ -52,25 +58,32 @@ fn options() -> Vec<(String, String)> {
 }
 
 fn sections(systems: &[ListedSystem]) -> Vec<Section> {
-    let workloads = Name::EVERY.map(|name| (name.to_string(), name.description().to_owned()));
-    let faults = nemesis::Kind::ALL
-        .map(|kind| (kind.to_string(), format!("{}: {}", commands(kind), kind.description())));
-    let models = Model::ALL.map(|model| (model.name().to_owned(), model.description().to_owned()));
+    let row = |name: &str, description: &str| (name.to_owned(), description.to_owned());
+    let workloads = registry::workloads().iter().map(|entry| row(entry.name(), entry.description()));
+    let protocols = registry::clients().iter().map(|entry| row(entry.name(), entry.description()));
+    let protocols = protocols.chain([row("command", "any other, through a client program")]);
+    let networks = registry::places().iter().map(|entry| row(entry.name(), entry.description()));
+    let faults = Kind::ALL
+        .map(|kind| (kind.to_string(), format!("{}: {}", commands(kind, systems), kind.description())));
+    let models = Model::ALL.into_iter().map(|model| row(model.name(), model.description()));
+    let models = models.chain(workloads_without_model().map(|entry| row(entry.name(), entry.description())));
     vec![
         ("systems", systems.iter().map(ListedSystem::row).collect()),
         ("options", options()),
-        ("workloads", workloads.into()),
+        ("workloads", workloads.collect()),
+        ("protocols", protocols.collect()),
+        ("networks", networks.collect()),
         ("faults", faults.into()),
-        ("models", models.into()),
+        ("models", models.collect()),
         ("bugs", bugs()),
         ("suites", SUITES.map(|(name, text)| (name.to_owned(), text.to_owned())).into()),
     ]
 }
 
 /// The commands that can inject a fault.
-fn commands(kind: nemesis::Kind) -> &'static str {
-    let real = runner::system::systems().iter().any(|system| system.faults().contains(&kind));
-    let simulated = nemesis::Kind::SIMULATED.contains(&kind) || !kind.is_fair();
+fn commands(kind: Kind, systems: &[ListedSystem]) -> &'static str {
+    let real = systems.iter().any(|system| system.faults.contains(&kind));
+    let simulated = Kind::SIMULATED.contains(&kind) || !kind.is_fair();
     match (real, simulated) {
         (true, true) => "run, sim",
         (true, false) => "run",

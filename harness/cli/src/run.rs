@@ -79,7 +79,7 @@ impl Runs {
 
     fn one(&self, plan: Plan) -> Result<Exit, Refusal> {
         self.print(&describe::announce(&plan, &self.settings))?;
-        let suite = describe::title(&plan);
+        let suite = describe::title(&plan, &self.settings);
         let (results, case) = self.run(plan);
         let written = self.build_server.write(&suite, &[case]);
         let results = results?;
@@ -97,7 +97,7 @@ impl Runs {
         if self.cancel.is_cancelled() {
             return render::text("interrupted\n").map(|()| Exit::Unknown);
         }
-        let (text, exit) = trial::report(plan, &results);
+        let (text, exit) = trial::report(plan, &self.settings.workload, &results);
         render::text(&text)?;
         Ok(exit)
     }
@@ -122,7 +122,7 @@ impl Runs {
                 break;
             }
         }
-        let written = self.build_server.write(&describe::title(plan), &cases);
+        let written = self.build_server.write(&describe::title(plan, &self.settings), &cases);
         let exits = reports.iter().map(|results| Exit::of_verdict(results.report.verdict));
         let mut worst = exits.fold(Exit::Valid, Exit::worse);
         if reports.len() < wanted {

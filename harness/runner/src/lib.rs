@@ -8,10 +8,11 @@
 //!
 //! * [`execute`](mod@execute) is the order of a run, from the first process to the verdict;
 //! * [`drive`] gives ops to clients, [`recorder`] writes the history, [`play`] injects the faults; all that knows the
-//!   types of a workload's ops is in one file, `execution/ops.rs`, since it is compiled again for each workload;
+//!   types of a workload's ops is in `execution/ops.rs` and `open_op.rs`, since it is compiled again for each workload;
 //! * [`protocol`] is the interface for a protocol: a client that sends each op once, with a closed table of the
 //!   errors that mean `fail`; and probes that tell whether a node serves and which node leads. [`etcd`],
 //!   [`redis`], [`kurrent`], `sql` and [`command`] implement it;
+//! * [`registry`] finds workloads, clients and the places of nodes by name;
 //! * [`cluster`] starts, kills and connects nodes; faults act on it;
 //! * [`system`] says how the nodes of a system are started;
 //! * [`report`] is the result of a run, [`folder`] its files.
@@ -32,6 +33,7 @@ mod overrides;
 pub mod plan;
 pub mod protocol;
 pub mod redis;
+pub mod registry;
 mod released;
 pub mod report;
 mod sql;
@@ -46,6 +48,7 @@ pub use report::{again, folder, latency, progress};
 pub use again::Commands;
 pub use cluster::leaders::LeaderChange;
 pub use error::Error;
+#[cfg(feature = "bench")]
 pub use etcd::bench;
 pub use execute::{run, run_with};
 pub use overrides::Overrides;

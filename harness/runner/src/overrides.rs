@@ -1,16 +1,21 @@
-//! The settings of a run that a [`Plan`](crate::Plan) has no field for.
+//! The settings of a run that a [`Plan`] has no field for.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use nemesis::Targets;
+use workload::registry::Choice;
 
+use crate::plan::Plan;
+use crate::released;
 use crate::system::Timeouts;
 
-/// What the user changes about roles and time limits. By default, the system decides.
+/// What the user changes about the workload, roles and time limits. By default, the plan and the system decide.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Overrides {
+    /// Any workload of the registry with its flags, in place of the one that the plan names.
+    pub workload: Option<Choice>,
     /// The number of nodes of other roles than the one that clients use.
     pub role_nodes: BTreeMap<String, u16>,
     /// The program that the nodes of a role run.
@@ -23,4 +28,11 @@ pub struct Overrides {
     pub keeps_fault_durations: bool,
     /// Whether the run ends at the time limit of the plan, even if it has waited for failovers.
     pub keeps_time_limit: bool,
+}
+
+impl Overrides {
+    /// The workload of a run with this plan.
+    pub fn workload_of(&self, plan: &Plan) -> Choice {
+        self.workload.clone().unwrap_or_else(|| released::workload_of(plan))
+    }
 }

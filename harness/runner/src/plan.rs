@@ -16,7 +16,7 @@ use workload::Isolation;
 pub struct Plan {
     /// The name of the system under test, or the path of its file.
     pub system: String,
-    /// The workload of the clients.
+    /// The workload of the clients, unless [`Overrides`](crate::Overrides) name one.
     pub workload: workload::Name,
     /// The kinds of fault that are injected at random.
     pub nemesis: Kinds,
@@ -227,7 +227,12 @@ impl Plan {
 
     /// The name of a run's group, such as `raft-register-partition+kill`.
     pub fn title(&self, system: &str) -> String {
+        self.title_for(system, self.workload.entry())
+    }
+
+    /// The same for any workload of the registry.
+    pub(crate) fn title_for(&self, system: &str, workload: &workload::registry::Entry) -> String {
         let faults = self.faults().to_string().replace(',', "+");
-        format!("{system}-{}-{faults}", self.workload)
+        format!("{system}-{workload}-{faults}")
     }
 }

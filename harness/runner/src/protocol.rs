@@ -16,6 +16,7 @@ use history::{Answered, Asked, Key};
 use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
 use workload::PATIENCE;
 use workload::redis::{Command, Dialect, Reply as RedisReply};
+use workload::registry::Entry;
 use workload::sql::Terms;
 use workload::store::{InvalidResponse, Reply, Request};
 
@@ -32,7 +33,12 @@ pub trait Protocol: Send + Sync {
     /// A client of this node. It connects when it gets its first op.
     fn client(&self, node: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn Client>;
 
-    /// The workloads that it supports.
+    /// Whether its clients can carry out this workload.
+    fn serves(&self, workload: &Entry) -> bool {
+        self.workloads().iter().any(|name| name.as_str() == workload.name())
+    }
+
+    /// The workloads that it serves and that have a [`Name`](workload::Name). The first one is the default.
     fn workloads(&self) -> &'static [workload::Name] {
         &workload::Name::STORED
     }

@@ -1,5 +1,6 @@
 //! Adapters that only programs written against an earlier release need (`docs/contributing/compatibility.md`).
 
+pub(crate) mod systems;
 #[cfg(test)]
 mod tests;
 
@@ -8,6 +9,7 @@ use std::io;
 
 use history::{Answered, Attempt, History, Operation, Outcome, Plain, Process, Unreadable};
 use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
+use workload::registry::{Choice, Translations};
 use workload::store::InvalidResponse;
 use workload::{Askable, Generator};
 
@@ -16,6 +18,7 @@ use crate::cluster::membership::Membership;
 use crate::drive::Drive;
 use crate::error::Error;
 use crate::execution::ops::{Ops, OpsOf, invalid_outcome};
+use crate::plan::Plan;
 use crate::protocol::Client;
 use crate::recorder::{PlainLine, Recorder, Tally};
 use crate::system::Endpoints;
@@ -37,10 +40,22 @@ impl<'a> Drive<'a> {
         G: Generator<Op = W::Op, Ret = W::Ret> + 'a,
     {
         let ids = nodes.keys().copied().collect();
-        let ops = OpsOf::new(workload.clone(), recorder, ids, concurrency, Box::new(generator));
+        let ops = OpsOf::new(
+            workload.clone(),
+            Translations::of_askable(),
+            recorder,
+            ids,
+            concurrency,
+            Box::new(generator),
+        );
         let ops: Box<dyn Ops + 'a> = Box::new(ops);
         Drive::holding(Box::new(ops), connect, recorder, nodes)
     }
+}
+
+/// The workload that a plan names by itself.
+pub(crate) fn workload_of(plan: &Plan) -> Choice {
+    Choice::of_plan_fields(plan.workload, plan.fencing, plan.requests_progress)
 }
 
 #[doc(hidden)]

@@ -16,6 +16,9 @@ use serde_json::Value;
 use terminal::exit::Refusal;
 use terminal::flags::count;
 
+/// Where the repository has the scripts that demonstrate bugs.
+const SCRIPTS: &str = "systems/raft/tests/scripts";
+
 /// The methods with a column: their file names and headings.
 const METHODS: [(&str, &str); 4] = [
     ("model", "model checker"),
@@ -108,10 +111,18 @@ impl Page {
         }
     }
 
+    /// The folder of the scripts, relative to that of the page, which can be anywhere in the repository.
+    fn scripts_folder(&self) -> Result<String, Refusal> {
+        let page = self.path.canonicalize().map_err(|error| self.wrong(error))?;
+        let depth = page.ancestors().skip(1).position(|folder| folder.join(SCRIPTS).is_dir());
+        let depth = depth.ok_or_else(|| self.wrong(format_args!("no folder above it contains {SCRIPTS}")))?;
+        Ok("../".repeat(depth) + SCRIPTS)
+    }
+
     /// The scripts that demonstrate each bug.
     fn scripts(&self) -> Result<BTreeMap<Bug, Vec<String>>, Refusal> {
-        let docs = self.path.canonicalize().map_err(|error| self.wrong(error))?;
-        let folder = docs.ancestors().nth(2).unwrap_or(Path::new("/")).join("systems/raft/tests/scripts");
+        let page = self.path.canonicalize().map_err(|error| self.wrong(error))?;
+        let folder = page.with_file_name(self.scripts_folder()?);
         let wrong = |error| self.wrong(format_args!("{}: {error}", folder.display()));
         let mut scripts_of: BTreeMap<Bug, Vec<String>> = BTreeMap::new();
         for entry in fs::read_dir(&folder).map_err(wrong)? {
@@ -139,6 +150,7 @@ impl Page {
 
     fn table(&self) -> Result<String, Refusal> {
         let scripts = self.scripts()?;
+        let scripts_folder = self.scripts_folder()?;
         let methods = METHODS.iter().map(|(method, _)| self.read(method)).collect::<Result<Vec<_>, _>>()?;
         let mut out = "| | bug | crate | script".to_owned();
         for (_, heading) in METHODS {
@@ -152,7 +164,7 @@ impl Page {
             let scripts_of = scripts.get(&bug).map_or(&[][..], Vec::as_slice);
             for (place, name) in scripts_of.iter().enumerate() {
                 let gap = if place == 0 { "" } else { ", " };
-                let _ = write!(out, "{gap}[{}](../systems/raft/tests/scripts/{name}.txt)", place + 1);
+                let _ = write!(out, "{gap}[{}]({scripts_folder}/{name}.txt)", place + 1);
             }
             let mut found = !scripts_of.is_empty();
             for (count, method) in by_method.iter_mut().zip(&methods) {

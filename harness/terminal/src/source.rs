@@ -15,6 +15,7 @@ use checker::draw::html::RunSummary;
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use serde::Deserialize as _;
 use serde_json::Value;
+use workload::registry::{self, Entry};
 use workload::{Isolation, Name};
 
 use crate::exit::Refusal;
@@ -74,6 +75,7 @@ pub struct RunRecord {
     pub reason: Option<String>,
     /// Whether the verdict has another reason than a contradiction in the history.
     beyond_history: bool,
+    workload: Option<String>,
     /// The data type, if the ops do not determine it.
     model: Option<Model>,
     /// The isolation level that the run has checked, for transactions.
@@ -182,6 +184,21 @@ impl Source {
         self.inference.ops().map_err(|why| refuse(&self.path, why))
     }
 
+    /// The workload whose checker applies, if no [`Model`] does: the one that `--model` names, that of the run, or the
+    /// one that has the first op.
+    pub fn workload(&self, model_name: &str) -> Result<Option<&'static Entry>, Refusal> {
+        let recorded = self.run.as_ref().and_then(|run| run.workload.as_deref());
+        let name = if model_name == Model::Auto.name() { recorded } else { Some(model_name) };
+        let found = workloads_without_model().find(|entry| match name {
+            Some(name) => entry.name() == name,
+            None => self.inference.unknown_op().is_some_and(|f| entry.has_op(f)),
+        });
+        if let Some(entry) = found {
+            self.require_real_time(&format!("checked as {entry}"))?;
+        }
+        Ok(found)
+    }
+
     /// What is known about its files before it is read: nothing, unless it was [joined](Source::together).
     pub fn remarks(&self) -> Remarks {
         self.joined.clone()
@@ -221,6 +238,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     // Simulated runs do not name it.
     let checked = run.as_ref().and_then(|run| run["expect"].as_str()?.parse().ok());
     let isolation = checked.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable));
+    let workload = workload.map(str::to_owned);
     if results.is_none() && run.is_none() {
         return Ok(None); // a folder of the user's own
     }
@@ -229,6 +247,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
             verdict: "unknown".to_owned(),
             reason: Some("it was interrupted: there is no results.json".to_owned()),
             beyond_history: true,
+            workload,
             model,
             isolation,
             names_folder,
@@ -255,6 +274,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
             .all(|check| check["verdict"] != "invalid" || check["name"] == runner::Check::DURABILITY)
             && bad["sort"] != "history"
             && !gave_up,
+        workload,
         model,
         isolation,
         names_folder,
@@ -274,6 +294,11 @@ fn read_json(path: &Path) -> Result<Option<Value>, Refusal> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(refuse(path, error)),
     }
+}
+
+/// The workloads that are newer than the closed list of [`Model`]. Each is a model of its own.
+pub fn workloads_without_model() -> impl Iterator<Item = &'static Entry> {
+    registry::entries().iter().filter(|entry| entry.name().parse::<Name>().is_err())
 }
 
 /// The data type of a workload, if its ops do not determine it.

@@ -15,6 +15,7 @@ use crate::generator::{Generator, Next, Now, Workload};
 use crate::keys::Keys;
 use crate::per_key::{PerKey, Subject, per_key};
 use crate::redis::{Command, Commands, Dialect, Reply};
+use crate::registry::Definition;
 use crate::store::{self, Asked, Asking, InvalidResponse, object};
 
 /// The key of the last question, which concerns all sets.
@@ -23,6 +24,12 @@ const ALL: &str = "$losses";
 /// A workload over sets of which the end may be lost.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct AsyncSets(pub Sets);
+
+pub(crate) fn definition() -> Definition<AsyncSets> {
+    let description = "like set, on a cache with --replication async; \
+            checked: only the most recent acknowledged adds are lost, and the cache counts them";
+    Definition::new("async-set", description, |_| AsyncSets::default()).for_redis()
+}
 
 impl Workload for AsyncSets {
     type Op = Op;

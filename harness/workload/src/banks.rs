@@ -11,6 +11,8 @@ use rand_chacha::ChaCha8Rng;
 use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
+use crate::registry::Definition;
+use crate::sql::Table;
 
 /// A workload over banks.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -37,6 +39,23 @@ impl Default for Banks {
             as_strings: false,
         }
     }
+}
+
+pub(crate) fn bank() -> Definition<Banks> {
+    let description = "transfers between accounts in rotating banks, and reads of all balances; \
+            checked: linearizability per bank";
+    Definition::new("bank", description, |_| Banks::default())
+        .for_programs()
+        .for_stores()
+        .for_redis()
+        .for_sql(|banks| Table::Accounts(banks.bank))
+}
+
+pub(crate) fn cache_transactions() -> Definition<Banks> {
+    let description = "like bank, with one key per account, using WATCH and MULTI or a script; \
+            checked: linearizability per bank";
+    Definition::new("cache-transactions", description, |_| Banks { as_strings: true, ..Banks::default() })
+        .for_redis()
 }
 
 impl Workload for Banks {

@@ -11,6 +11,7 @@ use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
 use crate::redis::{Command, Commands, Dialect, Reply as RedisReply};
+use crate::registry::Definition;
 use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
 
 /// Reads, and some writes of unique values, by clients that keep what they have read. Only for the protocol of Redis.
@@ -29,6 +30,12 @@ impl Default for CachedReads {
     fn default() -> CachedReads {
         CachedReads { hot: 2, quiet: 96, outdated: Outdated::default() }
     }
+}
+
+pub(crate) fn definition() -> Definition<CachedReads> {
+    let description = "like register, with client-side caching and invalidation by the server; \
+            checked: no read is stale by more than 0.25 s";
+    Definition::new("cached-reads", description, |_| CachedReads::default()).for_redis()
 }
 
 impl Workload for CachedReads {

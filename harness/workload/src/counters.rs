@@ -11,6 +11,8 @@ use rand_chacha::ChaCha8Rng;
 use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
+use crate::registry::Definition;
+use crate::sql::Table;
 
 /// A workload over counters.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -28,6 +30,16 @@ impl Default for Counters {
         let share = Share { ops: 128, unanswered: 8 };
         Counters { greatest: 5, spread: Spread::Halves { hot: 2, quiet: 16 }, share }
     }
+}
+
+pub(crate) fn definition() -> Definition<Counters> {
+    let description = "additions of small numbers to rotating counters, and reads of the sum; \
+            checked: linearizability per counter";
+    Definition::new("counter", description, |_| Counters::default())
+        .for_programs()
+        .for_stores()
+        .for_redis()
+        .for_sql(|_| Table::Counters)
 }
 
 impl Workload for Counters {

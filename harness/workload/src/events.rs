@@ -17,6 +17,7 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Workload};
 use crate::keys::{Keys, Share, Spread};
+use crate::registry::Definition;
 
 /// How often a node is asked for all events.
 const TRIES: u32 = 3;
@@ -47,6 +48,18 @@ impl Default for Events {
     fn default() -> Events {
         Events { hot: 2, quiet: 16, ops_per_stream: 128, follows: false, deletes: false }
     }
+}
+
+pub(crate) fn events() -> Definition<Events> {
+    let description = "conditional appends with retries, and reads, on rotating streams of an event store; \
+            checked: linearizability of the whole store, and one order of all events";
+    Definition::new("events", description, |_| Events::default())
+}
+
+pub(crate) fn subscription() -> Definition<Events> {
+    let description = "like events, plus subscriptions that resume where they stopped; \
+            checked: no event is skipped or repeated";
+    Definition::new("subscription", description, |_| Events::subscription())
 }
 
 impl Workload for Events {

@@ -126,6 +126,16 @@ impl<G: Generator + ?Sized> Generator for Box<G> {
     }
 }
 
+/// What a workload says about a run.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Remark {
+    /// It only informs the reader.
+    Note(String),
+    /// Why a history without a violation proves nothing.
+    Doubt(String),
+}
+
 /// What clients do, and which checkers check it.
 pub trait Workload: Send + Sync + 'static {
     /// The ops.
@@ -158,7 +168,13 @@ pub trait Workload: Send + Sync + 'static {
         self
     }
 
-    /// The same with fencing, in a workload of locks.
+    /// What the report says if clients [were paused](Generator::stands_still) this many times.
+    fn remark_on_pauses(&self, _times: usize) -> Option<Remark> {
+        None
+    }
+
+    /// For programs of earlier releases. A workload declares its [flags](crate::registry::Flag) itself.
+    #[doc(hidden)]
     #[must_use]
     fn with_fencing(self) -> Self
     where
@@ -167,7 +183,8 @@ pub trait Workload: Send + Sync + 'static {
         self
     }
 
-    /// The same with clients that do not ask for progress notes, in a workload of watches.
+    /// For programs of earlier releases, too.
+    #[doc(hidden)]
     #[must_use]
     fn without_progress_requests(self) -> Self
     where

@@ -3,6 +3,8 @@
 //! A workload is a [`Generator`], which decides the next op, and the checkers for the history that results. It
 //! knows no processes, sockets or clocks, so the runner (real nodes) and the simulator use the same one.
 //!
+//! The [`registry`] finds workloads by name.
+//!
 //! Generators are built from small ones. Most begin with [`per_key`], which invokes the ops of a [`Subject`] on
 //! [`Keys`] that rotate; [`FinalReads`] read everything at the end of a run. Combinators wrap them: [`stagger`]
 //! sets the rate, [`until`] the end, and [`mix`], [`phases`] and [`reserve`] join several generators. Each
@@ -18,7 +20,6 @@
 mod async_sets;
 mod banks;
 mod cached_reads;
-mod catalogue;
 mod combine;
 mod counters;
 mod events;
@@ -26,33 +27,35 @@ mod final_reads;
 mod generator;
 mod keys;
 mod list_append;
-mod locks;
+mod lock;
 mod long_transactions;
+mod name;
 mod pace;
 mod per_key;
 pub mod redis;
 mod registers;
+pub mod registry;
+mod released;
 mod sets;
 mod slots;
 pub mod sql;
 pub mod store;
 mod transfers;
 mod unique_ids;
-mod unsupported;
-mod watches;
+mod watch;
 
 pub use async_sets::AsyncSets;
 pub use banks::Banks;
 pub use cached_reads::CachedReads;
-pub use catalogue::{Askable, Name, UnknownWorkload, Visitor};
 pub use combine::{Mix, Phases, Reserve, mix, phases, reserve};
 pub use counters::Counters;
 pub use events::Events;
 pub use final_reads::FinalReads;
-pub use generator::{Generator, Next, Now, Workload};
+pub use generator::{Generator, Next, Now, Remark, Workload};
 pub use keys::{Keys, Share, Spread};
 pub use list_append::ListAppend;
-pub use locks::Locks;
+pub use lock::Locks;
+pub use name::{Askable, Name, UnknownWorkload, Visitor};
 pub use pace::{Stagger, Until, stagger, until};
 pub use per_key::{PerKey, Subject, per_key};
 pub use registers::{Registers, Values};
@@ -61,7 +64,7 @@ pub use slots::{ClientSlots, FIRST_REST, LONGEST_REST, PATIENCE, Slots, Turn};
 pub use transactions::Isolation;
 pub use transfers::Transfers;
 pub use unique_ids::UniqueIds;
-pub use watches::Watches;
+pub use watch::Watches;
 
 /// The name of earlier releases.
 #[doc(hidden)]

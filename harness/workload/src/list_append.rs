@@ -18,6 +18,8 @@ use crate::final_reads::FinalReads;
 use crate::generator::{Generator, Next, Now, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::long_transactions::{LongTransactions, MARK, commits};
+use crate::registry::Definition;
+use crate::sql::Table;
 
 /// A workload of transactions over lists.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -40,6 +42,17 @@ impl Default for ListAppend {
         let share = Share { ops: 32, unanswered: 8 };
         ListAppend { longest: 4, spread, share, isolation: Isolation::StrictSerializable, stay_open: 0 }
     }
+}
+
+pub(crate) fn definition() -> Definition<ListAppend> {
+    let description =
+        "transactions that append to lists and read them, on rotating keys; checked: their isolation level";
+    Definition::new("list-append", description, |_| ListAppend::default())
+        .with_levels()
+        .for_programs()
+        .for_stores()
+        .for_redis()
+        .for_sql(|_| Table::Lists)
 }
 
 impl Workload for ListAppend {

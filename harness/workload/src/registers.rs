@@ -14,6 +14,8 @@ use rand_chacha::ChaCha8Rng;
 use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
+use crate::registry::Definition;
+use crate::sql::Table;
 
 /// A workload over registers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,6 +51,25 @@ impl Registers {
     pub fn cas_register() -> Registers {
         Registers { hot: 2, quiet: 32, ops_per_key: 64, unanswered_per_key: 4, values: Values::Below(5) }
     }
+}
+
+pub(crate) fn register() -> Definition<Registers> {
+    let description = "reads and writes of unique values on rotating keys; checked: linearizability per key";
+    Definition::new("register", description, |_| Registers::register())
+        .for_programs()
+        .for_stores()
+        .for_redis()
+        .for_sql(|_| Table::Registers)
+}
+
+pub(crate) fn cas_register() -> Definition<Registers> {
+    let description = "reads, writes and compare-and-sets of a few values on rotating keys; \
+            checked: linearizability per key";
+    Definition::new("cas-register", description, |_| Registers::cas_register())
+        .for_programs()
+        .for_stores()
+        .for_redis()
+        .for_sql(|_| Table::Registers)
 }
 
 impl Workload for Registers {

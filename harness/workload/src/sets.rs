@@ -11,6 +11,8 @@ use rand_chacha::ChaCha8Rng;
 use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
+use crate::registry::Definition;
+use crate::sql::Table;
 
 /// A workload over sets.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -25,6 +27,16 @@ impl Default for Sets {
     fn default() -> Sets {
         Sets { spread: Spread::Halves { hot: 2, quiet: 16 }, share: Share { ops: 128, unanswered: 8 } }
     }
+}
+
+pub(crate) fn definition() -> Definition<Sets> {
+    let description = "additions of unique values to rotating sets, and reads of whole sets; \
+            checked: linearizability per set";
+    Definition::new("set", description, |_| Sets::default())
+        .for_programs()
+        .for_stores()
+        .for_redis()
+        .for_sql(|_| Table::Sets)
 }
 
 impl Workload for Sets {

@@ -13,6 +13,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Workload};
+use crate::registry::Definition;
 
 /// How often a final query is tried.
 const TRIES: u32 = 3;
@@ -30,6 +31,12 @@ impl Default for Transfers {
     fn default() -> Transfers {
         Transfers { accounts: 8, streams: 4 }
     }
+}
+
+pub(crate) fn definition() -> Definition<Transfers> {
+    let description = "appends of transfers, and queries of balances that event-store computes from them; \
+            checked: each balance is the sum of the transfers up to its position";
+    Definition::new("projection", description, |_| Transfers::default())
 }
 
 impl Workload for Transfers {

@@ -10,10 +10,21 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Workload};
+use crate::registry::Definition;
+use crate::sql::Table;
 
 /// A workload of ids.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct UniqueIds;
+
+pub(crate) fn definition() -> Definition<UniqueIds> {
+    let description = "requests for new ids; checked: no id is issued twice";
+    Definition::new("unique-ids", description, |_| UniqueIds)
+        .for_programs()
+        .for_stores()
+        .for_redis()
+        .for_sql(|_| Table::Ids)
+}
 
 impl Workload for UniqueIds {
     type Op = Generate;

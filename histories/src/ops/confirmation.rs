@@ -9,8 +9,9 @@ use serde_json::Value;
 const FAILURES: &[&str] =
     &["abort", "conflict", "denied", "err", "exception", "fail", "refus", "reject", "timeout"];
 
-/// Fields that report the outcome of an op.
-const OUTCOMES: &[&str] = &["code", "message", "outcome", "result", "state", "status", "type"];
+/// Endings of the names of fields that report the outcome of an op.
+const OUTCOMES: &[&str] =
+    &["code", "message", "msg", "outcome", "reason", "result", "state", "status", "type"];
 
 /// Fields that hold what an op has read.
 const ANSWERS: &[&str] = &["data", "old", "prev", "previous", "read", "rows", "val", "value", "values"];
@@ -32,7 +33,7 @@ fn is_descriptive(name: &str, value: &Value) -> bool {
     if FAILURES.iter().any(|part| name.contains(part)) {
         return value.is_null() || *value == false || *value == 0 || *value == "";
     }
-    if OUTCOMES.contains(&name) {
+    if OUTCOMES.iter().any(|ending| name.ends_with(ending)) {
         let is_http_success = value.as_u64().is_some_and(|status| (200..300).contains(&status));
         return is_http_success || only_confirms(value);
     }
@@ -42,9 +43,10 @@ fn is_descriptive(name: &str, value: &Value) -> bool {
     match value {
         // As in `"applied": false` or `"modified": 0`.
         Value::Bool(false) | Value::Array(_) => false,
-        Value::Number(_) => *value != 0,
+        Value::Number(number) => number.as_f64().is_some_and(|number| number > 0.0),
+        Value::String(word) => !["false", "no"].iter().any(|denial| word.eq_ignore_ascii_case(denial)),
         Value::Object(_) => only_confirms(value),
-        Value::Null | Value::Bool(true) | Value::String(_) => true,
+        Value::Null | Value::Bool(true) => true,
     }
 }
 
@@ -77,6 +79,10 @@ mod tests {
             json!({ "revision": 7, "errorMessage": "not the leader" }),
             json!({ "Status": 409 }),
             json!({ "status": "rolled back" }),
+            json!({ "statusCode": 503 }),
+            json!({ "reason": "stale term" }),
+            json!({ "applied": "false" }),
+            json!({ "offset": -1 }),
             json!({ "value": 3 }),
             json!({ "x": [1, 2] }),
         ] {

@@ -454,11 +454,16 @@ impl Process {
 
     /// Sends SIGTERM, and kills the process if it has not ended within `patience`.
     pub fn stop(&mut self, patience: Duration) -> io::Result<Ending> {
+        self.stop_with(Signal::SIGTERM, patience)
+    }
+
+    /// The same with another signal.
+    pub fn stop_with(&mut self, signal: Signal, patience: Duration) -> io::Result<Ending> {
         let earlier = self.ended()?.is_some();
         if earlier {
             return self.wait(earlier);
         }
-        self.signal(Signal::SIGTERM)?;
+        self.signal(signal)?;
         self.signal(Signal::SIGCONT)?; // a stopped process does not handle other signals
         self.release();
         let deadline = Instant::now() + patience;

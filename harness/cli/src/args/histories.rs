@@ -26,8 +26,8 @@ pub(crate) struct CheckArgs {
     pub(crate) files: Vec<PathBuf>,
 
     /// Data type to check against [see: harness list]
-    #[arg(long, value_name = "MODEL", value_enum, default_value_t = Model::Auto)]
-    pub(crate) model: Model,
+    #[arg(long = "model", value_name = "MODEL", value_parser = super::registered::models(), default_value = "auto")]
+    pub(crate) model_name: String,
 
     /// Isolation level to check transactions against: read-uncommitted, read-committed, repeatable-read,
     /// snapshot-isolation, strong-session-snapshot-isolation, strong-snapshot-isolation, serializable,
@@ -82,6 +82,13 @@ pub(crate) struct CheckArgs {
     /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+impl CheckArgs {
+    /// The chosen model. It is `Auto` if `--model` names a workload instead.
+    pub(crate) fn model(&self) -> Model {
+        Model::from_str(&self.model_name, false).unwrap_or(Model::Auto)
+    }
 }
 
 /// Convert a history to another format, and write it to standard output.

@@ -9,6 +9,7 @@ use terminal::build_server::BuildServer;
 use terminal::flags::in_seconds;
 use transactions::Isolation;
 
+use super::registered::{WorkloadFlags, network};
 use crate::common::Common;
 
 /// Run clients against a real cluster, inject faults, and check the recorded history.
@@ -17,7 +18,6 @@ use crate::common::Common;
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness run --workload register --nemesis partition,kill --time-limit 60"
 )]
-#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) common: Common,
@@ -70,15 +70,8 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "COMMITS", default_value_t = 3000)]
     pub(crate) stay_open: u32,
 
-    /// Use fencing tokens in the lock workload: each lock holder gets a higher token than the previous
-    /// holders, and writes to a register that rejects lower tokens. Only the register is checked
-    #[arg(long)]
-    pub(crate) fencing: bool,
-
-    /// Do not request progress notifications in the watch workload; older versions of etcd send them too
-    /// early
-    #[arg(long)]
-    pub(crate) no_progress_requests: bool,
+    #[command(flatten)]
+    pub(crate) workload_flags: WorkloadFlags,
 
     /// Latency to add between nodes, in milliseconds in each direction. Keep it well below a third of the
     /// election timeout, or no leader will be elected
@@ -87,8 +80,8 @@ pub(crate) struct RunArgs {
     pub(crate) link_delay: u64,
 
     /// How the nodes are connected [default: private if the system or the faults need it]
-    #[arg(long, value_name = "NETWORK", value_enum)]
-    pub(crate) network: Option<NetworkArg>,
+    #[arg(long, value_name = "NETWORK", value_parser = network())]
+    pub(crate) network: Option<NetworkKind>,
 
     /// Capture all packets for Wireshark in traffic.pcapng in the run folder, with the faults as comments
     #[arg(long)]
@@ -161,24 +154,6 @@ pub(crate) enum DiskArg {
     Real,
     /// They are lost, as in a power failure; for raft and event-store only
     Lossy,
-}
-
-/// What connects the nodes.
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum NetworkArg {
-    /// Each node has its own IP address, and faults act on individual packets; needs user namespaces
-    Private,
-    /// All nodes are on loopback, and each link is a TCP proxy
-    Proxy,
-}
-
-impl From<NetworkArg> for NetworkKind {
-    fn from(network: NetworkArg) -> NetworkKind {
-        match network {
-            NetworkArg::Private => NetworkKind::Private,
-            NetworkArg::Proxy => NetworkKind::Proxy,
-        }
-    }
 }
 
 /// Which state a read returns.

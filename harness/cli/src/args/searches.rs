@@ -32,7 +32,7 @@ pub(crate) struct SimArgs {
 
     /// Replay a minimized failure from the replay.json file that a sweep saved
     #[arg(long, alias = "life", value_name = "FILE", conflicts_with_all = [
-        "system", "workload", "nemesis", "nodes", "concurrency", "rate", "time_limit", "seeds", "schedule",
+        "system", "workload", "nemesis", "node_counts", "concurrency", "rate", "time_limit", "seeds", "schedule",
         "bug", "out", "part",
     ])]
     pub(crate) replay: Option<PathBuf>,

@@ -78,7 +78,7 @@ pub(super) fn read_lines<O: Operation>(
     let (path, format, mut remarks) = (source.path.clone(), source.format, source.remarks());
     let (mut reader, mut lines) = (source.reader::<O>().ahead_on(threads::count()), 0);
     for line in reader.by_ref() {
-        keep(line.map_err(|error| source::unfit_ops(&path, format, model, args.model, &error))?);
+        keep(line.map_err(|error| source::unfit_ops(&path, format, model, args.model(), &error))?);
         lines += 1;
     }
     remarks.add(&path, &reader)?;
@@ -238,7 +238,7 @@ pub(super) fn by_line<O: Operation>(
     let mut reader = source.reader();
     let watched = online::watch(checker, reader.by_ref(), budget.memory, look);
     let watched =
-        watched.map_err(|error| source::unfit_ops(&path, format, checker.name(), args.model, &error))?;
+        watched.map_err(|error| source::unfit_ops(&path, format, checker.name(), args.model(), &error))?;
     if let Some(refusal) = unknown {
         return Err(refusal);
     }

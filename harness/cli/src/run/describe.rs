@@ -13,14 +13,16 @@ use terminal::render::Lines;
 use super::Settings;
 use crate::common::left_out_of_all;
 
-/// How many ops with their requests, requests of one op, and invalid responses are printed.
-const MOST_SHOWN: usize = 32;
+/// How many ops with their requests, and requests of one op, are printed.
+const MAX_REQUESTS: usize = 32;
+/// How many invalid responses are printed.
+const MAX_VIOLATIONS: usize = 3;
 
 const NOT_TESTED: &str = "not tested: ";
 
 /// A short title: system, workload and faults.
-pub(super) fn title(plan: &Plan) -> String {
-    format!("{}, {}, faults: {}", plan.system, plan.workload, plan.faults())
+pub(super) fn title(plan: &Plan, settings: &Settings) -> String {
+    format!("{}, {}, faults: {}", plan.system, settings.workload, plan.faults())
 }
 
 /// What is about to run.
@@ -103,7 +105,7 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
         "{} on {}{network}{disk}{reads}{bugs}; {}{level}{expected} with {} for {} s; faults: {}\n{roles}{failover}{}{too_short}",
         plan.system,
         count(layout.roles().nodes().len() as u64, "node"),
-        plan.workload,
+        settings.workload,
         count(plan.concurrency() as u64, "client"),
         plan.time_limit.as_secs_f64(),
         plan.faults(),
@@ -155,12 +157,13 @@ pub(super) fn report(report: &Report, leader: LeaderSource, writes: &Writes) -> 
             out.add(remark);
         }
     }
-    add_some(&mut out, &report.sent, |out, Sent { op, requests }| {
+    add_some(&mut out, &report.sent, MAX_REQUESTS, |out, Sent { op, requests }| {
         out.add("");
         out.add(format_args!("{op}:"));
-        add_some(out, requests, |out, request| out.add(format_args!("    {request}")));
+        add_some(out, requests, MAX_REQUESTS, |out, request| out.add(format_args!("    {request}")));
     });
-    add_some(&mut out, &report.violations, |out, violation| {
+    // One wrong value is usually read many times.
+    add_some(&mut out, &report.violations, MAX_VIOLATIONS, |out, violation| {
         out.add("");
         out.add(format_args!("{}  (index {})", violation.sentence, violation.index));
     });
@@ -199,10 +202,10 @@ pub(super) fn report(report: &Report, leader: LeaderSource, writes: &Writes) -> 
 }
 
 /// Adds the first of these, and says how many are left out.
-fn add_some<T>(out: &mut Lines, all: &[T], add: impl Fn(&mut Lines, &T)) {
-    all.iter().take(MOST_SHOWN).for_each(|one| add(out, one));
-    if all.len() > MOST_SHOWN {
-        out.add(format_args!("… and {} more in results.json", all.len() - MOST_SHOWN));
+fn add_some<T>(out: &mut Lines, all: &[T], max: usize, add: impl Fn(&mut Lines, &T)) {
+    all.iter().take(max).for_each(|one| add(out, one));
+    if all.len() > max {
+        out.add(format_args!("… and {} more in results.json", all.len() - max));
     }
 }
 

@@ -42,10 +42,9 @@ fn search(plan: &Plan, settings: &Settings, seeds: &Range<u64>) -> Search {
     let system = runner::system::find(&plan.system)
         .map_or_else(|_| plan.system.clone(), |found| found.name().to_owned());
     let same = Plan { system, bin: None, toxiproxy: None, seed: 0, out: Plan::default().out, ..plan.clone() };
-    let flags = runner::again::flags(&same).replacen(" --seed 0", "", 1);
     let mut overrides = settings.overrides.clone();
     let role_programs = std::mem::take(&mut overrides.role_programs);
-    let flags = flags + &runner::again::more_flags(plan, &overrides, &settings.layout);
+    let flags = runner::again::flags_with(&same, &overrides, &settings.layout).replacen(" --seed 0", "", 1);
     let faults = match plan.schedule {
         Some(_) => "--schedule …".to_owned(),
         None => format!(

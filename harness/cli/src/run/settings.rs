@@ -11,11 +11,13 @@ use runner::{Disk, Overrides, Plan};
 use terminal::exit::Refusal;
 use terminal::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use transactions::Isolation;
+use workload::registry::Choice;
 
 use crate::args::{Command, DiskArg, Harness, RunArgs};
 
 /// All that the runs of one command have in common, beside their plan.
 pub(super) struct Settings {
+    pub(super) workload: Choice,
     pub(super) overrides: Overrides,
     pub(super) layout: Layout,
     /// The faults of `all` that need more nodes.
@@ -63,8 +65,11 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         time_limit = time_limit.max(for_all.min(LONGEST));
     }
 
+    let workload = Choice::new(common.registered_workload()?).with_flags(args.workload_flags.0);
+    overrides.workload = Some(workload.clone());
     let plan = Plan {
-        workload: common.workload()?,
+        // Systems and clients of earlier releases read this name.
+        workload: workload.entry().name().parse().unwrap_or(Plan::default().workload),
         time_limit,
         schedule,
         rhythm,
@@ -78,8 +83,6 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
             DiskArg::Lossy => Disk::Lossy,
         },
         reads: args.reads.into(),
-        fencing: args.fencing,
-        requests_progress: !args.no_progress_requests,
         isolation: args.isolation.unwrap_or(Isolation::Serializable),
         expect,
         stay_open: args.stay_open,
@@ -89,18 +92,17 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         settings,
         link_delay: Duration::from_millis(args.link_delay),
         toxiproxy: args.toxiproxy,
-        network: args.network.map(Into::into),
+        network: args.network,
         capture: args.capture,
-        direct: false,
-        cores: None,
         strict: common.strict,
         keep: args.keep.into(),
         system: args.common.system,
         out: args.common.out,
         argv,
+        ..Plan::default()
     };
     plan.check_with(&overrides).map_err(Refusal::wrong)?;
-    Ok((plan, Settings { overrides, layout, left_out }))
+    Ok((plan, Settings { workload, overrides, layout, left_out }))
 }
 
 /// The program of the role that clients use, and what the flags say about other roles and about time.

@@ -16,6 +16,7 @@ use runner::{Keep, Plan, Results};
 use serde_json::Value;
 use terminal::exit::Exit;
 use terminal::flags::count;
+use workload::registry::Choice;
 
 /// The plan for a short run without faults.
 pub(super) fn plan(plan: Plan) -> Plan {
@@ -24,7 +25,7 @@ pub(super) fn plan(plan: Plan) -> Plan {
 }
 
 /// The report, and whether every kind of op works.
-pub(super) fn report(plan: &Plan, results: &Results) -> (String, Exit) {
+pub(super) fn report(plan: &Plan, workload: &Choice, results: &Results) -> (String, Exit) {
     let report = &results.report;
     let nodes = results.roles.values().flatten().count() as u64;
     let mut out = format!("{} of {}: started and ready\n", count(nodes, "node"), report.program);
@@ -41,7 +42,7 @@ pub(super) fn report(plan: &Plan, results: &Results) -> (String, Exit) {
     }
     let works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
     let can = if works { "can" } else { "cannot" };
-    let _ = writeln!(out, "{} {can} be tested with {}", plan.system, plan.workload);
+    let _ = writeln!(out, "{} {can} be tested with {workload}", plan.system);
     (out, if works { Exit::Valid } else { Exit::Wrong })
 }
 

@@ -5,5 +5,5 @@ if ! [ -e valkey.conf ]; then
     cp "$HARNESS_CONFIG"/*.conf .
     [ "$HARNESS_INDEX" = 1 ] || echo "replicaof $HARNESS_FIRST $HARNESS_PORT" >>valkey.conf
 fi
-valkey-server sentinel.conf --sentinel &
-exec valkey-server valkey.conf "$@"
+"$HARNESS_PROGRAM" sentinel.conf --sentinel &
+exec "$HARNESS_PROGRAM" valkey.conf "$@"

@@ -48,11 +48,6 @@ pub(crate) fn obstacle(program: &Path) -> Option<String> {
     Some(format!("{} {how}, so it reads the time without libc", program.display()))
 }
 
-/// Whether the library is installed.
-pub(crate) fn is_installed() -> bool {
-    library().is_some()
-}
-
 /// Refuses a plan with wrong clocks for a program that would not notice.
 pub(crate) fn check(plan: &Plan, program: &Path) -> Result<(), Error> {
     let obstacle = plan.faults().as_slice().contains(&Kind::Clock).then(|| obstacle(program)).flatten();

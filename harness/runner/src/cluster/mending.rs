@@ -25,7 +25,7 @@ impl Cluster {
     pub(super) fn mend_in_order(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         // Otherwise a link has the connections that a node opened, on which it may also hear the other one.
         if self.system.links() != Links::PerPair {
-            return self.network.mend(links);
+            return self.place.mend(links);
         }
         let ends = links
             .iter()
@@ -36,10 +36,10 @@ impl Cluster {
         let running = running.map(|process| process.node).collect();
         let statuses = self.wait_for(self.probes.statuses_within(running, PATIENCE));
         let (first, last) = in_order(links, &statuses);
-        let mut counts = self.network.mend(&first)?;
+        let mut counts = self.place.mend(&first)?;
         if !last.is_empty() {
             sleep(FOLLOWERS_FIRST);
-            counts.extend(self.network.mend(&last)?);
+            counts.extend(self.place.mend(&last)?);
         }
         Ok(counts)
     }

@@ -9,12 +9,13 @@ mod inquiries;
 pub(crate) mod leaders;
 pub(crate) mod membership;
 mod mending;
-mod network;
 mod node_slots;
+pub(crate) mod places;
 pub mod probe;
 pub(crate) mod programs;
 mod start;
 mod target;
+#[cfg(feature = "bench")]
 pub(crate) mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,8 +36,8 @@ use tokio::runtime::Handle;
 use crate::cluster::clocks::{Clocks, Folders};
 use crate::cluster::disks::Disks;
 use crate::cluster::faketime::Faketime;
-use crate::cluster::network::Network;
 use crate::cluster::node_slots::NodeSlots;
+use crate::cluster::places::Place;
 use crate::cluster::programs::Programs;
 use crate::probe::Probes;
 use crate::system::addresses::Endpoints;
@@ -64,7 +65,7 @@ pub struct Cluster {
     programs: Programs,
     pub(crate) runtime: Handle,
     members: BTreeMap<NodeId, Member>,
-    network: Box<dyn Network>,
+    place: Box<dyn Place>,
     /// The links of clients that are cut. Probes use them, too.
     cut_from_clients: BTreeSet<Link>,
     /// What the network had to report when the cluster was stopped.
@@ -114,9 +115,9 @@ impl Member {
     }
 
     /// Starts its process, and returns the id.
-    fn start(&mut self, node: NodeId, network: &dyn Network) -> Result<u32, LaunchError> {
-        let pid = self.process.insert(network.spawn(node, self.launch.clone())?).pid();
-        network.announce(node, pid); // before the next one is started: it may connect at once
+    fn start(&mut self, node: NodeId, place: &dyn Place) -> Result<u32, LaunchError> {
+        let pid = self.process.insert(place.spawn(node, self.launch.clone())?).pid();
+        place.announce(node, pid); // before the next one is started: it may connect at once
         Ok(pid)
     }
 }
@@ -170,12 +171,12 @@ impl Cluster {
 
     /// Why the links are not disturbed any more, if so.
     pub(crate) fn breakdown(&self) -> Option<String> {
-        self.network.breakdown()
+        self.place.breakdown()
     }
 
     /// Adds a line to the record of the traffic, if there is one.
     pub(crate) fn comment(&self, line: &str) {
-        self.network.comment(line);
+        self.place.comment(line);
     }
 
     /// How much unsynced data was lost in kills, in one sentence; none without lossy disks.
@@ -234,15 +235,17 @@ impl Cluster {
     /// Stops all nodes, and kills those that do not stop in time.
     pub fn stop(&mut self) {
         std::thread::scope(|scope| {
-            for process in self.members.values_mut().filter_map(|member| member.process.as_mut()) {
-                scope.spawn(|| {
-                    if let Err(error) = process.stop(STOP) {
+            for (node, member) in &mut self.members {
+                let Some(process) = &mut member.process else { continue };
+                let signal = self.layout.stop_signal(*node);
+                scope.spawn(move || {
+                    if let Err(error) = process.stop_with(signal, STOP) {
                         tracing::warn!(pid = process.pid(), %error, "a node could not be stopped");
                     }
                 });
             }
         });
-        self.network_notes = self.network.close();
+        self.network_notes = self.place.close();
     }
 
     /// The node's address for the other nodes.
@@ -288,7 +291,7 @@ impl Cluster {
     pub(crate) fn spawn(&mut self, node: NodeId) -> io::Result<u32> {
         self.forget_disk_errors(node);
         let member = self.members.get_mut(&node).ok_or_else(|| unknown(node))?;
-        member.start(node, &*self.network).map_err(io::Error::other)
+        member.start(node, &*self.place).map_err(io::Error::other)
     }
 
     /// Whether this node has no running process.

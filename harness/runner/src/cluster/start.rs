@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::{Cluster, Member, POLL, excerpt, faketime, network};
+use super::{Cluster, Member, POLL, excerpt, faketime, places};
 use crate::cluster::clocks::Clocks;
 use crate::cluster::disks::Disks;
 use crate::cluster::faketime::Faketime;
@@ -58,7 +58,8 @@ impl Cluster {
     ) -> Result<Cluster, Error> {
         let mut layout = plan.layout(&*system)?;
         layout.timeouts = timeouts.or(layout.timeouts);
-        let (network, map) = network::open(&*system, &layout, plan, folder).await?;
+        let (place, map) =
+            places::open(places::Opening { system: &*system, layout: &layout, plan, folder }).await?;
         let Commands { stages, agree, version } = system.commands(&map, plan)?;
         let preloads = plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir();
         let member = |node: NodeId| {
@@ -84,7 +85,7 @@ impl Cluster {
             version: version.map(|launch| with_output(launch, folder.file("version"))),
             programs: Programs::default(),
             runtime,
-            network,
+            place,
             cut_from_clients: [].into(),
             network_notes: Vec::new(),
             members,
@@ -120,7 +121,7 @@ impl Cluster {
         try_join_all(prepare.into_iter().map(|(node, launch)| self.prepare(node, launch))).await?;
 
         for (node, member) in self.members.iter_mut().filter(|(node, _)| nodes.contains(node)) {
-            member.start(*node, &*self.network)?;
+            member.start(*node, &*self.place)?;
         }
         if let Some(setup) = setup {
             self.await_start(&nodes, Readiness::Listening).await?;
@@ -146,7 +147,7 @@ impl Cluster {
 
     /// Runs a command on the host of a node. Returns how it has failed, if so.
     async fn run_on(&self, node: NodeId, launch: Launch, output: &Path) -> Result<Option<String>, Error> {
-        let process = self.network.spawn(node, with_output(launch, output.to_owned()))?;
+        let process = self.place.spawn(node, with_output(launch, output.to_owned()))?;
         let limit = self.layout.timeouts.for_setup();
         let Ok(status) = timeout(limit, exit_status(process)).await else {
             return Ok(Some(format!("it did not end within {limit:?}; --setup-timeout changes that")));
@@ -206,7 +207,7 @@ impl Cluster {
     /// What is known of a node that does not serve.
     async fn why_not_ready(&self, node: NodeId) -> String {
         let Endpoints { client, folder, .. } = &self.members[&node].endpoints;
-        let listening = self.network.listening(node);
+        let listening = self.place.listening(node);
         let state = if TcpStream::connect(*client).await.is_ok() {
             let refusal = self.probes.of(node).refusal().await;
             let refusal = refusal.map_or_else(String::new, |said| format!(" and responds with `{said}`"));

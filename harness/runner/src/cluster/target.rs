@@ -17,7 +17,7 @@ use super::{Cluster, RESTART, STOP};
 impl Target for Cluster {
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
         self.cut_from_clients.extend(links.iter().filter(|link| link.has_clients()));
-        self.network.sever(links, how)
+        self.place.sever(links, how)
     }
 
     fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
@@ -26,15 +26,15 @@ impl Target for Cluster {
     }
 
     fn weather(&mut self, links: &BTreeSet<Link>, conditions: LinkConditions) -> io::Result<()> {
-        self.network.disturb(links, &conditions)
+        self.place.disturb(links, &conditions)
     }
 
     fn clear_up(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
-        self.network.packets(links)
+        self.place.packets(links)
     }
 
     fn disturbed(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
-        self.network.calm(links)
+        self.place.calm(links)
     }
 
     fn kill(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>> {
@@ -66,7 +66,9 @@ impl Target for Cluster {
             asked.extend(self.member(*node)?.process.take().map(|process| (*node, process)));
         }
         let endings: Vec<io::Result<Ending>> = std::thread::scope(|scope| {
-            let stop = |(_, process): &mut (NodeId, Process)| process.stop(STOP);
+            let layout = &self.layout;
+            let stop =
+                |(node, process): &mut (NodeId, Process)| process.stop_with(layout.stop_signal(*node), STOP);
             let threads: Vec<_> = asked.iter_mut().map(|asked| scope.spawn(move || stop(asked))).collect();
             threads.into_iter().map(|thread| thread.join().expect("stopping does not panic")).collect()
         });

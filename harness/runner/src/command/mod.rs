@@ -31,6 +31,7 @@ use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 use workload::PATIENCE;
+use workload::registry::{Entry, Via};
 
 use crate::cluster::programs::Programs;
 use crate::plan::Reads;
@@ -84,6 +85,10 @@ impl Protocol for Command {
             launch: Launch { stderr, ..launch },
             running: None,
         })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        workload.offers(Via::Program)
     }
 
     fn reads_locally(&self) -> bool {

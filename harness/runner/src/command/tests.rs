@@ -6,7 +6,7 @@ use history::Outcome;
 use workload::{Registers, Sets};
 
 use super::*;
-use crate::execution::ops;
+use crate::execution::open_op;
 use crate::system::described::Files;
 use crate::testing::{DEADLINE, let_ops_time_out, stop_clock};
 
@@ -51,7 +51,7 @@ impl Clients {
 }
 
 async fn ask(client: &mut dyn protocol::Client, op: Op) -> Result<Outcome<Ret>, ClientError> {
-    ops::ask(client, &Registers::cas_register(), Some(&Key::new("k1")), &op).await
+    open_op::ask(client, &Registers::cas_register(), Some(&Key::new("k1")), &op).await
 }
 
 /// Answers each line with the next argument. Then reads one more, prints it to standard error, and exits with
@@ -119,7 +119,8 @@ async fn impossible_answer_is_a_violation() {
     let clients =
         Clients::of(&script(&[r#"{"type": "ok", "value": [1, 2, 1]}"#, r#"{"type": "ok", "value": {}}"#]));
     let mut client = clients.client();
-    let mut read = async || ops::ask(&mut *client, &Sets::default(), None, &set::Op::Read).await.unwrap_err();
+    let mut read =
+        async || open_op::ask(&mut *client, &Sets::default(), None, &set::Op::Read).await.unwrap_err();
     let ClientError::InvalidResponse(what) = read().await else { panic!("the system's mistake") };
     assert!(what.to_string().ends_with("a list of values, each of them once, found [1,2,1]"), "{what}");
     assert!(matches!(read().await, ClientError::Program(_)), "no list at all");

@@ -12,6 +12,7 @@
 //! A call that only reads changes nothing. If it is not answered, the op is `fail`, and its process can
 //! continue.
 
+#[cfg(feature = "bench")]
 pub mod bench;
 mod members;
 pub(crate) mod membership;
@@ -35,6 +36,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, ConnectError, Status};
 use wire::etcdserverpb::{CompactionRequest, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
 use workload::PATIENCE;
+use workload::registry::{Entry, Via};
 use workload::store::{Answer, InvalidResponse, Reply, Request, Revision, Watch};
 
 use crate::cluster::Cluster;
@@ -42,6 +44,7 @@ use crate::cluster::membership::Membership as _;
 use crate::grpc::{COMPACT, LEASE_GRANT, LEASE_REVOKE, PUT, RANGE, TXN};
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::registry::ClientEntry;
 use crate::system::addresses::{Endpoints, Ports};
 
 /// The errors after which an op certainly did not happen, in etcd's words. The node checked the request and
@@ -73,9 +76,20 @@ pub const DEFINITE: [(Code, &str); 11] = [
 /// The protocol etcd v3, of `raft-node` and etcd.
 pub struct Etcd;
 
+pub(crate) const CLIENT: ClientEntry = ClientEntry {
+    name: "etcd",
+    description: "the gRPC API of etcd v3",
+    login: None,
+    create: |_| Box::new(Etcd),
+};
+
 impl Protocol for Etcd {
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         Box::new(Client { node: channel(endpoints.client), reads, watches: Vec::new() })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        workload.offers(Via::Store)
     }
 
     fn workloads(&self) -> &'static [workload::Name] {

@@ -18,7 +18,7 @@ use wire::etcdserverpb::{
 use workload::{Askable, Banks, Registers};
 
 use super::*;
-use crate::execution::ops;
+use crate::execution::open_op;
 use crate::testing::{let_ops_time_out, stop_clock};
 
 const OPS: [Op; 3] = [Op::Read, Op::Write(1), Op::Cas { from: 1, to: 2 }];
@@ -37,7 +37,7 @@ async fn invoke<W: Askable>(
     op: &W::Op,
 ) -> Result<Outcome<W::Ret>, ClientError> {
     let mut client = Etcd.client(NodeId(1), &Endpoints::at(address), Reads::default());
-    ops::ask(&mut *client, workload, None, op).await
+    open_op::ask(&mut *client, workload, None, op).await
 }
 
 /// A client whose calls all end with this error. The flag tells whether they could change something.
@@ -52,7 +52,7 @@ impl protocol::Client for Refused {
 
 async fn classified(changes: bool, code: Code, text: &str) -> Outcome<Ret> {
     let mut client = Refused(changes, Status::new(code, text));
-    ops::ask(&mut client, &Registers::register(), None, &Op::Read).await.unwrap()
+    open_op::ask(&mut client, &Registers::register(), None, &Op::Read).await.unwrap()
 }
 
 #[tokio::test]

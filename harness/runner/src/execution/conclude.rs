@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use checker::Verdict;
 use checker::draw::html::RunSummary;
+use workload::registry::Choice;
 
 use crate::error::Error;
 use crate::execution::ops::Checked;
@@ -15,6 +16,14 @@ use crate::play::{Played, untested, vacuous};
 use crate::recorder::{Recorder, Tally};
 use crate::report::{Check, Figures, Report, Results};
 use crate::system::{Layout, LeaderSource};
+
+/// What was tested.
+#[derive(Clone, Copy)]
+pub(super) struct Subject<'a> {
+    pub(super) plan: &'a Plan,
+    pub(super) workload: &'a Choice,
+    pub(super) layout: &'a Layout,
+}
 
 /// What is known at the end of a run, beside its history and the failures of nodes.
 #[derive(Default)]
@@ -34,8 +43,7 @@ pub(super) struct Ending {
 /// Completes the report, writes the results, and deletes data that is not needed.
 pub(super) fn conclude(
     mut report: Report,
-    plan: &Plan,
-    layout: &Layout,
+    Subject { plan, workload, layout }: Subject<'_>,
     folder: &Folder,
     recorder: &Recorder,
     ending: Ending,
@@ -85,7 +93,7 @@ pub(super) fn conclude(
     report.skipped = played.skipped.into_iter().map(|(_, line)| line).collect();
 
     let writes = (checked.writes)(report.verdict == "invalid");
-    let title = format!("{}, {}, faults: {requested}, seed {}", plan.system, plan.workload, plan.seed);
+    let title = format!("{}, {workload}, faults: {requested}, seed {}", plan.system, plan.seed);
     let unchecked = Verdict::Valid { linearization: None };
     let shown = wrong.or(checked.checks.first()).map_or(&unchecked, |check| &check.verdict);
     let remarks = checked.checks.iter().flat_map(|check| check.remarks.iter().cloned()).collect();

@@ -15,7 +15,7 @@ use history::Process;
 use nemesis::{NodeId, Time};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use workload::Turn;
+use workload::{Remark, Turn};
 
 use crate::error::Error;
 use crate::execution::ops::{AnyOp, Ops};
@@ -110,12 +110,17 @@ impl<'a> Drive<'a> {
 
     /// Gives the clients their first ops, and waits until these have ended.
     pub(crate) async fn warm_up(&mut self, cancel: &CancellationToken) -> Result<(), Error> {
-        // At a low rate, the first op may not be due yet.
-        while let Rest::Until(Some(due)) = self.hand_out()?
-            && self.open.is_empty()
-            && !cancel.is_cancelled()
-        {
-            cancel.run_until_cancelled(tokio::time::sleep_until(self.recorder.instant(due).into())).await;
+        // Until the first outcome, each op that is due goes to another client, which starts its program.
+        while let Rest::Until(due) = self.hand_out()? {
+            let due = due.map(|time| self.recorder.instant(time));
+            tokio::select! {
+                () = cancel.cancelled() => return Ok(()),
+                Some(ended) = self.open.next() => {
+                    self.end(ended)?;
+                    break;
+                }
+                () = tokio::time::sleep_until(due.unwrap_or_else(Instant::now).into()), if due.is_some() => {}
+            }
         }
         while let Some(Some(ended)) = cancel.run_until_cancelled(self.open.next()).await {
             self.end(ended)?;
@@ -181,6 +186,11 @@ impl<'a> Drive<'a> {
         self.ops.given_up()
     }
 
+    /// What the workload says about the pauses of clients so far.
+    pub(crate) fn remark_on_pauses(&self) -> Option<Remark> {
+        self.ops.remark_on_pauses(self.stood_still)
+    }
+
     /// Invokes ops until no process is free or the generator has to wait.
     fn hand_out(&mut self) -> Result<Rest, Error> {
         if let Some(leadership) = &mut self.leader
@@ -236,6 +246,7 @@ mod tests {
     use futures_util::future::ready;
     use history::{Answered, Attempt, History, Kind, Observation, Operation as _};
     use serde_json::Value;
+    use workload::registry::Translations;
     use workload::store::InvalidResponse;
     use workload::{FIRST_REST, Generator, Next, Now, Registers};
 
@@ -311,7 +322,14 @@ mod tests {
     fn ops(recorder: &Recorder, op: Op, times: usize, slots: usize) -> (OpsOf<'_, Registers>, Seen) {
         let seen = Seen::default();
         let same = Box::new(Same { op, times, seen: Arc::clone(&seen) });
-        let ops = OpsOf::new(Registers::register(), recorder, nemesis::cluster(3), slots, same);
+        let ops = OpsOf::new(
+            Registers::register(),
+            Translations::of_askable(),
+            recorder,
+            nemesis::cluster(3),
+            slots,
+            same,
+        );
         (ops, seen)
     }
 

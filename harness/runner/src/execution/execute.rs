@@ -40,13 +40,15 @@ use tokio::task::block_in_place;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use workload::Remark;
+use workload::registry::Choice;
 
 use self::observer::{Observer, several_leaders};
-use crate::again::Commands;
+use crate::again::{Commands, flags_with};
 use crate::cluster::Cluster;
 use crate::drive::{Drive, End};
 use crate::error::Error;
-use crate::execution::conclude::{Ending, conclude};
+use crate::execution::conclude::{Ending, Subject, conclude};
 use crate::execution::failover::{Failovers, Waiting};
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
@@ -100,9 +102,10 @@ async fn start(
     cancel: CancellationToken,
 ) -> Result<Results, Error> {
     let system = plan.check_with(&overrides)?;
+    let workload = overrides.workload_of(&plan);
     let mut layout = plan.layout(&*system)?;
     layout.timeouts = overrides.timeouts.or(layout.timeouts);
-    let folder = Folder::create(&plan, &*system, SystemTime::now())?;
+    let folder = Folder::create_for(&plan, &*system, workload.entry(), SystemTime::now())?;
     let report = Report {
         program: Program { system: system.name().to_owned(), ..Program::default() },
         seed: plan.seed,
@@ -111,7 +114,8 @@ async fn start(
     };
     progress.begun(plan.seed, folder.path());
     let mut run = Run {
-        plan: plan.clone().settled(&*system),
+        plan: plan.clone().settled_for(&*system, workload.entry()),
+        workload,
         online: OnlineCheck::new(cancel.child_token()),
         ending: Ending::default(),
         system,
@@ -128,7 +132,7 @@ async fn start(
     for warning in run.layout.warnings.clone() {
         run.warn(warning);
     }
-    run.carry_out(plan).await
+    Box::pin(run.carry_out(plan)).await
 }
 
 /// A run under way.
@@ -137,6 +141,7 @@ struct Run {
     /// Its time limits are those of the run.
     layout: Layout,
     plan: Plan,
+    workload: Choice,
     overrides: Overrides,
     folder: Folder,
     progress: Arc<dyn Progress>,
@@ -151,7 +156,7 @@ impl Run {
     /// `requested` is the plan as the user gave it.
     async fn carry_out(mut self, mut requested: Plan) -> Result<Results, Error> {
         let timeouts = self.layout.timeouts;
-        let mut record = RunRecord { timeouts, ..RunRecord::default() };
+        let mut record = RunRecord::new(self.workload.clone(), timeouts);
         record.write(&self.plan, &self.folder)?;
         self.progress.phase(Phase::Starting);
         let mut cluster = tokio::select! {
@@ -167,10 +172,10 @@ impl Run {
                 }
                 return Err(error);
             }
-            self.identify(cluster, &mut record).await;
+            self.cancel.clone().run_until_cancelled(self.identify(cluster, &mut record)).await;
         }
         let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
-        let mut ops = ops_of(&self.plan, timeouts.for_op(), &recorder);
+        let mut ops = ops_of(&self.workload, &self.plan, timeouts.for_op(), &recorder);
         if let Some(cluster) = cluster {
             self.carry_out_on(cluster, &mut *ops, &recorder, &mut record).await?;
         } else {
@@ -198,8 +203,10 @@ impl Run {
 
         // The recorded schedule has the faults as long as they were, so a repetition needs the longer run.
         requested.time_limit += Duration::from_secs_f64(recorder.overtime().as_secs_f64().ceil());
-        self.report.commands = Commands::with(&requested, &self.overrides, &self.layout, self.folder.path());
-        conclude(self.report, &self.plan, &self.layout, &self.folder, &recorder, self.ending, checked)
+        let flags = flags_with(&requested, &self.overrides, &self.layout);
+        self.report.commands = Commands::with_flags(&requested, &flags, self.folder.path());
+        let run = Subject { plan: &self.plan, workload: &self.workload, layout: &self.layout };
+        conclude(self.report, run, &self.folder, &recorder, self.ending, checked)
     }
 
     /// Tells the user at once, and again in the report.
@@ -275,7 +282,7 @@ impl Run {
         };
         let binary = tokio::task::spawn_blocking(move || program.map(|path| fingerprint(&path)));
 
-        let observer = Observer::start(&cluster, recorder).await;
+        let observer = Observer::start(&cluster, recorder, &self.cancel).await;
         let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
         self.report.leaders = observer.changes.changes();
         drop(observer);
@@ -356,12 +363,10 @@ impl Run {
         let (mut cluster, played) = ended.expect("the nemesis does not panic");
         self.ending.played = played?;
         let driven = driven?;
-        if drive.stood_still > 0 {
-            let times = drive.stood_still;
-            self.report.notes.push(format!(
-                "clients were paused {times} times for 0.5 to 2 s while holding a lock; a lock that can \
-                     expire during a pause needs --fencing"
-            ));
+        match drive.remark_on_pauses() {
+            Some(Remark::Doubt(doubt)) => self.ending.doubts.push(doubt),
+            Some(Remark::Note(note)) => self.report.notes.push(note),
+            _ => {}
         }
         if let Some(sentence) = self.online.found() {
             self.report.notes.push(format!("ended early, after {lasted:.1?}: {sentence}"));

@@ -5,6 +5,7 @@ pub mod drive;
 pub mod execute;
 mod failover;
 mod online_check;
+pub(crate) mod open_op;
 pub(crate) mod ops;
 pub mod play;
 pub mod recorder;

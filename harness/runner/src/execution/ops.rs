@@ -9,18 +9,19 @@ use std::time::{Duration, Instant};
 
 use checker::draw::html::{self, RunSummary};
 use checker::{Budget, Verdict, Writes, proof};
-use history::{Answered, Asked, Key, Kind, Line, Observation, Operation as _, Outcome, Pairing, Process};
+use history::{Kind, Line, Observation, Operation as _, Outcome, Pairing, Process};
 use nemesis::{NodeId, Nodes};
-use workload::redis::{Command, Dialect, Reply as RedisReply};
+use workload::registry::{Choice, Definition, Translations, Visitor};
 use workload::sql::Terms;
-use workload::store::{self, InvalidResponse, Reply, Request};
-use workload::{Askable, ClientSlots, Generator, PATIENCE, Slots, Turn, Visitor};
+use workload::store::InvalidResponse;
+use workload::{ClientSlots, Generator, PATIENCE, Remark, Slots, Turn, Workload};
 
 use crate::error::Error;
 use crate::execution::online_check::{OnlineCheck, WAITING};
+use crate::execution::open_op::Open;
 use crate::execution::untyped::untyped;
 use crate::plan::Plan;
-use crate::protocol::{ClientError, PendingOp};
+use crate::protocol::PendingOp;
 use crate::recorder::{PlainLine, Recorder};
 use crate::report::Check;
 
@@ -45,6 +46,9 @@ pub(crate) trait Ops: Send {
 
     /// Whether this client stands still until its next op.
     fn stands_still(&self, process: Process) -> bool;
+
+    /// What the workload says if clients were paused this many times.
+    fn remark_on_pauses(&self, times: usize) -> Option<Remark>;
 
     /// The client slots.
     fn slots(&mut self) -> &mut Slots;
@@ -89,12 +93,18 @@ pub(crate) struct Checked {
     pub(crate) page: Page,
 }
 
-/// The ops of this plan's workload.
-pub(crate) fn ops_of<'a>(plan: &Plan, timeout: Duration, recorder: &'a Recorder) -> Box<dyn Ops + 'a> {
-    plan.workload.visit(Start { plan, timeout, recorder })
+/// The ops of this workload, with the settings of the plan.
+pub(crate) fn ops_of<'a>(
+    choice: &Choice,
+    plan: &Plan,
+    timeout: Duration,
+    recorder: &'a Recorder,
+) -> Box<dyn Ops + 'a> {
+    choice.entry().visit(Start { choice, plan, timeout, recorder })
 }
 
 struct Start<'p, 'a> {
+    choice: &'p Choice,
     plan: &'p Plan,
     timeout: Duration,
     recorder: &'a Recorder,
@@ -103,33 +113,29 @@ struct Start<'p, 'a> {
 impl<'a> Visitor for Start<'_, 'a> {
     type Out = Box<dyn Ops + 'a>;
 
-    fn visit<W: Askable>(self, workload: W) -> Box<dyn Ops + 'a> {
-        let Plan { rate, seed, nodes, .. } = *self.plan;
-        let pauses = self.plan.faults().as_slice().contains(&nemesis::Kind::Pause);
-        let workload = if pauses { workload.with_pauses() } else { workload };
-        let workload = if self.plan.fencing { workload.with_fencing() } else { workload };
-        let workload =
-            if self.plan.requests_progress { workload } else { workload.without_progress_requests() };
-        let workload = match self.plan.expect {
-            Some(level) => workload.with_isolation(level, self.plan.stay_open),
-            None => workload,
-        };
+    fn visit<W: Workload>(self, definition: Definition<W>) -> Box<dyn Ops + 'a> {
+        let Plan { rate, seed, nodes, isolation, .. } = *self.plan;
+        let mut workload = definition.build(self.choice);
+        if self.plan.faults().as_slice().contains(&nemesis::Kind::Pause) {
+            workload = workload.with_pauses();
+        }
+        if let Some(level) = self.plan.expect {
+            workload = workload.with_isolation(level, self.plan.stay_open);
+        }
+
+        let translations = definition.translations();
+        let sql = translations.table(&workload).map(|table| Terms { table, isolation, stays_open: 0 });
         let generator = Box::new(workload::stagger(rate, seed, workload.generator(seed)));
-        let nodes = nemesis::cluster(nodes);
-        let mut ops = OpsOf::new(workload, self.recorder, nodes, self.plan.concurrency(), generator);
-        ops.timeout = self.timeout;
-        ops.sql = self.plan.workload.table(self.plan.fencing).map(|table| Terms {
-            table,
-            isolation: self.plan.isolation,
-            stays_open: 0,
-        });
-        Box::new(ops)
+        let (nodes, concurrency) = (nemesis::cluster(nodes), self.plan.concurrency());
+        let ops = OpsOf::new(workload, translations, self.recorder, nodes, concurrency, generator);
+        Box::new(OpsOf { sql, timeout: self.timeout, ..ops })
     }
 }
 
 /// The ops of this workload.
-pub(crate) struct OpsOf<'a, W: Askable> {
+pub(crate) struct OpsOf<'a, W: Workload> {
     workload: Arc<W>,
+    translations: Translations<W>,
     recorder: &'a Recorder,
     clients: ClientSlots<Box<dyn Generator<Op = W::Op, Ret = W::Ret> + 'a>>,
     pub(super) history: Pairing<W::Op, W::Ret>,
@@ -140,10 +146,11 @@ pub(crate) struct OpsOf<'a, W: Askable> {
     timeout: Duration,
 }
 
-impl<'a, W: Askable> OpsOf<'a, W> {
+impl<'a, W: Workload> OpsOf<'a, W> {
     /// The ops of this generator, for so many clients at a time.
     pub(crate) fn new(
         workload: W,
+        translations: Translations<W>,
         recorder: &'a Recorder,
         nodes: Nodes,
         concurrency: usize,
@@ -152,6 +159,7 @@ impl<'a, W: Askable> OpsOf<'a, W> {
         let nodes = nodes.into_iter().map(|node| history::NodeId(node.0)).collect();
         OpsOf {
             workload: Arc::new(workload),
+            translations,
             recorder,
             clients: ClientSlots::new(concurrency, nodes, generator),
             history: Pairing::default(),
@@ -181,7 +189,7 @@ impl<'a, W: Askable> OpsOf<'a, W> {
     }
 }
 
-impl<W: Askable> Ops for OpsOf<'_, W> {
+impl<W: Workload> Ops for OpsOf<'_, W> {
     fn next(&mut self) -> Result<Turn<Box<dyn AnyOp>>, Error> {
         Ok(match self.clients.next(self.recorder.time().0) {
             Turn::Ask { process, node, key, op } => {
@@ -189,7 +197,7 @@ impl<W: Askable> Ops for OpsOf<'_, W> {
                 self.observe(line, Kind::Invoke(op.clone()));
                 let workload = Arc::clone(&self.workload);
                 let sql = self.sql.map(|terms| Terms { stays_open: workload.stays_open(&op), ..terms });
-                let open = Open { timeout: self.timeout, ..Open::new(workload, key.clone(), op, sql) };
+                let open = Open::new(workload, self.translations, key.clone(), op, sql, self.timeout);
                 Turn::Ask { process, node, key, op: Box::new(open) }
             }
             Turn::Wait { until } => Turn::Wait { until },
@@ -238,6 +246,10 @@ impl<W: Askable> Ops for OpsOf<'_, W> {
 
     fn stands_still(&self, process: Process) -> bool {
         self.clients.generator().stands_still(process)
+    }
+
+    fn remark_on_pauses(&self, times: usize) -> Option<Remark> {
+        self.workload.remark_on_pauses(times)
     }
 
     fn slots(&mut self) -> &mut Slots {
@@ -315,139 +327,11 @@ pub(crate) fn invalid_outcome<Ret>(response: &InvalidResponse) -> Outcome<Ret> {
     Outcome::Info(format!("invalid response: {response}"))
 }
 
-/// An op without an outcome so far.
-struct Open<W: Askable> {
-    workload: Arc<W>,
-    key: Option<Key>,
-    op: W::Op,
-    /// When it began.
-    since: Instant,
-    timeout: Duration,
-    sql: Option<Terms>,
-    /// What the workload must remember between two calls to a store.
-    between: Option<<W as store::Asking>::Open>,
-    outcome: Option<Outcome<W::Ret>>,
-    /// Whether it failed only because of others at the same time.
-    is_conflict: bool,
-}
-
-impl<W: Askable> Open<W> {
-    fn new(workload: Arc<W>, key: Option<Key>, op: W::Op, sql: Option<Terms>) -> Open<W> {
-        let since = Instant::now();
-        Open {
-            workload,
-            key,
-            op,
-            since,
-            timeout: PATIENCE,
-            sql,
-            between: None,
-            outcome: None,
-            is_conflict: false,
-        }
-    }
-}
-
-impl<W: Askable> AnyOp for Open<W> {}
-
-impl<W: Askable> PendingOp for Open<W> {
-    fn timeout(&self) -> Duration {
-        self.timeout
-    }
-
-    fn asked(&self) -> (Option<&Key>, Asked) {
-        (self.key.as_ref(), self.op.ask())
-    }
-
-    fn answered(&mut self, answer: &Answered) -> Result<(), ClientError> {
-        let ret = self.op.read_answer(answer).map_err(|why| {
-            if self.op.is_impossible(answer) {
-                InvalidResponse(format!("something that no correct system returns: {why}")).into()
-            } else {
-                ClientError::Program(why.to_string())
-            }
-        })?;
-        self.outcome = Some(Outcome::Ok(ret));
-        Ok(())
-    }
-
-    fn failed(&mut self, why: String) {
-        self.outcome = Some(Outcome::Fail(why));
-    }
-
-    fn conflicted(&mut self, why: String) {
-        self.is_conflict = true;
-        self.failed(why);
-    }
-
-    fn unknown(&mut self, why: String) {
-        self.outcome = Some(Outcome::Info(why));
-    }
-
-    fn request(&mut self) -> Request {
-        let (request, between) = self.workload.begin(&self.op, self.key.as_ref());
-        self.between = Some(between);
-        request
-    }
-
-    fn replied(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse> {
-        let between = self.between.take().expect("a reply follows a request");
-        let replied = store::Asking::replied(&*self.workload, &self.op, self.key.as_ref(), between, reply)?;
-        Ok(match replied {
-            store::Asked::Over(outcome) => {
-                self.outcome = Some(outcome);
-                None
-            }
-            store::Asked::Again(request, between) => {
-                self.between = Some(between);
-                Some(request)
-            }
-        })
-    }
-
-    fn command(&self, dialect: Dialect) -> Command {
-        self.workload.command(&self.op, self.key.as_ref(), dialect)
-    }
-
-    fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse> {
-        let ret = workload::redis::Commands::replied(&*self.workload, &self.op, reply)?;
-        self.outcome = Some(Outcome::Ok(ret));
-        Ok(())
-    }
-
-    fn transaction(&self, watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse> {
-        self.workload.transaction(&self.op, self.key.as_ref(), watched)
-    }
-
-    fn sql(&self) -> Option<Terms> {
-        self.sql
-    }
-
-    fn keeps_values(&self) -> bool {
-        self.workload.keeps_values()
-    }
-}
-
-/// Lets a client carry out one op, and returns the outcome. For SQL databases, it is about a register.
-#[cfg(test)]
-pub(crate) async fn ask<W: Askable>(
-    client: &mut dyn crate::protocol::Client,
-    workload: &W,
-    key: Option<&Key>,
-    op: &W::Op,
-) -> Result<Outcome<W::Ret>, ClientError> {
-    let (workload, key, op) = (Arc::new(workload.clone()), key.cloned(), op.clone());
-    let table = workload::sql::Table::Registers;
-    let sql = Some(Terms { table, isolation: workload::Isolation::Serializable, stays_open: 0 });
-    let mut open = Open::new(workload, key, op, sql);
-    client.ask(&mut open).await?;
-    Ok(open.outcome.expect("a client records an outcome or returns an error"))
-}
-
 #[cfg(test)]
 mod tests {
     use checker::register::{Op, Ret};
-    use workload::{Registers, Workload as _};
+    use history::Key;
+    use workload::Registers;
 
     use super::*;
 
@@ -461,7 +345,14 @@ mod tests {
             let recorder = Recorder::without_copy(tempfile::tempfile().unwrap());
             let registers = Registers::register();
             let generator = registers.generator(1);
-            let mut ops = OpsOf::new(registers, &recorder, nemesis::cluster(1), 1, generator);
+            let mut ops = OpsOf::new(
+                registers,
+                Translations::of_askable(),
+                &recorder,
+                nemesis::cluster(1),
+                1,
+                generator,
+            );
             for ((key, op, ret), index) in all.into_iter().zip(0..) {
                 for (kind, index) in [(Kind::Invoke(op), 2 * index), (Kind::Ok(ret), 2 * index + 1)] {
                     let key = Some(Key::new(key));

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use nemesis::NodeId;
 use serde_json::{Value, json};
 use workload::Isolation;
+use workload::registry::Choice;
 
 use crate::cluster::{Cluster, Started};
 use crate::error::Error;
@@ -15,9 +16,9 @@ use crate::system::Timeouts;
 use crate::system::programs::find_program_of;
 
 /// What is known of the nodes so far.
-#[derive(Default)]
 pub(super) struct RunRecord {
-    pub(super) timeouts: Timeouts,
+    workload: Choice,
+    timeouts: Timeouts,
     /// The addresses and the command of each.
     pub(super) nodes: Value,
     /// The versions that they reported.
@@ -27,18 +28,25 @@ pub(super) struct RunRecord {
 }
 
 impl RunRecord {
+    /// The record of a run whose nodes have not started yet.
+    pub(super) fn new(workload: Choice, timeouts: Timeouts) -> RunRecord {
+        RunRecord { workload, timeouts, nodes: Value::Null, versions: BTreeMap::new(), binary: None }
+    }
+
     /// Replaces the record.
     pub(super) fn write(&self, plan: &Plan, folder: &Folder) -> Result<(), Error> {
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let network = plan.network.unwrap_or(NetworkKind::Proxy);
         let is_asked = plan.argv.iter().any(|word| word.starts_with("--network"));
         let why = if is_asked { "--network" } else { "the default for this run on this machine" };
-        let run = json!({
+        let flags: Vec<&str> = self.workload.flags().iter().map(|flag| flag.name()).collect();
+        let mut run = json!({
             "harness": env!("CARGO_PKG_VERSION"),
             "argv": plan.argv,
             "seed": plan.seed,
             "system": plan.system,
-            "workload": plan.workload.as_str(),
+            "workload": self.workload.entry().name(),
+            "workload_flags": flags,
             "nemesis": plan.faults().to_string(),
             "nodes": self.nodes,
             "versions": self.versions,
@@ -53,8 +61,6 @@ impl RunRecord {
             "bugs": plan.bugs,
             "disk": plan.disk.as_str(),
             "reads": plan.reads.as_str(),
-            "fencing": plan.fencing,
-            "requests_progress": plan.requests_progress,
             "isolation": plan.isolation.name(),
             "expect": plan.expect.map(Isolation::name),
             "settings": plan.settings,
@@ -66,6 +72,9 @@ impl RunRecord {
                 "cores": std::thread::available_parallelism().map_or(0, usize::from),
             },
         });
+        for (key, value) in self.workload.plan_fields() {
+            run[key] = value.into();
+        }
         folder.write_json("run.json", &run)
     }
 }

@@ -3,6 +3,7 @@
 //! Appends use the call `BatchAppend`, where an error is part of the response. So it certainly comes from the
 //! server. With the other calls, a lost connection can look like a refusal.
 
+#[cfg(feature = "bench")]
 pub mod bench;
 mod probe;
 mod read_models;
@@ -43,6 +44,7 @@ use crate::etcd::membership::Members;
 use crate::etcd::{channel, root, was_sent};
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::registry::ClientEntry;
 use crate::system::addresses::{Endpoints, Ports};
 use read_models::ReadModels;
 
@@ -73,6 +75,13 @@ impl Kurrent {
     pub const KURRENT: Kurrent =
         Kurrent { workloads: &[workload::Name::Events, workload::Name::Subscription], has_audit: false };
 }
+
+pub(crate) const CLIENT: ClientEntry = ClientEntry {
+    name: "kurrent",
+    description: "the streams of KurrentDB (EventStoreDB)",
+    login: None,
+    create: |_| Box::new(Kurrent::KURRENT),
+};
 
 impl Protocol for Kurrent {
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {

@@ -3,14 +3,19 @@
 //! Each command is sent once. An error means `fail` only if its code is in [`DEFINITE`]: Redis checks those
 //! before it executes anything. After any other error, a command that could change something is `info`.
 
+#[cfg(feature = "bench")]
 pub mod bench;
 pub mod cache;
 mod kept;
 mod probe;
 mod replicas;
 pub(crate) mod resp;
-pub mod system;
 mod transaction;
+
+#[doc(hidden)]
+pub mod system {
+    pub use crate::released::systems::Redis;
+}
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,9 +30,11 @@ use nemesis::NodeId;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use workload::redis::{Answer, Dialect, REDIRECTIONS, Reply, is_definite, moved};
+use workload::registry::Entry;
 
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
+use crate::registry::ClientEntry;
 use crate::system::addresses::{Endpoints, Ports};
 use kept::Kept;
 
@@ -39,10 +46,21 @@ const PORTS: Ports = Ports { client: 6379, peer: 16379, metrics: 26379 };
 /// The protocol of Redis, RESP2, with the commands of one dialect.
 pub struct Redis(pub Dialect);
 
+pub(crate) const CLIENT: ClientEntry = ClientEntry {
+    name: "redis",
+    description: "Redis, with Sentinel or as Redis Cluster",
+    login: None,
+    create: |_| Box::new(Redis(Dialect::Redis)),
+};
+
 impl Protocol for Redis {
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         let (address, connections) = (endpoints.client, BTreeMap::new());
         Box::new(Client { address, dialect: self.0, reads, connections, kept: Kept::default() })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        self.0.supports(workload)
     }
 
     fn workloads(&self) -> &'static [workload::Name] {

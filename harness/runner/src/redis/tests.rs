@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use workload::Registers;
 
 use super::*;
-use crate::execution::ops;
+use crate::execution::open_op;
 use crate::testing::{let_ops_time_out, stop_clock};
 
 const WRITE: Op = Op::Write(1);
@@ -34,7 +34,7 @@ async fn server(answers: Vec<&'static str>) -> SocketAddr {
 }
 
 async fn ask(client: &mut dyn protocol::Client, op: Op) -> Result<Outcome<Ret>, ClientError> {
-    ops::ask(client, &Registers::cas_register(), None, &op).await
+    open_op::ask(client, &Registers::cas_register(), None, &op).await
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use history::printable;
 use serde::{Deserialize, Serialize};
+use workload::registry::Choice;
 
 use crate::overrides::Overrides;
 use crate::plan::{Disk, Plan, Reads};
@@ -29,6 +30,11 @@ pub struct Commands {
 impl Commands {
     /// The commands for a run of this plan with this folder.
     pub fn of(plan: &Plan, folder: &Path) -> Commands {
+        Commands::with_flags(plan, &flags(plan), folder)
+    }
+
+    /// The same with these flags, which repeat the run except for its faults.
+    pub(crate) fn with_flags(plan: &Plan, flags: &str, folder: &Path) -> Commands {
         let program = program();
         let path = quote(&folder.to_string_lossy());
         let schedule = quote(&folder.join("schedule.toml").to_string_lossy());
@@ -40,28 +46,27 @@ impl Commands {
         let faults = !plan.faults().is_empty();
         Commands {
             check: format!("{program} check {path}"),
-            same_faults: faults.then(|| format!("{program} run --schedule {schedule} {}", flags(plan))),
+            same_faults: faults.then(|| format!("{program} run --schedule {schedule} {flags}")),
             repeat: repeat.join(" "),
         }
-    }
-
-    /// The same for a run with these overrides, on a system with this layout.
-    pub(crate) fn with(plan: &Plan, overrides: &Overrides, layout: &Layout, folder: &Path) -> Commands {
-        let mut commands = Commands::of(plan, folder);
-        if let Some(command) = &mut commands.same_faults {
-            command.push_str(&more_flags(plan, overrides, layout));
-        }
-        commands
     }
 }
 
 /// The flags that repeat a plan, except those that choose its faults.
 pub fn flags(plan: &Plan) -> String {
+    flags_of_plan(plan, &Overrides::default().workload_of(plan))
+}
+
+/// The same for a run with these overrides, on a system with this layout.
+pub fn flags_with(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
+    flags_of_plan(plan, &overrides.workload_of(plan)) + &more_flags(plan, overrides, layout)
+}
+
+fn flags_of_plan(plan: &Plan, workload: &Choice) -> String {
     let system =
         if is_file(&plan.system) { quote(&absolute(Path::new(&plan.system))) } else { plan.system.clone() };
     let mut flags = format!(
-        "--system {system} --workload {} --nodes {} --concurrency {} --time-limit {} --seed {}",
-        plan.workload,
+        "--system {system} --workload {workload} --nodes {} --concurrency {} --time-limit {} --seed {}",
         plan.nodes,
         plan.concurrency(),
         plan.time_limit.as_secs_f64(),
@@ -110,11 +115,8 @@ pub fn flags(plan: &Plan) -> String {
     if plan.stay_open != usual.stay_open {
         let _ = write!(flags, " --stay-open {}", plan.stay_open);
     }
-    if !plan.requests_progress {
-        flags.push_str(" --no-progress-requests");
-    }
-    if plan.fencing {
-        flags.push_str(" --fencing");
+    for flag in workload.flags() {
+        let _ = write!(flags, " --{}", flag.name());
     }
     if plan.fail_fast {
         flags.push_str(" --fail-fast");
@@ -125,9 +127,9 @@ pub fn flags(plan: &Plan) -> String {
     flags
 }
 
-/// What [`flags`] leaves out: the overrides, and usual values for which the system has another default. Each flag begins
+/// The overrides, and usual values for which the system has another default. Each flag begins
 /// with a space.
-pub fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
+fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     let mut more = String::new();
     for (role, count) in &overrides.role_nodes {
         let _ = write!(more, " --nodes {role}={count}");

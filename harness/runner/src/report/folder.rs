@@ -36,7 +36,18 @@ pub struct Folder {
 impl Folder {
     /// Creates a new folder for this plan, and links `latest` to it.
     pub fn create(plan: &Plan, system: &dyn System, started: SystemTime) -> Result<Folder, Error> {
-        Folder::named(&plan.out, &plan.title(system.name()), &format!("{}-{}", stamp(started), plan.seed))
+        Folder::create_for(plan, system, plan.workload.entry(), started)
+    }
+
+    /// The same for any workload of the registry.
+    pub(crate) fn create_for(
+        plan: &Plan,
+        system: &dyn System,
+        workload: &workload::registry::Entry,
+        started: SystemTime,
+    ) -> Result<Folder, Error> {
+        let group = plan.title_for(system.name(), workload);
+        Folder::named(&plan.out, &group, &format!("{}-{}", stamp(started), plan.seed))
     }
 
     /// Creates `out/group/name`, or `name.2` and so on if that exists, and links `latest` to it.

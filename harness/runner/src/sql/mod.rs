@@ -18,7 +18,6 @@ mod probe;
 mod session;
 mod setup;
 mod shared;
-pub(crate) mod systems;
 mod tables;
 mod transaction;
 
@@ -35,6 +34,7 @@ use history::{Asked, Operation as _, Txn};
 use nemesis::NodeId;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
+use workload::registry::{Entry, Via};
 use workload::{Isolation, ListAppend, Name, Workload as _};
 
 use self::dialect::Dialect;
@@ -47,6 +47,7 @@ use self::shared::Shared;
 use self::transaction::{Stop, Transaction};
 use crate::plan::{Plan, Reads};
 use crate::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
+use crate::registry::ClientEntry;
 use crate::system::addresses::{Endpoints, Ports};
 
 /// The workloads, the most telling one first.
@@ -73,9 +74,7 @@ pub(crate) struct Sql {
 }
 
 impl Sql {
-    /// The protocol of this name, with this login.
-    pub(crate) fn named(name: &str, login: Login) -> Sql {
-        let dialect = if name == "mysql" { Dialect::MySql } else { Dialect::Postgres };
+    fn new(dialect: Dialect, login: Login) -> Sql {
         Sql { dialect, login, shared: Arc::default(), server: Mutex::default() }
     }
 
@@ -94,6 +93,20 @@ async fn open(dialect: Dialect, address: SocketAddr, login: &Login) -> Result<Bo
     }
 }
 
+pub(crate) const POSTGRES: ClientEntry = ClientEntry {
+    name: "postgres",
+    description: "PostgreSQL, and databases with its protocol",
+    login: Some(("postgres", "postgres")),
+    create: |login| Box::new(Sql::new(Dialect::Postgres, login)),
+};
+
+pub(crate) const MYSQL: ClientEntry = ClientEntry {
+    name: "mysql",
+    description: "MySQL and MariaDB, and databases with their protocol",
+    login: Some(("root", "test")),
+    create: |login| Box::new(Sql::new(Dialect::MySql, login)),
+};
+
 impl Protocol for Sql {
     fn client(&self, _: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
         Box::new(Client {
@@ -103,6 +116,10 @@ impl Protocol for Sql {
             shared: Arc::clone(&self.shared),
             session: None,
         })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        workload.offers(Via::Sql)
     }
 
     fn workloads(&self) -> &'static [Name] {

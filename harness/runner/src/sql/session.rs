@@ -11,23 +11,11 @@ pub(super) trait Session: Send + Sync {
 }
 
 /// The user and the database of a connection.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Login {
     pub(crate) user: String,
     pub(crate) password: String,
     pub(crate) database: String,
-}
-
-impl Login {
-    /// What databases with the protocol of this name have after their installation. None for other protocols.
-    pub(crate) fn usual(protocol: &str) -> Option<Login> {
-        let (user, database) = match protocol {
-            "postgres" => ("postgres", "postgres"),
-            "mysql" => ("root", "test"),
-            _ => return None,
-        };
-        Some(Login { user: user.to_owned(), password: String::new(), database: database.to_owned() })
-    }
 }
 
 /// The answer to a request. At most one of its statements reads or changes rows.

@@ -11,7 +11,7 @@ use workload::{PATIENCE, Registers};
 
 use super::session::Answer;
 use super::*;
-use crate::execution::ops as execution;
+use crate::execution::open_op as execution;
 
 type Script = VecDeque<Result<Answer, Failure>>;
 
@@ -42,7 +42,7 @@ fn client(dialect: Dialect, answers: impl Into<Script>) -> (Client, Arc<Mutex<Ve
     let statements = Arc::default();
     let session = Scripted { answers: answers.into(), statements: Arc::clone(&statements) };
     let address = ([127, 0, 0, 1], 9).into();
-    let login = Login::usual("postgres").unwrap();
+    let login = POSTGRES.default_login().unwrap();
     (Client { dialect, address, login, shared: Arc::default(), session: Some(Box::new(session)) }, statements)
 }
 
@@ -174,20 +174,20 @@ fn no_two_runs_share_a_table() {
 
 #[test]
 fn caveat_says_what_the_server_promises() {
-    let caveat = |protocol, snapshot_isolation, isolation, expect| {
-        let sql = Sql::named(protocol, Login::usual(protocol).unwrap());
+    let caveat = |dialect, snapshot_isolation, isolation, expect| {
+        let sql = Sql::new(dialect, Login::default());
         *sql.server.lock().unwrap() = Some(Server { data_folder: None, snapshot_isolation });
         sql.caveat(&Plan { isolation, expect: Some(expect), ..Plan::default() })
     };
     let (repeatable, serializable) = (Isolation::RepeatableRead, Isolation::Serializable);
-    let of_mysql = caveat("mysql", None, repeatable, repeatable).unwrap();
+    let of_mysql = caveat(Dialect::MySql, None, repeatable, repeatable).unwrap();
     assert!(of_mysql.contains("checked as snapshot isolation, which MySQL does not promise"), "{of_mysql}");
-    let of_mariadb = caveat("mysql", Some(false), repeatable, Isolation::SnapshotIsolation).unwrap();
+    let of_mariadb = caveat(Dialect::MySql, Some(false), repeatable, Isolation::SnapshotIsolation).unwrap();
     assert!(of_mariadb.contains("only with innodb_snapshot_isolation=ON"), "{of_mariadb}");
 
     // These servers promise what was checked, so nothing excuses an anomaly.
-    assert_eq!(caveat("mysql", Some(true), repeatable, repeatable), None);
-    assert_eq!(caveat("mysql", None, serializable, repeatable), None);
-    assert_eq!(caveat("mysql", None, repeatable, Isolation::ReadCommitted), None);
-    assert_eq!(caveat("postgres", None, repeatable, repeatable), None);
+    assert_eq!(caveat(Dialect::MySql, Some(true), repeatable, repeatable), None);
+    assert_eq!(caveat(Dialect::MySql, None, serializable, repeatable), None);
+    assert_eq!(caveat(Dialect::MySql, None, repeatable, Isolation::ReadCommitted), None);
+    assert_eq!(caveat(Dialect::Postgres, None, repeatable, repeatable), None);
 }

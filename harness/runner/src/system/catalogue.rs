@@ -6,7 +6,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use super::described::Description;
-use super::systems;
+use super::register::bundled;
 
 /// A folder of files, one of which is `system.toml`.
 #[derive(Debug)]
@@ -27,9 +27,14 @@ macro_rules! entry {
 }
 
 static ENTRIES: &[Entry] = &[
+    entry!("etcd" in "catalogue/etcd": "system.toml"),
+    entry!("redis" in "catalogue/redis": "system.toml", "redis.conf", "replication.conf", "sentinel.conf", "start.sh"),
+    entry!("postgres" in "catalogue/postgres": "system.toml", "prepare.sh", "start.sh"),
+    entry!("mariadb" in "catalogue/mariadb": "system.toml", "init.sql", "prepare.sh", "start.sh"),
+    entry!("galera" in "catalogue/galera": "system.toml", "start.sh"),
     entry!("patroni" in "catalogue/patroni": "system.toml", "patroni.yml", "haproxy.cfg", "agree.py"),
     entry!("mongodb" in "catalogue/mongodb": "system.toml", "client.py", "admin.py", "leads.py"),
-    entry!("zookeeper" in "catalogue/zookeeper": "system.toml", "zoo.cfg", "client.py", "status.sh"),
+    entry!("zookeeper" in "catalogue/zookeeper": "system.toml", "zoo.cfg", "client.py", "status.sh", "agree.sh"),
     entry!("mysql" in "catalogue/mysql": "system.toml", "init.sql"),
     entry!("valkey" in "catalogue/valkey": "system.toml", "valkey.conf", "sentinel.conf", "start.sh"),
     entry!("redis-cluster" in "../../docs/examples/redis-cluster": "system.toml"),
@@ -50,8 +55,8 @@ pub fn find(name: &str) -> Option<&'static Entry> {
 
 /// The names of all systems that need no file of the user.
 pub fn names() -> Vec<String> {
-    let in_rust = systems().map(|system| system.name().to_owned());
-    in_rust.into_iter().chain(ENTRIES.iter().map(|entry| entry.name.to_owned())).collect()
+    let ours = bundled().map(|system| system.name().to_owned());
+    ours.into_iter().chain(ENTRIES.iter().map(|entry| entry.name.to_owned())).collect()
 }
 
 impl Entry {

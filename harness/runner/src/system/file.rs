@@ -53,7 +53,7 @@ pub struct SystemFile {
 /// The protocol of a system file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Speaks {
-    /// One of [`PROTOCOLS`](super::PROTOCOLS).
+    /// The name of a [built-in client](crate::registry::clients).
     Known(&'static str),
     /// That of a client program, which is started for each client.
     Command(Vec<String>),
@@ -95,7 +95,7 @@ impl SystemFile {
             setup: role.setup.map(|command| command.words),
             ready,
             member: role.member,
-            network: file.network,
+            network: file.network.unwrap_or(NetworkKind::Proxy),
             port: role.port,
             peer_port: role.peer_port,
             one_port: role.one_port,

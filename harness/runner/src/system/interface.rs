@@ -68,6 +68,11 @@ pub trait System: Send + Sync {
         false
     }
 
+    /// Whether it runs behind proxies and in a private network alike, so that a run can choose by its faults.
+    fn accepts_any_network(&self) -> bool {
+        !self.is_user_defined()
+    }
+
     /// The ports of its nodes in a private network.
     fn ports(&self) -> Ports {
         self.protocol().ports()

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use nemesis::{NodeId, Nodes, Roles, ids};
 use nemesis_net::Launch;
+use nix::sys::signal::Signal;
 use serde::Serialize;
 use workload::PATIENCE;
 
@@ -90,6 +91,8 @@ pub struct Layout {
     pub(crate) needs_leader: bool,
     /// The ports of each node in a private network.
     pub(crate) ports: BTreeMap<NodeId, Ports>,
+    /// The nodes that need another signal than SIGTERM for an orderly shutdown.
+    pub(crate) stop_signals: BTreeMap<NodeId, Signal>,
     pub(crate) timeouts: Timeouts,
     /// Values for flags of `harness run` that the user has not given.
     pub(crate) defaults: BTreeMap<String, String>,
@@ -105,6 +108,7 @@ impl Layout {
         Layout {
             roles: Roles::single(nodes.clone()),
             ports: nodes.iter().map(|node| (*node, ports)).collect(),
+            stop_signals: BTreeMap::new(),
             clients: nodes,
             follows_leader: false,
             leader: LeaderSource::Observed,
@@ -113,6 +117,10 @@ impl Layout {
             defaults: BTreeMap::new(),
             warnings: Vec::new(),
         }
+    }
+
+    pub(crate) fn stop_signal(&self, node: NodeId) -> Signal {
+        self.stop_signals.get(&node).copied().unwrap_or(Signal::SIGTERM)
     }
 
     /// The kinds of nodes.

@@ -9,12 +9,13 @@ pub(crate) mod interface;
 pub(crate) mod layout;
 mod network_choice;
 pub(crate) mod programs;
-pub(crate) mod protocols;
 pub(crate) mod register;
 
 pub use addresses::{ClusterMap, Endpoints, Links, Ports};
 pub use interface::System;
 pub use layout::{Commands, Layout, LeaderSource, Timeouts};
 pub use programs::is_file;
-pub use protocols::{PROTOCOLS, named};
-pub use register::{find, find_with, systems};
+pub use register::{find, find_with};
+
+#[doc(hidden)]
+pub use crate::released::systems::{PROTOCOLS, named, systems};

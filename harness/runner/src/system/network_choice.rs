@@ -37,7 +37,7 @@ fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Opt
 /// drops acknowledgements. And the programs of a system file may rely on loopback.
 fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
     let has = |kind| plan.faults().as_slice().contains(&kind);
-    let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && !system.is_user_defined();
+    let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && system.accepts_any_network();
     is_free && if has(Kind::Partition) { system.links() == Links::PerDestination } else { has(Kind::Packets) }
 }
 

@@ -7,15 +7,6 @@ use std::path::{Path, PathBuf};
 use crate::error::Error;
 use crate::plan::Plan;
 
-/// Refuses a plan without `--bin` if the program is not installed.
-pub(crate) fn needs_program(plan: &Plan, name: &str, cure: &str) -> Result<(), Error> {
-    if plan.bin.is_none() && find_program(name).is_none() {
-        Err(Error::Plan(cure.to_owned()))
-    } else {
-        Ok(())
-    }
-}
-
 /// Refuses a `--bin` that is no program, where a script would start it.
 pub(crate) fn refuses_missing_program(plan: &Plan) -> Result<(), Error> {
     match &plan.bin {
@@ -24,16 +15,6 @@ pub(crate) fn refuses_missing_program(plan: &Plan) -> Result<(), Error> {
         }
         _ => Ok(()),
     }
-}
-
-/// The program of the plan, or the installed one.
-pub(crate) fn found(plan: &Plan, name: &str) -> PathBuf {
-    plan.bin.clone().or_else(|| find_program(name)).unwrap_or_else(|| name.into())
-}
-
-/// Whether the program is in a folder of `PATH`.
-pub(crate) fn is_installed(program: &Path) -> bool {
-    program.to_str().and_then(find_program).is_some()
 }
 
 /// The path of a program. A bare name is searched in `PATH`, as when it is started.

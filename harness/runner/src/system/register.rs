@@ -2,14 +2,14 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use itertools::Itertools as _;
 use nemesis::Roles;
 use workload::Isolation;
+use workload::registry::{Choice, Entry};
 
-use crate::cluster::Cluster;
 use crate::error::Error;
-use crate::folder::Folder;
 use crate::overrides::Overrides;
 use crate::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
 use crate::system::described::{Described, Description};
@@ -17,20 +17,11 @@ use crate::system::interface::System;
 use crate::system::layout::Layout;
 use crate::system::programs::is_file;
 use crate::system::{catalogue, network_choice};
-use crate::{etcd, kurrent, redis, sql};
+use crate::{etcd, kurrent, redis, registry};
 
-/// The systems that are written in Rust. The others are in the [catalogue].
-pub fn systems() -> [Arc<dyn System>; 8] {
-    [
-        Arc::new(etcd::systems::Raft),
-        Arc::new(redis::cache::Cache),
-        Arc::new(kurrent::EventStore),
-        Arc::new(etcd::systems::Etcd),
-        Arc::new(redis::system::Redis),
-        Arc::new(sql::systems::Postgres::default()),
-        Arc::new(sql::systems::MariaDb::default()),
-        Arc::new(sql::systems::Galera::default()),
-    ]
+/// Our own servers. The systems of others are in the [catalogue].
+pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
+    [Arc::new(etcd::systems::Raft), Arc::new(redis::cache::Cache), Arc::new(kurrent::EventStore)]
 }
 
 /// The system with this name or file.
@@ -40,7 +31,7 @@ pub fn find(name: &str) -> Result<Arc<dyn System>, Error> {
 
 /// The same, with what the user changes about its roles.
 pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
-    if let Some(system) = systems().into_iter().find(|system| system.name() == name) {
+    if let Some(system) = bundled().into_iter().find(|system| system.name() == name) {
         if let Some(role) = overrides.role_nodes.keys().chain(overrides.role_programs.keys()).next() {
             return Err(Error::Plan(format!(
                 "{name} has only one kind of node, so there is no role `{role}`"
@@ -62,10 +53,11 @@ pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, E
 }
 
 /// Starts the cluster of a plan for a benchmark.
-pub(crate) async fn start(plan: &Plan) -> Result<Cluster, Error> {
+#[cfg(feature = "bench")]
+pub(crate) async fn start(plan: &Plan) -> Result<crate::cluster::Cluster, Error> {
     let system = plan.check()?;
-    let folder = Folder::create(plan, &*system, SystemTime::now())?;
-    Cluster::start(system, plan, &folder).await
+    let folder = crate::folder::Folder::create(plan, &*system, std::time::SystemTime::now())?;
+    crate::cluster::Cluster::start(system, plan, &folder).await
 }
 
 /// The most random faults of a run. More would fill the memory, and are surely a typing error.
@@ -77,12 +69,18 @@ const LONGEST_CHANCE: Duration = Duration::from_hours(24);
 impl Plan {
     /// The plan with what the system decides: its own settings, and the isolation level.
     #[must_use]
-    pub fn settled(mut self, system: &dyn System) -> Plan {
+    pub fn settled(self, system: &dyn System) -> Plan {
+        let workload = self.workload.entry();
+        self.settled_for(system, workload)
+    }
+
+    /// The same for any workload of the registry.
+    pub(crate) fn settled_for(mut self, system: &dyn System, workload: &Entry) -> Plan {
         let mut settings = system.settings();
         settings.append(&mut self.settings);
         let isolates = system.protocol().isolates();
         let usual = if isolates { self.isolation } else { Isolation::StrictSerializable };
-        let expect = (self.workload == workload::Name::ListAppend).then(|| self.expect.unwrap_or(usual));
+        let expect = workload.has_levels().then(|| self.expect.unwrap_or(usual));
         let stay_open = if isolates { self.stay_open } else { 0 };
         Plan { expect, stay_open, settings, ..self }
     }
@@ -129,21 +127,34 @@ impl Plan {
                 "{} does not support the fault `{kind}` with real processes; it supports {known}",
                 self.system
             )
-        } else if !system.protocol().workloads().contains(&self.workload) {
-            let known = itertools::join(system.protocol().workloads(), ", ");
-            format!("{} does not support the workload {}; it supports {known}", self.system, self.workload)
-        } else if self.fencing && self.workload != workload::Name::Lock {
-            format!("--fencing applies only to the lock workload, not to {}", self.workload)
-        } else if !self.requests_progress && self.workload != workload::Name::Watch {
-            format!("--no-progress-requests applies only to the watch workload, not to {}", self.workload)
-        } else if self.expect.is_some() && self.workload != workload::Name::ListAppend {
-            format!("an isolation level applies only to the list-append workload, not to {}", self.workload)
+        } else if let Err(why) = self.check_workload(&*system, &overrides.workload_of(self)) {
+            why
         } else if self.reads == Reads::Local && !system.protocol().reads_locally() {
             format!("--reads local: clients of {} do not support local reads", self.system)
         } else {
             return system.check(self).map(|()| Arc::clone(&system));
         };
         Err(Error::Plan(in_the_way))
+    }
+
+    /// Refuses a workload that the system cannot run, and flags that are not for this workload.
+    fn check_workload(&self, system: &dyn System, workload: &Choice) -> Result<(), String> {
+        let all = registry::workloads().iter();
+        if !system.protocol().serves(workload.entry()) {
+            let known = all.filter(|entry| system.protocol().serves(entry)).join(", ");
+            return Err(format!(
+                "{} does not support the workload {workload}; it supports {known}",
+                self.system
+            ));
+        }
+        workload.check()?;
+        if self.expect.is_some() && !workload.entry().has_levels() {
+            let known = all.filter(|entry| entry.has_levels()).join(" or ");
+            return Err(format!(
+                "an isolation level applies only to the {known} workload, not to {workload}"
+            ));
+        }
+        Ok(())
     }
 
     /// The roles of this plan's cluster.
@@ -205,9 +216,10 @@ mod tests {
             error.to_string()
         };
         let unknown = Plan { system: "rift".to_owned(), ..Plan::default() };
-        assert_eq!(
-            refused(unknown),
-            "unknown system `rift`; known: raft, cache, event-store, etcd, redis, postgres, mariadb, galera, or a system file such as ./system.toml"
+        assert!(
+            refused(unknown).starts_with(
+                "unknown system `rift`; known: raft, cache, event-store, etcd, redis, postgres, "
+            )
         );
         let none = Plan { nodes: 0, ..Plan::default() };
         assert_eq!(refused(none), "0 nodes: the cluster size must be between 1 and 15");

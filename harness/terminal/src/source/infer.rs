@@ -121,6 +121,11 @@ impl Inference {
         self.found.is_some()
     }
 
+    /// The op that no [`Model`] has, if reading has stopped at one.
+    pub(crate) fn unknown_op(&self) -> Option<&str> {
+        self.unknown.as_deref()
+    }
+
     /// The result, or why there is none.
     pub(crate) fn ops(&self) -> Result<Model, String> {
         if let Some(unknown) = &self.unknown {

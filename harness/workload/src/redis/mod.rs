@@ -20,7 +20,6 @@ mod answer;
 mod banks;
 mod growing;
 mod list_append;
-mod locks;
 mod registers;
 mod string_banks;
 
@@ -32,6 +31,7 @@ use history::Key;
 
 use crate::Name;
 use crate::generator::Workload;
+use crate::registry::{Entry, Via};
 use crate::store::InvalidResponse;
 
 pub use answer::{Answer, DEFINITE, LONGEST, NotAnAnswer, REDIRECTIONS, is_definite, moved};
@@ -47,7 +47,16 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    /// The workloads that it supports.
+    /// Whether a server with these commands can carry out this workload.
+    pub fn supports(self, workload: &Entry) -> bool {
+        let unsupported: &[&str] = match self {
+            Dialect::Redis => &["async-set"],
+            Dialect::Cache => &["bank", "list-append"],
+        };
+        workload.offers(Via::Redis) && !unsupported.contains(&workload.name())
+    }
+
+    /// The workloads that it supports and that have a [`Name`].
     pub fn workloads(self) -> &'static [Name] {
         match self {
             Dialect::Redis => &[
@@ -79,7 +88,7 @@ impl Dialect {
 
 /// A workload whose ops are Redis commands.
 pub trait Commands: Workload {
-    /// The command that carries out this op, in a dialect that [supports the workload](Dialect::workloads).
+    /// The command that carries out this op, in a dialect that [supports the workload](Dialect::supports).
     fn command(&self, op: &Self::Op, key: Option<&Key>, dialect: Dialect) -> Command;
 
     /// The result of the op for this reply.

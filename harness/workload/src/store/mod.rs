@@ -37,13 +37,11 @@ mod banks;
 mod counters;
 mod growing;
 mod list_append;
-mod locks;
 mod registers;
-mod reply;
-mod request;
+pub(crate) mod reply;
+pub(crate) mod request;
 mod sets;
 mod unique_ids;
-mod watches;
 
 use std::fmt::Debug;
 

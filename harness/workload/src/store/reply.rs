@@ -83,18 +83,18 @@ pub struct KeyValue {
 
 impl Reply {
     /// The revision that a put created.
-    pub(super) fn put(self) -> Result<Revision, InvalidResponse> {
+    pub(crate) fn put(self) -> Result<Revision, InvalidResponse> {
         self.answer.put()?;
         Ok(self.revision)
     }
 
     /// The keys that a range found.
-    pub(super) fn range(self) -> Result<Vec<KeyValue>, InvalidResponse> {
+    pub(crate) fn range(self) -> Result<Vec<KeyValue>, InvalidResponse> {
         self.answer.range()
     }
 
     /// The result of a transaction.
-    pub(super) fn txn(self) -> Result<TxnAnswer, InvalidResponse> {
+    pub(crate) fn txn(self) -> Result<TxnAnswer, InvalidResponse> {
         match self.answer {
             Answer::Txn(txn) => Ok(txn),
             other => Err(other.is_no("transaction")),
@@ -103,14 +103,14 @@ impl Reply {
 }
 
 impl Answer {
-    pub(super) fn put(&self) -> Result<(), InvalidResponse> {
+    pub(crate) fn put(&self) -> Result<(), InvalidResponse> {
         match self {
             Answer::Put => Ok(()),
             other => Err(other.is_no("put")),
         }
     }
 
-    pub(super) fn range(self) -> Result<Vec<KeyValue>, InvalidResponse> {
+    pub(crate) fn range(self) -> Result<Vec<KeyValue>, InvalidResponse> {
         match self {
             Answer::Range(found) => Ok(found),
             other => Err(other.is_no("range")),
@@ -123,7 +123,7 @@ impl Answer {
 }
 
 /// The key that was asked for, if it exists.
-pub(super) fn only(found: Vec<KeyValue>, key: &str) -> Result<Option<KeyValue>, InvalidResponse> {
+pub(crate) fn only(found: Vec<KeyValue>, key: &str) -> Result<Option<KeyValue>, InvalidResponse> {
     match found.iter().find(|kv| kv.key != key.as_bytes()) {
         Some(other) => Err(InvalidResponse(format!("asked for `{key}`, got `{}`", other.key.escape_ascii()))),
         None if found.len() > 1 => Err(InvalidResponse(format!("`{key}` is there {} times", found.len()))),
@@ -133,7 +133,7 @@ pub(super) fn only(found: Vec<KeyValue>, key: &str) -> Result<Option<KeyValue>, 
 
 impl KeyValue {
     /// The part of the object that this key stands for.
-    pub(super) fn part<N: FromStr>(&self, object: &str) -> Result<N, InvalidResponse> {
+    pub(crate) fn part<N: FromStr>(&self, object: &str) -> Result<N, InvalidResponse> {
         let part = self.key.strip_prefix(object.as_bytes()).and_then(|rest| rest.strip_prefix(b"/"));
         let part = part.and_then(parsed);
         part.ok_or_else(|| {
@@ -142,12 +142,12 @@ impl KeyValue {
     }
 
     /// The number in its value.
-    pub(super) fn number<N: FromStr>(&self) -> Result<N, InvalidResponse> {
+    pub(crate) fn number<N: FromStr>(&self) -> Result<N, InvalidResponse> {
         parsed(&self.value).ok_or_else(|| self.unwritten())
     }
 
     /// The numbers in its value: at least one, separated by single spaces.
-    pub(super) fn numbers<N: FromStr>(&self) -> Result<Vec<N>, InvalidResponse> {
+    pub(crate) fn numbers<N: FromStr>(&self) -> Result<Vec<N>, InvalidResponse> {
         let numbers = self.value.split(|byte| *byte == b' ').map(parsed).collect::<Option<_>>();
         numbers.ok_or_else(|| self.unwritten())
     }

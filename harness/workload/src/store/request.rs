@@ -116,7 +116,7 @@ impl Request {
     }
 
     /// Reads several keys in one transaction.
-    pub(super) fn look_at_each(keys: impl Iterator<Item = Bytes>) -> Request {
+    pub(crate) fn look_at_each(keys: impl Iterator<Item = Bytes>) -> Request {
         Request::Txn(Txn { conditions: Vec::new(), steps: keys.map(look).collect() })
     }
 }
@@ -127,31 +127,31 @@ pub(crate) fn object(key: Option<&Key>) -> &str {
 }
 
 /// The key of an object that has only one.
-pub(super) fn whole(object: &str) -> Bytes {
+pub(crate) fn whole(object: &str) -> Bytes {
     Bytes::copy_from_slice(object.as_bytes())
 }
 
 /// The key of one part of an object.
-pub(super) fn part(object: &str, part: impl Display) -> Bytes {
+pub(crate) fn part(object: &str, part: impl Display) -> Bytes {
     Bytes::from(format!("{object}/{part}"))
 }
 
 /// All parts of an object. The byte after `/` is `0`, so `name0` is the end of the range.
-pub(super) fn parts(object: &str) -> Keys {
+pub(crate) fn parts(object: &str) -> Keys {
     Keys::Between(Bytes::from(format!("{object}/")), Bytes::from(format!("{object}0")))
 }
 
 /// A number as text.
-pub(super) fn text(number: impl Display) -> Bytes {
+pub(crate) fn text(number: impl Display) -> Bytes {
     Bytes::from(number.to_string())
 }
 
 /// A step that reads a key.
-pub(super) fn look(key: Bytes) -> Step {
+pub(crate) fn look(key: Bytes) -> Step {
     Step::Range(Keys::One(key))
 }
 
 /// The condition that the key has not changed since that revision.
-pub(super) fn unchanged(key: Bytes, since: Revision) -> Condition {
+pub(crate) fn unchanged(key: Bytes, since: Revision) -> Condition {
     Condition { key, expected: Expected::Modified(since) }
 }

@@ -77,7 +77,7 @@ fn nodes_that_never_agree_are_a_finding() {
     let run = run(&out, "--system system.toml --concurrency 1 --time-limit 1 --rate 300");
     run.assert_verdict("invalid");
     let disagreement = run.report["failings"]["disagreement"].as_str().unwrap();
-    assert!(disagreement.ends_with("clients: both n1 and n3 are primaries"), "{run}");
+    assert!(disagreement.ends_with("client traffic: both n1 and n3 are primaries"), "{run}");
 }
 
 #[test]

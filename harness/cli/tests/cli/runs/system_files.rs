@@ -205,7 +205,7 @@ fn mistake_gets_one_sentence_before_the_run() {
         (
             format!("{node}prepare = ['sh', '-c', 'echo no licence; exit 7']"),
             "",
-            "`prepare` failed on n1 (exit 7); its output:\nno licence",
+            "`prepare` failed on n1 (exit 7); its output:\n  no licence",
         ),
         ("start = ['sh', '-c', 'echo only on stdout; exit 3']".to_owned(), "", "only on stdout"),
         (node.to_owned(), "--start-timeout 1", "within 1 s: n1"),

@@ -1,7 +1,8 @@
-//! The systems that speak etcd's protocol and take its flags.
+//! Our own system that speaks etcd's protocol. etcd itself is in the [catalogue](crate::system::catalogue).
 
-mod etcd;
 mod raft;
 
-pub use etcd::Etcd;
 pub use raft::Raft;
+
+#[doc(hidden)]
+pub use crate::released::systems::Etcd;

@@ -101,6 +101,7 @@ impl Run {
         }
 
         let protocol = self.system.protocol();
+        let deadline = Instant::now() + limit;
         while nodes.len() > 1
             && let Some(Err(why)) = self.cancel.run_until_cancelled(protocol.agreement(&nodes)).await
         {

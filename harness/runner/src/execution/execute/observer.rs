@@ -5,6 +5,7 @@ use std::sync::Arc;
 use itertools::Itertools as _;
 use nemesis::Role;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::Cluster;
@@ -24,7 +25,11 @@ pub(super) struct Observer {
 }
 
 impl Observer {
-    pub(super) async fn start(cluster: &Cluster, recorder: &Arc<Recorder>) -> Observer {
+    pub(super) async fn start(
+        cluster: &Cluster,
+        recorder: &Arc<Recorder>,
+        cancel: &CancellationToken,
+    ) -> Observer {
         let mut tasks = Vec::new();
         let mut watch_role = |role: &Role| {
             let (sender, receiver) = watch::channel(Leadership::default());
@@ -42,7 +47,8 @@ impl Observer {
         // Clients that follow the leader need one for their first op. There was one a moment ago.
         if cluster.layout.follows_leader {
             let is_known = leader.wait_for(|leadership| leadership.leader.is_some());
-            drop(tokio::time::timeout(cluster.layout.timeouts.for_start(), is_known).await);
+            let limit = cluster.layout.timeouts.for_start();
+            drop(cancel.run_until_cancelled(tokio::time::timeout(limit, is_known)).await);
         }
         let clock = Arc::clone(recorder);
         let changes = Leaders::record(leader.clone(), move || clock.time());
@@ -53,7 +59,8 @@ impl Observer {
 /// A warning if several nodes of a system file seem to lead although there is no fault. Faults at the leader may then
 /// miss it, as when each node has a proxy to the primary.
 pub(super) async fn several_leaders(cluster: &Cluster) -> Option<String> {
-    if !cluster.system.is_user_defined() || cluster.layout.leader != LeaderSource::Observed {
+    let expects_one = cluster.system.is_user_defined() || cluster.layout.needs_leader;
+    if !expects_one || cluster.layout.leader != LeaderSource::Observed {
         return None;
     }
     let statuses = cluster.probes().only(cluster.layout.roles.default_role().nodes()).statuses().await;

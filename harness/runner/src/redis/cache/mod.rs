@@ -15,6 +15,7 @@ use futures_util::future::BoxFuture;
 use nemesis::{Joining, Kind, NodeId, ProcessExit, ProcessStart, Removal};
 use nemesis_net::Launch;
 use workload::redis::Dialect;
+use workload::registry::Entry;
 
 use super::Redis;
 use crate::cluster::Cluster;
@@ -113,6 +114,10 @@ struct Nodes;
 impl Protocol for Nodes {
     fn client(&self, node: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         Redis(Dialect::Cache).client(node, endpoints, reads)
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        Dialect::Cache.supports(workload)
     }
 
     fn workloads(&self) -> &'static [workload::Name] {

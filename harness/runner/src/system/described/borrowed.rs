@@ -1,4 +1,4 @@
-//! Roles whose nodes are started by a system that is written in Rust.
+//! Roles whose nodes are started by one of our own servers.
 //!
 //! Such a system expects to be the whole cluster, with the nodes n1, n2 and so on. So it gets a map and a plan in which
 //! the nodes of its role have these numbers.
@@ -16,8 +16,7 @@ use crate::system::interface::System;
 
 /// Refuses a role that its system does not support, or a system that is not installed.
 pub(super) fn check(roster: &Roster, role: &Role, system: &dyn System, plan: &Plan) -> Result<(), Error> {
-    let first = *role.nodes.first().expect("a role has a node");
-    system.check(&own_plan(roster, first, system, plan))
+    system.check(&own_plan(roster, role.first(), system, plan))
 }
 
 /// How to start a node of such a role.

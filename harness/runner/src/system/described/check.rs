@@ -7,20 +7,29 @@ use nemesis::Kind;
 use super::description::{Check, CommandLine, RoleSpec, Runs};
 use super::installed::SearchPath;
 use super::placeholders::{names, node_number};
-use super::roster::{Role, Roster};
+use super::roster::Roster;
 use super::{Described, borrowed};
 use crate::cluster::faketime;
 use crate::error::Error;
 use crate::plan::Plan;
 use crate::system::file::Speaks;
 use crate::system::interface::refuses_bugs_and_lossy_disks;
+use crate::system::programs::is_program;
 
 pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
     refuses_bugs_and_lossy_disks(system, plan)?;
     for program in clocked_programs(roster) {
         faketime::check(plan, &program)?;
     }
-    let checked = references(system, roster).and_then(|()| programs(system, roster));
+    let path = SearchPath::with(&roster.path);
+    for role in &roster.roles {
+        if let (Some(given), Some(found)) = (&role.program, role.program(&path))
+            && !is_program(&found)
+        {
+            return Err(Error::Plan(format!("--bin {}: there is no such program", given.display())));
+        }
+    }
+    let checked = references(system, roster).and_then(|()| programs(system, roster, plan));
     checked.map_err(|why| Error::Plan(format!("{}: {why}", system.file.name)))?;
     for role in &roster.roles {
         if let Some(system) = &role.system {
@@ -59,11 +68,12 @@ fn references(system: &Described, roster: &Roster) -> Result<(), String> {
 }
 
 /// Refuses a system whose programs are not installed. The file's own advice comes first.
-fn programs(system: &Described, roster: &Roster) -> Result<(), String> {
+fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), String> {
     let path = SearchPath::with(&roster.path);
+    // The user can supply what is needed with `--bin`, or with a setting of that name.
     let is_replaced = |name: &str| {
-        let starts = |role: &Role| matches!(&role.spec.runs, Runs::Command(start) if start.words[0] == name);
-        roster.roles.iter().any(|role| role.program.is_some() && starts(role))
+        roster.roles.iter().any(|role| role.program.is_some() && role.program_name() == Some(name))
+            || plan.settings.keys().any(|setting| setting.replace('_', "-") == name)
     };
     if let Some(need) = roster.needs.iter().find(|need| !is_replaced(&need.name) && !path.satisfies(need)) {
         return Err(format!("{} is not installed: {}", need.name, need.install));
@@ -78,10 +88,16 @@ fn programs(system: &Described, roster: &Roster) -> Result<(), String> {
     let of_file = [("client", &client), ("agree", &roster.agree)];
     let of_file = of_file.into_iter().filter_map(|(key, command)| Some((key, command.as_ref()?)));
     let of_roles = roster.roles.iter().flat_map(|role| {
-        commands_of(&role.spec).into_iter().filter(|(key, _)| *key != "start" || role.program.is_none())
+        commands_of(&role.spec).into_iter().filter(|(key, _)| *key != "start" || !role.replaces_start())
     });
     for (key, command) in of_roles.chain(of_file) {
         path.find_program(command).map_err(|why| format!("`{key}`: {why}"))?;
+    }
+    for role in roster.roles.iter().filter(|role| role.program.is_none()) {
+        if let (Some(program), Runs::Command(start)) = (&role.spec.program, &role.spec.runs) {
+            let command = CommandLine { words: vec![program.clone()], files: start.files.clone() };
+            path.find_program(&command).map_err(|why| format!("`program`: {why}"))?;
+        }
     }
     Ok(())
 }
@@ -89,7 +105,8 @@ fn programs(system: &Described, roster: &Roster) -> Result<(), String> {
 /// The programs of the roles whose clocks may be made wrong.
 pub(super) fn clocked_programs(roster: &Roster) -> impl Iterator<Item = PathBuf> {
     let roles = roster.roles.iter().filter(|role| role.faults().contains(&Kind::Clock));
-    roles.filter_map(Role::program)
+    let path = SearchPath::with(&roster.path);
+    roles.filter_map(move |role| role.program(&path))
 }
 
 /// The commands of a role, each with its key.

@@ -5,7 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use nemesis::{Kind, NodeId};
+use nix::sys::signal::Signal;
 
+use super::node_limits::NodeLimits;
 use super::parse;
 use super::templates::Template;
 use crate::error::Error;
@@ -23,7 +25,10 @@ pub(crate) struct Description {
     pub(crate) about: String,
     pub(crate) protocol: Speaks,
     pub(crate) login: Option<Login>,
-    pub(crate) network: NetworkKind,
+    /// None if the system runs in either network.
+    pub(crate) network: Option<NetworkKind>,
+    /// Why the system cannot have these faults.
+    pub(crate) unsupported: BTreeMap<Kind, String>,
     /// Each role comes after those that it waits for.
     pub(crate) roles: Vec<RoleSpec>,
     /// Clients use the first of these whose role has nodes. The last one always has.
@@ -71,14 +76,24 @@ impl Description {
 
 /// One kind of node.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent keys of a file")]
 pub(crate) struct RoleSpec {
     pub(crate) name: String,
+    /// Whether it is the top level of a file without roles.
+    pub(crate) is_implicit: bool,
     /// The line at which it begins.
     pub(crate) line: usize,
     pub(crate) runs: Runs,
+    /// The program under test, if it is not the first word of `start`.
+    pub(crate) program: Option<String>,
+    /// More arguments for a node that replaces a member.
+    pub(crate) join: Vec<String>,
+    pub(crate) stop_signal: Option<Signal>,
+    pub(crate) refuses_root: bool,
+    pub(crate) leaves_shared_memory: bool,
     /// None only if another system decides. The same holds for `faults`.
     pub(crate) nodes: Option<u16>,
-    pub(crate) max_nodes: Option<u16>,
+    pub(crate) node_limits: NodeLimits,
     pub(crate) faults: Option<Vec<Kind>>,
     /// An option, and the value that it must have for the role to exist.
     pub(crate) only_if: Option<(String, String)>,
@@ -95,6 +110,8 @@ pub(crate) struct RoleSpec {
     pub(crate) peer_port: Option<u16>,
     pub(crate) one_port: bool,
     pub(crate) environment: BTreeMap<String, String>,
+    /// Patterns for the variables of the harness that nodes do not get.
+    pub(crate) unset: Vec<String>,
     /// Defaults for `--set`.
     pub(crate) set: BTreeMap<String, String>,
     /// The arguments for a setting that is no option, with `{name}` and `{value}`.
@@ -131,7 +148,7 @@ pub(crate) struct OptionSpec {
 pub(crate) struct Need {
     pub(crate) name: String,
     /// Exits with 0 if it is installed. Without a command, the name is that of a program.
-    pub(crate) check: Option<Vec<String>>,
+    pub(crate) check: Option<CommandLine>,
     /// How to install it.
     pub(crate) install: String,
 }
@@ -169,6 +186,14 @@ impl Files {
             Files::BuiltIn(entry) => {
                 entry.file(name).map(str::to_owned).ok_or(io::ErrorKind::NotFound.into())
             }
+        }
+    }
+
+    /// A path that the system file gives relative to itself.
+    pub(crate) fn resolve(&self, path: &str) -> String {
+        match self {
+            Files::Folder(folder) => folder.join(path).to_string_lossy().into_owned(),
+            Files::BuiltIn(_) => path.to_owned(),
         }
     }
 

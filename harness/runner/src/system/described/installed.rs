@@ -3,10 +3,15 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::{env, fs};
+use std::time::{Duration, Instant};
+use std::{env, fs, io, thread};
 
 use super::description::{CommandLine, Files, Need};
 use crate::system::programs::is_program;
+
+/// How long the check of a need may take, and how often its end is polled.
+const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
+const POLL: Duration = Duration::from_millis(5);
 
 /// The folders of `PATH`, followed by those that the system file adds.
 #[derive(Clone, Debug, Default)]
@@ -29,17 +34,40 @@ impl SearchPath {
         if self.added.is_empty() { None } else { env::join_paths(self.folders()).ok() }
     }
 
+    /// The path of the program with this bare name.
+    pub(super) fn find(&self, name: &Path) -> Option<PathBuf> {
+        let is_bare = name.components().count() == 1;
+        self.folders().iter().map(|folder| folder.join(name)).find(|path| is_bare && is_program(path))
+    }
+
     fn has(&self, program: &str) -> bool {
-        self.folders().iter().any(|folder| is_program(&folder.join(program)))
+        self.find(program.as_ref()).is_some()
     }
 
     /// Whether something that the file needs is installed.
     pub(super) fn satisfies(&self, need: &Need) -> bool {
-        let Some([program, arguments @ ..]) = need.check.as_deref() else { return self.has(&need.name) };
-        let mut command = Command::new(program);
-        command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        match &need.check {
+            Some(check) => self.succeeds(check).unwrap_or(false),
+            None => self.has(&need.name),
+        }
+    }
+
+    fn succeeds(&self, check: &CommandLine) -> io::Result<bool> {
+        let mut command = Command::new(&check.words[0]);
+        command.args(&check.words[1..]);
+        // Built-in files get their folder only when a run begins.
+        if let Files::Folder(folder) = &check.files {
+            command.current_dir(folder);
+        }
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         command.envs(self.variable().map(|path| ("PATH", path)));
-        command.status().is_ok_and(|status| status.success())
+        let mut child = command.spawn()?;
+        let deadline = Instant::now() + CHECK_TIMEOUT;
+        while child.try_wait()?.is_none() && Instant::now() < deadline {
+            thread::sleep(POLL);
+        }
+        child.kill()?;
+        Ok(child.wait()?.success())
     }
 
     /// Says where the program of a command was expected, if it is not there.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use itertools::Itertools as _;
 use nemesis::{Link, NodeId};
 use nemesis_net::Launch;
+use workload::registry::Choice;
 
 use super::description::CommandLine;
 use super::installed::SearchPath;
@@ -20,7 +21,7 @@ use crate::system::addresses::{ClusterMap, Endpoints, Links};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Launcher {
     pub(super) places: Places,
-    search_path: SearchPath,
+    pub(super) search_path: SearchPath,
     run_folder: PathBuf,
 }
 
@@ -32,19 +33,28 @@ impl Launcher {
         map: &ClusterMap,
         links: Links,
         plan: &Plan,
+        workload: &Choice,
     ) -> Launcher {
         let view = View { node, map, links };
         let role = roster.role_of(node);
         let endpoints = &map.nodes[&node];
         let advertised = map.advertised(node);
 
+        let search_path = SearchPath::with(&roster.path);
+
         let mut places = own_places(role, node, map);
         places.set("advertised-address", advertised);
+        places.set("advertised-host", advertised.ip());
         places.set("advertised-port", advertised.port());
+        places.set("second-port", endpoints.metrics.port());
+        places
+            .set("advertised-second-port", map.second_ports.get(&node).unwrap_or(&endpoints.metrics).port());
+        places.set("cluster", &map.token);
+        places.set("clients", plan.concurrency());
         places.set("data", endpoints.data().display());
         places.set("config", config_folder(endpoints).display());
-        places.set("workload", plan.workload);
-        places.set("program", role.program().unwrap_or_default().display());
+        places.set("workload", workload);
+        places.set("program", role.program(&search_path).unwrap_or_default().display());
         places.set("first", first_endpoints(role, map).client.ip());
         places.set(
             "peers",
@@ -55,9 +65,8 @@ impl Launcher {
             places.set(&other.to_string(), view.reaches(*other));
         }
 
-        // An alias never hides the name of a role.
-        let aliases = roster.roles.iter().flat_map(|role| role.aliases.iter().map(move |name| (name, role)));
-        for (name, role) in aliases.chain(roster.roles.iter().map(|role| (&role.spec.name, role))) {
+        let named_roles = roster.roles.iter().filter(|role| !role.spec.is_implicit);
+        for (name, role) in named_roles.flat_map(|role| role.names().map(move |name| (name, role))) {
             let mut of_role = view.lists(role);
             let first = first_endpoints(role, map).client;
             of_role.set("address", first);
@@ -70,7 +79,7 @@ impl Launcher {
         for (name, value) in options {
             places.set(&name, value);
         }
-        Launcher { places, search_path: SearchPath::with(&roster.path), run_folder: run_folder(map) }
+        Launcher { places, search_path, run_folder: run_folder(map) }
     }
 
     /// How to start this command. A program with a path is relative to the folder of its system file.
@@ -162,7 +171,7 @@ pub(super) fn own_places(role: &Role, node: NodeId, map: &ClusterMap) -> Places 
 }
 
 fn first_endpoints<'a>(role: &Role, map: &'a ClusterMap) -> &'a Endpoints {
-    &map.nodes[role.nodes.first().expect("a role has a node")]
+    &map.nodes[&role.first()]
 }
 
 /// The folder for a node's templates. Its data folder will not do: some programs need that to be empty.

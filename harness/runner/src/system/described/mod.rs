@@ -9,9 +9,11 @@
 mod borrowed;
 mod check;
 mod claims;
+mod commands;
 mod description;
 mod installed;
 mod launcher;
+mod node_limits;
 mod parse;
 mod placeholders;
 mod probe;
@@ -21,8 +23,9 @@ mod templates;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Roles};
@@ -30,17 +33,15 @@ use nemesis_net::Launch;
 
 use self::claims::Claims;
 pub(crate) use self::description::{Check, CommandLine, Description, Files, Runs};
+use self::launcher::Launcher;
 pub(crate) use self::launcher::Launchers;
-use self::launcher::{Launcher, config_folder, own_places, run_folder};
-use self::placeholders::Places;
 use self::probe::{FileProbe, LeaderQuestion};
 use self::question::Question;
 use self::roster::{Role, Roster, Settings};
-use super::addresses::{ClusterMap, Endpoints, Links, Ports};
+use super::addresses::{ClusterMap, Endpoints, Links, Ports, url};
 use super::file::Speaks;
 use super::interface::System;
-use super::layout::{Commands, Layout, LeaderSource, Stage, ports_of};
-use super::protocols::named;
+use super::layout::{Commands, Layout, LeaderSource, ports_of};
 use crate::cluster::faketime;
 use crate::cluster::programs::Programs;
 use crate::command::Command;
@@ -49,7 +50,7 @@ use crate::overrides::Overrides;
 use crate::plan::{NetworkKind, Plan};
 use crate::probe::Listening;
 use crate::protocol::{Probe, Protocol};
-use crate::sql::Sql;
+use crate::registry::{self, ClientEntry};
 
 /// A system that a file describes.
 pub(super) struct Described {
@@ -94,10 +95,9 @@ impl Described {
 
         let programs = Programs::default();
         let launchers = Launchers::default();
-        let protocol: Box<dyn Protocol> = match (&file.protocol, &file.login) {
-            (Speaks::Known(name), Some(login)) => Box::new(Sql::named(name, login.clone())),
-            (Speaks::Known(name), None) => named(name).expect("the file was checked"),
-            (Speaks::Command(words), _) => {
+        let protocol: Box<dyn Protocol> = match &file.protocol {
+            Speaks::Known(name) => (client(name).create)(file.login.clone().unwrap_or_default()),
+            Speaks::Command(words) => {
                 let client = CommandLine { words: words.clone(), files: file.files.clone() };
                 let start_timeout = overrides.timeouts.or(file.timeouts).for_client();
                 Box::new(Command::new(
@@ -139,6 +139,15 @@ impl Described {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    fn launcher(&self, node: NodeId, roster: &Roster, map: &ClusterMap, plan: &Plan) -> Launcher {
+        Launcher::new(node, roster, map, self.links(), plan, &self.overrides.workload_of(plan))
+    }
+
+    /// The names of the placeholders that its nodes use.
+    fn placeholders(&self) -> impl Iterator<Item = &str> {
+        self.file.roles.iter().flat_map(check::placeholders_of)
+    }
+
     /// Whether the nodes of this role tell which of them leads.
     fn observes_leader(&self, role: &Role, is_client_role: bool) -> bool {
         let speaks_protocol = is_client_role && matches!(self.file.protocol, Speaks::Known(_));
@@ -149,11 +158,11 @@ impl Described {
         if let Some(system) = &role.system {
             return ports_of(&**system);
         }
-        let protocol = role.spec.protocol.and_then(named);
+        let protocol = role.spec.protocol.map(|name| client(name).protocol());
         let usual = protocol.as_ref().unwrap_or(&self.protocol).ports();
-        let client = role.spec.port.unwrap_or(usual.client);
-        let peer = if role.spec.one_port { client } else { role.spec.peer_port.unwrap_or(usual.peer) };
-        Ports { client, peer, ..usual }
+        let port = role.spec.port.unwrap_or(usual.client);
+        let peer = if role.spec.one_port { port } else { role.spec.peer_port.unwrap_or(usual.peer) };
+        Ports { client: port, peer, ..usual }
     }
 
     /// The probe that speaks the protocol of a role, or else only connects.
@@ -166,7 +175,7 @@ impl Described {
     ) -> Arc<dyn Probe> {
         let is_client_role = role.nodes == roster.roles[roster.client_role].nodes;
         let speaks_known = matches!(self.file.protocol, Speaks::Known(_));
-        match (&role.system, role.spec.protocol.and_then(named)) {
+        match (&role.system, role.spec.protocol.map(|name| client(name).protocol())) {
             (Some(system), _) => system.probe(node, endpoints),
             // The protocol of the file has its login.
             _ if is_client_role && speaks_known => self.protocol.probe(node, endpoints),
@@ -175,46 +184,6 @@ impl Described {
             _ => Arc::new(Listening::new(node, None, endpoints.client)),
         }
     }
-
-    /// Writes the files that commands need: those of the catalogue, and the templates of each node.
-    fn write_files(
-        roster: &Roster,
-        map: &ClusterMap,
-        launchers: &BTreeMap<NodeId, Launcher>,
-    ) -> Result<(), Error> {
-        for files in &roster.files {
-            if let Files::BuiltIn(entry) = files {
-                let folder = files.folder(&run_folder(map));
-                entry.unpack(&folder).map_err(Error::file(&folder))?;
-            }
-        }
-        for (node, launcher) in launchers {
-            let own_role = roster.role_of(*node);
-            let nodes_of = |name: &str| -> Vec<Places> {
-                let named = roster.roles.iter().find(|role| role.names().any(|other| other == name));
-                let role = if name.is_empty() { Some(own_role) } else { named };
-                role.iter()
-                    .flat_map(|role| role.nodes.iter().map(|node| own_places(role, *node, map)))
-                    .collect()
-            };
-            let folder = config_folder(&map.nodes[node]);
-            for template in &own_role.spec.templates {
-                fs::create_dir_all(&folder).map_err(Error::file(&folder))?;
-                let path = folder.join(&template.name);
-                fs::write(&path, template.fill(&launcher.places, nodes_of)).map_err(Error::file(&path))?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// How to start a command on a node, with the environment of its role.
-fn on_node(command: &CommandLine, role: &Role, launcher: &Launcher) -> Launch {
-    let mut launch = launcher.launch(command);
-    for (name, value) in &role.spec.environment {
-        launch.environment.push((name.into(), Some(launcher.places.fill(value).into())));
-    }
-    launch
 }
 
 impl System for Described {
@@ -235,7 +204,8 @@ impl System for Described {
     }
 
     fn obstacle(&self, fault: Kind) -> Option<String> {
-        self.no_clock.clone().filter(|_| fault == Kind::Clock)
+        let no_clock = self.no_clock.as_ref().filter(|_| fault == Kind::Clock);
+        self.file.unsupported.get(&fault).or(no_clock).cloned()
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
@@ -257,18 +227,38 @@ impl System for Described {
     }
 
     fn is_user_defined(&self) -> bool {
-        true
+        matches!(self.file.files, Files::Folder(_))
     }
 
     /// A node that tells the others its address has only one.
     fn links(&self) -> Links {
-        let advertises =
-            self.file.roles.iter().flat_map(check::placeholders_of).any(placeholders::is_advertised);
+        let advertises = self.placeholders().any(placeholders::is_advertised);
         if advertises || self.file.roles.len() > 1 { Links::PerDestination } else { Links::PerPair }
     }
 
     fn needs_private_network(&self) -> bool {
-        self.file.network == NetworkKind::Private
+        self.file.network == Some(NetworkKind::Private)
+    }
+
+    fn accepts_any_network(&self) -> bool {
+        self.file.network.is_none()
+    }
+
+    fn has_second_port(&self, plan: &Plan) -> bool {
+        plan.nodes > 1 && self.placeholders().any(|name| name == placeholders::ADVERTISED_SECOND_PORT)
+    }
+
+    fn leaves_shared_memory(&self) -> bool {
+        self.file.roles.iter().any(|role| role.leaves_shared_memory)
+    }
+
+    fn start_time(&self) -> Duration {
+        self.file.timeouts.for_start()
+    }
+
+    /// Each role has settings of its own, so only those of a file without roles are settings of the run.
+    fn settings(&self) -> Settings {
+        self.file.roles.iter().filter(|role| role.is_implicit).flat_map(|role| role.set.clone()).collect()
     }
 
     fn ports(&self) -> Ports {
@@ -281,14 +271,14 @@ impl System for Described {
     }
 
     fn loses_data(&self) -> bool {
-        self.file.forgets
+        self.current().roster.forgets
     }
 
     fn setup(&self, map: &ClusterMap) -> Option<Launch> {
         let Current { roster, .. } = &*self.current();
         let role = &roster.roles[roster.client_role];
         let (first, endpoints) = map.nodes.first_key_value()?;
-        Some(on_node(role.spec.setup.as_ref()?, role, &self.launchers.of(*first, endpoints)))
+        Some(commands::on_node(role.spec.setup.as_ref()?, role, &self.launchers.of(*first, endpoints)))
     }
 
     fn usual_nodes(&self) -> u16 {
@@ -308,10 +298,7 @@ impl System for Described {
         let roster = self.roster(nodes, settings)?;
         let client_role = &roster.roles[roster.client_role];
 
-        // A proxy or an application in front of a cluster has no leader of its own.
-        let has_leader_key = |index: &usize| roster.roles[*index].spec.leader.is_some();
-        let mut candidates = [roster.client_role].into_iter().chain(0..roster.roles.len());
-        let default = candidates.find(has_leader_key).unwrap_or(roster.client_role);
+        let default = roster.default_role();
         let is_observed = self.observes_leader(&roster.roles[default], default == roster.client_role);
         if roster.follows_leader && !(is_observed && default == roster.client_role) {
             let (file, role) = (&self.file.name, &client_role.spec.name);
@@ -322,10 +309,12 @@ impl System for Described {
 
         let mut roles = Vec::new();
         let mut ports = BTreeMap::new();
+        let mut stop_signals = BTreeMap::new();
         for (index, role) in roster.roles.iter().enumerate() {
             let has_leader = index == default || self.observes_leader(role, false);
             roles.push(nemesis::Role::new(&role.spec.name, role.nodes.clone(), role.faults(), has_leader));
             ports.extend(role.nodes.iter().map(|node| (*node, self.ports_of(role))));
+            stop_signals.extend(role.nodes.iter().filter_map(|node| Some((*node, role.spec.stop_signal?))));
         }
         if roster.timeouts.failover.is_some() && !is_observed {
             let file = &self.file.name;
@@ -342,8 +331,9 @@ impl System for Described {
             } else {
                 LeaderSource::Assumed(self.file.primary)
             },
-            needs_leader: has_leader_key(&default) || roster.follows_leader,
+            needs_leader: roster.roles[default].spec.leader.is_some() || roster.follows_leader,
             ports,
+            stop_signals,
             timeouts: roster.timeouts,
             defaults: self.file.defaults.clone(),
             warnings: self
@@ -357,24 +347,17 @@ impl System for Described {
 
     fn commands(&self, map: &ClusterMap, plan: &Plan) -> Result<Commands, Error> {
         let roster = self.roster_of(plan)?;
-        let launcher_of = |node: &NodeId| (*node, Launcher::new(*node, &roster, map, self.links(), plan));
-        let launchers: BTreeMap<NodeId, Launcher> = map.nodes.keys().map(launcher_of).collect();
-        Described::write_files(&roster, map, &launchers)?;
+        let launchers: BTreeMap<NodeId, Launcher> =
+            map.nodes.keys().map(|node| (*node, self.launcher(*node, &roster, map, plan))).collect();
+        commands::write_files(&roster, map, &launchers)?;
+        let stages = roster.roles.iter().map(|role| commands::stage(role, &launchers)).collect();
 
-        let mut stages = Vec::new();
-        for role in &roster.roles {
-            let first = &launchers[role.nodes.first().expect("a role has a node")];
-            let mut stage = Stage { nodes: role.nodes.clone(), ..Stage::default() };
-            if let Some(prepare) = &role.spec.prepare {
-                stage.prepare =
-                    role.nodes.iter().map(|node| (*node, on_node(prepare, role, &launchers[node]))).collect();
-            }
-            stage.setup = role.spec.setup.as_ref().map(|setup| on_node(setup, role, first));
-            stages.push(stage);
-        }
-        let on_clients_host = |command: &CommandLine| launchers[&NodeId(1)].launch(command);
-        let agree = roster.agree.as_ref().map(on_clients_host);
-        let version = self.file.version.as_ref().map(on_clients_host);
+        // These run on the host of the clients, with the placeholders of the role that they are about.
+        let about =
+            |role: usize, command: &CommandLine| launchers[&roster.roles[role].first()].launch(command);
+        let agree_role = roster.agree_role.as_ref().and_then(|name| roster.index_of(name));
+        let agree = roster.agree.as_ref().map(|agree| about(agree_role.unwrap_or(roster.client_role), agree));
+        let version = self.file.version.as_ref().map(|version| about(roster.default_role(), version));
 
         self.launchers.replace(launchers);
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Current::of(roster);
@@ -385,18 +368,28 @@ impl System for Described {
         let roster = self.roster_of(plan).expect("the plan was checked");
         let role = roster.role_of(node);
         let Runs::Command(start) = &role.spec.runs else { return borrowed::launch(&roster, node, map, plan) };
-        let mut launch = on_node(start, role, &Launcher::new(node, &roster, map, self.links(), plan));
-        if let Some(program) = role.program().filter(|_| role.program.is_some()) {
-            launch.program = program;
-        }
-
         let (_, passed_on) = roster.settings_of(node, &plan.settings);
-        for (name, value) in passed_on {
-            let mut setting = Places::default();
-            setting.set("name", name);
-            setting.set("value", value);
-            launch.arguments.extend(role.spec.set_as.iter().map(|word| OsString::from(setting.fill(word))));
+        commands::start(start, role, &self.launcher(node, &roster, map, plan), passed_on)
+    }
+
+    fn program(&self, launch: &Launch) -> PathBuf {
+        let variable = launch.environment.iter().find(|(name, _)| name == "HARNESS_PROGRAM");
+        variable.and_then(|(_, value)| value.clone()).map_or_else(|| launch.program.clone(), PathBuf::from)
+    }
+
+    fn peer_url(&self, node: NodeId, map: &ClusterMap) -> String {
+        match self.links() {
+            Links::PerDestination => url(map.advertised(node)),
+            Links::PerPair => url(map.nodes[&node].peer),
         }
+    }
+
+    fn joining(&self, mut launch: Launch) -> Launch {
+        launch.arguments.extend(self.file.default_client_role().join.iter().map(OsString::from));
         launch
     }
+}
+
+fn client(name: &str) -> &'static ClientEntry {
+    registry::client(name).expect("the file was checked")
 }

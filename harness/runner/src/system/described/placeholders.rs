@@ -12,10 +12,14 @@ use nemesis::NodeId;
 /// The placeholders that need only a node and an address. `member` can have these.
 const OF_ADDRESS: [&str; 6] = ["address", "host", "index", "node", "number", "port"];
 /// Where all other nodes reach this one.
-const ADVERTISED: [&str; 2] = ["advertised-address", "advertised-port"];
+const ADVERTISED: [&str; 4] =
+    ["advertised-address", "advertised-host", "advertised-port", ADVERTISED_SECOND_PORT];
+pub(super) const ADVERTISED_SECOND_PORT: &str = "advertised-second-port";
 /// The other placeholders of a node, beside `{n1}`, `{n2}` and so on.
-const OF_NODE: [&str; 11] = [
+const OF_NODE: [&str; 14] = [
     "addresses",
+    "clients",
+    "cluster",
     "config",
     "data",
     "first",
@@ -25,6 +29,7 @@ const OF_NODE: [&str; 11] = [
     "peer-port",
     "peers",
     "program",
+    "second-port",
     "workload",
 ];
 /// What can follow the name of a role.

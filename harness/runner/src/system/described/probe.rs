@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::claims::Claims;
 use super::question::Question;
@@ -28,7 +29,7 @@ pub(super) struct FileProbe {
 impl Probe for FileProbe {
     fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
         match &self.leader {
-            Some(leader) => leader.status(&*self.protocol).boxed(),
+            Some(leader) => leader.status(&self.protocol).boxed(),
             None => self.protocol.status(),
         }
     }
@@ -48,10 +49,17 @@ impl Probe for FileProbe {
 /// Asks one node whether it leads.
 pub(super) struct LeaderQuestion {
     node: NodeId,
-    question: Question,
+    question: Arc<Question>,
     /// Shared by the nodes of the role.
     claims: Arc<Mutex<Claims>>,
-    last: tokio::sync::Mutex<Option<Answer>>,
+    state: tokio::sync::Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    last: Option<Answer>,
+    /// The question that is in flight.
+    next: Option<AbortOnDropHandle<Answer>>,
 }
 
 struct Answer {
@@ -64,16 +72,23 @@ struct Answer {
 
 impl LeaderQuestion {
     pub(super) fn new(node: NodeId, question: Question, claims: Arc<Mutex<Claims>>) -> LeaderQuestion {
-        LeaderQuestion { node, question, claims, last: tokio::sync::Mutex::default() }
+        LeaderQuestion { node, question: Arc::new(question), claims, state: tokio::sync::Mutex::default() }
     }
 
-    async fn status(&self, protocol: &dyn Probe) -> Option<NodeStatus> {
-        let mut last = self.last.lock().await;
-        let answer = match last.take() {
-            Some(answer) if Instant::now() < answer.expires => answer,
-            old => self.ask(protocol, old.and_then(|old| old.version)).await,
-        };
-        let answer = last.insert(answer);
+    /// Returns the last answer while the next one is awaited. A paused node would otherwise hold up the answers of the
+    /// others, and hide a failover for seconds.
+    async fn status(&self, protocol: &Arc<dyn Probe>) -> Option<NodeStatus> {
+        let State { last, next } = &mut *self.state.lock().await;
+        if next.is_none() && last.as_ref().is_none_or(|last| Instant::now() >= last.expires) {
+            let version = last.as_ref().and_then(|last| last.version.clone());
+            let asked = ask(Arc::clone(&self.question), Arc::clone(protocol), version);
+            *next = Some(AbortOnDropHandle::new(tokio::spawn(asked)));
+        }
+        if let Some(asked) = next.as_mut().filter(|asked| asked.is_finished() || last.is_none()) {
+            *last = asked.await.ok();
+            *next = None;
+        }
+        let answer = last.as_ref()?;
 
         let term =
             self.claims.lock().unwrap_or_else(PoisonError::into_inner).update(self.node, answer.leads?);
@@ -85,14 +100,14 @@ impl LeaderQuestion {
             version: answer.version.clone().unwrap_or_default(),
         })
     }
+}
 
-    async fn ask(&self, protocol: &dyn Probe, mut version: Option<String>) -> Answer {
-        if version.is_none() {
-            version = protocol.status().await.map(|status| status.version);
-        }
-        let began = Instant::now();
-        let leads = self.question.ask().await;
-        let pause = (began.elapsed() * PAUSE_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        Answer { leads, version, expires: Instant::now() + pause }
+async fn ask(question: Arc<Question>, protocol: Arc<dyn Probe>, mut version: Option<String>) -> Answer {
+    if version.is_none() {
+        version = protocol.status().await.map(|status| status.version);
     }
+    let began = Instant::now();
+    let leads = question.ask().await;
+    let pause = (began.elapsed() * PAUSE_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL);
+    Answer { leads, version, expires: Instant::now() + pause }
 }

@@ -4,7 +4,7 @@
 //! another system file is replaced by the roles of that file.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use history::meant_by;
@@ -12,12 +12,15 @@ use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Nodes};
 
 use super::description::{CommandLine, Description, Files, Need, OptionSpec, RoleSpec, Runs};
+use super::installed::SearchPath;
 use crate::overrides::Overrides;
 use crate::plan::MOST_NODES;
 use crate::system::file::Speaks;
 use crate::system::interface::System;
 use crate::system::layout::Timeouts;
-use crate::system::{catalogue, is_file, systems};
+use crate::system::programs::is_program;
+use crate::system::register::bundled;
+use crate::system::{catalogue, is_file};
 
 /// How deeply system files can include each other. More is surely a file that includes itself.
 const MAX_DEPTH: usize = 4;
@@ -36,8 +39,12 @@ pub(super) struct Roster {
     pub(super) needs: Vec<Need>,
     pub(super) path: Vec<String>,
     pub(super) files: Vec<Files>,
+    /// Whether the nodes of any role lose their data when they are killed.
+    pub(super) forgets: bool,
     /// These come from an included file or system only if the including file lacks them.
     pub(super) agree: Option<CommandLine>,
+    /// The role whose placeholders `agree` gets, if it is from an included file.
+    pub(super) agree_role: Option<String>,
     pub(super) timeouts: Timeouts,
 }
 
@@ -47,26 +54,45 @@ pub(super) struct Role {
     /// Its names in the files that it was taken from, for their placeholders.
     pub(super) aliases: Vec<String>,
     pub(super) nodes: Nodes,
-    /// The system that starts its nodes, if that is written in Rust.
+    /// The system that starts its nodes, if they run one of our servers.
     pub(super) system: Option<Arc<dyn System>>,
     /// Replaces the program of its nodes.
     pub(super) program: Option<PathBuf>,
 }
 
 impl Role {
+    pub(super) fn first(&self) -> NodeId {
+        *self.nodes.first().expect("a role has a node")
+    }
+
     pub(super) fn faults(&self) -> &[Kind] {
         self.spec.faults.as_deref().unwrap_or_default()
     }
 
-    /// The program of its nodes: its path, or its name in `PATH`. None if another system starts them.
-    pub(super) fn program(&self) -> Option<PathBuf> {
+    /// The program under test, as the file names it. None if one of our servers runs on its nodes.
+    pub(super) fn program_name(&self) -> Option<&str> {
         let Runs::Command(start) = &self.spec.runs else { return None };
-        if let Some(program) = &self.program {
-            return Some(std::path::absolute(program).unwrap_or_else(|_| program.clone()));
-        }
-        let program = PathBuf::from(&start.words[0]);
-        let is_path = program.components().count() > 1;
-        Some(if is_path { start.files.folder("".as_ref()).join(program) } else { program })
+        Some(self.spec.program.as_ref().unwrap_or(&start.words[0]))
+    }
+
+    /// The path of that program, or of the one that replaces it. A program that is not installed has only its name.
+    pub(super) fn program(&self, search_path: &SearchPath) -> Option<PathBuf> {
+        let Runs::Command(start) = &self.spec.runs else { return None };
+        let path = match (&self.program, Path::new(self.program_name()?)) {
+            (Some(given), _) if is_program(given) => given.clone(),
+            (Some(given), _) => search_path.find(given).unwrap_or_else(|| given.clone()),
+            (None, name) if name.components().count() > 1 => start.files.folder("".as_ref()).join(name),
+            (None, name) => match search_path.find(name) {
+                Some(path) => path,
+                None => return Some(name.to_owned()),
+            },
+        };
+        Some(std::path::absolute(&path).unwrap_or(path))
+    }
+
+    /// Whether `--bin` replaces the first word of `start`.
+    pub(super) fn replaces_start(&self) -> bool {
+        self.program.is_some() && self.spec.program.is_none()
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
@@ -101,7 +127,9 @@ impl Roster {
             needs: file.needs.clone(),
             path: file.path.clone(),
             files: vec![file.files.clone()],
+            forgets: file.forgets,
             agree: file.agree.clone(),
+            agree_role: None,
             timeouts: file.timeouts,
         };
         let value_of = |option: &String| settings.get(option).unwrap_or(&file.options[option].default);
@@ -137,10 +165,11 @@ impl Roster {
             let file = Description::read(&path).map_err(|error| error.to_string())?;
             return self.include(spec, &file, settings, depth);
         }
-        let Some(system) = systems().into_iter().find(|system| system.name() == name) else {
+        let Some(system) = bundled().into_iter().find(|system| system.name() == name) else {
             return Err(format!("unknown system `{name}`; known: {}", catalogue::names().join(", ")));
         };
         self.timeouts.start.get_or_insert(system.start_time());
+        self.forgets |= system.loses_data();
         spec.nodes.get_or_insert(system.usual_nodes());
         // The other faults need the cooperation of the system, which only a whole cluster gets.
         let is_external = |kind: &&Kind| matches!(kind, Kind::Kill | Kind::Pause | Kind::Restart);
@@ -172,13 +201,24 @@ impl Roster {
         self.needs.append(&mut inner.needs);
         self.path.append(&mut inner.path);
         self.files.append(&mut inner.files);
-        self.agree = self.agree.take().or(inner.agree);
+        self.forgets |= inner.forgets;
+        if self.agree.is_none() && inner.agree.is_some() {
+            let client_role = &inner.roles[inner.client_role].spec.name;
+            let role = inner.agree_role.filter(|role| role != client_role);
+            (self.agree, self.agree_role) = (inner.agree, role.or_else(|| Some(outer.name.clone())));
+        }
         self.timeouts = self.timeouts.or(inner.timeouts);
 
         let Role { spec, aliases, .. } = &mut inner.roles[inner.client_role];
-        aliases.push(std::mem::replace(&mut spec.name, outer.name));
+        let inner_name = std::mem::replace(&mut spec.name, outer.name);
+        if !spec.is_implicit && inner_name != spec.name {
+            aliases.push(inner_name);
+        }
+        spec.is_implicit = false;
         spec.nodes = outer.nodes.or(spec.nodes);
         spec.faults = outer.faults.or(spec.faults.take());
+        // Members are replaced only in a cluster of one role.
+        spec.faults.iter_mut().for_each(|faults| faults.retain(|kind| *kind != Kind::Membership));
         spec.ready = outer.ready.or(spec.ready.take());
         spec.leader = outer.leader.or(spec.leader.take());
         spec.set.extend(outer.set);
@@ -194,7 +234,7 @@ impl Roster {
         spec.setup = outer.setup.or(spec.setup.take());
 
         for role in inner.roles {
-            self.check_unused(&role.spec.name)?;
+            role.names().try_for_each(|name| self.check_unused(name))?;
             self.roles.push(role);
         }
         Ok(())
@@ -207,10 +247,10 @@ impl Roster {
     }
 
     fn check_unused(&self, name: &str) -> Result<(), String> {
-        match self.index_of(name) {
-            Some(_) => Err(format!("this file and an included one both have a role `{name}`")),
-            None => Ok(()),
+        if self.roles.iter().flat_map(Role::names).any(|other| other == name) {
+            return Err(format!("this file and an included one both have a role `{name}`"));
         }
+        Ok(())
     }
 
     fn number_nodes(&mut self, client_nodes: Option<u16>, overrides: &Overrides) -> Result<(), String> {
@@ -223,10 +263,8 @@ impl Roster {
             let chosen =
                 client_nodes.filter(|_| index == client_role).or(overrides.role_nodes.get(name).copied());
             let count = chosen.or(role.spec.nodes).expect("each role has got a default");
-            let max = role.spec.max_nodes.unwrap_or(MOST_NODES);
-            if !(1..=max).contains(&count) {
-                return Err(format!("the role `{name}` must have between 1 and {max} nodes, not {count}"));
-            }
+            let of_role = if role.spec.is_implicit { String::new() } else { format!("role `{name}`: ") };
+            role.spec.node_limits.check(count).map_err(|why| of_role + &why)?;
             role.nodes = (numbered + 1..=numbered + count).map(NodeId).collect();
             role.program = overrides.role_programs.get(name).cloned();
             numbered += count;
@@ -272,8 +310,14 @@ impl Roster {
         Ok(())
     }
 
-    fn index_of(&self, name: &str) -> Option<usize> {
+    pub(super) fn index_of(&self, name: &str) -> Option<usize> {
         self.roles.iter().position(|role| role.spec.name == name)
+    }
+
+    /// The role whose leader is the leader of the run. A proxy or an application in front of a cluster has none.
+    pub(super) fn default_role(&self) -> usize {
+        let mut candidates = [self.client_role].into_iter().chain(0..self.roles.len());
+        candidates.find(|index| self.roles[*index].spec.leader.is_some()).unwrap_or(self.client_role)
     }
 
     pub(super) fn role_of(&self, node: NodeId) -> &Role {
@@ -366,6 +410,19 @@ mod tests {
         assert_eq!(of(1), r#"sync=off log=Some("1")"#);
         assert_eq!(of(3), r#"sync=off log=Some("2")"#);
         assert_eq!(of(7), "sync=on log=None");
+    }
+
+    #[test]
+    fn included_file_keeps_its_meaning() {
+        let patroni = roster(APP, None, &[], &Overrides::default()).unwrap();
+        assert_eq!((patroni.agree_role.as_deref(), patroni.forgets), (Some("store"), false));
+
+        let cache = APP.replace("patroni", "cache");
+        assert!(roster(&cache, None, &[], &Overrides::default()).unwrap().forgets);
+
+        // Patroni's files say `{db.addresses}`, which must not mean another role.
+        let clash = roster(&APP.replace("app", "db"), None, &[], &Overrides::default()).err().unwrap();
+        assert!(clash.ends_with("both have a role `db`"), "{clash}");
     }
 
     #[test]

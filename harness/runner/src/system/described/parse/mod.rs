@@ -9,7 +9,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
-use nemesis::{NodeId, Roles, ids};
+use nemesis::{Kind, NodeId, Roles, ids};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -18,13 +18,13 @@ use self::role::{Context, NODE_KEYS, ROLE_KEYS, RoleEntry, SYSTEM_KEYS};
 use super::description::{Description, Destination, Files, OptionSpec, RoleSpec};
 use super::placeholders::Known;
 use crate::plan::{MOST_NODES, NetworkKind};
+use crate::registry::{self, ClientEntry, PlaceEntry};
 use crate::sql::Login;
-use crate::system::PROTOCOLS;
 use crate::system::file::Speaks;
 use crate::system::layout::Timeouts;
 
 /// The keys that describe the whole system.
-const FILE_KEYS: [&str; 19] = [
+const FILE_KEYS: [&str; 20] = [
     "about",
     "agree",
     "client",
@@ -42,6 +42,7 @@ const FILE_KEYS: [&str; 19] = [
     "protocol",
     "role",
     "timeouts",
+    "unsupported",
     "user",
     "version",
 ];
@@ -66,6 +67,8 @@ struct Document {
     forgets: bool,
     agree: Option<Spanned<Vec<String>>>,
     version: Option<Spanned<Vec<String>>>,
+    #[serde(default)]
+    unsupported: BTreeMap<Spanned<String>, String>,
     #[serde(default)]
     path: Vec<String>,
     #[serde(default)]
@@ -120,7 +123,12 @@ pub(super) fn description(text: &str, files: &Files) -> Result<Description, Stri
     let protocol = reader.protocol(&document.protocol, document.client)?;
     let login = reader.login(&protocol, [document.user, document.password, document.database])?;
     let network = reader.network(document.network.as_ref(), !document.role.is_empty())?;
-    let context = Context { network, default_nodes: if login.is_some() { 1 } else { 3 }, options: &options };
+    let context = Context {
+        network,
+        has_membership: protocol == Speaks::Known("etcd") && document.role.is_empty(),
+        default_nodes: if login.is_some() { 1 } else { 3 },
+        options: &options,
+    };
     let mut warnings = Vec::new();
     let roles = reader.roles(document.role, &context, &mut warnings)?;
 
@@ -130,6 +138,7 @@ pub(super) fn description(text: &str, files: &Files) -> Result<Description, Stri
         protocol,
         login,
         network,
+        unsupported: reader.unsupported(document.unsupported)?,
         connect_to: reader.destinations(document.connect_to.as_ref(), &roles)?,
         roles,
         primary: document.primary.map_or(Ok(NodeId(1)), |name| reader.node(&name))?,
@@ -140,7 +149,7 @@ pub(super) fn description(text: &str, files: &Files) -> Result<Description, Stri
         agree: reader.optional_command(document.agree)?,
         version: reader.optional_command(document.version)?,
         needs: reader.needs(document.needs)?,
-        path: document.path,
+        path: document.path.iter().map(|folder| files.resolve(folder)).collect(),
         files: files.clone(),
         warnings,
     })
@@ -348,7 +357,7 @@ impl Reader<'_> {
         name: &Spanned<String>,
         client: Option<Spanned<Vec<String>>>,
     ) -> Result<Speaks, String> {
-        let known = PROTOCOLS.into_iter().find(|known| known == name.get_ref());
+        let known = registry::client(name.get_ref()).map(ClientEntry::name);
         match (name.get_ref().as_str(), known, client) {
             ("command", _, Some(client)) => Ok(Speaks::Command(self.command(client)?.words)),
             ("command", _, None) => {
@@ -361,7 +370,7 @@ impl Reader<'_> {
                 Err(self.error(client.span(), why))
             }
             (other, None, _) => {
-                let known = PROTOCOLS.join(", ");
+                let known = registry::clients().iter().map(ClientEntry::name).join(", ");
                 Err(self.error(name.span(), format!("unknown protocol `{other}` (known: command, {known})")))
             }
         }
@@ -369,7 +378,11 @@ impl Reader<'_> {
 
     /// The user, the password and the database.
     fn login(&self, protocol: &Speaks, given: [Option<Spanned<String>>; 3]) -> Result<Option<Login>, String> {
-        let usual = if let Speaks::Known(name) = protocol { Login::usual(name) } else { None };
+        let usual = if let Speaks::Known(name) = protocol {
+            registry::client(name).and_then(ClientEntry::default_login)
+        } else {
+            None
+        };
         let Some(mut login) = usual else {
             return match given.into_iter().flatten().next() {
                 Some(one) => {
@@ -388,19 +401,35 @@ impl Reader<'_> {
         Ok(Some(login))
     }
 
-    /// Proxies only connect the peer ports of nodes, so they cannot cut the links from one role to another.
-    fn network(&self, name: Option<&Spanned<String>>, has_roles: bool) -> Result<NetworkKind, String> {
+    /// None for `any`.
+    fn network(
+        &self,
+        name: Option<&Spanned<String>>,
+        has_roles: bool,
+    ) -> Result<Option<NetworkKind>, String> {
         let Some(name) = name else {
-            return Ok(if has_roles { NetworkKind::Private } else { NetworkKind::Proxy });
+            return Ok(Some(if has_roles { NetworkKind::Private } else { NetworkKind::Proxy }));
         };
-        match name.get_ref().parse() {
-            Ok(NetworkKind::Proxy) if has_roles => {
-                Err(self.error(name.span(), "a file with roles needs the private network"))
-            }
-            Ok(network) => Ok(network),
-            Err(_) => Err(self
-                .error(name.span(), format!("unknown network `{}` (known: private, proxy)", name.get_ref()))),
+        let known = registry::places().iter().map(PlaceEntry::name).chain(["any"]).collect_vec();
+        self.check_name("network", name.get_ref(), name.span(), &known)?;
+
+        // Proxies only connect the peer ports of nodes, so they cannot cut the links from one role to another.
+        let network = name.get_ref().parse().ok();
+        if has_roles && network != Some(NetworkKind::Private) {
+            return Err(self.error(name.span(), "a file with roles needs the private network"));
         }
+        Ok(network)
+    }
+
+    fn unsupported(
+        &self,
+        entries: BTreeMap<Spanned<String>, String>,
+    ) -> Result<BTreeMap<Kind, String>, String> {
+        let mut reasons = BTreeMap::new();
+        for (name, reason) in entries {
+            reasons.insert(name.get_ref().parse().map_err(|why| self.error(name.span(), why))?, reason);
+        }
+        Ok(reasons)
     }
 
     fn node(&self, name: &Spanned<String>) -> Result<NodeId, String> {

@@ -167,7 +167,7 @@ impl Reader<'_> {
             let (check, install) = match entry.into_inner() {
                 NeedEntry::Program(install) => (None, install),
                 NeedEntry::Checked { check, install } => {
-                    (Some(self.command(Spanned::new(span, check))?.words), install)
+                    (Some(self.command(Spanned::new(span, check))?), install)
                 }
             };
             needs.push(Need { name, check, install });

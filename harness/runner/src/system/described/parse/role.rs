@@ -5,34 +5,42 @@ use std::ops::Range;
 
 use itertools::Itertools as _;
 use nemesis::Kind;
+use nix::sys::signal::Signal;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::reader::{CheckEntry, Names, NeedEntry, Reader, Scalar};
 use crate::plan::{MOST_NODES, NetworkKind};
-use crate::system::PROTOCOLS;
+use crate::registry::{self, ClientEntry};
 use crate::system::described::description::{Check, OptionSpec, RoleSpec, Runs};
+use crate::system::described::node_limits::NodeLimits;
 use crate::system::described::placeholders::Known;
 use crate::system::described::templates::Template;
 
 /// The keys that describe nodes. A file without roles has them at its top level.
-pub(super) const NODE_KEYS: [&str; 16] = [
+pub(super) const NODE_KEYS: [&str; 22] = [
     "environment",
     "faults",
+    "join",
     "leader",
-    "max-nodes",
+    "leaves-shared-memory",
     "member",
+    "node-limits",
     "nodes",
     "one-port",
     "peer-port",
     "port",
     "prepare",
+    "program",
     "ready",
+    "refuses-root",
     "set",
     "set-as",
     "setup",
     "start",
+    "stop-signal",
     "templates",
+    "unset",
 ];
 /// The other keys of a role.
 pub(super) const ROLE_KEYS: [&str; 5] = ["after", "needs", "only-if", "protocol", "system"];
@@ -50,7 +58,17 @@ pub(super) struct RoleEntry {
     start: Option<Spanned<Vec<String>>>,
     system: Option<String>,
     nodes: Option<Spanned<u16>>,
-    max_nodes: Option<Spanned<u16>>,
+    node_limits: Option<Spanned<NodeLimitsEntry>>,
+    program: Option<String>,
+    #[serde(default)]
+    join: Vec<String>,
+    stop_signal: Option<Spanned<String>>,
+    #[serde(default)]
+    refuses_root: bool,
+    #[serde(default)]
+    leaves_shared_memory: bool,
+    #[serde(default)]
+    unset: Vec<String>,
     faults: Option<Vec<Spanned<String>>>,
     pub(super) after: Option<Spanned<Names>>,
     only_if: Option<Spanned<String>>,
@@ -75,6 +93,14 @@ pub(super) struct RoleEntry {
     needs: BTreeMap<String, Spanned<NeedEntry>>,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table such as { allowed = \"1, 3-7\", why = \"…\" }")]
+struct NodeLimitsEntry {
+    allowed: Scalar,
+    #[serde(default)]
+    why: String,
+}
+
 impl RoleEntry {
     /// Drops the keys that have another meaning at the top level of a file.
     pub(super) fn at_top_level(self) -> RoleEntry {
@@ -84,7 +110,9 @@ impl RoleEntry {
 
 /// What a role depends on in the rest of its file.
 pub(super) struct Context<'a> {
-    pub(super) network: NetworkKind,
+    pub(super) network: Option<NetworkKind>,
+    /// Whether the harness can replace members, which it does through the API of etcd.
+    pub(super) has_membership: bool,
     pub(super) default_nodes: u16,
     pub(super) options: &'a BTreeMap<String, OptionSpec>,
 }
@@ -107,11 +135,14 @@ impl Reader<'_> {
 
         // Another system has defaults of its own.
         let mut nodes = entry.nodes.map(|nodes| self.nodes(&nodes)).transpose()?;
-        let mut faults =
-            entry.faults.map(|names| names.iter().map(|name| self.fault(name)).collect()).transpose()?;
-        let max_nodes = entry.max_nodes.map(|nodes| self.nodes(&nodes)).transpose()?;
+        let mut faults = entry
+            .faults
+            .map(|names| names.iter().map(|name| self.fault(name, context)).collect())
+            .transpose()?;
+        let node_limits =
+            entry.node_limits.map(|limits| self.node_limits(limits)).transpose()?.unwrap_or_default();
         if matches!(runs, Runs::Command(_)) {
-            nodes.get_or_insert(context.default_nodes.min(max_nodes.unwrap_or(MOST_NODES)));
+            nodes.get_or_insert(node_limits.or_first(context.default_nodes));
             faults.get_or_insert_with(|| DEFAULT_FAULTS.to_vec());
         }
 
@@ -122,9 +153,16 @@ impl Reader<'_> {
         Ok(RoleSpec {
             name: name.to_owned(),
             line: self.line(&span),
+            is_implicit: span.is_empty(),
             runs,
+            program: entry.program,
+            join: entry.join,
+            stop_signal: entry.stop_signal.map(|name| self.signal(&name)).transpose()?,
+            refuses_root: entry.refuses_root,
+            leaves_shared_memory: entry.leaves_shared_memory,
+            unset: entry.unset,
             nodes,
-            max_nodes,
+            node_limits,
             faults,
             only_if: entry
                 .only_if
@@ -154,10 +192,29 @@ impl Reader<'_> {
         Err(self.error(nodes.span(), format!("the number of nodes must be between 1 and {MOST_NODES}")))
     }
 
+    fn node_limits(&self, entry: Spanned<NodeLimitsEntry>) -> Result<NodeLimits, String> {
+        let span = entry.span();
+        let NodeLimitsEntry { allowed, why } = entry.into_inner();
+        NodeLimits::parse(&allowed.to_text(), why).map_err(|why| self.error(span, why))
+    }
+
+    /// `INT` or `SIGINT`.
+    fn signal(&self, name: &Spanned<String>) -> Result<Signal, String> {
+        let short = name.get_ref().trim_start_matches("SIG");
+        self.check_name("signal", short, name.span(), &["HUP", "INT", "QUIT", "TERM", "USR1", "USR2"])?;
+        Ok(format!("SIG{short}").parse().expect("the name was checked"))
+    }
+
     /// Not every program notices a wrong clock, so that fault is no default.
-    fn fault(&self, name: &Spanned<String>) -> Result<Kind, String> {
+    fn fault(&self, name: &Spanned<String>, context: &Context<'_>) -> Result<Kind, String> {
         let kind: Kind = name.get_ref().parse().map_err(|why| self.error(name.span(), why))?;
-        if DEFAULT_FAULTS.contains(&kind) || kind == Kind::Clock {
+        if kind == Kind::Membership && !context.has_membership {
+            return Err(self.error(
+                name.span(),
+                "the fault `membership` needs the protocol `etcd`, and a file without roles",
+            ));
+        }
+        if DEFAULT_FAULTS.contains(&kind) || matches!(kind, Kind::Clock | Kind::Membership) {
             return Ok(kind);
         }
         let known = format!("{}, {}", DEFAULT_FAULTS.iter().join(", "), Kind::Clock);
@@ -186,8 +243,9 @@ impl Reader<'_> {
     }
 
     fn probed_protocol(&self, name: &Spanned<String>) -> Result<&'static str, String> {
-        self.check_name("protocol", name.get_ref(), name.span(), &PROTOCOLS)?;
-        Ok(PROTOCOLS.into_iter().find(|known| known == name.get_ref()).expect("the name was checked"))
+        let known = registry::clients().iter().map(ClientEntry::name).collect_vec();
+        self.check_name("protocol", name.get_ref(), name.span(), &known)?;
+        Ok(registry::client(name.get_ref()).expect("the name was checked").name())
     }
 
     fn leader(&self, entry: Spanned<CheckEntry>) -> Result<Check, String> {
@@ -214,9 +272,9 @@ impl Reader<'_> {
         Ok(member.into_inner())
     }
 
-    fn port(&self, port: &Spanned<i64>, network: NetworkKind) -> Result<u16, String> {
+    fn port(&self, port: &Spanned<i64>, network: Option<NetworkKind>) -> Result<u16, String> {
         match (u16::try_from(*port.get_ref()), network) {
-            (_, NetworkKind::Proxy) => {
+            (_, None | Some(NetworkKind::Proxy)) => {
                 Err(self.error(port.span(), "a fixed port needs `network = \"private\"`"))
             }
             (Ok(port @ 1..), _) => Ok(port),

@@ -38,7 +38,11 @@ fn login_is_the_usual_one_unless_given() {
 fn errors_name_the_line_and_the_nearest_match() {
     for (more, said) in [
         ("strt = 1", "line 4: unknown key `strt`; did you mean `start`? (known: about, "),
-        ("network = \"own\"", "line 4: unknown network `own` (known: private, proxy)"),
+        ("network = \"own\"", "line 4: unknown network `own` (known: any, private, proxy)"),
+        ("faults = ['membership']", "line 4: the fault `membership` needs the protocol `etcd`"),
+        ("node-limits = { allowed = '3-1' }", "line 4: `allowed` must list numbers or ranges"),
+        ("stop-signal = 'KILL'", "line 4: unknown signal `KILL`"),
+        ("unsupported.clok = 'no'", "line 4: unknown fault `clok`"),
         ("port = 80", "line 4: a fixed port needs `network = "),
         ("port = 0\nnetwork = \"private\"", "line 4: a port must be between 1"),
         ("nodes = 99", "line 4: the number of nodes must be between 1 and 15"),
@@ -98,7 +102,7 @@ start = ['db']
 fn roles_are_in_the_order_of_their_start() {
     let file = parse(ROLES).unwrap();
     assert_eq!(file.roles.iter().map(|role| role.name.as_str()).collect_vec(), ["db", "app"]);
-    assert_eq!(file.network, NetworkKind::Private);
+    assert_eq!(file.network, Some(NetworkKind::Private));
 }
 
 #[test]

@@ -4,10 +4,9 @@
 use checker::lock::{Op, Ret};
 use history::Key;
 
-use super::{Command, Commands, Dialect, InvalidResponse, Reply};
-use crate::Locks;
-use crate::locks::register;
-use crate::store::object;
+use super::{Locks, register};
+use crate::redis::{Command, Commands, Dialect, Reply};
+use crate::store::{InvalidResponse, object};
 
 /// Deletes the lock if it still has the number of this hold.
 const RELEASE: &str =

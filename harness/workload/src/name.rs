@@ -1,10 +1,10 @@
-//! All workloads, by name.
+//! The closed list of workloads that plans and the simulator name. The [registry] has these and all later ones.
 
 use std::str::FromStr;
 
 use strum::{Display, IntoStaticStr, VariantArray};
 
-use crate::sql::Table;
+use crate::registry::{self, Entry};
 use crate::{
     AsyncSets, Banks, CachedReads, Counters, Events, ListAppend, Locks, Registers, Sets, Transfers,
     UniqueIds, Watches, redis, store,
@@ -74,7 +74,7 @@ impl Name {
         [a, b, c, d, e, f, g, h, Name::Watch]
     };
 
-    /// All workloads.
+    /// All members of this enum.
     pub const EVERY: [Name; 15] = *Name::VARIANTS.as_array().unwrap();
 
     /// The name used on command lines.
@@ -84,87 +84,15 @@ impl Name {
 
     /// What its clients do and which guarantee is checked, in one line.
     pub fn description(self) -> &'static str {
-        match self {
-            Name::Register => {
-                "reads and writes of unique values on rotating keys; checked: linearizability per key"
-            }
-            Name::CasRegister => {
-                "reads, writes and compare-and-sets of a few values on rotating keys; checked: \
-                 linearizability per key"
-            }
-            Name::Set => {
-                "additions of unique values to rotating sets, and reads of whole sets; checked: \
-                 linearizability per set"
-            }
-            Name::Counter => {
-                "additions of small numbers to rotating counters, and reads of the sum; checked: \
-                 linearizability per counter"
-            }
-            Name::UniqueIds => "requests for new ids; checked: no id is issued twice",
-            Name::Bank => {
-                "transfers between accounts in rotating banks, and reads of all balances; checked: \
-                 linearizability per bank"
-            }
-            Name::ListAppend => {
-                "transactions that append to lists and read them, on rotating keys; checked: their isolation level"
-            }
-            Name::Lock => {
-                "clients acquire and release a few locks, and the pause fault pauses clients too; checked: \
-                 no two clients hold a lock at the same time"
-            }
-            Name::Events => {
-                "conditional appends with retries, and reads, on rotating streams of an event store; checked: linearizability of the whole store, and one order of all events"
-            }
-            Name::Subscription => {
-                "like events, plus subscriptions that resume where they stopped; checked: no event is \
-                 skipped or repeated"
-            }
-            Name::Projection => {
-                "appends of transfers, and queries of balances that event-store computes from them; checked: each balance is the sum of the transfers up to its position"
-            }
-            Name::CachedReads => {
-                "like register, with client-side caching and invalidation by the server; checked: no read \
-                 is stale by more than 0.25 s"
-            }
-            Name::AsyncSet => {
-                "like set, on a cache with --replication async; checked: only the most recent acknowledged \
-                 adds are lost, and the cache counts them"
-            }
-            Name::CacheTransactions => {
-                "like bank, with one key per account, using WATCH and MULTI or a script; checked: \
-                 linearizability per bank"
-            }
-            Name::Watch => {
-                "puts, deletes, and watches that resume on other nodes; checked: each watch receives every \
-                 change once and in order, and no progress notification arrives early"
-            }
-        }
+        self.entry().description()
     }
 
-    /// The table of its data in a SQL database, if it has one.
-    pub fn table(self, fencing: bool) -> Option<Table> {
-        Some(match self {
-            Name::Register | Name::CasRegister => Table::Registers,
-            Name::Set => Table::Sets,
-            Name::Counter => Table::Counters,
-            Name::UniqueIds => Table::Ids,
-            Name::Bank => Table::Accounts(Banks::default().bank),
-            Name::ListAppend => Table::Lists,
-            Name::Lock => Table::Locks { expiry_ms: Locks::default().expiry_ms, fencing },
-            Name::Events
-            | Name::Subscription
-            | Name::Projection
-            | Name::CachedReads
-            | Name::AsyncSet
-            | Name::CacheTransactions
-            | Name::Watch => {
-                return None;
-            }
-        })
+    /// Its entry in the registry.
+    pub fn entry(self) -> &'static Entry {
+        registry::find(self.as_str()).expect("the registry has every workload")
     }
 
-    /// Runs the visitor for the workload of that name, with its default settings. The only place where a name
-    /// becomes a type.
+    /// Runs the visitor for the workload of that name, with its default settings.
     pub fn visit<V: Visitor>(self, visitor: V) -> V::Out {
         match self {
             Name::Register => visitor.visit(Registers::register()),

@@ -3,11 +3,11 @@
 use checker::watch::{Change, Event, Op, Received, Ret};
 use history::{Key, Outcome};
 
-use super::request::{object, part, parts, text};
-use super::{
+use super::Watches;
+use crate::store::request::{object, part, parts, text};
+use crate::store::{
     Answer, Asked, Asking, InvalidResponse, KeyValue, Put, Reply, Request, Revision, Step, Txn, Watch,
 };
-use crate::Watches;
 
 fn number(Revision(revision): Revision) -> Result<u64, InvalidResponse> {
     revision.try_into().map_err(|_| InvalidResponse(format!("revision {revision}")))

@@ -1,13 +1,47 @@
-//! Workloads that the protocols of etcd or Redis cannot carry out. A protocol lists the workloads that it supports,
-//! so none of this is ever called.
+//! Adapters that only programs written against an earlier release need (`docs/contributing/compatibility.md`).
 
 use history::Key;
 
 use crate::generator::Workload;
 use crate::redis::{Command, Commands, Dialect, Reply as RedisReply};
+use crate::registry::{Choice, Definition, Visitor};
+use crate::sql::Table;
 use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
-use crate::{Events, Transfers, Watches};
+use crate::{Events, Name, Transfers, Watches, lock, watch};
 
+#[doc(hidden)]
+impl Name {
+    /// The table of its data in a SQL database, if it has one.
+    pub fn table(self, fencing: bool) -> Option<Table> {
+        self.entry().visit(TableOf(Choice::of_plan_fields(self, fencing, true)))
+    }
+}
+
+struct TableOf(Choice);
+
+impl Visitor for TableOf {
+    type Out = Option<Table>;
+
+    fn visit<W: Workload>(self, definition: Definition<W>) -> Option<Table> {
+        definition.translations().table(&definition.build(&self.0))
+    }
+}
+
+#[doc(hidden)]
+impl Choice {
+    /// The workload that these fields of a plan describe.
+    pub fn of_plan_fields(name: Name, fencing: bool, requests_progress: bool) -> Choice {
+        let progress = (!requests_progress).then_some(watch::NO_PROGRESS_REQUESTS);
+        Choice::new(name.entry()).with_flags(progress.into_iter().chain(fencing.then_some(lock::FENCING)))
+    }
+
+    /// The values of those fields, by their keys in `run.json`.
+    pub fn plan_fields(&self) -> [(&'static str, bool); 2] {
+        [("fencing", self.has(lock::FENCING)), ("requests_progress", !self.has(watch::NO_PROGRESS_REQUESTS))]
+    }
+}
+
+// `Name::visit` promises an `Askable` for every name. None of the following is ever called.
 const WHY: &str = "this workload is not for this protocol";
 
 macro_rules! not_for_etcd {

@@ -1,7 +1,7 @@
-//! The interface for what connects the nodes: [`proxies`] on loopback, or a [`private`] network.
+//! The interface for a place where nodes run: behind [`proxies`] on loopback, or in a [`private`] network.
 
-mod private;
-mod proxies;
+pub(crate) mod private;
+pub(crate) mod proxies;
 mod toxiproxy;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,13 +13,14 @@ use nemesis_net::{Launch, LaunchError, Process};
 
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::plan::Plan;
+use crate::plan::{NetworkKind, Plan};
+use crate::registry;
 use crate::system::addresses::ClusterMap;
 use crate::system::interface::System;
 use crate::system::layout::Layout;
 
-/// Connects the nodes, and carries out the faults of links. Those calls block.
-pub(super) trait Network: Send + Sync {
+/// Starts and connects the nodes, and carries out the faults of links. Those calls block.
+pub(crate) trait Place: Send + Sync {
     /// Starts a program on the host of this node.
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError>;
 
@@ -58,21 +59,25 @@ pub(super) trait Network: Send + Sync {
     fn close(&mut self) -> Vec<String>;
 }
 
-/// Opens the network of a plan, and gives each node its addresses.
-pub(super) async fn open(
-    system: &dyn System,
-    layout: &Layout,
-    plan: &Plan,
-    folder: &Folder,
-) -> Result<(Box<dyn Network>, ClusterMap), Error> {
+/// The run for which a place is opened.
+#[derive(Clone, Copy)]
+pub(crate) struct Opening<'a> {
+    pub(super) system: &'a dyn System,
+    pub(super) layout: &'a Layout,
+    pub(super) plan: &'a Plan,
+    pub(super) folder: &'a Folder,
+}
+
+/// Opens the place of a run, and gives each node its addresses.
+pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap), Error> {
+    let is_private = run.plan.is_private() || run.system.needs_private_network();
+    let network = if is_private { NetworkKind::Private } else { NetworkKind::Proxy };
+    let entry = registry::place(network.as_str()).expect("the registry has every network");
+
     let (nodes, dial, second_ports) = Default::default();
-    let mut map = ClusterMap { token: token(folder), nodes, dial, second_ports };
-    let network: Box<dyn Network> = if plan.is_private() || system.needs_private_network() {
-        Box::new(private::Private::open(layout, plan, folder, &mut map)?)
-    } else {
-        Box::new(proxies::Proxies::open(system, plan, folder, &mut map).await?)
-    };
-    Ok((network, map))
+    let mut map = ClusterMap { token: token(run.folder), nodes, dial, second_ports };
+    let place = (entry.open)(run, &mut map).await?;
+    Ok((place, map))
 }
 
 /// The cluster's name. It differs in every run on this machine, so a node that connects to another run is

@@ -8,14 +8,13 @@ use bytes::Bytes;
 use checker::lock::{Op, Ret};
 use history::{Key, Outcome};
 
-use super::reply::only;
-use super::request::{object, part, text, unchanged, whole};
-use super::{
+use super::{Locks, register};
+use crate::store::reply::only;
+use crate::store::request::{object, part, text, unchanged, whole};
+use crate::store::{
     Answer, Asked, Asking, InvalidResponse, KeyValue, Keys, Lease, OVERTAKEN, Put, Reply, Request, Revision,
     Step, Txn,
 };
-use crate::Locks;
-use crate::locks::register;
 
 /// What the call in flight is for.
 #[derive(Clone, Copy, Debug)]

@@ -8,15 +8,19 @@ use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, Sever,
 use nemesis_net::process::Settings;
 use nemesis_net::{Launch, LaunchError, Port, Process, Supervisor};
 
-use super::Network;
 use super::toxiproxy::Toxiproxy;
+use super::{Opening, Place};
 use crate::error::Error;
-use crate::folder::Folder;
-use crate::plan::Plan;
+use crate::registry::PlaceEntry;
 use crate::system::addresses::{ClusterMap, Endpoints, Links};
-use crate::system::interface::System;
 
-pub(super) struct Proxies {
+pub(crate) const ENTRY: PlaceEntry = PlaceEntry {
+    name: "proxy",
+    description: "all nodes are on loopback, and each link is a TCP proxy",
+    open: |run, map| Box::pin(Proxies::open(run, map)),
+};
+
+struct Proxies {
     supervisor: Supervisor,
     own: nemesis_net::Network,
     /// Carries out the faults instead, if the user has such a server.
@@ -26,13 +30,8 @@ pub(super) struct Proxies {
 }
 
 impl Proxies {
-    /// Opens the proxies, and writes all addresses to `map`.
-    pub(super) async fn open(
-        system: &dyn System,
-        plan: &Plan,
-        folder: &Folder,
-        map: &mut ClusterMap,
-    ) -> Result<Proxies, Error> {
+    async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
+        let Opening { system, plan, folder, .. } = run;
         let mut ports = Vec::new();
         let mut reserve = || match Port::reserve() {
             Ok(port) => Ok(ports.push_mut(port).address()),
@@ -67,11 +66,12 @@ impl Proxies {
         let settings = Settings::on(plan.cores).deleting_sockets_in(folder.file("nodes"));
         let settings =
             if system.leaves_shared_memory() { settings.with_own_shared_memory() } else { settings };
-        Ok(Proxies { supervisor: Supervisor::start_with(settings)?, own, toxiproxy, _ports: ports })
+        let supervisor = Supervisor::start_with(settings)?;
+        Ok(Box::new(Proxies { supervisor, own, toxiproxy, _ports: ports }))
     }
 }
 
-impl Network for Proxies {
+impl Place for Proxies {
     fn spawn(&self, _: NodeId, launch: Launch) -> Result<Process, LaunchError> {
         self.supervisor.spawn(launch)
     }

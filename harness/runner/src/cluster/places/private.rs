@@ -9,17 +9,21 @@ use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, Packet
 use nemesis_net::{Launch, LaunchError, Process, Supervisor, process};
 use private_net::{HELPER, Settings, address, on_host, variable_on_host};
 
-use super::Network;
+use super::{Opening, Place};
 use crate::error::Error;
-use crate::folder::Folder;
-use crate::plan::Plan;
+use crate::registry::PlaceEntry;
 use crate::system::addresses::{ClusterMap, Endpoints};
-use crate::system::layout::Layout;
 
 /// The file of `--capture` in the folder of a run.
 const CAPTURE: &str = "traffic.pcapng";
 
-pub(super) struct Private {
+pub(crate) const ENTRY: PlaceEntry = PlaceEntry {
+    name: "private",
+    description: "each node has its own IP address, and faults act on individual packets; needs user namespaces",
+    open: |run, map| Box::pin(async move { Private::open(run, map) }),
+};
+
+struct Private {
     network: private_net::Network,
     /// A supervisor in the network of each host, and the folder for the host's files.
     hosts: BTreeMap<NodeId, (Supervisor, PathBuf)>,
@@ -27,13 +31,10 @@ pub(super) struct Private {
 }
 
 impl Private {
-    /// Opens the network, and writes all addresses to `map`.
-    pub(super) fn open(
-        layout: &Layout,
-        plan: &Plan,
-        folder: &Folder,
+    fn open(
+        Opening { layout, plan, folder, .. }: Opening<'_>,
         map: &mut ClusterMap,
-    ) -> Result<Private, Error> {
+    ) -> Result<Box<dyn Place>, Error> {
         let failed = |source| Error::Machine { what: "the private network", source };
         let nodes = layout.roles.nodes();
         let capture = plan.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
@@ -57,11 +58,11 @@ impl Private {
             );
         }
         map.dial = map.direct_links().collect();
-        Ok(Private { network, hosts, capture: plan.capture.then(|| folder.file(CAPTURE)) })
+        Ok(Box::new(Private { network, hosts, capture: plan.capture.then(|| folder.file(CAPTURE)) }))
     }
 }
 
-impl Network for Private {
+impl Place for Private {
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError> {
         let (supervisor, folder) = &self.hosts[&node];
         let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());

@@ -4,6 +4,8 @@
 //! the same client does that, whose stream stays open; now and then, and after each error, another client goes on from
 //! there, at its own node. At the end, each watcher must reach the last acknowledged change.
 
+mod store;
+
 use std::collections::BTreeMap;
 
 use checker::Checker;
@@ -14,6 +16,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Workload};
+use crate::registry::{Definition, Flag};
 
 const GROUPS: usize = 2;
 const WATCHERS: usize = 3;
@@ -26,6 +29,21 @@ const COMPACTIONS: u32 = 200;
 const BACK: u64 = 50;
 /// At the end, a watcher is given up after so many ops in a row without progress.
 const TRIES: u32 = 50;
+
+pub(crate) const NO_PROGRESS_REQUESTS: Flag = Flag::new(
+    "no-progress-requests",
+    "Do not request progress notifications in the watch workload; older versions of etcd send them too early",
+);
+
+pub(crate) fn definition() -> Definition<Watches> {
+    let description = "puts, deletes, and watches that resume on other nodes; \
+            checked: each watch receives every change once and in order, and no progress notification arrives early";
+    Definition::new("watch", description, |choice| Watches {
+        requests_progress: !choice.has(NO_PROGRESS_REQUESTS),
+    })
+    .with_flags(&[NO_PROGRESS_REQUESTS])
+    .for_stores()
+}
 
 /// A workload of watches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -7,6 +7,9 @@
 //! With fencing, each holder gets a greater number than those before it, and writes with this number to a register that refuses
 //! smaller ones.
 
+mod redis;
+mod store;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -17,7 +20,26 @@ use history::{Key, Kind, Observation, Outcome, Process};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::generator::{Generator, Next, Now, Workload};
+use crate::generator::{Generator, Next, Now, Remark, Workload};
+use crate::registry::{Definition, Flag};
+use crate::sql::Table;
+
+pub(crate) const FENCING: Flag = Flag::new(
+    "fencing",
+    "Use fencing tokens in the lock workload: each lock holder gets a higher token than the previous holders, and \
+     writes to a register that rejects lower tokens. Only the register is checked",
+);
+
+pub(crate) fn definition() -> Definition<Locks> {
+    let description = "clients acquire and release a few locks, and the pause fault pauses clients too; \
+            checked: no two clients hold a lock at the same time";
+    Definition::new("lock", description, |choice| Locks { fencing: choice.has(FENCING), ..Locks::default() })
+        .with_flags(&[FENCING])
+        .for_programs()
+        .for_stores()
+        .for_redis()
+        .for_sql(|locks| Table::Locks { expiry_ms: locks.expiry_ms, fencing: locks.fencing })
+}
 
 /// A workload of locks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,6 +97,20 @@ impl Workload for Locks {
             // The client does not use the lock any more, whether it is free or not.
             (Op::Release(_), Outcome::Fail(why)) => Outcome::Info(why),
             (_, outcome) => outcome,
+        })
+    }
+
+    fn remark_on_pauses(&self, times: usize) -> Option<Remark> {
+        let paused = format!("clients were paused {times} times for 0.5 to 2 s while holding a lock");
+        Some(match times {
+            0 if self.clients_pause => Remark::Doubt(
+                "no client was paused while holding a lock; raise --rate or --time-limit".to_owned(),
+            ),
+            0 => Remark::Note(
+                "not tested: a lock that expires while it is held; add --nemesis pause".to_owned(),
+            ),
+            _ if self.fencing => Remark::Note(paused),
+            _ => Remark::Note(format!("{paused}; a lock that can expire during a pause needs --fencing")),
         })
     }
 
@@ -213,6 +249,6 @@ impl Generator for Clients {
 }
 
 /// The key of the register that this lock protects.
-pub(crate) fn register(lock: &str) -> String {
+fn register(lock: &str) -> String {
     format!("{lock}-register")
 }

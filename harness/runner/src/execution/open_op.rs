@@ -1,0 +1,156 @@
+//! An op that a client is carrying out, in the terms of each protocol that its workload supports.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use history::{Answered, Asked, Key, Operation as _, Outcome};
+use workload::Workload;
+use workload::redis::{Command, Commands, Dialect, Reply as RedisReply};
+use workload::registry::{Exchange, Translations};
+use workload::sql::Terms;
+use workload::store::{InvalidResponse, Reply, Request};
+
+use super::ops::AnyOp;
+use crate::protocol::{ClientError, PendingOp};
+
+const IS_SERVED: &str = "a client gets only the ops of workloads that it serves";
+
+/// An op without an outcome so far.
+pub(super) struct Open<W: Workload> {
+    workload: Arc<W>,
+    translations: Translations<W>,
+    key: Option<Key>,
+    pub(super) op: W::Op,
+    /// When it began.
+    pub(super) since: Instant,
+    timeout: Duration,
+    sql: Option<Terms>,
+    /// Its calls to a store, once the first one was made.
+    exchange: Option<Box<dyn Exchange<W>>>,
+    pub(super) outcome: Option<Outcome<W::Ret>>,
+    /// Whether it failed only because of concurrent ops.
+    pub(super) is_conflict: bool,
+}
+
+impl<W: Workload> Open<W> {
+    pub(super) fn new(
+        workload: Arc<W>,
+        translations: Translations<W>,
+        key: Option<Key>,
+        op: W::Op,
+        sql: Option<Terms>,
+        timeout: Duration,
+    ) -> Open<W> {
+        let since = Instant::now();
+        Open {
+            workload,
+            translations,
+            key,
+            op,
+            since,
+            timeout,
+            sql,
+            exchange: None,
+            outcome: None,
+            is_conflict: false,
+        }
+    }
+
+    fn redis(&self) -> &dyn Commands<Op = W::Op, Ret = W::Ret> {
+        self.translations.redis(&self.workload).expect(IS_SERVED)
+    }
+}
+
+impl<W: Workload> AnyOp for Open<W> {}
+
+impl<W: Workload> PendingOp for Open<W> {
+    fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    fn asked(&self) -> (Option<&Key>, Asked) {
+        (self.key.as_ref(), self.op.ask())
+    }
+
+    fn answered(&mut self, answer: &Answered) -> Result<(), ClientError> {
+        let ret = self.op.read_answer(answer).map_err(|why| {
+            if self.op.is_impossible(answer) {
+                InvalidResponse(format!("something that no correct system returns: {why}")).into()
+            } else {
+                ClientError::Program(why.to_string())
+            }
+        })?;
+        self.outcome = Some(Outcome::Ok(ret));
+        Ok(())
+    }
+
+    fn failed(&mut self, why: String) {
+        self.outcome = Some(Outcome::Fail(why));
+    }
+
+    fn conflicted(&mut self, why: String) {
+        self.is_conflict = true;
+        self.failed(why);
+    }
+
+    fn unknown(&mut self, why: String) {
+        self.outcome = Some(Outcome::Info(why));
+    }
+
+    fn request(&mut self) -> Request {
+        let begun = self.translations.begin(&self.workload, &self.op, self.key.as_ref());
+        let (request, exchange) = begun.expect(IS_SERVED);
+        self.exchange = Some(exchange);
+        request
+    }
+
+    fn replied(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse> {
+        let exchange = self.exchange.as_mut().expect("a reply follows a request");
+        match exchange.replied(&self.workload, &self.op, self.key.as_ref(), reply)? {
+            ControlFlow::Continue(request) => Ok(Some(request)),
+            ControlFlow::Break(outcome) => {
+                self.outcome = Some(outcome);
+                Ok(None)
+            }
+        }
+    }
+
+    fn command(&self, dialect: Dialect) -> Command {
+        self.redis().command(&self.op, self.key.as_ref(), dialect)
+    }
+
+    fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse> {
+        let ret = self.redis().replied(&self.op, reply)?;
+        self.outcome = Some(Outcome::Ok(ret));
+        Ok(())
+    }
+
+    fn transaction(&self, watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse> {
+        self.redis().transaction(&self.op, self.key.as_ref(), watched)
+    }
+
+    fn sql(&self) -> Option<Terms> {
+        self.sql
+    }
+
+    fn keeps_values(&self) -> bool {
+        self.translations.redis(&self.workload).is_some_and(Commands::keeps_values)
+    }
+}
+
+/// Lets a client carry out one op, and returns the outcome. For SQL databases, it is about a register.
+#[cfg(test)]
+pub(crate) async fn ask<W: workload::Askable>(
+    client: &mut dyn crate::protocol::Client,
+    workload: &W,
+    key: Option<&Key>,
+    op: &W::Op,
+) -> Result<Outcome<W::Ret>, ClientError> {
+    let (workload, key, op) = (Arc::new(workload.clone()), key.cloned(), op.clone());
+    let table = workload::sql::Table::Registers;
+    let sql = Some(Terms { table, isolation: workload::Isolation::Serializable, stays_open: 0 });
+    let mut open = Open::new(workload, Translations::of_askable(), key, op, sql, workload::PATIENCE);
+    client.ask(&mut open).await?;
+    Ok(open.outcome.expect("a client records an outcome or returns an error"))
+}

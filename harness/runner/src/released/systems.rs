@@ -1,0 +1,110 @@
+//! The closed lists of systems and protocols, and the systems that were types before they became files.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, LazyLock};
+
+use nemesis::{Kind, NodeId};
+use nemesis_net::Launch;
+
+use crate::error::Error;
+use crate::plan::Plan;
+use crate::protocol::Protocol;
+use crate::registry::{self, ClientEntry};
+use crate::system::{ClusterMap, Commands, Links, System, find};
+
+/// The names of protocols, beside `command`.
+pub const PROTOCOLS: [&str; 5] = ["etcd", "redis", "kurrent", "postgres", "mysql"];
+
+/// The protocol of that name.
+pub fn named(name: &str) -> Option<Box<dyn Protocol>> {
+    registry::client(name).map(ClientEntry::protocol)
+}
+
+/// The systems of release 1358362.
+pub fn systems() -> [Arc<dyn System>; 8] {
+    ["raft", "cache", "event-store", "etcd", "redis", "postgres", "mariadb", "galera"].map(built_in)
+}
+
+fn built_in(name: &str) -> Arc<dyn System> {
+    find(name).expect("it is in the catalogue")
+}
+
+/// A type that stands for a system of the catalogue.
+macro_rules! stands_for {
+    ($type:ident, $name:literal) => {
+        #[doc = concat!("The system `", $name, "` of the catalogue.")]
+        pub struct $type;
+
+        impl $type {
+            fn described() -> &'static dyn System {
+                static SYSTEM: LazyLock<Arc<dyn System>> = LazyLock::new(|| built_in($name));
+                &**SYSTEM
+            }
+        }
+
+        impl System for $type {
+            fn name(&self) -> &'static str {
+                $name
+            }
+
+            fn description(&self) -> &'static str {
+                Self::described().description()
+            }
+
+            fn protocol(&self) -> &dyn Protocol {
+                Self::described().protocol()
+            }
+
+            fn faults(&self) -> &[Kind] {
+                Self::described().faults()
+            }
+
+            fn obstacle(&self, fault: Kind) -> Option<String> {
+                Self::described().obstacle(fault)
+            }
+
+            fn usual_nodes(&self) -> u16 {
+                Self::described().usual_nodes()
+            }
+
+            fn links(&self) -> Links {
+                Self::described().links()
+            }
+
+            fn one_port(&self) -> bool {
+                Self::described().one_port()
+            }
+
+            fn has_second_port(&self, plan: &Plan) -> bool {
+                Self::described().has_second_port(plan)
+            }
+
+            fn settings(&self) -> BTreeMap<String, String> {
+                Self::described().settings()
+            }
+
+            fn check(&self, plan: &Plan) -> Result<(), Error> {
+                Self::described().check(plan)
+            }
+
+            fn program(&self, launch: &Launch) -> PathBuf {
+                Self::described().program(launch)
+            }
+
+            fn peer_url(&self, node: NodeId, map: &ClusterMap) -> String {
+                Self::described().peer_url(node, map)
+            }
+
+            fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
+                // A system that wraps this one calls only `launch`, so the files must be written here. If that fails,
+                // the node does not start, and says which file is missing.
+                drop::<Result<Commands, Error>>(Self::described().commands(map, plan));
+                Self::described().launch(node, map, plan)
+            }
+        }
+    };
+}
+
+stands_for!(Etcd, "etcd");
+stands_for!(Redis, "redis");

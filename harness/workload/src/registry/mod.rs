@@ -1,0 +1,143 @@
+//! All workloads, by name. To add one, write a folder with its [`Definition`], and a line in [`register_all`].
+//!
+//! Each workload has its own types of ops and results, so a name cannot become a value. Code that needs the types is
+//! a [`Visitor`], which [`Entry::visit`] runs for the workload of that entry.
+
+mod choice;
+mod definition;
+mod translations;
+
+use std::sync::LazyLock;
+
+pub use self::choice::Choice;
+pub use self::definition::{Definition, Entry, Flag, Via};
+pub use self::translations::{Exchange, Translations};
+use crate::generator::Workload;
+use crate::{
+    async_sets, banks, cached_reads, counters, events, list_append, lock, registers, sets, transfers,
+    unique_ids, watch,
+};
+
+fn register_all(registry: &mut impl Registry) {
+    registry.add(registers::register());
+    registry.add(registers::cas_register());
+    registry.add(sets::definition());
+    registry.add(counters::definition());
+    registry.add(unique_ids::definition());
+    registry.add(banks::bank());
+    registry.add(list_append::definition());
+    registry.add(lock::definition());
+    registry.add(events::events());
+    registry.add(events::subscription());
+    registry.add(transfers::definition());
+    registry.add(cached_reads::definition());
+    registry.add(async_sets::definition());
+    registry.add(banks::cache_transactions());
+    registry.add(watch::definition());
+}
+
+/// All workloads.
+pub fn entries() -> &'static [Entry] {
+    static ENTRIES: LazyLock<Vec<Entry>> = LazyLock::new(|| {
+        let mut entries = Vec::new();
+        register_all(&mut entries);
+        entries
+    });
+    &ENTRIES
+}
+
+/// The workload with this name.
+pub fn find(name: &str) -> Option<&'static Entry> {
+    entries().iter().find(|entry| entry.name() == name)
+}
+
+/// The flags of all workloads.
+pub fn flags() -> Vec<Flag> {
+    let mut flags: Vec<Flag> = entries().iter().flat_map(Entry::flags).copied().collect();
+    flags.sort_by_key(|flag| flag.name());
+    flags.dedup_by_key(|flag| flag.name());
+    flags
+}
+
+/// Code that is generic over the workload.
+pub trait Visitor {
+    /// What the visitor returns.
+    type Out;
+
+    /// Runs for this workload.
+    fn visit<W: Workload>(self, definition: Definition<W>) -> Self::Out;
+}
+
+impl Entry {
+    /// Runs the visitor for this workload.
+    pub fn visit<V: Visitor>(&self, visitor: V) -> V::Out {
+        let mut search = Search { name: self.name(), visitor: Some(visitor), out: None };
+        register_all(&mut search);
+        search.out.expect("every entry comes from the registry")
+    }
+}
+
+/// Receives the definition of each workload.
+trait Registry {
+    fn add<W: Workload>(&mut self, definition: Definition<W>);
+}
+
+impl Registry for Vec<Entry> {
+    fn add<W: Workload>(&mut self, definition: Definition<W>) {
+        self.push(definition.entry);
+    }
+}
+
+/// Runs a visitor when the workload with this name is added.
+struct Search<V: Visitor> {
+    name: &'static str,
+    visitor: Option<V>,
+    out: Option<V::Out>,
+}
+
+impl<V: Visitor> Registry for Search<V> {
+    fn add<W: Workload>(&mut self, definition: Definition<W>) {
+        if let Some(visitor) = self.visitor.take_if(|_| definition.entry.name() == self.name) {
+            self.out = Some(visitor.visit(definition));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::Name;
+
+    struct CountCheckers(Choice);
+
+    impl Visitor for CountCheckers {
+        type Out = usize;
+
+        fn visit<W: Workload>(self, definition: Definition<W>) -> usize {
+            definition.build(&self.0).checkers().len()
+        }
+    }
+
+    #[test]
+    fn names_are_unique_and_include_the_released_ones() {
+        let names: BTreeSet<&str> = entries().iter().map(Entry::name).collect();
+        assert_eq!(names.len(), entries().len());
+        assert!(Name::EVERY.iter().all(|name| names.contains(name.as_str())));
+    }
+
+    /// `harness check` reports one verdict for each history.
+    #[test]
+    fn each_workload_has_one_checker() {
+        for entry in entries() {
+            assert_eq!(entry.visit(CountCheckers(Choice::new(entry))), 1, "{entry}");
+        }
+    }
+
+    #[test]
+    fn workload_knows_only_its_own_ops() {
+        let watch = find("watch").unwrap();
+        assert_eq!((watch.has_op("compact"), watch.has_op("acquire")), (true, false));
+    }
+}

@@ -1,0 +1,119 @@
+//! The ops of a workload in the terms of protocols. A workload has only the translations that make sense for it.
+
+use std::ops::ControlFlow;
+
+use history::{Key, Outcome};
+
+use crate::generator::Workload;
+use crate::redis::Commands;
+use crate::sql::Table;
+use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
+
+type Begin<W> = fn(&W, &<W as Workload>::Op, Option<&Key>) -> (Request, Box<dyn Exchange<W>>);
+type RedisCommands<W> = dyn Commands<Op = <W as Workload>::Op, Ret = <W as Workload>::Ret>;
+
+/// The translations of a workload of the type `W`.
+pub struct Translations<W: Workload> {
+    store: Option<Begin<W>>,
+    redis: Option<fn(&W) -> &RedisCommands<W>>,
+    table: Option<fn(&W) -> Table>,
+}
+
+impl<W: Workload> Translations<W> {
+    pub(super) const NONE: Translations<W> = Translations { store: None, redis: None, table: None };
+
+    pub(crate) fn add_store(&mut self)
+    where
+        W: Asking,
+    {
+        self.store = Some(|workload, op, key| {
+            let (request, open) = workload.begin(op, key);
+            (request, Box::new(InFlight::<W>(Some(open))))
+        });
+    }
+
+    pub(crate) fn add_redis(&mut self)
+    where
+        W: Commands,
+    {
+        self.redis = Some(|workload| workload);
+    }
+
+    pub(super) fn add_table(&mut self, table: fn(&W) -> Table) {
+        self.table = Some(table);
+    }
+
+    /// The first call to a store for this op, and what takes the replies.
+    pub fn begin(
+        &self,
+        workload: &W,
+        op: &W::Op,
+        key: Option<&Key>,
+    ) -> Option<(Request, Box<dyn Exchange<W>>)> {
+        self.store.map(|begin| begin(workload, op, key))
+    }
+
+    /// The commands for Redis.
+    pub fn redis<'a>(&self, workload: &'a W) -> Option<&'a RedisCommands<W>> {
+        self.redis.map(|commands| commands(workload))
+    }
+
+    /// The table in a SQL database.
+    pub fn table(&self, workload: &W) -> Option<Table> {
+        self.table.map(|table| table(workload))
+    }
+}
+
+#[doc(hidden)]
+impl<W: crate::Askable> Translations<W> {
+    /// For a workload that is not in the registry, as programs of earlier releases have them.
+    pub fn of_askable() -> Translations<W> {
+        let mut translations = Translations::NONE;
+        translations.add_store();
+        translations.add_redis();
+        translations
+    }
+}
+
+// `derive` would demand the same of `W`.
+impl<W: Workload> Copy for Translations<W> {}
+
+impl<W: Workload> Clone for Translations<W> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+/// The calls to a store that carry out one op.
+pub trait Exchange<W: Workload>: Send {
+    /// Takes the reply to the last call. Continues with the next call, or ends with the outcome of the op.
+    fn replied(
+        &mut self,
+        workload: &W,
+        op: &W::Op,
+        key: Option<&Key>,
+        reply: Reply,
+    ) -> Result<ControlFlow<Outcome<W::Ret>, Request>, InvalidResponse>;
+}
+
+/// What the workload remembers while a call is in flight.
+struct InFlight<W: Asking>(Option<W::Open>);
+
+impl<W: Asking> Exchange<W> for InFlight<W> {
+    fn replied(
+        &mut self,
+        workload: &W,
+        op: &W::Op,
+        key: Option<&Key>,
+        reply: Reply,
+    ) -> Result<ControlFlow<Outcome<W::Ret>, Request>, InvalidResponse> {
+        let open = self.0.take().expect("a reply follows a request");
+        Ok(match workload.replied(op, key, open, reply)? {
+            Asked::Over(outcome) => ControlFlow::Break(outcome),
+            Asked::Again(request, open) => {
+                self.0 = Some(open);
+                ControlFlow::Continue(request)
+            }
+        })
+    }
+}
