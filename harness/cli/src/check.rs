@@ -25,7 +25,7 @@ use terminal::source::{Model, RunRecord, Source};
 use terminal::threads;
 use transactions::{Check, Isolation};
 use workload::Workload;
-use workload::registry::{self, Choice, Definition, Visitor};
+use workload::registry::{self, Choice, Definition, Entry, Visitor};
 
 use crate::args::CheckArgs;
 use found::{Findings, at_once, by_line, load, load_untimed};
@@ -98,17 +98,20 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     let initial = Initial(args.initial.as_deref());
     let context = Context { args, budget };
     let held = |ret| if let register::Ret::Value(value) = ret { Some(value) } else { None };
-    let workload = source.workload(&args.model_name)?;
-    let model = if workload.is_some() { Model::Auto } else { source.ops(args.model())? };
+    let no_levels = || Refusal::wrong("--isolation: only transactions have an isolation level");
+    if let Some(workload) = source.workload(&args.model_name)? {
+        return if args.isolation.is_some() { Err(no_levels()) } else { context.check_as(workload, source) };
+    }
+    let model = source.ops(args.model())?;
     if args.isolation.is_some() && model != Model::Transactions {
-        return Err(Refusal::wrong("--isolation: only transactions have an isolation level"));
+        return Err(no_levels());
     }
     match model {
         Model::Register => {
             let checker = initial.of(register::register(), &register::Op::Read, held)?;
             context.check(&*checker, source, |op| !matches!(op, register::Op::Cas { .. }))
         }
-        Model::CasRegister => {
+        Model::Auto | Model::CasRegister => {
             context
                 .check(&*initial.of(register::cas_register(), &register::Op::Read, held)?, source, |_| true)
         }
@@ -134,18 +137,13 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
         Model::Kv => context.check(&*initial.none(Box::new(kv::kv()))?, source, |_| true),
         Model::Mutex => context.check(&*initial.none(mutex::mutex().into())?, source, |_| true),
         Model::Log => context.check(&*initial.none(log::log().into())?, source, |_| true),
-        // The other histories are checked as their workload does it.
-        Model::Auto
-        | Model::AsyncSet
+        Model::AsyncSet
         | Model::Events
         | Model::Lock
         | Model::Projection
         | Model::UniqueIds
         | Model::Watch => {
-            let entry = workload
-                .or_else(|| registry::find(model.name()))
-                .expect("a workload has the name of the model");
-            entry.visit(AsWorkload { choice: Choice::new(entry), context, initial, source })
+            context.check_as(registry::find(model.name()).expect("a workload has the same name"), source)
         }
         Model::Transactions => {
             let of_run = source.run.as_ref().and_then(|run| run.isolation);
@@ -160,8 +158,7 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
 /// Checks a history with the checker of a workload.
 struct AsWorkload<'a> {
     choice: Choice,
-    context: Context<'a>,
-    initial: Initial<'a>,
+    context: &'a Context<'a>,
     source: Source,
 }
 
@@ -169,8 +166,13 @@ impl Visitor for AsWorkload<'_> {
     type Out = Result<Checked, Refusal>;
 
     fn visit<W: Workload>(self, definition: Definition<W>) -> Result<Checked, Refusal> {
-        let checker = definition.build(&self.choice).checkers().pop().expect("a workload has a checker");
-        self.context.check(&*self.initial.none(checker)?, self.source, |_| true)
+        let mut workload = definition.build(&self.choice);
+        if let Some(level) = self.source.run.as_ref().and_then(|run| run.isolation) {
+            workload = workload.with_isolation(level, 0);
+        }
+        let checker = workload.checkers().pop().expect("a workload has a checker");
+        let checker = Initial(self.context.args.initial.as_deref()).none(checker)?;
+        self.context.check(&*checker, self.source, |_| true)
     }
 }
 
@@ -250,6 +252,11 @@ impl Context<'_> {
                 at_once(checker, args, load(checker.name(), args, source, knows)?, run, budget)
             }
         })
+    }
+
+    /// Checks with the checker of a workload.
+    fn check_as(&self, workload: &'static Entry, source: Source) -> Result<Checked, Refusal> {
+        workload.visit(AsWorkload { choice: source.as_recorded(workload), context: self, source })
     }
 
     /// Like `check`, but the file may have no real time, and a valid history may never be unpacked.

@@ -15,7 +15,7 @@ use checker::draw::html::RunSummary;
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use serde::Deserialize as _;
 use serde_json::Value;
-use workload::registry::{self, Entry};
+use workload::registry::{self, Choice, Entry};
 use workload::{Isolation, Name};
 
 use crate::exit::Refusal;
@@ -76,6 +76,8 @@ pub struct RunRecord {
     /// Whether the verdict has another reason than a contradiction in the history.
     beyond_history: bool,
     workload: Option<String>,
+    /// The names of the workload's flags that were given.
+    workload_flags: Vec<String>,
     /// The data type, if the ops do not determine it.
     model: Option<Model>,
     /// The isolation level that the run has checked, for transactions.
@@ -184,7 +186,7 @@ impl Source {
         self.inference.ops().map_err(|why| refuse(&self.path, why))
     }
 
-    /// The workload whose checker applies, if no [`Model`] does: the one that `--model` names, that of the run, or the
+    /// The workload whose checker applies, if no [`Model`] does: the one that `--model` names, the run's, or the
     /// one that has the first op.
     pub fn workload(&self, model_name: &str) -> Result<Option<&'static Entry>, Refusal> {
         let recorded = self.run.as_ref().and_then(|run| run.workload.as_deref());
@@ -197,6 +199,13 @@ impl Source {
             self.require_real_time(&format!("checked as {entry}"))?;
         }
         Ok(found)
+    }
+
+    /// This workload with the flags of the run that has recorded the history.
+    pub fn as_recorded(&self, workload: &'static Entry) -> Choice {
+        let names = self.run.as_ref().map_or(&[][..], |run| &run.workload_flags);
+        let flags = workload.flags().iter().filter(|flag| names.iter().any(|name| name == flag.name()));
+        Choice::new(workload).with_flags(flags.copied())
     }
 
     /// What is known about its files before it is read: nothing, unless it was [joined](Source::together).
@@ -239,6 +248,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     let checked = run.as_ref().and_then(|run| run["expect"].as_str()?.parse().ok());
     let isolation = checked.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable));
     let workload = workload.map(str::to_owned);
+    let workload_flags =
+        run.as_ref().and_then(|run| Vec::deserialize(&run["workload_flags"]).ok()).unwrap_or_default();
     if results.is_none() && run.is_none() {
         return Ok(None); // a folder of the user's own
     }
@@ -248,6 +259,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
             reason: Some("it was interrupted: there is no results.json".to_owned()),
             beyond_history: true,
             workload,
+            workload_flags,
             model,
             isolation,
             names_folder,
@@ -275,6 +287,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
             && bad["sort"] != "history"
             && !gave_up,
         workload,
+        workload_flags,
         model,
         isolation,
         names_folder,

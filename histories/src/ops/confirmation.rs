@@ -28,6 +28,16 @@ pub fn only_confirms(result: &Value) -> bool {
     }
 }
 
+/// Whether a field of a result says that the op has failed.
+pub(crate) fn denies(name: &str, value: &Value) -> bool {
+    let name = name.to_lowercase();
+    let is_http_error = value.as_u64().is_some_and(|status| (400..600).contains(&status));
+    let is_message = value.is_object() || value.as_str().is_some_and(|text| !text.is_empty());
+    *value == false
+        || (is_http_error && OUTCOMES.iter().any(|ending| name.ends_with(ending)))
+        || (is_message && FAILURES.iter().any(|part| name.starts_with(part)) && name != "timeout")
+}
+
 /// Whether a field of a result neither denies the op nor holds an answer.
 fn is_descriptive(name: &str, value: &Value) -> bool {
     if FAILURES.iter().any(|part| name.contains(part)) {
@@ -66,6 +76,17 @@ mod tests {
             json!({ "Status": 204, "etag": "5f0c" }),
         ] {
             assert!(only_confirms(&result), "{result}");
+        }
+    }
+
+    #[test]
+    fn lease_may_describe_itself_but_not_an_error() {
+        for (name, value) in [("status", json!("held")), ("timeout", json!("30s")), ("error", json!(null))] {
+            assert!(!denies(name, &value), "{name}");
+        }
+        for (name, value) in [("status", json!(409)), ("errorMessage", json!("busy")), ("held", json!(false))]
+        {
+            assert!(denies(name, &value), "{name}");
         }
     }
 

@@ -10,6 +10,7 @@
 
 use serde_json::Value;
 
+use crate::ops::confirmation::denies;
 use crate::ops::{Answered, Asked, Operation, Unreadable};
 
 /// An op of a mutex.
@@ -66,18 +67,12 @@ impl Operation for MutexOp {
             Some(Value::Null) if *self == MutexOp::Release => Ok(MutexDone),
             Some(Value::String(word)) if word.eq_ignore_ascii_case("ok") => Ok(MutexDone),
             Some(token) if token.as_u64().is_some_and(|token| token > 0) => Ok(MutexDone),
-            Some(Value::Object(lease)) if lease.iter().all(|(name, field)| describes(name, field)) => {
+            Some(Value::Object(lease)) if !lease.iter().any(|(name, field)| denies(name, field)) => {
                 Ok(MutexDone)
             }
             Some(other) => Err(self.bad("result", "true or absent (a rejected op ends with `fail`)", other)),
         }
     }
-}
-
-/// Whether a field of a lease leaves the op acknowledged.
-fn describes(name: &str, field: &Value) -> bool {
-    let is_empty = field.is_null() || *field == "" || *field == 0;
-    *field != false && (is_empty || !name.eq_ignore_ascii_case("error"))
 }
 
 impl MutexOp {

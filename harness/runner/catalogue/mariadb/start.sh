@@ -1,7 +1,17 @@
 #!/bin/sh
-# The X Plugin of MySQL ignores --bind-address, and would offer root to the whole network. With `loose`, MariaDB accepts
-# that flag, too. A statement waits for a lock as long as its client waits; less is not possible.
+# With --bin, the program may also be MySQL's.
 cd "$HARNESS_DATA" || exit
+if ! [ -e mysql ]; then
+    if "$HARNESS_PROGRAM" --no-defaults --version | grep -q MariaDB; then
+        PATH=${HARNESS_PROGRAM%/*}/../bin:${HARNESS_PROGRAM%/*}/../scripts:$PATH
+        mariadb-install-db --no-defaults --datadir=. --auth-root-authentication-method=normal --skip-test-db || exit
+    else
+        "$HARNESS_PROGRAM" --no-defaults --initialize-insecure --datadir=. || exit
+    fi
+fi
+
+# The X Plugin of MySQL ignores --bind-address, and would offer root to the whole network. With `loose`, MariaDB accepts
+# that flag, too. The lock timeout is the smallest that InnoDB allows.
 exec "$HARNESS_PROGRAM" --no-defaults --datadir="$PWD" --init-file="$HARNESS_CONFIG/init.sql" --pid-file=pid \
     --bind-address="$HARNESS_HOST" --port="$HARNESS_PORT" --socket= --loose-mysqlx=OFF \
     --max-connections=$((2 * HARNESS_CLIENTS + 10)) --innodb-buffer-pool-size=64M --innodb-lock-wait-timeout=1 "$@"

@@ -1,12 +1,18 @@
 #!/bin/sh
-# PostgreSQL merges the read locks of finished transactions when there are ten times as many as processes, so few
-# processes are allowed. A client that has timed out may still have one beside that of its successor, and probes need some.
+# The program may be a link, and initdb is beside its target.
+program=$(readlink -f "$HARNESS_PROGRAM")
+cd "$HARNESS_DATA" || exit
+if ! [ -e PG_VERSION ]; then
+    "${program%/*}/initdb" --pgdata . --username postgres --auth trust --encoding UTF8 --no-locale --no-sync || exit
+    printf '%s\n' 'local all all trust' 'host all all samenet trust' >pg_hba.conf
+fi
+
+# PostgreSQL merges the read locks of finished transactions when there are ten times as many as connections, so the
+# limit is low. It leaves room for the probes, and for the old connections of clients that have timed out.
 connections=$((HARNESS_CLIENTS + HARNESS_CLIENTS / 2 + 8))
 
-# The timeout ends a statement whose client has given up, except for a commit.
-cd "$HARNESS_DATA" || exit
-exec "$(readlink -f "$HARNESS_PROGRAM")" -D . \
-    -c listen_addresses="$HARNESS_HOST" -c port="$HARNESS_PORT" -c unix_socket_directories= \
+# statement_timeout ends a statement whose client has given up, except for a commit.
+exec "$program" -D . -c listen_addresses="$HARNESS_HOST" -c port="$HARNESS_PORT" -c unix_socket_directories= \
     -c max_connections=$connections -c autovacuum_max_workers=1 -c max_worker_processes=0 -c max_wal_senders=0 \
     -c max_pred_locks_per_transaction=256 -c shared_buffers=32MB \
     -c deadlock_timeout=10ms -c statement_timeout=900ms "$@"

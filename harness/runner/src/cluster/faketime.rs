@@ -40,12 +40,17 @@ const TURN: Duration = Duration::from_millis(5);
 
 /// Why the clocks of this program cannot be made wrong, if they cannot.
 pub(crate) fn obstacle(program: &Path) -> Option<String> {
-    if library().is_none() {
-        return Some("libfaketime is not installed (apt-get install libfaketime)".to_owned());
+    if let Some(why) = missing_library() {
+        return Some(why);
     }
     let program = find_program_of(program);
     let how = reads_time_without_libc(&program).ok()??;
     Some(format!("{} {how}, so it reads the time without libc", program.display()))
+}
+
+/// Says how to install the library, if it is missing.
+pub(crate) fn missing_library() -> Option<String> {
+    library().is_none().then(|| "libfaketime is not installed (apt-get install libfaketime)".to_owned())
 }
 
 /// Refuses a plan with wrong clocks for a program that would not notice.

@@ -46,7 +46,7 @@ use crate::system::layout::Layout;
 
 /// How long to wait for the answer of a restarted node before the run continues.
 const RESTART: Duration = Duration::from_secs(10);
-/// How long a node may take to stop after SIGTERM, at the end of a run or for the fault `restart`.
+/// How long a node may take to shut down, at the end of a run or for the fault `restart`.
 const STOP: Duration = Duration::from_secs(5);
 /// The interval of checks while waiting.
 const POLL: Duration = Duration::from_millis(20);

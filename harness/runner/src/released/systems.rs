@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::plan::Plan;
 use crate::protocol::Protocol;
 use crate::registry::{self, ClientEntry};
-use crate::system::{ClusterMap, Commands, Links, System, find};
+use crate::system::{ClusterMap, Links, System, find};
 
 /// The names of protocols, beside `command`.
 pub const PROTOCOLS: [&str; 5] = ["etcd", "redis", "kurrent", "postgres", "mysql"];
@@ -97,9 +97,6 @@ macro_rules! stands_for {
             }
 
             fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
-                // A system that wraps this one calls only `launch`, so the files must be written here. If that fails,
-                // the node does not start, and says which file is missing.
-                drop::<Result<Commands, Error>>(Self::described().commands(map, plan));
                 Self::described().launch(node, map, plan)
             }
         }

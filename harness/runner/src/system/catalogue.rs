@@ -29,8 +29,8 @@ macro_rules! entry {
 static ENTRIES: &[Entry] = &[
     entry!("etcd" in "catalogue/etcd": "system.toml"),
     entry!("redis" in "catalogue/redis": "system.toml", "redis.conf", "replication.conf", "sentinel.conf", "start.sh"),
-    entry!("postgres" in "catalogue/postgres": "system.toml", "prepare.sh", "start.sh"),
-    entry!("mariadb" in "catalogue/mariadb": "system.toml", "init.sql", "prepare.sh", "start.sh"),
+    entry!("postgres" in "catalogue/postgres": "system.toml", "start.sh"),
+    entry!("mariadb" in "catalogue/mariadb": "system.toml", "init.sql", "start.sh"),
     entry!("galera" in "catalogue/galera": "system.toml", "start.sh"),
     entry!("patroni" in "catalogue/patroni": "system.toml", "patroni.yml", "haproxy.cfg", "agree.py"),
     entry!("mongodb" in "catalogue/mongodb": "system.toml", "client.py", "admin.py", "leads.py"),
@@ -76,6 +76,11 @@ impl Entry {
         options.map(|(name, option)| (name, option.default, option.about)).collect()
     }
 
+    /// Whether it has more files than `system.toml`.
+    pub(crate) fn needs_folder(&self) -> bool {
+        self.files.len() > 1
+    }
+
     pub(crate) fn file(&self, name: &str) -> Option<&'static str> {
         self.files.iter().find(|(other, _)| *other == name).map(|(_, text)| *text)
     }
@@ -100,6 +105,14 @@ mod tests {
             for (name, _, about) in entry.options() {
                 assert!(!about.is_empty(), "{}: {name}", entry.name);
             }
+        }
+    }
+
+    /// It listens on all addresses. Only MySQL has it, and Debian has no package of MySQL to try this with.
+    #[test]
+    fn x_plugin_is_switched_off() {
+        for (name, file) in [("mariadb", "start.sh"), ("mysql", "system.toml")] {
+            assert!(find(name).unwrap().file(file).unwrap().contains("mysqlx=OFF"), "{name}");
         }
     }
 

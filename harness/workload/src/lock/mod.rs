@@ -73,6 +73,7 @@ impl Workload for Locks {
             held: BTreeMap::new(),
             idle_until: BTreeMap::new(),
             left: Vec::new(),
+            has_had_holder: false,
             concluded: false,
         })
     }
@@ -101,11 +102,9 @@ impl Workload for Locks {
     }
 
     fn remark_on_pauses(&self, times: usize) -> Option<Remark> {
-        let paused = format!("clients were paused {times} times for 0.5 to 2 s while holding a lock");
+        let paused = format!("pauses of 0.5 to 2 s while a client held a lock: {times}");
         Some(match times {
-            0 if self.clients_pause => Remark::Doubt(
-                "no client was paused while holding a lock; raise --rate or --time-limit".to_owned(),
-            ),
+            0 if self.clients_pause => Remark::Doubt("no client was paused while holding a lock".to_owned()),
             0 => Remark::Note(
                 "not tested: a lock that expires while it is held; add --nemesis pause".to_owned(),
             ),
@@ -155,6 +154,7 @@ struct Clients {
     idle_until: BTreeMap<Process, u64>,
     /// Locks that may be held although the answer was lost. Any client releases them.
     left: Vec<Hold>,
+    has_had_holder: bool,
     concluded: bool,
 }
 
@@ -211,7 +211,9 @@ impl Generator for Clients {
                     Ret::Token(token) if self.locks.fencing => Some(*token),
                     _ => None,
                 };
-                let pauses = self.locks.clients_pause && self.rng.random_ratio(1, PAUSES);
+                // The first holder always pauses, so that a short run tests a pause, too.
+                let is_first = !std::mem::replace(&mut self.has_had_holder, true);
+                let pauses = self.locks.clients_pause && (self.rng.random_ratio(1, PAUSES) || is_first);
                 let uses = self.rng.random_range(if pauses { PAUSE } else { USE });
                 self.held.insert(
                     process,

@@ -367,6 +367,15 @@ fn lock_that_expires_is_safe_only_with_fencing() {
 }
 
 #[test]
+fn lock_run_without_a_paused_holder_says_so() {
+    let with_pauses = Locks::default().with_pauses();
+    assert!(matches!(with_pauses.remark_on_pauses(0), Some(workload::Remark::Doubt(_))));
+    assert!(matches!(with_pauses.remark_on_pauses(1), Some(workload::Remark::Note(_))));
+    let Some(workload::Remark::Note(note)) = Locks::default().remark_on_pauses(0) else { panic!("no note") };
+    assert!(note.starts_with("not tested: "), "{note}");
+}
+
+#[test]
 fn late_answer_to_acquire_gives_no_lock() {
     let (acquire, given) = (lock::Op::Acquire(1), || Outcome::Ok(lock::Ret::Done));
     let taken = |op, ms| Locks::default().taken(&op, given(), Duration::from_millis(ms)).unwrap();

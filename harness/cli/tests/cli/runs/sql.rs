@@ -54,7 +54,7 @@ fn system_file_can_name_a_sql_database() {
 
 #[test]
 fn killed_postgres_loses_no_transaction() {
-    let faults = "--nemesis kill,pause --strict --interval 1,2 --time-limit 9 --rate 200";
+    let faults = "--nemesis kill,pause,restart --strict --interval 1,1 --time-limit 9 --rate 200";
     let run = run(&folder(&[]), &format!("--system postgres --isolation read-committed {faults}"));
     if !run.is_skipped() {
         run.assert_correct();

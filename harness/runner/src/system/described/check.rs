@@ -71,9 +71,10 @@ fn references(system: &Described, roster: &Roster) -> Result<(), String> {
 fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), String> {
     let path = SearchPath::with(&roster.path);
     // The user can supply what is needed with `--bin`, or with a setting of that name.
+    let passed_on = || plan.settings.keys().filter(|name| !roster.options.contains_key(*name));
     let is_replaced = |name: &str| {
         roster.roles.iter().any(|role| role.program.is_some() && role.program_name() == Some(name))
-            || plan.settings.keys().any(|setting| setting.replace('_', "-") == name)
+            || passed_on().any(|setting| setting.replace('_', "-") == name)
     };
     if let Some(need) = roster.needs.iter().find(|need| !is_replaced(&need.name) && !path.satisfies(need)) {
         return Err(format!("{} is not installed: {}", need.name, need.install));
@@ -102,8 +103,18 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Stri
     Ok(())
 }
 
+/// Why no run of this system can have wrong clocks. The key `program` expects `--bin`, so only a plan decides about it.
+pub(super) fn clock_obstacle(roster: &Roster) -> Option<String> {
+    let path = SearchPath::with(&roster.path);
+    let mut roles = roster.roles.iter().filter(|role| role.faults().contains(&Kind::Clock));
+    roles.find_map(|role| match role.spec.program {
+        Some(_) => faketime::missing_library(),
+        None => faketime::obstacle(&role.program(&path)?),
+    })
+}
+
 /// The programs of the roles whose clocks may be made wrong.
-pub(super) fn clocked_programs(roster: &Roster) -> impl Iterator<Item = PathBuf> {
+fn clocked_programs(roster: &Roster) -> impl Iterator<Item = PathBuf> {
     let roles = roster.roles.iter().filter(|role| role.faults().contains(&Kind::Clock));
     let path = SearchPath::with(&roster.path);
     roles.filter_map(move |role| role.program(&path))

@@ -8,8 +8,8 @@ use nemesis::NodeId;
 use nemesis_net::Launch;
 
 use super::description::{CommandLine, Files};
-use super::launcher::{Launcher, config_folder, own_places, run_folder};
-use super::placeholders::Places;
+use super::launcher::{Launcher, config_folder, own_values, run_folder};
+use super::placeholders::Placeholders;
 use super::roster::{Role, Roster, Settings};
 use crate::error::Error;
 use crate::system::addresses::ClusterMap;
@@ -22,23 +22,25 @@ pub(super) fn write_files(
     launchers: &BTreeMap<NodeId, Launcher>,
 ) -> Result<(), Error> {
     for files in &roster.files {
-        if let Files::BuiltIn(entry) = files {
+        if let Files::BuiltIn(entry) = files
+            && entry.needs_folder()
+        {
             let folder = files.folder(&run_folder(map));
             entry.unpack(&folder).map_err(Error::file(&folder))?;
         }
     }
     for (node, launcher) in launchers {
         let own_role = roster.role_of(*node);
-        let nodes_of = |name: &str| -> Vec<Places> {
+        let nodes_of = |name: &str| -> Vec<Placeholders> {
             let named = roster.roles.iter().find(|role| role.names().any(|other| other == name));
             let role = if name.is_empty() { Some(own_role) } else { named };
-            role.iter().flat_map(|role| role.nodes.iter().map(|node| own_places(role, *node, map))).collect()
+            role.iter().flat_map(|role| role.nodes.iter().map(|node| own_values(role, *node, map))).collect()
         };
         let folder = config_folder(&map.nodes[node]);
         for template in &own_role.spec.templates {
             fs::create_dir_all(&folder).map_err(Error::file(&folder))?;
             let path = folder.join(&template.name);
-            fs::write(&path, template.fill(&launcher.places, nodes_of)).map_err(Error::file(&path))?;
+            fs::write(&path, template.fill(&launcher.values, nodes_of)).map_err(Error::file(&path))?;
         }
     }
     Ok(())
@@ -62,7 +64,7 @@ pub(super) fn start(command: &CommandLine, role: &Role, launcher: &Launcher, pas
         launch.program = role.program(&launcher.search_path).expect("the role has a command");
     }
     for (name, value) in passed_on {
-        let mut setting = Places::default();
+        let mut setting = Placeholders::default();
         setting.set("name", name);
         setting.set("value", value);
         launch.arguments.extend(role.spec.set_as.iter().map(|word| OsString::from(setting.fill(word))));
@@ -77,7 +79,7 @@ pub(super) fn on_node(command: &CommandLine, role: &Role, launcher: &Launcher) -
     let removed = inherited.filter(|name| is_unset(&role.spec.unset, &name.to_string_lossy()));
     launch.environment.splice(..0, removed.map(|name| (name, None)));
     for (name, value) in &role.spec.environment {
-        launch.environment.push((name.into(), Some(launcher.places.fill(value).into())));
+        launch.environment.push((name.into(), Some(launcher.values.fill(value).into())));
     }
     launch
 }

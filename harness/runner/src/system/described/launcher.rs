@@ -10,9 +10,9 @@ use nemesis::{Link, NodeId};
 use nemesis_net::Launch;
 use workload::registry::Choice;
 
-use super::description::CommandLine;
+use super::description::{CommandLine, Files};
 use super::installed::SearchPath;
-use super::placeholders::Places;
+use super::placeholders::Placeholders;
 use super::roster::{Role, Roster};
 use crate::plan::Plan;
 use crate::system::addresses::{ClusterMap, Endpoints, Links};
@@ -20,7 +20,7 @@ use crate::system::addresses::{ClusterMap, Endpoints, Links};
 /// All that the commands for one node depend on.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Launcher {
-    pub(super) places: Places,
+    pub(super) values: Placeholders,
     pub(super) search_path: SearchPath,
     run_folder: PathBuf,
 }
@@ -42,27 +42,27 @@ impl Launcher {
 
         let search_path = SearchPath::with(&roster.path);
 
-        let mut places = own_places(role, node, map);
-        places.set("advertised-address", advertised);
-        places.set("advertised-host", advertised.ip());
-        places.set("advertised-port", advertised.port());
-        places.set("second-port", endpoints.metrics.port());
-        places
+        let mut values = own_values(role, node, map);
+        values.set("advertised-address", advertised);
+        values.set("advertised-host", advertised.ip());
+        values.set("advertised-port", advertised.port());
+        values.set("second-port", endpoints.metrics.port());
+        values
             .set("advertised-second-port", map.second_ports.get(&node).unwrap_or(&endpoints.metrics).port());
-        places.set("cluster", &map.token);
-        places.set("clients", plan.concurrency());
-        places.set("data", endpoints.data().display());
-        places.set("config", config_folder(endpoints).display());
-        places.set("workload", workload);
-        places.set("program", role.program(&search_path).unwrap_or_default().display());
-        places.set("first", first_endpoints(role, map).client.ip());
-        places.set(
+        values.set("cluster", &map.token);
+        values.set("clients", plan.concurrency());
+        values.set("data", endpoints.data().display());
+        values.set("config", config_folder(endpoints).display());
+        values.set("workload", workload);
+        values.set("program", role.program(&search_path).unwrap_or_default().display());
+        values.set("first", first_endpoints(role, map).client.ip());
+        values.set(
             "peers",
             view.members(role).filter(|(other, _)| *other != node).map(|(_, text)| text).join(","),
         );
-        places.add("", &view.lists(role));
+        values.add("", &view.lists(role));
         for other in map.nodes.keys() {
-            places.set(&other.to_string(), view.reaches(*other));
+            values.set(&other.to_string(), view.reaches(*other));
         }
 
         let named_roles = roster.roles.iter().filter(|role| !role.spec.is_implicit);
@@ -72,23 +72,28 @@ impl Launcher {
             of_role.set("address", first);
             of_role.set("host", first.ip());
             of_role.set("port", first.port());
-            places.add(&format!("{name}."), &of_role);
+            values.add(&format!("{name}."), &of_role);
         }
 
         let (options, _) = roster.settings_of(node, &plan.settings);
         for (name, value) in options {
-            places.set(&name, value);
+            values.set(&name, value);
         }
-        Launcher { places, search_path, run_folder: run_folder(map) }
+        Launcher { values, search_path, run_folder: run_folder(map) }
     }
 
     /// How to start this command. A program with a path is relative to the folder of its system file.
     pub(crate) fn launch(&self, command: &CommandLine) -> Launch {
         let folder = command.files.folder(&self.run_folder);
-        let mut words = command.words.iter().map(|word| self.places.fill(word));
+        // Otherwise the command stays in the user's folder, so that paths in `--set` mean what the user expects.
+        let needs_folder = match command.files {
+            Files::Folder(_) => true,
+            Files::BuiltIn(entry) => entry.needs_folder(),
+        };
+        let mut words = command.words.iter().map(|word| self.values.fill(word));
         let program = PathBuf::from(words.next().expect("a command has a program"));
         let is_path = program.components().count() > 1;
-        let variables = self.places.variables().map(|(name, value)| (name.into(), Some(value.into())));
+        let variables = self.values.variables().map(|(name, value)| (name.into(), Some(value.into())));
         let path = self.search_path.variable().map(|path| (OsString::from("PATH"), Some(path)));
         Launch {
             program: if is_path {
@@ -97,7 +102,7 @@ impl Launcher {
                 program
             },
             arguments: words.map(Into::into).collect(),
-            folder: Some(folder),
+            folder: needs_folder.then_some(folder),
             environment: variables.chain(path).collect(),
             ..Launch::default()
         }
@@ -118,7 +123,7 @@ impl Launchers {
     pub(crate) fn of(&self, node: NodeId, endpoints: &Endpoints) -> Launcher {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
         known.unwrap_or_else(|| Launcher {
-            places: Places::of_address(node, node.0.into(), endpoints.client),
+            values: Placeholders::of_address(node, node.0.into(), endpoints.client),
             ..Launcher::default()
         })
     }
@@ -146,28 +151,28 @@ impl View<'_> {
     /// Each node of a role, written as its key `member` says.
     fn members<'r>(&'r self, role: &'r Role) -> impl Iterator<Item = (NodeId, String)> + 'r {
         role.nodes.iter().zip(1..).map(|(other, index)| {
-            let places = Places::of_address(*other, index, self.reaches(*other));
-            (*other, places.fill(&role.spec.member))
+            let values = Placeholders::of_address(*other, index, self.reaches(*other));
+            (*other, values.fill(&role.spec.member))
         })
     }
 
-    fn lists(&self, role: &Role) -> Places {
-        let mut places = Places::default();
-        places.set("members", self.members(role).map(|(_, text)| text).join(","));
-        places.set("addresses", role.nodes.iter().map(|node| self.map.nodes[node].client).join(","));
-        places.set("nodes", role.nodes.len());
-        places
+    fn lists(&self, role: &Role) -> Placeholders {
+        let mut values = Placeholders::default();
+        values.set("members", self.members(role).map(|(_, text)| text).join(","));
+        values.set("addresses", role.nodes.iter().map(|node| self.map.nodes[node].client).join(","));
+        values.set("nodes", role.nodes.len());
+        values
     }
 }
 
 /// The name and the addresses of a node.
-pub(super) fn own_places(role: &Role, node: NodeId, map: &ClusterMap) -> Places {
+pub(super) fn own_values(role: &Role, node: NodeId, map: &ClusterMap) -> Placeholders {
     let endpoints = &map.nodes[&node];
     let index = role.nodes.range(..=node).count();
-    let mut places = Places::of_address(node, index, endpoints.client);
-    places.set("peer-address", endpoints.peer);
-    places.set("peer-port", endpoints.peer.port());
-    places
+    let mut values = Placeholders::of_address(node, index, endpoints.client);
+    values.set("peer-address", endpoints.peer);
+    values.set("peer-port", endpoints.peer.port());
+    values
 }
 
 fn first_endpoints<'a>(role: &Role, map: &'a ClusterMap) -> &'a Endpoints {

@@ -21,6 +21,7 @@ mod question;
 mod roster;
 mod templates;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -42,7 +43,6 @@ use super::addresses::{ClusterMap, Endpoints, Links, Ports, url};
 use super::file::Speaks;
 use super::interface::System;
 use super::layout::{Commands, Layout, LeaderSource, ports_of};
-use crate::cluster::faketime;
 use crate::cluster::programs::Programs;
 use crate::command::Command;
 use crate::error::Error;
@@ -69,15 +69,17 @@ pub(super) struct Described {
 
 /// What the probes of a cluster need.
 struct Current {
+    /// The name of the cluster whose files were written.
+    token: Option<String>,
     roster: Roster,
     /// By role.
     claims: BTreeMap<String, Arc<Mutex<Claims>>>,
 }
 
 impl Current {
-    fn of(roster: Roster) -> Arc<Current> {
+    fn of(roster: Roster, token: Option<String>) -> Arc<Current> {
         let claims = roster.roles.iter().map(|role| (role.spec.name.clone(), Arc::default())).collect();
-        Arc::new(Current { roster, claims })
+        Arc::new(Current { token, roster, claims })
     }
 }
 
@@ -90,7 +92,7 @@ impl Described {
         let of_file = file.roles.iter().flat_map(|role| role.faults.iter().flatten());
         let mut faults =
             roster.roles.iter().flat_map(Role::faults).chain(of_file).copied().unique().collect_vec();
-        let no_clock = check::clocked_programs(&roster).find_map(|program| faketime::obstacle(&program));
+        let no_clock = check::clock_obstacle(&roster);
         faults.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
 
         let programs = Programs::default();
@@ -109,7 +111,7 @@ impl Described {
                 ))
             }
         };
-        let current = Mutex::new(Current::of(roster));
+        let current = Mutex::new(Current::of(roster, None));
         Ok(Described {
             file,
             overrides: overrides.clone(),
@@ -209,7 +211,7 @@ impl System for Described {
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
-        let Current { roster, claims } = &*self.current();
+        let Current { roster, claims, .. } = &*self.current();
         let role = roster.roles.iter().find(|role| role.nodes.contains(&node));
         let role = role.unwrap_or(&roster.roles[roster.client_role]);
         let launcher = self.launchers.of(node, endpoints);
@@ -283,7 +285,7 @@ impl System for Described {
 
     fn usual_nodes(&self) -> u16 {
         let Current { roster, .. } = &*self.current();
-        roster.roles[roster.client_role].spec.nodes.expect("each role has got a default")
+        roster.roles[roster.client_role].spec.nodes.expect("each role has a default")
     }
 
     fn reports_own_version(&self) -> bool {
@@ -360,11 +362,23 @@ impl System for Described {
         let version = self.file.version.as_ref().map(|version| about(roster.default_role(), version));
 
         self.launchers.replace(launchers);
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Current::of(roster);
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) =
+            Current::of(roster, Some(map.token.clone()));
         Ok(Commands { stages, agree, version })
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
+        // A `System` of an earlier release that wraps this one calls only `launch`, and counts the nodes of the map. If
+        // the files cannot be written, the node does not start, and the error names its folder.
+        let mut plan = Cow::Borrowed(plan);
+        if self.file.roles.len() == 1 && map.nodes.len() != usize::from(plan.nodes) {
+            plan.to_mut().nodes = u16::try_from(map.nodes.len()).expect("a cluster has few nodes");
+        }
+        let plan = &*plan;
+        if self.current().token.as_ref() != Some(&map.token) {
+            drop(self.commands(map, plan));
+        }
+
         let roster = self.roster_of(plan).expect("the plan was checked");
         let role = roster.role_of(node);
         let Runs::Command(start) = &role.spec.runs else { return borrowed::launch(&roster, node, map, plan) };

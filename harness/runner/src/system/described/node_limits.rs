@@ -7,8 +7,6 @@ use crate::plan::MOST_NODES;
 /// The key `node-limits`.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeLimits {
-    /// As it was written, such as `1, 3-15`.
-    text: String,
     allowed: Vec<RangeInclusive<u16>>,
     /// Why other numbers are refused; may be empty.
     why: String,
@@ -16,7 +14,7 @@ pub(crate) struct NodeLimits {
 
 impl Default for NodeLimits {
     fn default() -> NodeLimits {
-        NodeLimits { text: format!("1-{MOST_NODES}"), allowed: vec![1..=MOST_NODES], why: String::new() }
+        NodeLimits { allowed: vec![1..=MOST_NODES], why: String::new() }
     }
 }
 
@@ -31,7 +29,7 @@ impl NodeLimits {
         let allowed = text.split(',').map(range).collect::<Option<_>>().ok_or_else(|| {
             format!("`allowed` must list numbers or ranges from 1 to {MOST_NODES}, such as \"1, 3-7\"")
         })?;
-        Ok(NodeLimits { text: text.to_owned(), allowed, why })
+        Ok(NodeLimits { allowed, why })
     }
 
     /// `preferred` if it is allowed, or else the first number that is.
@@ -44,7 +42,12 @@ impl NodeLimits {
             return Ok(());
         }
         let separator = if self.why.is_empty() { "" } else { "; " };
-        Err(format!("the number of nodes must be {}, not {count}{separator}{}", self.text, self.why))
+        let describe = |range: &RangeInclusive<u16>| match (range.start(), range.end()) {
+            (low, high) if low == high => low.to_string(),
+            (low, high) => format!("{low} to {high}"),
+        };
+        let allowed = itertools::join(self.allowed.iter().map(describe), " or ");
+        Err(format!("the number of nodes must be {allowed}, not {count}{separator}{}", self.why))
     }
 }
 
@@ -56,7 +59,7 @@ mod tests {
     fn only_listed_numbers_are_allowed() {
         let limits = NodeLimits::parse("1, 4-6", "no quorum".to_owned()).unwrap();
         assert_eq!((0..8).filter(|count| limits.check(*count).is_ok()).collect::<Vec<_>>(), [1, 4, 5, 6]);
-        assert_eq!(limits.check(2).unwrap_err(), "the number of nodes must be 1, 4-6, not 2; no quorum");
+        assert_eq!(limits.check(2).unwrap_err(), "the number of nodes must be 1 or 4 to 6, not 2; no quorum");
         assert_eq!((limits.or_first(3), limits.or_first(5)), (1, 5));
         for wrong in ["", "0", "5-3", "1-99", "odd"] {
             assert!(NodeLimits::parse(wrong, String::new()).is_err(), "{wrong}");

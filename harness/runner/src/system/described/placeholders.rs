@@ -40,19 +40,19 @@ const OF_EACH: [&str; 8] =
 
 /// The value of each placeholder.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Places(BTreeMap<String, String>);
+pub(crate) struct Placeholders(BTreeMap<String, String>);
 
-impl Places {
+impl Placeholders {
     /// The values for a node at this address. `index` counts the nodes of its role, from 1.
-    pub(crate) fn of_address(node: NodeId, index: usize, address: SocketAddr) -> Places {
-        let mut places = Places::default();
-        places.set("address", address);
-        places.set("host", address.ip());
-        places.set("index", index);
-        places.set("node", node);
-        places.set("number", node.0);
-        places.set("port", address.port());
-        places
+    pub(crate) fn of_address(node: NodeId, index: usize, address: SocketAddr) -> Placeholders {
+        let mut values = Placeholders::default();
+        values.set("address", address);
+        values.set("host", address.ip());
+        values.set("index", index);
+        values.set("node", node);
+        values.set("number", node.0);
+        values.set("port", address.port());
+        values
     }
 
     pub(super) fn set(&mut self, name: &str, value: impl std::fmt::Display) {
@@ -60,7 +60,7 @@ impl Places {
     }
 
     /// Adds the values of `other`, with a prefix before each name.
-    pub(super) fn add(&mut self, prefix: &str, other: &Places) {
+    pub(super) fn add(&mut self, prefix: &str, other: &Placeholders) {
         self.0.extend(other.0.iter().map(|(name, value)| (format!("{prefix}{name}"), value.clone())));
     }
 
@@ -250,10 +250,10 @@ mod tests {
 
     #[test]
     fn placeholders_are_replaced_and_other_braces_stay() {
-        let places = Places::of_address(NodeId(2), 1, ([127, 0, 0, 1], 7001).into());
-        assert_eq!(places.fill("{node}: http://{host}:{port}/{{number}"), "n2: http://127.0.0.1:7001/{2");
+        let values = Placeholders::of_address(NodeId(2), 1, ([127, 0, 0, 1], 7001).into());
+        assert_eq!(values.fill("{node}: http://{host}:{port}/{{number}"), "n2: http://127.0.0.1:7001/{2");
         let other_syntax = r#"{"a": {"b": 1}, "{}": "{x y}"} f"{self.name} {line_count}""#;
-        assert_eq!(places.fill(other_syntax), other_syntax);
+        assert_eq!(values.fill(other_syntax), other_syntax);
         assert_eq!(known().check(other_syntax), Ok(()));
     }
 
@@ -274,8 +274,8 @@ mod tests {
 
     #[test]
     fn variables_are_named_for_a_shell() {
-        let mut places = Places::default();
-        places.set("my-db.host", "a b");
-        assert_eq!(places.variables().collect_vec(), [("HARNESS_MY_DB_HOST".to_owned(), "a b")]);
+        let mut values = Placeholders::default();
+        values.set("my-db.host", "a b");
+        assert_eq!(values.variables().collect_vec(), [("HARNESS_MY_DB_HOST".to_owned(), "a b")]);
     }
 }

@@ -39,7 +39,7 @@ impl Question {
         match check {
             Check::Tcp => Question::Tcp(endpoints.client),
             Check::Http(url) => {
-                let url = launcher.places.fill(url);
+                let url = launcher.values.fill(url);
                 let rest = url.trim_start_matches("http://");
                 let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
                 Question::Http { address: address.to_owned(), path: format!("/{path}"), output }

@@ -79,7 +79,8 @@ impl Role {
     pub(super) fn program(&self, search_path: &SearchPath) -> Option<PathBuf> {
         let Runs::Command(start) = &self.spec.runs else { return None };
         let path = match (&self.program, Path::new(self.program_name()?)) {
-            (Some(given), _) if is_program(given) => given.clone(),
+            // The catalogue takes a bare name for a program in `PATH`. A user's file prefers the current folder.
+            (Some(given), _) if is_program(given) && matches!(start.files, Files::Folder(_)) => given.clone(),
             (Some(given), _) => search_path.find(given).unwrap_or_else(|| given.clone()),
             (None, name) if name.components().count() > 1 => start.files.folder("".as_ref()).join(name),
             (None, name) => match search_path.find(name) {
@@ -262,7 +263,7 @@ impl Roster {
             let name = &role.spec.name;
             let chosen =
                 client_nodes.filter(|_| index == client_role).or(overrides.role_nodes.get(name).copied());
-            let count = chosen.or(role.spec.nodes).expect("each role has got a default");
+            let count = chosen.or(role.spec.nodes).expect("each role has a default");
             let of_role = if role.spec.is_implicit { String::new() } else { format!("role `{name}`: ") };
             role.spec.node_limits.check(count).map_err(|why| of_role + &why)?;
             role.nodes = (numbered + 1..=numbered + count).map(NodeId).collect();

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use super::placeholders::{Known, Places, each_role, names};
+use super::placeholders::{Known, Placeholders, each_role, names};
 
 /// A file with placeholders.
 #[derive(Clone, Debug)]
@@ -26,19 +26,19 @@ impl Template {
     }
 
     /// The file for one node. `nodes_of` returns the values of each node of a role, or for "" of the node's own role.
-    pub(super) fn fill(&self, places: &Places, nodes_of: impl Fn(&str) -> Vec<Places>) -> String {
+    pub(super) fn fill(&self, values: &Placeholders, nodes_of: impl Fn(&str) -> Vec<Placeholders>) -> String {
         let mut out = String::new();
         for line in self.text.lines() {
             let Some((role, _)) = names(line).find_map(each_role) else {
-                out.push_str(&places.fill(line));
+                out.push_str(&values.fill(line));
                 out.push('\n');
                 continue;
             };
             let prefix = if role.is_empty() { "each.".to_owned() } else { format!("{role}.each.") };
             for node in nodes_of(role) {
-                let mut places = places.clone();
-                places.add(&prefix, &node);
-                out.push_str(&places.fill(line));
+                let mut values = values.clone();
+                values.add(&prefix, &node);
+                out.push_str(&values.fill(line));
                 out.push('\n');
             }
         }
@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn line_with_each_is_repeated_for_the_nodes_of_its_role() {
-        let node = |number: u8| Places::of_address(NodeId(number.into()), 1, ([10, 0, 0, number], 80).into());
+        let node =
+            |number: u8| Placeholders::of_address(NodeId(number.into()), 1, ([10, 0, 0, number], 80).into());
         let template = parse("me {node} ${user}\r\n  {node} to {db.each.node}\npeer {each.host}").unwrap();
         let nodes_of = |role: &str| if role == "db" { vec![node(2), node(3)] } else { vec![node(1)] };
         assert_eq!(

@@ -217,7 +217,7 @@ impl Reader<'_> {
         if DEFAULT_FAULTS.contains(&kind) || matches!(kind, Kind::Clock | Kind::Membership) {
             return Ok(kind);
         }
-        let known = format!("{}, {}", DEFAULT_FAULTS.iter().join(", "), Kind::Clock);
+        let known = DEFAULT_FAULTS.iter().chain(&[Kind::Clock, Kind::Membership]).join(", ");
         Err(self.error(
             name.span(),
             format!("the fault `{kind}` is not available in a system file (available: {known})"),
