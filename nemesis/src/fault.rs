@@ -34,7 +34,7 @@ pub use claim::Claim;
 pub use conditions::LinkConditions;
 pub use grudge::{Grudge, Sever};
 pub use harm::{Harm, Pace, Skew};
-pub use quorum::leave_quorum;
+pub use quorum::{leave_quorum, leave_quorums};
 pub use target::{Target, Trouble};
 /// The path of earlier releases.
 #[doc(hidden)]

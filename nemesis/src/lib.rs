@@ -40,7 +40,9 @@ pub use fault::evidence::{
     ProcessExit, ProcessStart, ProcessState, Refusal, Removal, Rot,
 };
 pub use fault::kind::{Kind, Kinds, UnknownFault};
-pub use fault::{Claim, Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble, leave_quorum};
+pub use fault::{
+    Claim, Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble, leave_quorum, leave_quorums,
+};
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
 pub use roles::{BadTarget, Role, Roles, Targets};
 pub use schedule::file::BadSchedule;

@@ -7,8 +7,8 @@
 //! * An acknowledged op. If clients asked for writes, an acknowledged write; the same for reads. An op that was
 //!   answered with a refusal is neither, and a transaction is what its steps are: see [`Operation::is_write`].
 //! * If clients have hidden events of an event store, an answered read of all events, which shows them.
-//! * If faults lasted while clients were active, an op that was acknowledged during one of them. All service
-//!   may stop during faults that together leave no quorum, that last no longer than an election may take, or
+//! * If faults lasted while clients were active, an op that was invoked and acknowledged during one. All service
+//!   may stop during faults that together leave a role without a quorum, that last no longer than an election may take, or
 //!   that replace a member. Then instead a write acknowledged before such a fault, and another one after it.
 //!
 //! The times of faults are read from the nemesis lines that our runs write. For other histories only the
@@ -19,7 +19,7 @@ mod excerpt;
 use std::collections::BTreeSet;
 
 use history::{Attempt, History, NemesisOp, Operation};
-use nemesis::{Fault, NodeId, Nodes, leave_quorum};
+use nemesis::{Fault, NodeId, Nodes, leave_quorums};
 use serde_json::Value;
 
 use crate::events::ALL;
@@ -141,7 +141,7 @@ pub(crate) struct Window {
 const ELECTION_TIME: u64 = 2_000_000_000;
 
 fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
-    let nodes = nodes(history);
+    let roles = roles(&history.nemesis).unwrap_or_else(|| vec![nodes(history)]);
     let mut windows = windows(&history.nemesis, history.lines);
     // A fault that lasted while no op was in progress says nothing about the system. It is reported
     // elsewhere.
@@ -150,7 +150,11 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
         return None;
     }
     let acknowledged: Vec<(u64, bool)> = history.attempts.iter().filter_map(acknowledged).collect();
-    let served = |window: &Window| acknowledged.iter().any(|(at, _)| window.from < *at && *at < window.to);
+    // An op that was invoked earlier may have been served before the fault took effect.
+    let served = |window: &Window| {
+        let mut later = history.attempts.iter().filter(|attempt| attempt.invoked.index > window.from);
+        later.any(|attempt| self::acknowledged(attempt).is_some_and(|(at, _)| at < window.to))
+    };
     if windows.iter().any(served) {
         return None;
     }
@@ -158,7 +162,7 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
         let at_same_time = |other: &&Window| other.from < window.to && window.from < other.to;
         let faults: Vec<&Fault> = windows.iter().filter(at_same_time).map(|other| &other.fault).collect();
         let replaces_member = faults.iter().any(|fault| matches!(fault, Fault::Membership { .. }));
-        window.ended - window.began > ELECTION_TIME && !replaces_member && leave_quorum(&faults, &nodes)
+        window.ended - window.began > ELECTION_TIME && !replaces_member && leave_quorums(&faults, &roles)
     };
     if let Some(Window { fault, .. }) = windows.iter().find(could_serve) {
         return Some(format!(
@@ -180,6 +184,14 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
 
 fn overlaps<O: Operation>(attempt: &Attempt<O, O::Ret>, window: &Window) -> bool {
     attempt.invoked.index < window.to && attempt.completed.is_none_or(|at| at.index > window.from)
+}
+
+/// The name of the nemesis line that lists the nodes of each role, in a cluster that has several.
+pub const ROLES: &str = "roles";
+
+fn roles(nemesis: &[NemesisOp]) -> Option<Vec<Nodes>> {
+    let line = nemesis.iter().find(|line| line.f == ROLES)?;
+    line.value.as_object()?.values().map(|nodes| serde_json::from_value(nodes.clone()).ok()).collect()
 }
 
 /// Every node that clients asked or that a fault names.
@@ -391,6 +403,47 @@ mod tests {
             [Wrote(true), Read(true), Begin(&["n3"]), begin, Wrote(false), end, End(&["n3"]), Wrote(true)];
         assert_eq!(reason_for(&two), "", "together they left no quorum");
         assert_eq!(reason_for(&[Wrote(true), Begin(&["n3"]), End(&["n3"]), begin, Read(true), end]), "");
+    }
+
+    /// A write, a kill of n3 for 5 s with a read that is invoked before or during it, and another write.
+    fn reason_for_kill(roles: Option<Value>, read_begins_during: bool) -> Option<String> {
+        let (mut writer, mut pairing) = (Writer::new(std::io::sink()), Pairing::<Op, Ret>::default());
+        let kill = json!({ "nodes": ["n3"] });
+        let mut lines = Vec::new();
+        lines.extend(roles.map(|roles| Line::Nemesis(writer.nemesis(0, ROLES, roles, None).unwrap())));
+        let (writing, reading) = (Process(0), Process(1));
+        let (n1, n2) = ("n1".parse().ok(), "n2".parse().ok());
+
+        lines.push(Line::Client(writer.invoke(0, writing, n1, None, Op::Write(1)).unwrap()));
+        lines.push(Line::Client(writer.complete(0, writing, Outcome::Ok(Ret::Written)).unwrap()));
+        if !read_begins_during {
+            lines.push(Line::Client(writer.invoke(0, reading, n2, None, Op::Read).unwrap()));
+        }
+        lines.push(Line::Nemesis(writer.nemesis(0, "kill", kill.clone(), None).unwrap()));
+        if read_begins_during {
+            lines.push(Line::Client(writer.invoke(0, reading, n2, None, Op::Read).unwrap()));
+        }
+        lines.push(Line::Client(writer.complete(0, reading, Outcome::Ok(Ret::Value(Some(1)))).unwrap()));
+        let end = 5_000_000_000;
+        lines.push(Line::Nemesis(writer.nemesis(end, "heal-kill", kill, None).unwrap()));
+        lines.push(Line::Client(writer.invoke(end, writing, n1, None, Op::Write(2)).unwrap()));
+        lines.push(Line::Client(writer.complete(end, writing, Outcome::Ok(Ret::Written)).unwrap()));
+
+        for line in lines {
+            pairing.push(line);
+        }
+        unproven(&pairing.finish())
+    }
+
+    #[test]
+    fn op_that_was_in_flight_shows_no_service_during_a_fault() {
+        assert_eq!(reason_for_kill(None, true), None);
+        assert!(reason_for_kill(None, false).unwrap().contains("left a majority"));
+    }
+
+    #[test]
+    fn service_may_stop_when_a_role_has_no_quorum() {
+        assert_eq!(reason_for_kill(Some(json!({ "app": ["n1", "n2"], "db": ["n3"] })), false), None);
     }
 
     #[test]

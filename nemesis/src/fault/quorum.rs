@@ -45,13 +45,20 @@ impl Fault {
 
 /// Whether concurrent faults together leave a quorum: see [`Fault::leaves_quorum`].
 pub fn leave_quorum(faults: &[&Fault], nodes: &Nodes) -> bool {
+    leave_quorums(faults, std::slice::from_ref(nodes))
+}
+
+/// The same for a cluster with several roles: whether some node still reaches a majority of each role.
+pub fn leave_quorums(faults: &[&Fault], roles: &[Nodes]) -> bool {
     let stopped: Nodes = faults.iter().flat_map(|fault| fault.stopped_nodes()).collect();
     let cut: BTreeSet<Link> = faults.iter().flat_map(|fault| fault.cuts()).collect();
-    let running: Nodes = nodes.difference(&stopped).copied().collect();
-    running.iter().any(|node| {
-        let heard = running.iter().filter(|other| *other == node || both_ways(&cut, *node, **other));
-        heard.count() > nodes.len() / 2
-    })
+    let has_majority = |node: crate::NodeId, role: &Nodes| {
+        let heard =
+            role.difference(&stopped).filter(|other| **other == node || both_ways(&cut, node, **other));
+        heard.count() > role.len() / 2
+    };
+    let mut running = roles.iter().flat_map(|role| role.difference(&stopped));
+    running.any(|node| roles.iter().all(|role| has_majority(*node, role)))
 }
 
 fn both_ways(cut: &BTreeSet<Link>, one: crate::NodeId, other: crate::NodeId) -> bool {
@@ -61,7 +68,7 @@ fn both_ways(cut: &BTreeSet<Link>, one: crate::NodeId, other: crate::NodeId) -> 
 
 #[cfg(test)]
 mod tests {
-    use super::leave_quorum;
+    use super::{leave_quorum, leave_quorums};
     use crate::fault::{Fault, Grudge, Sever};
     use crate::ids::{Link, NodeId, cluster};
 
@@ -84,6 +91,14 @@ mod tests {
         assert!(one.leaves_quorum(&cluster(3)) && apart.leaves_quorum(&cluster(3)));
         assert!(!leave_quorum(&[&one, &two], &cluster(3)) && !leave_quorum(&[&one, &apart], &cluster(3)));
         assert!(leave_quorum(&[&two, &apart], &cluster(3)), "both affect the same node");
+    }
+
+    #[test]
+    fn each_role_needs_its_own_quorum() {
+        let roles = [cluster(3), [NodeId(4)].into()];
+        let kill = |node: u16| Fault::Kill { nodes: [NodeId(node)].into() };
+        assert!(leave_quorums(&[&kill(1)], &roles) && !leave_quorums(&[&kill(4)], &roles));
+        assert!(!leave_quorums(&[&blocks(&[&[1, 2, 3], &[4]])], &roles));
     }
 
     #[test]

@@ -230,7 +230,9 @@ impl Cluster {
     fn check_running(&mut self) -> Result<(), Error> {
         let Some((node, status)) = self.ended().into_iter().next() else { return Ok(()) };
         let log = self.members[&node].log();
-        Err(Error::Start { node, status, stderr: log.to_owned(), output: excerpt(log) })
+        let output = Some(excerpt(log)).filter(|output| !output.is_empty());
+        let output = output.unwrap_or_else(|| "(no output)".to_owned());
+        Err(Error::Start { node, status, stderr: log.to_owned(), output })
     }
 
     async fn await_start(&mut self, nodes: &Nodes, readiness: Readiness) -> Result<(), Error> {

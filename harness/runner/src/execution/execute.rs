@@ -31,9 +31,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use checker::Verdict;
+use checker::{Verdict, proof};
 use futures_util::future::BoxFuture;
 use nemesis::{Nemesis, Time};
+use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::block_in_place;
@@ -281,6 +282,12 @@ impl Run {
                 .filter(|_| !self.system.is_user_defined() || self.plan.bin.is_some())
         };
         let binary = tokio::task::spawn_blocking(move || program.map(|path| fingerprint(&path)));
+
+        // The check needs the roles to tell whether a fault has left a quorum.
+        if let roles @ [_, _, ..] = self.layout.roles.as_slice() {
+            let roles = roles.iter().map(|role| (role.name().to_owned(), json!(role.nodes())));
+            recorder.nemesis(proof::ROLES, Value::Object(roles.collect()))?;
+        }
 
         let observer = Observer::start(&cluster, recorder, &self.cancel).await;
         let mut cluster = self.work(cluster, ops, recorder, &observer).await?;

@@ -107,6 +107,7 @@ impl Connection {
     }
 
     /// Waits until the server says something unasked.
+    #[cfg(feature = "bench")]
     pub(super) async fn pushed(&mut self) -> io::Result<()> {
         while self.take_pushes()?.is_empty() {
             self.stream.readable().await?;

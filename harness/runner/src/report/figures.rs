@@ -13,6 +13,7 @@ pub fn count(number: u64, what: &str) -> String {
 }
 
 /// Which system has the first turn alternates, so that none always pays for what the other leaves behind.
+#[cfg(feature = "bench")]
 pub(crate) fn order(round: usize, systems: usize) -> Vec<usize> {
     let forth = 0..systems;
     if round.is_multiple_of(2) { forth.collect() } else { forth.rev().collect() }

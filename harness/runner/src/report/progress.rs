@@ -71,4 +71,5 @@ impl Progress for Silent {}
 
 /// Gets the lines that tell how far a benchmark is. Benchmarks take any function of this kind, so they are compiled where
 /// they are used, and not in the build for a first run.
+#[cfg(feature = "bench")]
 pub(crate) type Tell<'a> = &'a (dyn Fn(&str) + Send + Sync);

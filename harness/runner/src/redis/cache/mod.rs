@@ -104,6 +104,7 @@ impl System for Cache {
 }
 
 /// The number of copies of the shard that has the fewest, if this node of a cluster answers.
+#[cfg(feature = "bench")]
 pub(super) async fn fewest_copies(address: SocketAddr) -> Option<u64> {
     probe::status(address).await?.get("smallest_set")?.parse().ok()
 }

@@ -167,7 +167,11 @@ impl Roster {
             return self.include(spec, &file, settings, depth);
         }
         let Some(system) = bundled().into_iter().find(|system| system.name() == name) else {
-            return Err(format!("unknown system `{name}`; known: {}", catalogue::names().join(", ")));
+            let known = catalogue::names();
+            let known = known.iter().map(String::as_str).collect_vec();
+            let near = meant_by(name, &known)
+                .map_or_else(|| ";".to_owned(), |near| format!("; did you mean `{near}`?"));
+            return Err(format!("unknown system `{name}`{near} known: {}", known.join(", ")));
         };
         self.timeouts.start.get_or_insert(system.start_time());
         self.forgets |= system.loses_data();
