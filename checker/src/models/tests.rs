@@ -171,7 +171,7 @@ events     | @s set-metadata {"event":9,"maxCount":1}            | refused | val
 events     | @s append {"expected":3,"events":[7]} -> null = {"last":null}; @s read -> [] | unknown | was refused
 projection | @s transfer MOVE -> MOVE = AT_ONE; @b query -> 5 = AT_ONE; @$all query -> [[1,7,"a","b",5]] | valid |
 projection | @s transfer MOVE -> {"event":8} = AT_ONE            | refused | value of `transfer`
-projection | @$all query -> [] = AT_ONE                          | refused | result of `query`
+projection | @$all query -> [] = [1]                             | refused | result of `query`
 projection | transfer MOVE -> null = AT_ONE; query -> 9 = AT_ONE | refused | needs its account
 projection | @s transfer MOVE -> info; @s transfer MOVE -> info  | refused | an event of its own
 projection | @s transfer MOVE -> null = AT_ONE; @b query -> 9 = AT_ONE | unknown | index 3 is not checked

@@ -148,8 +148,8 @@ mod tests {
             (0.0, "--budget 0.0: expected more than 0 seconds"),
             (-1.0, "--budget -1.0: expected more than 0 seconds"),
             (f64::NAN, "--budget NaN: expected more than 0 seconds"),
-            (1e99, "--budget 1e99: at most 3600 s"),
-            (f64::INFINITY, "--budget inf: at most 3600 s"),
+            (1e99, "--budget 1e99: must be at most 3600 s"),
+            (f64::INFINITY, "--budget inf: must be at most 3600 s"),
         ] {
             assert_eq!(of(value).err().map(|refusal| refusal.why().to_owned()).as_deref(), Some(said));
         }

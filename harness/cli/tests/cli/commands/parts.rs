@@ -119,7 +119,7 @@ fn parts_that_do_not_fit_make_the_verdict_unknown() {
     let file = folder.join("b/part-1-of-4/part.json");
     let text = fs::read_to_string(&file).unwrap();
     fs::write(&file, text.replace("\"version\":\"", "\"version\":\"9")).unwrap();
-    doubt("a b", 6, "part 1/4 in b/part-1-of-4 is of another version (9");
+    doubt("a b", 6, "part 1/4 in b/part-1-of-4 belongs to another version (9");
     fs::write(&file, &text[..100]).unwrap();
     doubt("a b", 6, "b/part-1-of-4/part.json cannot be read");
 }
