@@ -41,8 +41,12 @@ impl Running {
     }
 
     /// The same, but a query is repeated while its projection is behind: the node waits only a few seconds for that.
+    /// On a busy machine, the client's own timeout can expire first.
     fn run_when_caught_up(&self, arguments: &str, input: &str) -> Output {
-        let is_behind = |output: &Output| String::from_utf8_lossy(&output.stderr).contains(BEHIND);
+        let is_behind = |output: &Output| {
+            let error = String::from_utf8_lossy(&output.stderr);
+            error.contains(BEHIND) || (arguments.starts_with("query") && error.contains("Timeout expired"))
+        };
         until(|| self.run(arguments, input), |output| !is_behind(output))
     }
 

@@ -11,7 +11,7 @@ use std::sync::RwLockReadGuard;
 use tempfile::TempDir;
 
 use super::cleanup::{becomes_true, children, runs};
-use super::{command, folder, has_namespaces, is_installed, run, share_machine};
+use super::{command, folder, has_namespaces, has_postgres, is_installed, run, share_machine};
 
 /// A run whose clients have begun. It is killed when it is dropped.
 struct LongRun {
@@ -121,15 +121,6 @@ fn private_network_opens_no_port_of_the_machine() {
         let run = LongRun::begin(&folder, "--system examples/redis-sentinel/system.toml");
         assert_eq!(run.listeners(), [""; 0]);
     }
-}
-
-#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
-fn has_postgres() -> bool {
-    let has = Path::new("/usr/lib/postgresql").exists();
-    if !has {
-        println!("skipped: the test needs PostgreSQL from Debian");
-    }
-    has
 }
 
 #[test]

@@ -199,3 +199,14 @@ fn is_installed(program: &str) -> bool {
     }
     installed
 }
+
+/// Whether Debian's PostgreSQL server is installed. Its folder also exists if only the client is.
+#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
+fn has_postgres() -> bool {
+    let mut versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let has = versions.any(|version| version.path().join("bin/initdb").exists());
+    if !has {
+        println!("skipped: the test needs PostgreSQL from Debian");
+    }
+    has
+}

@@ -1,8 +1,6 @@
 //! SQL databases, where they are installed.
 
-use std::fs;
-
-use super::{folder, has_namespaces, is_installed, run};
+use super::{folder, has_namespaces, has_postgres, is_installed, run};
 
 /// Asserts that runs without faults are valid with each of these flags.
 fn assert_valid(system: &str, variants: &[&str]) {
@@ -63,10 +61,7 @@ fn killed_postgres_loses_no_transaction() {
 
 #[test]
 fn postgres_replicas_catch_up_with_their_isolated_primary() {
-    if fs::read_dir("/usr/lib/postgresql").into_iter().flatten().next().is_none() {
-        return println!("skipped: the example needs PostgreSQL from Debian");
-    }
-    if !has_namespaces() {
+    if !has_postgres() || !has_namespaces() {
         return;
     }
     let flags = "--isolation repeatable-read --nemesis partition --interval 3,1 --time-limit 5 --rate 200";

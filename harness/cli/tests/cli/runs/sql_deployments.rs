@@ -1,12 +1,11 @@
 //! SQL databases as they are deployed: with other tables, settings and users, with replicas, and behind a pooler.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{Run, folder, has_namespaces, is_installed, run, share_machine};
+use super::{Run, folder, has_namespaces, has_postgres, is_installed, run, share_machine};
 
 /// Starts PostgreSQL in the folder `$1` with the other arguments as flags, after it has run `init.sql` once.
 const POSTGRES: &str = r#"set -e
@@ -48,11 +47,10 @@ const SHORT_RUN: &str = "--system system.toml --time-limit 2 --rate 200";
 
 /// A folder with a `system.toml` that has these keys, the scripts above and an `init.sql`. None if the machine cannot
 /// run it.
-#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
 fn deployment(protocol: &str, keys: &str, init: &str) -> Option<TempDir> {
-    let program = if protocol == "postgres" { "/usr/lib/postgresql" } else { "/usr/sbin/mariadbd" };
-    if !Path::new(program).exists() {
-        println!("skipped: there is no {program}, as in Debian");
+    let is_available =
+        if protocol == "postgres" { has_postgres() } else { is_installed("/usr/sbin/mariadbd") };
+    if !is_available {
         return None;
     }
     let system = format!("protocol = \"{protocol}\"\nnetwork = \"private\"\n{keys}\n");
