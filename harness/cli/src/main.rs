@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     name_service::restrict_if_static();
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    if let Some(code) = private_net::helper(&arguments) {
+    if let Some(code) = private_net::helper(&arguments).or_else(|| faulty_disk::helper(&arguments)) {
         return code;
     }
     let called = arguments.first().map(Path::new).and_then(Path::file_name);

@@ -1,0 +1,47 @@
+//! Flipped bits: where they hit, and whether a program has read them.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use rand::seq::IteratorRandom as _;
+use rand::{Rng, RngExt as _};
+
+use crate::model::{FileSystem, Inode, Op};
+
+/// A bit that is wrong.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Flip {
+    /// The path of its file, relative to the top of the disk.
+    pub path: String,
+    /// The position of its byte, from 0.
+    pub offset: u64,
+    /// Its position in that byte, from 0 for the lowest.
+    pub bit: u8,
+    pub(crate) inode: Inode,
+}
+
+impl Flip {
+    /// Chooses a bit that a program is likely to read: not in empty space, and if possible in a file that has changed
+    /// since that time.
+    pub(crate) fn choose(files: &FileSystem, since: Duration, rng: &mut impl Rng) -> Option<Flip> {
+        let with_data = || files.files().filter(|(_, node)| node.content().stored() > 0);
+        let changed = with_data().filter(|(_, node)| node.modified >= since).choose(rng);
+        let (inode, node) = changed.or_else(|| with_data().choose(rng))?;
+        let (start, page) = node.content().pages(0..node.content().len()).choose(rng)?;
+        let (offset, _) = (start..).zip(page).filter(|(_, byte)| **byte != 0).choose(rng)?;
+        Some(Flip { path: files.path(inode), offset, bit: rng.random_range(0..8), inode })
+    }
+
+    pub(crate) fn is_within(&self, inode: Inode, bytes: &Range<u64>) -> bool {
+        self.inode == inode && bytes.contains(&self.offset)
+    }
+
+    pub(crate) fn is_overwritten_by(&self, op: &Op) -> bool {
+        match op {
+            Op::Write(inode, offset, data) => self.is_within(*inode, &(*offset..offset + data.len() as u64)),
+            Op::Resize(inode, len) => self.is_within(*inode, &(*len..u64::MAX)),
+            _ => false,
+        }
+    }
+}

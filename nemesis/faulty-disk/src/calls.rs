@@ -1,0 +1,87 @@
+//! The calls of programs that can fail, or that are more than one op of the model.
+
+use std::ffi::OsString;
+use std::ops::Range;
+
+use nix::errno::Errno;
+use nix::libc;
+
+use crate::model::content::{PAGE, index, pages_of};
+use crate::model::{Inode, Kind, Name, Op};
+use crate::state::State;
+
+/// The longest name, in bytes.
+pub(crate) const MAX_NAME: usize = 255;
+
+pub(crate) fn create(
+    state: &mut State,
+    name: Option<Name>,
+    kind: Kind,
+    mode: u16,
+    target: &[u8],
+) -> Result<Inode, Errno> {
+    state.claim_space(true, PAGE)?;
+    let inode = state.files.next_inode();
+    state.apply(&Op::Create { name, kind, mode, target: target.to_vec() });
+    Ok(inode)
+}
+
+pub(crate) fn remove(state: &mut State, name: Name) -> Result<(), Errno> {
+    if has_entries(state, &name) {
+        return Err(Errno::ENOTEMPTY);
+    }
+    state.apply(&Op::Remove(name));
+    Ok(())
+}
+
+/// Whether this is a folder that is not empty.
+pub(crate) fn has_entries(state: &State, name: &Name) -> bool {
+    state.files.find(name).is_some_and(|inode| !state.files.entries(inode).is_empty())
+}
+
+/// The entries of a folder, with `.` and `..`.
+pub(crate) fn list(state: &State, folder: Inode) -> Vec<(OsString, Inode, Kind)> {
+    let parent = state.files.node(folder).name.as_ref().map_or(Inode::ROOT, |(parent, _)| *parent);
+    let mut listing = vec![(".".into(), folder, Kind::Folder), ("..".into(), parent, Kind::Folder)];
+    for (name, inode) in state.files.entries(folder) {
+        listing.push((name.clone(), *inode, state.files.node(*inode).kind));
+    }
+    listing
+}
+
+pub(crate) fn read(state: &mut State, inode: Inode, offset: u64, size: u64) -> Vec<u8> {
+    if state.flips.iter().any(|flip| flip.is_within(inode, &(offset..offset + size))) {
+        state.counts.flipped_reads += 1;
+    }
+    state.files.node(inode).content().read(offset, size)
+}
+
+/// Rule 8: a full disk still has the blocks that a file has already.
+pub(crate) fn claim_space_for_write(state: &mut State, inode: Inode, bytes: Range<u64>) -> Result<(), Errno> {
+    let content = state.files.node(inode).content();
+    let grows = bytes.end > content.len().next_multiple_of(PAGE);
+    let pages = pages_of(bytes.clone());
+    let new_pages = pages.end - pages.start - content.pages(bytes).count() as u64;
+    state.claim_space(grows, new_pages * PAGE)
+}
+
+/// `fallocate`. Reserved space takes no memory.
+pub(crate) fn allocate(state: &mut State, inode: Inode, bytes: Range<u64>, mode: i32) -> Result<(), Errno> {
+    let len = state.files.node(inode).content().len();
+    let reserves = bytes.end > len && mode & libc::FALLOC_FL_PUNCH_HOLE == 0;
+    state.claim_space(reserves, 0)?;
+
+    if mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0 {
+        let pages = state.files.node(inode).content().pages(bytes.clone());
+        let parts =
+            pages.map(|(start, page)| bytes.start.max(start)..bytes.end.min(start + page.len() as u64));
+        let parts: Vec<Range<u64>> = parts.filter(|part| !part.is_empty()).collect();
+        for part in parts {
+            state.apply(&Op::Write(inode, part.start, vec![0; index(part.end - part.start)].into()));
+        }
+    }
+    if reserves && mode & libc::FALLOC_FL_KEEP_SIZE == 0 {
+        state.apply(&Op::Resize(inode, bytes.end));
+    }
+    Ok(())
+}

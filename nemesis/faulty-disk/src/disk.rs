@@ -1,0 +1,229 @@
+//! A disk, as the program that injects its faults sees it.
+
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use rand::Rng;
+
+use crate::bit_flip::Flip;
+use crate::model::{FileSystem, Image, Op, Outcome, Pattern, Rules};
+use crate::server::Server;
+use crate::state::{Faults, Shared};
+use crate::trap::{Call, Trap};
+
+/// How a disk behaves without a fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The crash model.
+    pub rules: Rules,
+    /// How long a sync takes. Without a delay, hardly anything is ever unsynced.
+    pub sync_delay: Duration,
+    /// The most bytes that its files can hold; pages of zeros do not count. Then it is full.
+    pub capacity: u64,
+    /// Whether old data becomes durable without a sync.
+    pub writes_back: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            rules: Rules::default(),
+            sync_delay: Duration::from_millis(1),
+            capacity: 2 << 30,
+            writes_back: true,
+        }
+    }
+}
+
+/// What a disk has done since it was opened.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Counts {
+    /// The programs that have mounted it.
+    pub mounts: u64,
+    /// The bytes that they have written.
+    pub written: u64,
+    /// The syncs that a fault has delayed.
+    pub slowed: u64,
+    /// The calls that were refused while a fault made it full.
+    pub refused: u64,
+    /// The syncs that have failed.
+    pub failed_syncs: u64,
+    /// The bytes that those should have made durable.
+    pub dropped: u64,
+    /// The reads that have returned a flipped bit.
+    pub flipped_reads: u64,
+}
+
+/// A disk in memory, which programs see in place of a folder. It outlives them, so a kill leaves unsynced data
+/// unsynced.
+pub struct Disk {
+    shared: Arc<Shared>,
+    server: Server,
+    folder: PathBuf,
+}
+
+/// Changes how a disk treats syncs until it is dropped.
+#[must_use = "dropping it ends its effect"]
+pub struct Guard {
+    shared: Arc<Shared>,
+    counter: fn(&mut Faults) -> &mut usize,
+}
+
+impl Disk {
+    /// A disk with the files of this folder, which it does not change. Programs reach it through a new Unix socket at
+    /// `socket`, outside of the folder.
+    pub fn open(folder: &Path, socket: &Path, settings: Settings) -> io::Result<Disk> {
+        let folder = folder.canonicalize()?;
+        let shared = Arc::new(Shared::new(&Image::load(&folder, settings.capacity)?, settings));
+        let server = Server::start(Arc::clone(&shared), socket)?;
+        let timer = Arc::clone(&shared);
+        thread::Builder::new().name("disk-timer".to_owned()).spawn(move || timer.keep_time())?;
+        Ok(Disk { shared, server, folder })
+    }
+
+    /// The arguments with which [`HELPER`](crate::HELPER) starts `program` under this `name`; those of the program
+    /// follow. The program and its children see this disk in place of the folder, and earlier programs lose it.
+    pub fn helper_arguments(&self, program: &Path, name: &OsStr) -> Vec<OsString> {
+        vec![self.server.socket().into(), self.folder.clone().into(), program.into(), name.into()]
+    }
+
+    /// The files as programs see them now.
+    pub fn image(&self) -> Image {
+        self.shared.lock().files.image()
+    }
+
+    /// What it has done so far.
+    pub fn counts(&self) -> Counts {
+        self.shared.lock().counts
+    }
+
+    /// Why the file system itself has stopped working, if so. What programs did after that proves nothing.
+    pub fn failure(&self) -> Option<String> {
+        self.shared.lock().failure.clone()
+    }
+
+    /// Whether a call has failed because the files had reached [the capacity](Settings::capacity).
+    pub fn has_overflowed(&self) -> bool {
+        self.shared.lock().has_overflowed
+    }
+
+    /// Shows each op from now on to `observer`, with the state before it. The disk waits meanwhile. Returns the state
+    /// to which these ops apply.
+    pub fn observe(&self, observer: impl FnMut(&FileSystem, &Op) + Send + 'static) -> FileSystem {
+        let mut state = self.shared.lock();
+        state.observer = Some(Box::new(observer));
+        state.files.clone()
+    }
+
+    /// Makes everything durable.
+    pub fn settle(&self) {
+        let mut state = self.shared.lock();
+        state.apply(&Op::SyncAll);
+        state.settled = state.now();
+    }
+
+    /// Holds all syncs, while other calls go on.
+    pub fn hold_syncs(&self) -> Guard {
+        self.guard(|faults| &mut faults.holds)
+    }
+
+    /// Answers all calls at once, whatever holds them. A process that waits for the disk can neither stop nor end.
+    pub fn pass_syncs(&self) -> Guard {
+        self.guard(|faults| &mut faults.passes)
+    }
+
+    fn guard(&self, counter: fn(&mut Faults) -> &mut usize) -> Guard {
+        self.shared.change(|state| *counter(&mut state.faults) += 1);
+        Guard { shared: Arc::clone(&self.shared), counter }
+    }
+
+    /// Lets the processes that wait for the disk end, without carrying out their syncs. They must have been sent SIGKILL,
+    /// or they would see an error.
+    pub fn release_killed(&self) {
+        self.shared.lock().fail_waiting_calls();
+    }
+
+    /// Waits for the `nth` call, from 1, whose path `matches`. The path is relative to the top of the disk.
+    pub fn trap(&self, call: Call, nth: u64, matches: impl Fn(&str) -> bool + Send + 'static) -> Trap {
+        Trap::set(Arc::clone(&self.shared), call, nth.max(1), Box::new(matches))
+    }
+
+    /// Loses unsynced data. Its programs must have ended: as they do, the kernel writes the pages of their mapped files.
+    pub fn cut_power(&self, pattern: Pattern, rng: &mut impl Rng) -> Outcome {
+        let mut state = self.shared.lock();
+        state.disconnect();
+        let crash = state.files.crash();
+        let outcome = crash.outcome(&crash.draw(pattern, rng));
+        state.files.reset(&outcome.image);
+        outcome
+    }
+
+    /// Deletes all files. Its programs must have ended.
+    pub fn erase(&self) {
+        let mut state = self.shared.lock();
+        state.disconnect();
+        state.flips.clear();
+        state.files.reset(&Image::default());
+    }
+
+    /// Makes each sync take this much longer.
+    pub fn set_extra_delay(&self, delay: Duration) {
+        self.shared.change(|state| state.faults.extra_delay = delay);
+    }
+
+    /// While a disk is stuck, no sync ends.
+    pub fn set_stuck(&self, is_stuck: bool) {
+        self.shared.change(|state| state.faults.is_stuck = is_stuck);
+    }
+
+    /// While a disk is full, no file can be created or grow.
+    pub fn set_full(&self, is_full: bool) {
+        self.shared.lock().faults.is_full = is_full;
+    }
+
+    /// Whether the next sync fails, once.
+    pub fn set_failing(&self, fails_next_sync: bool) {
+        self.shared.lock().faults.fails_next_sync = fails_next_sync;
+    }
+
+    /// Makes everything durable, and inverts one bit. None if there is no data. Its programs must have ended, or they
+    /// would go on reading the kernel's cache.
+    pub fn flip_bit(&self, rng: &mut impl Rng) -> Option<Flip> {
+        let mut state = self.shared.lock();
+        state.disconnect();
+        state.apply(&Op::SyncAll);
+        let flip = Flip::choose(&state.files, state.settled, rng)?;
+        state.files.flip(flip.inode, flip.offset, flip.bit);
+        state.flips.push(flip.clone());
+        Some(flip)
+    }
+
+    /// Restores the flipped bits that have not been overwritten. Its programs must have ended.
+    pub fn repair_bits(&self) {
+        let mut state = self.shared.lock();
+        for flip in std::mem::take(&mut state.flips) {
+            state.files.flip(flip.inode, flip.offset, flip.bit);
+        }
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        self.shared.change(|state| {
+            state.disconnect();
+            state.is_closed = true;
+        });
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        self.shared.change(|state| *(self.counter)(&mut state.faults) -= 1);
+    }
+}

@@ -1,0 +1,112 @@
+//! Copies between an [`Image`] and a real folder.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Read as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{
+    DirBuilderExt as _, FileExt as _, FileTypeExt as _, MetadataExt as _, PermissionsExt as _, symlink,
+};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
+
+use crate::model::content::Content;
+use crate::model::image::Entry;
+use crate::model::{Image, Inode, Kind};
+
+/// How many bytes of a file are read at once.
+const CHUNK: u64 = 1 << 20;
+
+impl Image {
+    /// Reads a folder, without its sockets and devices. Fails if its files take more than `max_bytes` of memory.
+    pub fn load(top: &Path, max_bytes: u64) -> io::Result<Image> {
+        let mut entries = Vec::new();
+        let mut inodes = BTreeMap::new();
+        let mut room = max_bytes;
+        let mut folders = vec![PathBuf::new()];
+        while let Some(folder) = folders.pop() {
+            let mut names: Vec<_> = fs::read_dir(top.join(&folder))?.collect::<io::Result<_>>()?;
+            names.sort_by_key(fs::DirEntry::file_name);
+            for found in names {
+                let (path, about) = (folder.join(found.file_name()), found.metadata()?);
+                let (kind, content) = match about.file_type() {
+                    kind if kind.is_dir() => (Kind::Folder, Content::default()),
+                    kind if kind.is_file() => (Kind::File, read(&found.path(), &mut room)?),
+                    kind if kind.is_fifo() => (Kind::Fifo, Content::default()),
+                    kind if kind.is_symlink() => {
+                        (Kind::Symlink, Content::of(fs::read_link(found.path())?.as_os_str().as_bytes()))
+                    }
+                    _ => continue,
+                };
+                if kind == Kind::Folder {
+                    folders.push(path.clone());
+                }
+                let unused = Inode(Inode::ROOT.0 + 1 + inodes.len() as u64);
+                let inode = *inodes.entry((about.dev(), about.ino())).or_insert(unused);
+                let modified = about.modified()?.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+                entries.push(Entry { path, inode, kind, mode: permissions(about.mode()), modified, content });
+            }
+        }
+        Ok(Image { entries })
+    }
+
+    /// Creates a folder with these files. Sockets are left out, since many programs that copy a folder fail at them.
+    pub fn save(&self, top: &Path) -> io::Result<()> {
+        DirBuilder::new().mode(0o700).create(top)?;
+        let mut saved: BTreeMap<Inode, PathBuf> = BTreeMap::new();
+        for Entry { path, inode, kind, mode, modified, content } in &self.entries {
+            let path = top.join(path);
+            if let Some(first) = saved.get(inode) {
+                fs::hard_link(first, &path)?;
+                continue;
+            }
+            let mode = u32::from(*mode);
+            match kind {
+                Kind::Socket => continue,
+                Kind::Fifo => mkfifo(&path, Mode::from_bits_truncate(mode))?,
+                Kind::Symlink => symlink(OsStr::from_bytes(&content.read(0, u64::MAX)), &path)?,
+                // Its owner must be able to fill it, and to delete it.
+                Kind::Folder => {
+                    fs::create_dir(&path)?;
+                    fs::set_permissions(&path, Permissions::from_mode(mode | 0o700))?;
+                }
+                Kind::File => {
+                    let file = File::create_new(&path)?;
+                    file.set_len(content.len())?;
+                    for (offset, bytes) in content.pages(0..content.len()) {
+                        file.write_all_at(bytes, offset)?;
+                    }
+                    file.set_permissions(Permissions::from_mode(mode))?;
+                    file.set_modified(UNIX_EPOCH + *modified)?;
+                }
+            }
+            saved.insert(*inode, path);
+        }
+        Ok(())
+    }
+}
+
+/// The permissions in a mode that may also have the kind of file.
+pub(crate) fn permissions(mode: u32) -> u16 {
+    (mode & 0o7777) as u16
+}
+
+/// Reads a file, and subtracts the memory that it takes from `room`.
+fn read(path: &Path, room: &mut u64) -> io::Result<Content> {
+    let mut file = File::open(path)?;
+    let mut content = Content::default();
+    let mut chunk = Vec::new();
+    while (&mut file).take(CHUNK).read_to_end(&mut chunk)? > 0 {
+        content.write(content.len(), &chunk);
+        chunk.clear();
+        if content.stored() > *room {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "the files are larger than the disk"));
+        }
+    }
+    *room -= content.stored();
+    Ok(content)
+}

@@ -1,0 +1,451 @@
+//! Turns the requests of FUSE into ops of the model.
+//!
+//! The kernel checks permissions and most wrong calls, and keeps locks, sockets and pipes to itself. Its writeback cache
+//! stays off, since it would hide and merge writes. It may cache everything else for ever: nothing but this mount changes
+//! the files while it exists.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use fuser::{
+    BsdFileFlags, Config, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
+    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, Session, SessionACL, TimeOrNow, WriteFlags,
+};
+use nix::errno::Errno;
+use nix::libc;
+
+use crate::calls::{self, MAX_NAME};
+use crate::folder::permissions;
+use crate::model::content::PAGE;
+use crate::model::{Inode, Kind, Name, Op};
+use crate::state::{MountId, Shared, State};
+
+const CACHE_TIME: Duration = Duration::from_hours(24);
+const OPEN_FLAGS: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
+const BLOCK: u32 = 4096;
+
+/// Serves a mount until its last process has ended. All files belong to `owner`, a user and a group.
+pub(crate) fn serve(shared: Arc<Shared>, id: MountId, owner: (u32, u32), device: OwnedFd) -> io::Result<()> {
+    let mount = Mount { shared, id, owner, listings: Mutex::default() };
+    match Session::from_fd(mount, device, SessionACL::All, Config::default()) {
+        Ok(session) => session.run(),
+        // A fault has killed the program already.
+        Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+struct Mount {
+    shared: Arc<Shared>,
+    id: MountId,
+    owner: (u32, u32),
+    /// The entries of each open folder when it was first read, so that offsets stay valid while entries are removed.
+    listings: Mutex<BTreeMap<u64, Vec<(OsString, Inode, Kind)>>>,
+}
+
+/// Locks the state for a request, or fails the request if the disk no longer belongs to this mount.
+macro_rules! state_or_fail {
+    ($mount:ident, $reply:ident) => {{
+        let state = $mount.shared.lock();
+        if !state.is_connected($mount.id) {
+            return $reply.error(fuser::Errno::EIO);
+        }
+        state
+    }};
+}
+
+impl Mount {
+    fn attributes(&self, state: &State, inode: Inode) -> FileAttr {
+        let node = state.files.node(inode);
+        let time = UNIX_EPOCH + node.modified;
+        FileAttr {
+            ino: INodeNo(inode.0),
+            size: node.content().len(),
+            // Some programs take a file with fewer blocks for one whose allocation has failed.
+            blocks: node.content().len().div_ceil(512),
+            atime: time,
+            mtime: time,
+            ctime: time,
+            crtime: time,
+            kind: file_type(node.kind),
+            perm: node.mode,
+            nlink: node.links,
+            uid: self.owner.0,
+            gid: self.owner.1,
+            rdev: 0,
+            blksize: BLOCK,
+            flags: 0,
+        }
+    }
+
+    /// The attributes of an inode that the kernel will remember until it says otherwise.
+    fn introduce(&self, state: &mut State, inode: Inode) -> FileAttr {
+        *state.lookups.entry(inode).or_default() += 1;
+        self.attributes(state, inode)
+    }
+
+    fn make(&self, name: Name, kind: Kind, mode: u32, target: &[u8], reply: ReplyEntry) {
+        let mut state = state_or_fail!(self, reply);
+        match calls::create(&mut state, Some(name), kind, permissions(mode), target) {
+            Ok(inode) => reply.entry(&CACHE_TIME, &self.introduce(&mut state, inode), Generation(0)),
+            Err(error) => reply.error(errno(error)),
+        }
+    }
+
+    fn make_and_open(&self, name: Option<Name>, mode: u32, reply: ReplyCreate) {
+        let mut state = state_or_fail!(self, reply);
+        match calls::create(&mut state, name, Kind::File, permissions(mode), &[]) {
+            Ok(inode) => {
+                let attributes = self.introduce(&mut state, inode);
+                reply.created(&CACHE_TIME, &attributes, Generation(0), FileHandle(0), OPEN_FLAGS);
+            }
+            Err(error) => reply.error(errno(error)),
+        }
+    }
+
+    fn remove(&self, name: Name, reply: ReplyEmpty) {
+        let mut state = state_or_fail!(self, reply);
+        answer(reply, calls::remove(&mut state, name));
+    }
+
+    fn sync(&self, inode: INodeNo, reply: ReplyEmpty) {
+        self.shared.change(|state| {
+            if state.is_connected(self.id) {
+                state.request_sync(Op::Sync(Inode(inode.0)), Box::new(|result| answer(reply, result)));
+            } else {
+                reply.error(fuser::Errno::EIO);
+            }
+        });
+    }
+
+    fn listings(&self) -> MutexGuard<'_, BTreeMap<u64, Vec<(OsString, Inode, Kind)>>> {
+        self.listings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Filesystem for Mount {
+    fn lookup(&self, _: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let mut state = state_or_fail!(self, reply);
+        if name.len() > MAX_NAME {
+            return reply.error(fuser::Errno::ENAMETOOLONG);
+        }
+        let attributes = match state.files.find(&named(folder, name)) {
+            Some(inode) => self.introduce(&mut state, inode),
+            // Inode 0 lets the kernel remember that the name does not exist.
+            None => FileAttr { ino: INodeNo(0), ..self.attributes(&state, Inode::ROOT) },
+        };
+        reply.entry(&CACHE_TIME, &attributes, Generation(0));
+    }
+
+    fn forget(&self, _: &Request, inode: INodeNo, times: u64) {
+        let mut state = self.shared.lock();
+        if state.is_connected(self.id)
+            && let Some(lookups) = state.lookups.remove(&Inode(inode.0))
+            && lookups > times
+        {
+            state.lookups.insert(Inode(inode.0), lookups - times);
+        }
+    }
+
+    fn getattr(&self, _: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
+        let state = state_or_fail!(self, reply);
+        reply.attr(&CACHE_TIME, &self.attributes(&state, Inode(inode.0)));
+    }
+
+    fn setattr(
+        &self,
+        _: &Request,
+        inode: INodeNo,
+        mode: Option<u32>,
+        _user: Option<u32>,
+        _group: Option<u32>,
+        size: Option<u64>,
+        _accessed: Option<TimeOrNow>,
+        modified: Option<TimeOrNow>,
+        _changed: Option<SystemTime>,
+        _: Option<FileHandle>,
+        _created: Option<SystemTime>,
+        _: Option<SystemTime>,
+        _: Option<SystemTime>,
+        _: Option<BsdFileFlags>,
+        _: bool,
+        reply: ReplyAttr,
+    ) {
+        let mut state = state_or_fail!(self, reply);
+        let inode = Inode(inode.0);
+        if let Some(len) = size.filter(|len| *len != state.files.node(inode).content().len()) {
+            state.apply(&Op::Resize(inode, len));
+        }
+        if let Some(mode) = mode {
+            state.apply(&Op::SetMode(inode, permissions(mode)));
+        }
+        if let Some(modified) = modified {
+            let time = match modified {
+                TimeOrNow::SpecificTime(time) => time.duration_since(UNIX_EPOCH).unwrap_or_default(),
+                TimeOrNow::Now => state.now(),
+            };
+            state.files.set_modified(inode, time);
+        }
+        reply.attr(&CACHE_TIME, &self.attributes(&state, inode));
+    }
+
+    fn readlink(&self, _: &Request, inode: INodeNo, reply: ReplyData) {
+        let state = state_or_fail!(self, reply);
+        reply.data(&state.files.node(Inode(inode.0)).content().read(0, PAGE));
+    }
+
+    fn mknod(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        _: u32,
+        _: u32,
+        _: Owner,
+        reply: ReplyEntry,
+    ) {
+        let kind = match mode & libc::S_IFMT {
+            libc::S_IFREG => Kind::File,
+            libc::S_IFSOCK => Kind::Socket,
+            libc::S_IFIFO => Kind::Fifo,
+            _ => return reply.error(fuser::Errno::EPERM),
+        };
+        self.make(named(folder, name), kind, mode, &[], reply);
+    }
+
+    fn mkdir(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        _: u32,
+        _: Owner,
+        reply: ReplyEntry,
+    ) {
+        self.make(named(folder, name), Kind::Folder, mode, &[], reply);
+    }
+
+    fn symlink(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        _: Owner,
+        reply: ReplyEntry,
+    ) {
+        self.make(named(folder, name), Kind::Symlink, 0o777, target.as_os_str().as_bytes(), reply);
+    }
+
+    fn create(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        _umask: u32,
+        _flags: i32,
+        _: bool,
+        _: Owner,
+        reply: ReplyCreate,
+    ) {
+        self.make_and_open(Some(named(folder, name)), mode, reply);
+    }
+
+    fn tmpfile(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        mode: u32,
+        _: u32,
+        _: i32,
+        _: bool,
+        _: Owner,
+        reply: ReplyCreate,
+    ) {
+        self.make_and_open(None, mode, reply);
+    }
+
+    fn link(&self, _: &Request, inode: INodeNo, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let mut state = state_or_fail!(self, reply);
+        state.apply(&Op::Link(Inode(inode.0), named(folder, name)));
+        reply.entry(&CACHE_TIME, &self.introduce(&mut state, Inode(inode.0)), Generation(0));
+    }
+
+    fn unlink(&self, _: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.remove(named(folder, name), reply);
+    }
+
+    fn rmdir(&self, _: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.remove(named(folder, name), reply);
+    }
+
+    fn rename(
+        &self,
+        _: &Request,
+        folder: INodeNo,
+        name: &OsStr,
+        new_folder: INodeNo,
+        new_name: &OsStr,
+        flags: RenameFlags,
+        _: Option<Owner>,
+        reply: ReplyEmpty,
+    ) {
+        let mut state = state_or_fail!(self, reply);
+        let (from, to) = (named(folder, name), named(new_folder, new_name));
+        let op = if flags.contains(RenameFlags::RENAME_WHITEOUT) {
+            return reply.error(fuser::Errno::EINVAL);
+        } else if flags.contains(RenameFlags::RENAME_EXCHANGE) {
+            Op::Exchange(from, to)
+        } else if calls::has_entries(&state, &to) {
+            return reply.error(fuser::Errno::ENOTEMPTY);
+        } else {
+            Op::Rename(from, to)
+        };
+        state.apply_and_answer(&op, |result| answer(reply, result));
+    }
+
+    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
+        reply.opened(FileHandle(0), OPEN_FLAGS);
+    }
+
+    fn read(
+        &self,
+        _: &Request,
+        inode: INodeNo,
+        _: FileHandle,
+        offset: u64,
+        size: u32,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        reply: ReplyData,
+    ) {
+        let mut state = state_or_fail!(self, reply);
+        reply.data(&calls::read(&mut state, Inode(inode.0), offset, size.into()));
+    }
+
+    fn write(
+        &self,
+        _: &Request,
+        inode: INodeNo,
+        _: FileHandle,
+        offset: u64,
+        data: &[u8],
+        _: WriteFlags,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        reply: ReplyWrite,
+    ) {
+        let mut state = state_or_fail!(self, reply);
+        let inode = Inode(inode.0);
+        let size = u32::try_from(data.len()).expect("a request is small");
+        if let Err(error) = calls::claim_space_for_write(&mut state, inode, offset..offset + u64::from(size))
+        {
+            return reply.error(errno(error));
+        }
+        state.apply_and_answer(&Op::Write(inode, offset, data.into()), move |result| match result {
+            Ok(()) => reply.written(size),
+            Err(error) => reply.error(errno(error)),
+        });
+    }
+
+    fn fallocate(
+        &self,
+        _: &Request,
+        inode: INodeNo,
+        _: FileHandle,
+        offset: u64,
+        len: u64,
+        mode: i32,
+        reply: ReplyEmpty,
+    ) {
+        let mut state = state_or_fail!(self, reply);
+        answer(reply, calls::allocate(&mut state, Inode(inode.0), offset..offset + len, mode));
+    }
+
+    fn fsync(&self, _: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        self.sync(inode, reply);
+    }
+
+    fn fsyncdir(&self, _: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        self.sync(inode, reply);
+    }
+
+    fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        let mut listings = self.listings();
+        let handle = listings.last_key_value().map_or(0, |(last, _)| last + 1);
+        listings.insert(handle, Vec::new());
+        reply.opened(FileHandle(handle), FopenFlags::empty());
+    }
+
+    fn readdir(
+        &self,
+        _: &Request,
+        inode: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        mut reply: ReplyDirectory,
+    ) {
+        let state = state_or_fail!(self, reply);
+        let mut listings = self.listings();
+        let listing = listings.entry(handle.0).or_default();
+        if offset == 0 || listing.is_empty() {
+            *listing = calls::list(&state, Inode(inode.0));
+        }
+        let rest = listing.iter().skip(usize::try_from(offset).unwrap_or(usize::MAX));
+        for ((name, inode, kind), next_offset) in rest.zip(offset + 1..) {
+            let is_full = reply.add(INodeNo(inode.0), next_offset, file_type(*kind), name);
+            if is_full {
+                break;
+            }
+        }
+        reply.ok();
+    }
+
+    fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
+        self.listings().remove(&handle.0);
+        reply.ok();
+    }
+
+    fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
+        let state = state_or_fail!(self, reply);
+        let blocks = state.settings.capacity / PAGE;
+        let free = if state.faults.is_full { 0 } else { blocks.saturating_sub(state.files.stored() / PAGE) };
+        let max_name = u32::try_from(MAX_NAME).expect("names are short");
+        reply.statfs(blocks, free, free, blocks, free, BLOCK, max_name, BLOCK);
+    }
+}
+
+fn named(folder: INodeNo, name: &OsStr) -> Name {
+    (Inode(folder.0), name.to_owned())
+}
+
+fn answer(reply: ReplyEmpty, result: Result<(), Errno>) {
+    match result {
+        Ok(()) => reply.ok(),
+        Err(error) => reply.error(errno(error)),
+    }
+}
+
+fn errno(error: Errno) -> fuser::Errno {
+    fuser::Errno::from_i32(error as i32)
+}
+
+fn file_type(kind: Kind) -> FileType {
+    match kind {
+        Kind::File => FileType::RegularFile,
+        Kind::Folder => FileType::Directory,
+        Kind::Symlink => FileType::Symlink,
+        Kind::Socket => FileType::Socket,
+        Kind::Fifo => FileType::NamedPipe,
+    }
+}

@@ -1,0 +1,200 @@
+//! The states that a power failure can leave.
+//!
+//! A power failure makes one independent choice for each unsynced sector, for the length of each file, and for the
+//! names. A choice has the versions that its subject had since the last sync, and a *pick* of `n` keeps the first `n` of
+//! them. So all zeros lose everything, and a greater pick never loses more.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::Range;
+
+use rand::{Rng, RngExt as _};
+
+use super::file::Version;
+use super::{FileSystem, Image, Inode, NameModel};
+
+/// How many ranges of a file a description lists.
+const MAX_SHOWN_RANGES: usize = 3;
+
+/// A power failure whose outcome is not decided yet.
+#[derive(Debug)]
+pub struct Crash<'a> {
+    before: &'a FileSystem,
+    choices: Vec<(Subject, Vec<Version>)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Subject {
+    /// In the model `journal`: how many changes of names survive.
+    Journal,
+    /// In the model `posix`: whether the change of names with this number survives.
+    Change(u64),
+    Length(Inode),
+    Sector(Inode, u64),
+}
+
+/// Rule 6: how much a power failure loses.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Pattern {
+    /// Everything that is not synced.
+    Everything,
+    /// Nothing.
+    Nothing,
+    /// The changes of each file after a random point.
+    Suffixes,
+    /// Random sectors, lengths and names.
+    Mix,
+}
+
+/// What a power failure has left.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// The files.
+    pub image: Image,
+    /// The numbers of the ops that were lost, wholly or in part.
+    pub lost_ops: BTreeSet<u64>,
+    /// The creations, links, removals and renames that were undone, in words.
+    pub lost_names: Vec<String>,
+    /// The files that are left, but not with their latest content.
+    pub lost_data: Vec<LostData>,
+}
+
+/// How a file differs from what programs read before the power failed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct LostData {
+    /// Its path before the power failed.
+    pub path: String,
+    /// The bytes that are missing, or have an earlier value.
+    pub ranges: Vec<Range<u64>>,
+    /// Its length before the power failed.
+    pub former_len: u64,
+    /// Its length now.
+    pub len: u64,
+}
+
+impl<'a> Crash<'a> {
+    pub(super) fn of(before: &'a FileSystem) -> Crash<'a> {
+        let changes = before.names.pending.iter().map(|change| Version { op: change.op, end: 0 });
+        let mut choices: Vec<(Subject, Vec<Version>)> = match before.rules.names {
+            NameModel::Journal => vec![(Subject::Journal, changes.collect())],
+            NameModel::Posix => changes.map(|version| (Subject::Change(version.op), vec![version])).collect(),
+        };
+        for &inode in before.dirty.intersection(&before.names.reachable([])) {
+            let file = &before.node(inode).file;
+            choices.push((Subject::Length(inode), file.lengths()));
+            let sectors = file.sectors(before.rules.sector.bytes()).into_iter();
+            choices.extend(sectors.map(|(sector, versions)| (Subject::Sector(inode, sector), versions)));
+        }
+        choices.retain(|(_, versions)| !versions.is_empty());
+        Crash { before, choices }
+    }
+
+    /// The greatest pick of each choice. Together, they lose nothing. Empty if everything is durable.
+    pub fn greatest_picks(&self) -> Vec<usize> {
+        self.choices.iter().map(|(_, versions)| versions.len()).collect()
+    }
+
+    /// Random picks of this pattern.
+    pub fn draw(&self, pattern: Pattern, rng: &mut impl Rng) -> Vec<usize> {
+        let greatest = self.greatest_picks();
+        match pattern {
+            Pattern::Everything => vec![0; greatest.len()],
+            Pattern::Nothing => greatest,
+            Pattern::Suffixes => self.draw_suffixes(rng),
+            // Most of a write must arrive, or no program reads far enough to meet the hole.
+            Pattern::Mix => {
+                let pick = |greatest| match rng.random_range(0..4) {
+                    0 => 0,
+                    1 => rng.random_range(0..=greatest),
+                    _ => greatest,
+                };
+                greatest.into_iter().map(pick).collect()
+            }
+        }
+    }
+
+    fn draw_suffixes(&self, rng: &mut impl Rng) -> Vec<usize> {
+        // The names count as one more file.
+        let file_of = |subject: &Subject| match subject {
+            Subject::Length(inode) | Subject::Sector(inode, _) => Some(*inode),
+            Subject::Journal | Subject::Change(_) => None,
+        };
+        let mut points: BTreeMap<Option<Inode>, Vec<Version>> = BTreeMap::new();
+        for (subject, versions) in &self.choices {
+            points.entry(file_of(subject)).or_insert_with(|| vec![Version::default()]).extend(versions);
+        }
+        let last: BTreeMap<Option<Inode>, Version> = points
+            .into_iter()
+            .map(|(file, points)| (file, points[rng.random_range(0..points.len())]))
+            .collect();
+        let pick = |(subject, versions): &(Subject, Vec<Version>)| {
+            versions.partition_point(|version| *version <= last[&file_of(subject)])
+        };
+        self.choices.iter().map(pick).collect()
+    }
+
+    /// The state that these picks leave. There is one pick for each choice.
+    pub fn outcome(&self, picks: &[usize]) -> Outcome {
+        assert_eq!(picks.len(), self.choices.len(), "each choice has a pick");
+        let before = self.before;
+        let kept = self.choices.iter().zip(picks).filter(|(_, pick)| **pick > 0);
+        let kept: BTreeMap<Subject, Version> =
+            kept.map(|((subject, versions), pick)| (*subject, versions[pick - 1])).collect();
+        let last_op = |subject| kept.get(&subject).map_or(0, |version| version.op);
+
+        let survives = |op| op <= last_op(Subject::Journal) || op == last_op(Subject::Change(op));
+        let (tree, lost_changes) = before.names.after_crash(survives);
+        let mut lost_ops: BTreeSet<u64> = lost_changes.iter().map(|change| change.op).collect();
+        let lost_names = lost_changes.iter().map(|change| change.description.clone()).collect();
+
+        let mut lost_data = BTreeMap::new();
+        let image = before.image_of(&tree, |inode| {
+            let file = &before.node(inode).file;
+            if file.is_clean() {
+                return file.current.clone();
+            }
+            let length = kept.get(&Subject::Length(inode)).copied();
+            let of_sector = |sector| last_op(Subject::Sector(inode, sector));
+            let left = file.after_crash(length, before.rules.sector.bytes(), of_sector, &mut lost_ops);
+            if left != file.current {
+                let (path, ranges) = (before.path(inode), file.current.missing_in(&left));
+                lost_data.insert(
+                    inode,
+                    LostData { path, ranges, former_len: file.current.len(), len: left.len() },
+                );
+            }
+            left
+        });
+        Outcome { image, lost_ops, lost_names, lost_data: lost_data.into_values().collect() }
+    }
+}
+
+impl LostData {
+    /// How many bytes are missing, have an earlier value, or have returned after a truncation.
+    pub fn bytes(&self) -> u64 {
+        let returned = self.len.saturating_sub(self.former_len);
+        returned + self.ranges.iter().map(|range| range.end - range.start).sum::<u64>()
+    }
+}
+
+impl fmt::Display for LostData {
+    /// `log: bytes 4096 to 8191; its length is 4096 instead of 8192`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: ", self.path)?;
+        for (number, range) in self.ranges.iter().take(MAX_SHOWN_RANGES).enumerate() {
+            let before = if number == 0 { "bytes" } else { "," };
+            write!(f, "{before} {} to {}", range.start, range.end - 1)?;
+        }
+        if self.ranges.len() > MAX_SHOWN_RANGES {
+            write!(f, " and {} more ranges", self.ranges.len() - MAX_SHOWN_RANGES)?;
+        }
+        if self.len != self.former_len {
+            let separator = if self.ranges.is_empty() { "" } else { "; " };
+            write!(f, "{separator}its length is {} instead of {}", self.len, self.former_len)?;
+        }
+        Ok(())
+    }
+}

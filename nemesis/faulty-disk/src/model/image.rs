@@ -1,0 +1,49 @@
+//! The files of a disk at one moment.
+
+use std::hash::{Hash, Hasher};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::content::Content;
+use super::op::{Inode, Kind};
+
+/// The files of a disk at one moment. It shares their pages with the file system that it was taken from.
+#[derive(Clone, Debug, Default)]
+pub struct Image {
+    /// Each folder comes before its entries.
+    pub(crate) entries: Vec<Entry>,
+}
+
+/// A name in an image.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(crate) path: PathBuf,
+    /// Entries with the same inode are hard links.
+    pub(crate) inode: Inode,
+    pub(crate) kind: Kind,
+    pub(crate) mode: u16,
+    pub(crate) modified: Duration,
+    pub(crate) content: Content,
+}
+
+impl Image {
+    /// The paths of all files and folders, relative to the top.
+    pub fn paths(&self) -> impl Iterator<Item = &Path> {
+        self.entries.iter().map(|entry| entry.path.as_path())
+    }
+
+    /// The bytes of a file; none if it does not exist.
+    pub fn read(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
+        let entry = self.entries.iter().find(|entry| entry.path == path.as_ref())?;
+        Some(entry.content.read(0, u64::MAX))
+    }
+}
+
+/// Images with the same names, kinds, permissions and bytes have the same hash. Times and inode numbers do not count.
+impl Hash for Image {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        for Entry { path, kind, mode, content, .. } in &self.entries {
+            (path, kind, mode, content).hash(state);
+        }
+    }
+}

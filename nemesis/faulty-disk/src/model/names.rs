@@ -1,0 +1,124 @@
+//! The entries of folders: those that programs see, those that are durable, and the changes in between (rule 5).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::time::Duration;
+
+use super::op::{Inode, Name};
+
+/// The entries of one folder.
+pub(crate) type Entries = BTreeMap<OsString, Inode>;
+
+static EMPTY: Entries = Entries::new();
+
+/// The entries of all folders that have some.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tree(BTreeMap<Inode, Entries>);
+
+impl Tree {
+    pub(super) fn entries(&self, folder: Inode) -> &Entries {
+        self.0.get(&folder).unwrap_or(&EMPTY)
+    }
+
+    /// Sets or removes a name, and returns what it referred to before.
+    pub(super) fn set(&mut self, (folder, name): &Name, to: Option<Inode>) -> Option<Inode> {
+        let entries = self.0.entry(*folder).or_default();
+        match to {
+            Some(inode) => entries.insert(name.clone(), inode),
+            None => entries.remove(name),
+        }
+    }
+
+    fn apply(&mut self, change: &Change) {
+        for (name, to) in &change.slots {
+            self.set(name, *to);
+        }
+    }
+}
+
+/// A creation, link, removal or rename. All of its names change, or none.
+#[derive(Clone, Debug)]
+pub(super) struct Change {
+    pub(super) op: u64,
+    pub(super) time: Duration,
+    pub(super) description: String,
+    pub(super) slots: Vec<(Name, Option<Inode>)>,
+}
+
+impl Change {
+    fn names(&self) -> impl Iterator<Item = &Name> {
+        self.slots.iter().map(|(name, _)| name)
+    }
+}
+
+/// All names of a file system.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Names {
+    pub(super) current: Tree,
+    pub(super) durable: Tree,
+    /// The changes that are not durable, oldest first.
+    pub(super) pending: Vec<Change>,
+}
+
+impl Names {
+    pub(super) fn commit_all(&mut self) {
+        for change in self.pending.drain(..) {
+            self.durable.apply(&change);
+        }
+    }
+
+    /// Makes the changes in one folder durable, and the earlier ones on the same names that they build on.
+    pub(super) fn commit_folder(&mut self, folder: Inode) {
+        let mut needed = BTreeSet::new();
+        let mut committed = BTreeSet::new();
+        for change in self.pending.iter().rev() {
+            if change.names().any(|name| name.0 == folder || needed.contains(name)) {
+                needed.extend(change.names());
+                committed.insert(change.op);
+            }
+        }
+        for change in self.pending.extract_if(.., |change| committed.contains(&change.op)) {
+            self.durable.apply(&change);
+        }
+    }
+
+    /// The names after a power failure, and the changes that are lost. A change is also lost if an earlier one on the
+    /// same name is.
+    pub(super) fn after_crash(&self, survives: impl Fn(u64) -> bool) -> (Tree, Vec<&Change>) {
+        let mut tree = self.durable.clone();
+        let mut lost = Vec::new();
+        let mut lost_names = BTreeSet::new();
+        for change in &self.pending {
+            if survives(change.op) && !change.names().any(|name| lost_names.contains(name)) {
+                tree.apply(change);
+            } else {
+                lost_names.extend(change.names());
+                lost.push(change);
+            }
+        }
+        (tree, lost)
+    }
+
+    /// The inodes that have a name now, or may have one after a power failure, and those in `roots`.
+    pub(super) fn reachable(&self, roots: impl IntoIterator<Item = Inode>) -> BTreeSet<Inode> {
+        let mut next: Vec<Inode> = roots.into_iter().chain([Inode::ROOT]).collect();
+        for ((folder, _), to) in self.pending.iter().flat_map(|change| &change.slots) {
+            next.push(*folder);
+            next.extend(to);
+        }
+        let mut found = BTreeSet::new();
+        while let Some(inode) = next.pop() {
+            if found.insert(inode) {
+                next.extend(self.current.entries(inode).values());
+                next.extend(self.durable.entries(inode).values());
+            }
+        }
+        found
+    }
+
+    pub(super) fn retain(&mut self, folders: &BTreeSet<Inode>) {
+        for tree in [&mut self.current, &mut self.durable] {
+            tree.0.retain(|folder, _| folders.contains(folder));
+        }
+    }
+}

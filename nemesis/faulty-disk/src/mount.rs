@@ -1,0 +1,137 @@
+//! The helper process: mounts a disk in namespaces of its own, and becomes the program.
+//!
+//! Each start has a new mount, so no cache of the kernel survives it. The mount has no name outside of the program's
+//! processes, and disappears with the last of them.
+
+use std::env;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, IoSlice, Write as _};
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
+use nix::unistd::{getegid, geteuid};
+
+use crate::server::with_short_path;
+use crate::{cannot, sys};
+
+/// The name under which this program [starts another one on a disk](crate::Disk::helper_arguments).
+pub const HELPER: &str = "faulty-disk-mount";
+
+/// The name under which it only tries to mount.
+const TRIAL: &str = "faulty-disk-trial";
+
+const DEVICE: &str = "/dev/fuse";
+
+/// The exit code if the program cannot be started: that of wrong arguments in this workspace.
+const NOT_STARTED: u8 = 254;
+
+/// Does the work of a helper process if these arguments of `main` are those of one. Helpers are this very program under
+/// another name, since only a process without threads can enter a user namespace.
+#[expect(clippy::print_stderr, reason = "the parent of a helper reads its standard error")]
+pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
+    let done = match arguments {
+        // Any folder will do: no other process sees the mount, and this one does not use it.
+        [name] if name == TRIAL => mount_over(Path::new("/dev")).map(|_| ExitCode::SUCCESS),
+        [name, socket, folder, program, program_name, arguments @ ..] if name == HELPER => {
+            connect(socket.as_ref(), folder.as_ref()).map(|()| {
+                let error = Command::new(program).arg0(program_name).args(arguments).exec();
+                eprintln!("cannot start {}: {error}", program.display());
+                ExitCode::from(NOT_STARTED)
+            })
+        }
+        _ => return None,
+    };
+    Some(done.unwrap_or_else(|error| {
+        eprintln!("{error}");
+        ExitCode::from(u8::MAX)
+    }))
+}
+
+/// Tries whether this machine lets this user mount a disk. The error is one sentence, with the remedy.
+pub fn check_machine() -> io::Result<()> {
+    let trial = Command::new("/proc/self/exe").arg0(TRIAL).output()?;
+    if trial.status.success() {
+        return Ok(());
+    }
+    let said = String::from_utf8_lossy(&trial.stderr);
+    let said = said.lines().next().map_or_else(|| trial.status.to_string(), str::to_owned);
+    let remedy = if !Path::new(DEVICE).exists() {
+        "run `sudo modprobe fuse`, or start the container with `--device /dev/fuse`"
+    } else if said.contains(DEVICE) {
+        "run `sudo chmod 666 /dev/fuse`, as most distributions do, or start the container with `--device /dev/fuse`"
+    } else {
+        "allow user namespaces (on Ubuntu with `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`), or start \
+         the container with `--privileged`"
+    };
+    Err(io::Error::new(io::ErrorKind::Unsupported, format!("{said}; {remedy}")))
+}
+
+/// Mounts the disk, and hands the mount to its server. The server also learns why that failed, so that it is not taken
+/// for a failure of the program.
+fn connect(socket: &Path, folder: &Path) -> io::Result<()> {
+    let mut server = with_short_path(socket, UnixStream::connect).map_err(cannot("connect to the disk"))?;
+    let (device, syncs) = mount_over(folder).inspect_err(|error| {
+        let _ = write!(server, "{error}");
+    })?;
+    let owner = [geteuid().as_raw().to_ne_bytes(), getegid().as_raw().to_ne_bytes()];
+    let descriptors = [device.as_raw_fd(), syncs.as_raw_fd()];
+    let rights = [ControlMessage::ScmRights(&descriptors)];
+    sendmsg::<()>(
+        server.as_raw_fd(),
+        &[IoSlice::new(owner.as_flattened())],
+        &rights,
+        MsgFlags::empty(),
+        None,
+    )
+    .map_err(cannot("hand over the mount"))?;
+
+    // While any copy of the device is open, the end of the server would leave programs stuck.
+    drop((device, syncs));
+
+    // A working directory in the folder still refers to the files below the mount.
+    match env::current_dir() {
+        Ok(current) if current.starts_with(folder) => env::set_current_dir(current),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the FUSE device of the new mount, and the descriptor at which calls of `sync` are reported.
+fn mount_over(folder: &Path) -> io::Result<(File, OwnedFd)> {
+    let (user, group) = (geteuid(), getegid());
+    unshare(CloneFlags::CLONE_NEWUSER).map_err(cannot("create a user namespace"))?;
+    // Without the second file, the kernel refuses the third.
+    let maps = [
+        ("uid_map", format!("{user} {user} 1")),
+        ("setgroups", "deny".to_owned()),
+        ("gid_map", format!("{group} {group} 1")),
+    ];
+    for (file, content) in maps {
+        fs::write(Path::new("/proc/self").join(file), content).map_err(cannot("use a user namespace"))?;
+    }
+    unshare(CloneFlags::CLONE_NEWNS).map_err(cannot("create a mount namespace"))?;
+
+    // The kernel requires that the device is opened in the user namespace that mounts it.
+    let device = File::options().read(true).write(true).open(DEVICE).map_err(cannot("open /dev/fuse"))?;
+    let descriptor = device.as_raw_fd();
+    let options = format!(
+        "fd={descriptor},rootmode=40000,user_id={user},group_id={group},allow_other,default_permissions"
+    );
+    mount(
+        Some("faulty-disk"),
+        folder,
+        Some("fuse"),
+        MsFlags::MS_NOSUID | MsFlags::MS_NODEV,
+        Some(options.as_str()),
+    )
+    .map_err(cannot("mount a FUSE file system"))?;
+
+    let syncs = sys::report_global_syncs().map_err(cannot("install a seccomp filter"))?;
+    Ok((device, syncs))
+}

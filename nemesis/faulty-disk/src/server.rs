@@ -1,0 +1,113 @@
+//! Accepts the mounts of [helpers](crate::helper), and serves each on threads of this process.
+//!
+//! This process stays outside of their mount namespaces. So it sees the plain folder, and can never wait for itself. When
+//! it ends, however that happens, the kernel closes its devices and fails all calls, so no program stays stuck.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+
+use nix::errno::Errno;
+use nix::sys::socket::{Shutdown, shutdown};
+
+use crate::model::Op;
+use crate::state::{MountId, Shared};
+use crate::{cannot, fuse, sys};
+
+/// The size of a helper's message: its user and its group.
+pub(crate) const MESSAGE: usize = 8;
+
+/// Listens until it is dropped.
+pub(crate) struct Server {
+    listener: UnixListener,
+    socket: PathBuf,
+}
+
+impl Server {
+    pub(crate) fn start(shared: Arc<Shared>, socket: &Path) -> io::Result<Server> {
+        let socket = std::path::absolute(socket)?;
+        let listener = with_short_path(&socket, UnixListener::bind).map_err(cannot("create its socket"))?;
+        let accepting = listener.try_clone()?;
+        spawn("disk-mounts", move || {
+            while let Ok((helper, _)) = accepting.accept() {
+                if let Err(error) = serve(&shared, helper) {
+                    shared.lock().failure.get_or_insert(error.to_string());
+                }
+            }
+        })?;
+        Ok(Server { listener, socket })
+    }
+
+    pub(crate) fn socket(&self) -> &Path {
+        &self.socket
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // This wakes the thread that accepts. Neither call can fail in a way that matters now.
+        let _ = shutdown(self.listener.as_raw_fd(), Shutdown::Both);
+        let _ = fs::remove_file(&self.socket);
+    }
+}
+
+/// Calls `open` with another name for this path: that of a socket has at most 107 bytes.
+pub(crate) fn with_short_path<T>(path: &Path, open: impl FnOnce(PathBuf) -> io::Result<T>) -> io::Result<T> {
+    let (folder, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    let folder = File::open(folder)?;
+    open(Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name))
+}
+
+/// Takes over the mount of a helper, or reads why it has none.
+fn serve(shared: &Arc<Shared>, mut helper: UnixStream) -> io::Result<()> {
+    let mut message = [0; MESSAGE];
+    let (received, descriptors) = sys::receive(&helper, &mut message)?;
+    let Ok([device, syncs]) = <[OwnedFd; 2]>::try_from(descriptors) else {
+        let mut why = message[..received].to_vec();
+        helper.read_to_end(&mut why)?;
+        // A helper that says nothing was killed by a fault.
+        return if why.is_empty() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&why))) };
+    };
+    let ([user, group], _) = message.as_chunks() else { unreachable!("the message has two numbers") };
+    let owner = (u32::from_ne_bytes(*user), u32::from_ne_bytes(*group));
+
+    let mount = shared.lock().connect();
+    let (of_files, of_syncs) = (Arc::clone(shared), Arc::clone(shared));
+    spawn("disk", move || {
+        if let Err(error) = fuse::serve(Arc::clone(&of_files), mount, owner, device) {
+            of_files.lock().failure.get_or_insert(error.to_string());
+        }
+    })?;
+    spawn("disk-syncs", move || {
+        if let Err(error) = serve_global_syncs(&of_syncs, mount, syncs) {
+            of_syncs.lock().failure.get_or_insert(error.to_string());
+        }
+    })
+}
+
+/// Carries out `sync` and `syncfs`, which FUSE never passes on, until all processes of the mount have ended.
+fn serve_global_syncs(shared: &Shared, mount: MountId, listener: OwnedFd) -> io::Result<()> {
+    let listener = Arc::new(listener);
+    while let Some(call) =
+        sys::next_reported_call(listener.as_fd()).map_err(cannot("receive a call of `sync`"))?
+    {
+        let listener = Arc::clone(&listener);
+        let reply = move |result| sys::answer_reported_call(listener.as_fd(), call, result);
+        shared.change(|state| {
+            if state.is_connected(mount) {
+                state.request_sync(Op::SyncAll, Box::new(reply));
+            } else {
+                reply(Err(Errno::EIO));
+            }
+        });
+    }
+    Ok(())
+}
+
+fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    thread::Builder::new().name(name.to_owned()).spawn(work).map(drop).map_err(cannot("start a thread"))
+}

@@ -1,0 +1,267 @@
+//! What the threads of a disk share: the model, the faults that are switched on, and the calls that wait.
+//!
+//! A sync changes the model only when it is answered. So a power failure during a sync finds its data unsynced, and a
+//! program never learns of a sync that has not happened.
+
+use std::collections::BTreeMap;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use nix::errno::Errno;
+
+use crate::bit_flip::Flip;
+use crate::disk::{Counts, Settings};
+use crate::model::{FileSystem, Image, Inode, Op};
+use crate::trap::Traps;
+
+/// How often old data is written back, and deleted files are freed.
+const HOUSEKEEPING: Duration = Duration::from_millis(250);
+/// Both also happen after this many written bytes, so that a fast writer cannot fill the memory in between.
+const HOUSEKEEPING_BYTES: u64 = 16 << 20;
+
+/// Answers a call of a program.
+pub(crate) type Reply = Box<dyn FnOnce(Result<(), Errno>) + Send>;
+
+/// Sees each op before it is applied.
+pub(crate) type Observer = Box<dyn FnMut(&FileSystem, &Op) + Send>;
+
+/// The state behind its lock.
+pub(crate) struct Shared {
+    state: Mutex<State>,
+    /// Wakes [`Shared::keep_time`].
+    changed: Condvar,
+}
+
+/// Identifies a mount. Only the latest one can use the disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct MountId(u64);
+
+pub(crate) struct State {
+    pub(crate) files: FileSystem,
+    pub(crate) settings: Settings,
+    pub(crate) faults: Faults,
+    pub(crate) counts: Counts,
+    pub(crate) traps: Traps,
+    pub(crate) flips: Vec<Flip>,
+    pub(crate) observer: Option<Observer>,
+    /// How often the kernel has been told of each inode that it has not forgotten.
+    pub(crate) lookups: BTreeMap<Inode, u64>,
+    /// When everything was last declared durable.
+    pub(crate) settled: Duration,
+    /// Why the file system itself does not work.
+    pub(crate) failure: Option<String>,
+    /// Whether a call has failed because the files had reached the capacity.
+    pub(crate) has_overflowed: bool,
+    pub(crate) is_closed: bool,
+    mount: Option<MountId>,
+    waiting: Vec<Waiting>,
+    written_since_housekeeping: u64,
+    /// One moment by both clocks, so that the time of the model never jumps.
+    epoch: (Instant, Duration),
+}
+
+/// The faults that are switched on.
+#[derive(Default)]
+pub(crate) struct Faults {
+    pub(crate) extra_delay: Duration,
+    pub(crate) is_stuck: bool,
+    pub(crate) is_full: bool,
+    pub(crate) fails_next_sync: bool,
+    /// The number of guards that hold calls, and of those that let calls pass. The latter take precedence.
+    pub(crate) holds: usize,
+    pub(crate) passes: usize,
+}
+
+/// A call that has not been answered. Each belongs to a thread that waits for it, so their number is bounded.
+struct Waiting {
+    since: Instant,
+    /// None if the call has been carried out, and only its answer is held back.
+    sync: Option<Op>,
+    reply: Reply,
+}
+
+impl Shared {
+    pub(crate) fn new(image: &Image, settings: Settings) -> Shared {
+        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let state = State {
+            files: FileSystem::new(settings.rules, image),
+            settings,
+            faults: Faults::default(),
+            counts: Counts::default(),
+            traps: Traps::default(),
+            flips: Vec::new(),
+            observer: None,
+            lookups: BTreeMap::new(),
+            settled: Duration::ZERO,
+            failure: None,
+            has_overflowed: false,
+            is_closed: false,
+            mount: None,
+            waiting: Vec::new(),
+            written_since_housekeeping: 0,
+            epoch: (Instant::now(), wall),
+        };
+        Shared { state: Mutex::new(state), changed: Condvar::new() }
+    }
+
+    /// After a panic of another thread, the disk has [failed](State::failure).
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(|poisoned| {
+            let mut state = poisoned.into_inner();
+            state.failure.get_or_insert_with(|| "one of its threads has panicked".to_owned());
+            state
+        })
+    }
+
+    /// Makes a change that may release calls or add one, and answers those that are due.
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.lock();
+        let result = change(&mut state);
+        if state.answer_due_calls().is_some() || state.is_closed {
+            self.changed.notify_one();
+        }
+        result
+    }
+
+    /// Answers calls when their time has come, until the disk is closed.
+    pub(crate) fn keep_time(&self) {
+        let mut state = self.lock();
+        let mut next_housekeeping = Instant::now();
+        while !state.is_closed {
+            if Instant::now() >= next_housekeeping {
+                state.keep_house();
+                next_housekeeping = Instant::now() + HOUSEKEEPING;
+            }
+            let next = state.answer_due_calls().map_or(next_housekeeping, |due| due.min(next_housekeeping));
+            let woken = self.changed.wait_timeout(state, next.saturating_duration_since(Instant::now()));
+            state = woken.unwrap_or_else(PoisonError::into_inner).0;
+        }
+    }
+}
+
+impl State {
+    /// The time of the model.
+    pub(crate) fn now(&self) -> Duration {
+        self.epoch.1 + self.epoch.0.elapsed()
+    }
+
+    /// Gives the disk to a new mount.
+    pub(crate) fn connect(&mut self) -> MountId {
+        self.disconnect();
+        self.counts.mounts += 1;
+        *self.mount.insert(MountId(self.counts.mounts))
+    }
+
+    /// Takes the disk away from its mount, whose calls fail from now on.
+    pub(crate) fn disconnect(&mut self) {
+        self.mount = None;
+        self.lookups.clear();
+        self.fail_waiting_calls();
+    }
+
+    pub(crate) fn is_connected(&self, mount: MountId) -> bool {
+        self.mount == Some(mount)
+    }
+
+    pub(crate) fn fail_waiting_calls(&mut self) {
+        for call in self.waiting.drain(..) {
+            (call.reply)(Err(Errno::EIO));
+        }
+    }
+
+    pub(crate) fn apply(&mut self, op: &Op) {
+        if let Some(observer) = &mut self.observer {
+            observer(&self.files, op);
+        }
+        self.flips.retain(|flip| !flip.is_overwritten_by(op));
+        let now = self.now();
+        self.files.apply(op, now);
+
+        if let Op::Write(_, _, data) = op {
+            self.counts.written += data.len() as u64;
+            self.written_since_housekeeping += data.len() as u64;
+            if self.written_since_housekeeping >= HOUSEKEEPING_BYTES {
+                self.keep_house();
+            }
+        }
+    }
+
+    /// Applies a write or rename, and answers it unless it springs a trap.
+    pub(crate) fn apply_and_answer(
+        &mut self,
+        op: &Op,
+        reply: impl FnOnce(Result<(), Errno>) + Send + 'static,
+    ) {
+        let is_trapped = self.traps.spring(&self.files, op);
+        self.apply(op);
+        if is_trapped {
+            self.waiting.push(Waiting { since: Instant::now(), sync: None, reply: Box::new(reply) });
+        } else {
+            reply(Ok(()));
+        }
+    }
+
+    /// Queues a sync. It is called within [`Shared::change`].
+    pub(crate) fn request_sync(&mut self, op: Op, reply: Reply) {
+        self.traps.spring(&self.files, &op);
+        self.counts.slowed += u64::from(self.faults.is_stuck || !self.faults.extra_delay.is_zero());
+        self.waiting.push(Waiting { since: Instant::now(), sync: Some(op), reply });
+    }
+
+    /// Rule 8: refuses a call that needs space if there is none. `bytes` is the memory that it may add.
+    pub(crate) fn claim_space(&mut self, grows: bool, bytes: u64) -> Result<(), Errno> {
+        if grows && self.faults.is_full {
+            self.counts.refused += 1;
+            return Err(Errno::ENOSPC);
+        }
+        let exceeds = |state: &State| state.files.stored() + bytes > state.settings.capacity;
+        if exceeds(self) {
+            self.keep_house();
+        }
+        if exceeds(self) {
+            self.has_overflowed = true;
+            return Err(Errno::ENOSPC);
+        }
+        Ok(())
+    }
+
+    fn keep_house(&mut self) {
+        if self.settings.writes_back {
+            let now = self.now();
+            self.files.write_back(now);
+        }
+        self.files.free_unreachable(self.lookups.keys().copied());
+        self.written_since_housekeeping = 0;
+    }
+
+    /// Returns when the next call is due, if time alone will release one.
+    fn answer_due_calls(&mut self) -> Option<Instant> {
+        let is_held = self.faults.is_stuck || self.faults.holds > 0 || self.traps.any_has_sprung();
+        let delay = if self.faults.passes > 0 {
+            Duration::ZERO
+        } else if is_held {
+            return None;
+        } else {
+            self.settings.sync_delay + self.faults.extra_delay
+        };
+        while self.waiting.first()?.since.elapsed() >= delay {
+            let Waiting { sync, reply, .. } = self.waiting.remove(0);
+            reply(sync.map_or(Ok(()), |op| self.carry_out_sync(&op)));
+        }
+        Some(self.waiting.first()?.since + delay)
+    }
+
+    fn carry_out_sync(&mut self, op: &Op) -> Result<(), Errno> {
+        // `sync` cannot report an error.
+        if let Op::Sync(inode) = op
+            && std::mem::take(&mut self.faults.fails_next_sync)
+        {
+            self.counts.failed_syncs += 1;
+            self.counts.dropped += self.files.unsynced_bytes(*inode);
+            self.apply(&Op::FailedSync(*inode));
+            return Err(Errno::EIO);
+        }
+        self.apply(op);
+        Ok(())
+    }
+}

@@ -1,0 +1,107 @@
+//! The system calls for which `nix` has no safe form.
+#![expect(unsafe_code, reason = "this file holds all of the crate's")]
+
+use std::io::{self, IoSliceMut};
+use std::mem;
+use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
+use std::os::unix::net::UnixStream;
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
+
+/// How seccomp names this architecture. Programs for another one have other numbers for their calls.
+#[cfg(target_arch = "x86_64")]
+const ARCHITECTURE: Option<u32> = Some(0xc000_003e);
+#[cfg(target_arch = "aarch64")]
+const ARCHITECTURE: Option<u32> = Some(0xc000_00b7);
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+const ARCHITECTURE: Option<u32> = None;
+
+mod ioctl {
+    use nix::libc::{seccomp_notif, seccomp_notif_resp};
+
+    nix::ioctl_readwrite!(receive, b'!', 0, seccomp_notif);
+    nix::ioctl_readwrite!(send, b'!', 1, seccomp_notif_resp);
+}
+
+/// Receives bytes, and up to two descriptors that are closed on `exec`.
+pub(crate) fn receive(socket: &UnixStream, buffer: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
+    let mut control = nix::cmsg_space!([RawFd; 2]);
+    let mut parts = [IoSliceMut::new(buffer)];
+    let message = loop {
+        match recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut control), MsgFlags::MSG_CMSG_CLOEXEC) {
+            Err(Errno::EINTR) => {}
+            received => break received?,
+        }
+    };
+    let mut descriptors = Vec::new();
+    for part in message.cmsgs()? {
+        if let ControlMessageOwned::ScmRights(received) = part {
+            // SAFETY: the kernel has just created these descriptors, so nothing else owns them.
+            descriptors
+                .extend(received.into_iter().map(|descriptor| unsafe { OwnedFd::from_raw_fd(descriptor) }));
+        }
+    }
+    Ok((message.bytes, descriptors))
+}
+
+/// Makes `sync` and `syncfs` of this process and its descendants wait for an answer at the returned descriptor.
+#[expect(clippy::cast_possible_truncation, reason = "the constants are small")]
+pub(crate) fn report_global_syncs() -> io::Result<OwnedFd> {
+    let architecture = ARCHITECTURE.ok_or_else(|| io::Error::other("only x86-64 and ARM64 are supported"))?;
+    let step = |code: u32, k: u32, jt: u8, jf: u8| libc::sock_filter { code: code as u16, jt, jf, k };
+    let load = |offset: usize| step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset as u32, 0, 0);
+    let skip = |value, if_equal, otherwise| {
+        step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, value, if_equal, otherwise)
+    };
+    let mut steps = [
+        load(mem::offset_of!(libc::seccomp_data, arch)),
+        skip(architecture, 0, 3),
+        load(mem::offset_of!(libc::seccomp_data, nr)),
+        skip(libc::SYS_sync as u32, 2, 0),
+        skip(libc::SYS_syncfs as u32, 1, 0),
+        step(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0, 0),
+        step(libc::BPF_RET, libc::SECCOMP_RET_USER_NOTIF, 0, 0),
+    ];
+    let filter = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
+    // Without the second flag, some kernels slow the program down with mitigations.
+    let flags = libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+    // SAFETY: `filter` and the steps that it points to are valid during the call.
+    let listener =
+        unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const filter) };
+    let listener = Errno::result(listener)? as RawFd;
+    // SAFETY: the call has returned a new descriptor.
+    Ok(unsafe { OwnedFd::from_raw_fd(listener) })
+}
+
+/// Waits for the next reported call, and returns its id. None if all processes with the filter have ended.
+pub(crate) fn next_reported_call(listener: BorrowedFd<'_>) -> Result<Option<u64>, Errno> {
+    loop {
+        let mut polled = [PollFd::new(listener, PollFlags::POLLIN)];
+        match poll(&mut polled, PollTimeout::NONE) {
+            Err(Errno::EINTR) => continue,
+            other => other?,
+        };
+        if !polled[0].revents().is_some_and(|events| events.contains(PollFlags::POLLIN)) {
+            return Ok(None);
+        }
+        // SAFETY: zeros are a valid `seccomp_notif`, and the kernel requires them.
+        let mut call: libc::seccomp_notif = unsafe { mem::zeroed() };
+        // SAFETY: `call` is valid during the call, and has the type that this request writes.
+        match unsafe { ioctl::receive(listener.as_raw_fd(), &raw mut call) } {
+            // A signal has interrupted the caller, or this thread.
+            Err(Errno::ENOENT | Errno::EINTR) => {}
+            received => return received.map(|_| Some(call.id)),
+        }
+    }
+}
+
+/// Lets a reported call return. Its process may have ended meanwhile.
+pub(crate) fn answer_reported_call(listener: BorrowedFd<'_>, id: u64, result: Result<(), Errno>) {
+    let error = result.err().map_or(0, |error| -(error as i32));
+    let mut answer = libc::seccomp_notif_resp { id, val: 0, error, flags: 0 };
+    // SAFETY: `answer` is valid during the call, and has the type that this request reads.
+    let _ = unsafe { ioctl::send(listener.as_raw_fd(), &raw mut answer) };
+}

@@ -1,0 +1,98 @@
+//! Stops a program at a chosen call, so that a fault can hit it there.
+//!
+//! A sync is stopped before it takes effect. A write or rename is stopped after it has taken effect, but before the
+//! program learns that. These are the moments at which most is at stake.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::model::{FileSystem, Op};
+use crate::state::Shared;
+
+/// The calls that a trap can wait for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Call {
+    /// A sync of a file or folder.
+    Sync,
+    /// A rename; either of its paths can match.
+    Rename,
+    /// A write. The kernel may split a large one, and then each part counts.
+    Write,
+}
+
+/// Decides whether a path, relative to the top of the disk, is meant.
+type Filter = Box<dyn Fn(&str) -> bool + Send>;
+
+/// Waits for a call. From then until it is dropped, that call and all syncs are held.
+pub struct Trap {
+    shared: Arc<Shared>,
+    id: u64,
+}
+
+impl Trap {
+    pub(crate) fn set(shared: Arc<Shared>, call: Call, nth: u64, matches: Filter) -> Trap {
+        let mut state = shared.lock();
+        state.traps.last_id += 1;
+        let id = state.traps.last_id;
+        state.traps.set.insert(id, Entry { call, matches, remaining: nth, caught: None });
+        drop(state);
+        Trap { shared, id }
+    }
+
+    /// The call that it has caught, in words.
+    pub fn caught(&self) -> Option<String> {
+        self.shared.lock().traps.set[&self.id].caught.clone()
+    }
+}
+
+impl Drop for Trap {
+    fn drop(&mut self) {
+        self.shared.change(|state| state.traps.set.remove(&self.id));
+    }
+}
+
+/// All traps of a disk.
+#[derive(Default)]
+pub(crate) struct Traps {
+    set: BTreeMap<u64, Entry>,
+    last_id: u64,
+}
+
+struct Entry {
+    call: Call,
+    matches: Filter,
+    /// The matching calls until it springs, including that one.
+    remaining: u64,
+    caught: Option<String>,
+}
+
+impl Traps {
+    /// Counts an op that is about to be applied. Returns whether a trap has caught it.
+    pub(crate) fn spring(&mut self, files: &FileSystem, op: &Op) -> bool {
+        let mut is_caught = false;
+        for trap in self.set.values_mut().filter(|trap| trap.caught.is_none()) {
+            let paths = match (trap.call, op) {
+                (Call::Sync, Op::Sync(inode)) | (Call::Write, Op::Write(inode, ..)) => {
+                    vec![files.path(*inode)]
+                }
+                (Call::Rename, Op::Rename(from, to) | Op::Exchange(from, to)) => {
+                    vec![files.path_of(from), files.path_of(to)]
+                }
+                _ => continue,
+            };
+            if paths.iter().any(|path| (trap.matches)(path)) {
+                trap.remaining = trap.remaining.saturating_sub(1);
+            }
+            if trap.remaining == 0 {
+                trap.caught = Some(files.describe(op));
+                is_caught = true;
+            }
+        }
+        is_caught
+    }
+
+    pub(crate) fn any_has_sprung(&self) -> bool {
+        self.set.values().any(|trap| trap.caught.is_some())
+    }
+}
