@@ -46,6 +46,7 @@ pub use fault::{
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
 pub use roles::{BadTarget, Role, Roles, Targets};
 pub use schedule::file::BadSchedule;
+pub use schedule::moment::{Activity, Moment};
 pub use schedule::player::{Action, GivenUp, Nemesis, Seen};
 pub use schedule::random::{RandomFaults, Weights};
 pub use schedule::{AppliedFault, End, Happening, Rhythm, Schedule, Start, Step};

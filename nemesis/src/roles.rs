@@ -53,7 +53,8 @@ impl Role {
         self.has_leader
     }
 
-    fn allows(&self, kind: Kind) -> bool {
+    /// Whether this fault can be applied to its nodes.
+    pub fn allows(&self, kind: Kind) -> bool {
         self.faults.contains(&kind)
     }
 }

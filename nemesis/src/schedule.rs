@@ -12,6 +12,7 @@
 //!   Several faults overlap, and each run differs in its mix: see [`random`].
 
 pub mod file;
+pub(crate) mod moment;
 pub mod player;
 pub mod random;
 

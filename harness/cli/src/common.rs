@@ -156,7 +156,11 @@ impl Common {
             )));
         }
         let roles = Roles::single(nemesis::cluster(self.node_count()));
-        Ok(self.schedule_for(&roles)?.map(|(schedule, _)| schedule))
+        let Some((schedule, targets)) = self.schedule_for(&roles)? else { return Ok(None) };
+        if targets.moments().next().is_some() {
+            return Err(Refusal::wrong("--schedule: the field `on` needs real processes; use `harness run`"));
+        }
+        Ok(Some(schedule))
     }
 
     pub(crate) fn schedule_for(&self, roles: &Roles) -> Result<Option<(Schedule, Targets)>, Refusal> {

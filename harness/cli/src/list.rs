@@ -37,7 +37,7 @@ impl ListedSystem {
             name,
             description: system.description().to_owned(),
             missing,
-            faults: system.faults().to_vec(),
+            faults: system.allowed_faults(),
         }
     }
 

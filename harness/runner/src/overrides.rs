@@ -10,7 +10,7 @@ use crate::plan::Plan;
 use crate::released;
 use crate::system::Timeouts;
 
-/// What the user changes about the workload, roles and time limits. By default, the plan and the system decide.
+/// What the user changes about the workload, roles, time limits and disks. By default, the plan and the system decide.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Overrides {
@@ -28,6 +28,10 @@ pub struct Overrides {
     pub keeps_fault_durations: bool,
     /// Whether the run ends at the time limit of the plan, even if it has waited for failovers.
     pub keeps_time_limit: bool,
+    /// How faulty disks behave, if the run has them.
+    pub disks: faulty_disk::Settings,
+    /// Whether it has them even if no fault needs them.
+    pub mounts_disks: bool,
 }
 
 impl Overrides {

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod bugs;
+pub mod crash_model;
 pub mod exit;
 pub mod flags;
 pub mod memory;

@@ -138,15 +138,15 @@ impl Disk {
         self.guard(|faults| &mut faults.passes)
     }
 
+    /// Lets the processes that wait for the disk end, without carrying out their syncs. They must have been sent SIGKILL,
+    /// or they would see an error.
+    pub fn abandon_syncs(&self) -> Guard {
+        self.guard(|faults| &mut faults.abandons)
+    }
+
     fn guard(&self, counter: fn(&mut Faults) -> &mut usize) -> Guard {
         self.shared.change(|state| *counter(&mut state.faults) += 1);
         Guard { shared: Arc::clone(&self.shared), counter }
-    }
-
-    /// Lets the processes that wait for the disk end, without carrying out their syncs. They must have been sent SIGKILL,
-    /// or they would see an error.
-    pub fn release_killed(&self) {
-        self.shared.lock().fail_waiting_calls();
     }
 
     /// Waits for the `nth` call, from 1, whose path `matches`. The path is relative to the top of the disk.

@@ -12,6 +12,7 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, ExitCode};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
@@ -32,10 +33,14 @@ const DEVICE: &str = "/dev/fuse";
 /// The exit code if the program cannot be started: that of wrong arguments in this workspace.
 const NOT_STARTED: u8 = 254;
 
+/// Any other program would take the arguments of a helper for its own.
+static CAN_BE_HELPER: AtomicBool = AtomicBool::new(false);
+
 /// Does the work of a helper process if these arguments of `main` are those of one. Helpers are this very program under
 /// another name, since only a process without threads can enter a user namespace.
 #[expect(clippy::print_stderr, reason = "the parent of a helper reads its standard error")]
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
+    CAN_BE_HELPER.store(true, Ordering::Relaxed);
     let done = match arguments {
         // Any folder will do: no other process sees the mount, and this one does not use it.
         [name] if name == TRIAL => mount_over(Path::new("/dev")).map(|_| ExitCode::SUCCESS),
@@ -56,6 +61,10 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
 
 /// Tries whether this machine lets this user mount a disk. The error is one sentence, with the remedy.
 pub fn check_machine() -> io::Result<()> {
+    if !CAN_BE_HELPER.load(Ordering::Relaxed) {
+        let why = "this program does not begin its `main` with `faulty_disk::helper`";
+        return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+    }
     let trial = Command::new("/proc/self/exe").arg0(TRIAL).output()?;
     if trial.status.success() {
         return Ok(());

@@ -67,9 +67,10 @@ pub(crate) struct Faults {
     pub(crate) is_stuck: bool,
     pub(crate) is_full: bool,
     pub(crate) fails_next_sync: bool,
-    /// The number of guards that hold calls, and of those that let calls pass. The latter take precedence.
+    /// The numbers of guards that hold calls, let them pass, and abandon them. Later ones take precedence.
     pub(crate) holds: usize,
     pub(crate) passes: usize,
+    pub(crate) abandons: usize,
 }
 
 /// A call that has not been answered. Each belongs to a thread that waits for it, so their number is bounded.
@@ -163,7 +164,7 @@ impl State {
         self.mount == Some(mount)
     }
 
-    pub(crate) fn fail_waiting_calls(&mut self) {
+    fn fail_waiting_calls(&mut self) {
         for call in self.waiting.drain(..) {
             (call.reply)(Err(Errno::EIO));
         }
@@ -196,6 +197,7 @@ impl State {
         self.apply(op);
         if is_trapped {
             self.waiting.push(Waiting { since: Instant::now(), sync: None, reply: Box::new(reply) });
+            self.answer_due_calls();
         } else {
             reply(Ok(()));
         }
@@ -236,6 +238,9 @@ impl State {
 
     /// Returns when the next call is due, if time alone will release one.
     fn answer_due_calls(&mut self) -> Option<Instant> {
+        if self.faults.abandons > 0 {
+            self.fail_waiting_calls();
+        }
         let is_held = self.faults.is_stuck || self.faults.holds > 0 || self.traps.any_has_sprung();
         let delay = if self.faults.passes > 0 {
             Duration::ZERO

@@ -416,6 +416,26 @@ impl Process {
         Ok(earlier)
     }
 
+    /// Sends SIGSTOP to the group and to all descendants outside of it, without waiting for any. A process that waits
+    /// for a file system in user space stops only when it has an answer.
+    pub fn suspend(&mut self) -> io::Result<()> {
+        if self.ended()?.is_none() {
+            self.signal(Signal::SIGSTOP)?;
+            while self.stop_more_outside() {}
+        }
+        Ok(())
+    }
+
+    /// Like [`Process::strike`], for a process that may wait for such a file system.
+    pub fn strike_at_once(&mut self) -> io::Result<bool> {
+        let earlier = self.ended()?.is_some();
+        self.suspend()?;
+        if self.ended.is_none() {
+            self.signal(Signal::SIGKILL)?;
+        }
+        Ok(earlier)
+    }
+
     /// Waits for the end. `earlier` is the result of [`Process::strike`].
     pub fn wait(&mut self, earlier: bool) -> io::Result<Ending> {
         let status = if let Some(status) = self.ended {
@@ -501,17 +521,23 @@ impl Process {
         let deadline = Instant::now() + STOP_TIMEOUT;
         loop {
             let all_stand = self.states()?.iter().all(|state| *state == STOPPED || ENDED.contains(state));
-            let more: Vec<u32> = self.outside().filter(|pid| !self.outside.contains(pid)).collect();
-            if (all_stand && more.is_empty()) || Instant::now() >= deadline {
+            let found_more = self.stop_more_outside();
+            if (all_stand && !found_more) || Instant::now() >= deadline {
                 return Ok(());
-            }
-            for pid in more {
-                self.guard.watch(pid);
-                self.outside.push(pid);
-                signal_one(pid, Signal::SIGSTOP);
             }
             thread::sleep(Duration::from_millis(1));
         }
+    }
+
+    /// Sends SIGSTOP to the descendants outside the group that are not known yet. Returns whether there were any.
+    fn stop_more_outside(&mut self) -> bool {
+        let more: Vec<u32> = self.outside().filter(|pid| !self.outside.contains(pid)).collect();
+        for pid in &more {
+            self.guard.watch(*pid);
+            self.outside.push(*pid);
+            signal_one(*pid, Signal::SIGSTOP);
+        }
+        !more.is_empty()
     }
 
     /// Forgets the processes outside the group: they may end from now on.
@@ -600,6 +626,8 @@ fn signal_one(pid: u32, signal: Signal) {
 const PROC: &str = "/proc";
 /// The state of a thread that was stopped by a signal.
 const STOPPED: char = 'T';
+/// What the kernel shows instead for a thread that has a tracer, such as a start script under a wrong clock.
+const STOPPED_WHILE_TRACED: char = 't';
 /// The states of a thread that has ended and was not reaped.
 const ENDED: [char; 2] = ['Z', 'X'];
 
@@ -609,7 +637,8 @@ fn states(pid: u32) -> io::Result<Vec<char>> {
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
         let stat = fs::read_to_string(thread?.path().join("stat")).unwrap_or_default();
         // The name of the program comes first, in parentheses, and may contain any character.
-        states.extend(stat.rsplit(") ").next().and_then(|rest| rest.chars().next()));
+        let state = stat.rsplit(") ").next().and_then(|rest| rest.chars().next());
+        states.extend(state.map(|state| if state == STOPPED_WHILE_TRACED { STOPPED } else { state }));
     }
     Ok(states)
 }

@@ -13,6 +13,7 @@ use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes};
 use crate::schedule::Step;
+use crate::schedule::moment::Moment;
 
 /// A name that does not fit the roles of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -151,11 +152,13 @@ impl Roles {
     }
 }
 
-/// The roles that the faults of a run are aimed at. It goes with a [`Schedule`](crate::Schedule), which has no roles.
+/// The roles and the moments that the faults of a run are aimed at. It goes with a [`Schedule`](crate::Schedule), which
+/// has neither.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Targets {
     /// For the listed steps of a schedule, by their index.
     pub(crate) of_steps: BTreeMap<usize, Scope>,
+    pub(crate) moments: BTreeMap<usize, Moment>,
     /// For random faults. The targets of one kind take turns.
     of_kinds: Vec<(Kind, Option<Target>)>,
     /// The list of random faults as it was written, if it names a target.
@@ -187,7 +190,17 @@ impl Targets {
         of_kinds.dedup();
         let text = text.contains(':').then(|| text.to_owned());
         let of_kinds = if text.is_some() { of_kinds } else { Vec::new() };
-        Ok((names.join(","), Targets { of_steps: BTreeMap::new(), of_kinds, text }))
+        Ok((names.join(","), Targets { of_kinds, text, ..Targets::default() }))
+    }
+
+    /// The moments that steps wait for.
+    pub fn moments(&self) -> impl Iterator<Item = &Moment> {
+        self.moments.values()
+    }
+
+    /// Lets the step with this index wait for a moment.
+    pub fn set_moment(&mut self, step: usize, moment: Moment) {
+        self.moments.insert(step, moment);
     }
 
     /// How often each kind of fault must come until all of its targets had their turn.
@@ -225,12 +238,13 @@ impl Targets {
 }
 
 impl fmt::Display for Targets {
-    /// What tells two of them apart; empty if no fault names a role.
+    /// What tells two of them apart; empty if no fault names a role or a moment.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let of_steps = self.of_steps.iter().map(|(index, Scope { role, isolated })| match isolated {
             Some(who) => format!("step {}: {role}.{who}", index + 1),
             None => format!("step {}: {role}", index + 1),
         });
-        write!(f, "{}", self.text.iter().cloned().chain(of_steps).format(", "))
+        let moments = self.moments.iter().map(|(index, moment)| format!("step {}: {moment}", index + 1));
+        write!(f, "{}", self.text.iter().cloned().chain(of_steps).chain(moments).format(", "))
     }
 }

@@ -43,6 +43,8 @@
 //! nodes = "leader"                   # or one, or a list of one node
 //! ```
 //!
+//! With `on = { sync = "*.wal", nth = 3 }`, a step that is due waits for a [moment](crate::Moment) inside a node.
+//!
 //! In a cluster with [roles](Roles), `nodes`, `shape` and `links` can name one: `"etcd.majority"`, `"etcd.halves"`,
 //! `["app->db"]`. In lists, a role stands for all of its nodes.
 //!
@@ -65,6 +67,7 @@
 //! skipped with a message.
 
 mod harm;
+mod moment;
 mod reader;
 mod write;
 
@@ -120,6 +123,7 @@ struct Entry {
     at: Option<Spanned<String>>,
     after: Option<Spanned<u64>>,
     when: Option<Spanned<String>>,
+    on: Option<Spanned<moment::MomentEntry>>,
     every: Option<Spanned<String>>,
     until: Option<Spanned<String>>,
     lasting: Option<Spanned<String>>,
@@ -165,12 +169,16 @@ fn problem(message: &str, text: &str, at: usize) -> String {
 impl Schedule {
     /// Parses a schedule for a cluster of these nodes.
     pub fn parse(text: &str, nodes: &Nodes) -> Result<Schedule, BadSchedule> {
-        let (schedule, _) = Schedule::parse_with_roles(text, &Roles::single(nodes.clone()))?;
+        let (schedule, _) = Schedule::read(text, &Roles::single(nodes.clone()), false)?;
         Ok(schedule)
     }
 
-    /// Parses a schedule whose steps may name roles. Both results go to [`Nemesis::with_roles`](crate::Nemesis::with_roles).
+    /// Parses a schedule whose steps may name roles and moments. Both results go to [`Nemesis::with_roles`](crate::Nemesis::with_roles).
     pub fn parse_with_roles(text: &str, roles: &Roles) -> Result<(Schedule, Targets), BadSchedule> {
+        Schedule::read(text, roles, true)
+    }
+
+    fn read(text: &str, roles: &Roles, has_moments: bool) -> Result<(Schedule, Targets), BadSchedule> {
         let reader = Reader { text, roles, nodes: &roles.nodes() };
         let document: Document = toml::from_str(text).map_err(|error| {
             let span = error.span().unwrap_or_default();
@@ -182,6 +190,13 @@ impl Schedule {
             let (step, scope) = reader.step(entry)?;
             steps.push(step);
             targets.of_steps.extend(scope.map(|scope| (index, scope)));
+            match &entry.get_ref().on {
+                Some(on) if has_moments => targets.set_moment(index, reader.moment(on)?),
+                Some(on) => {
+                    return Err(reader.error(&on.span(), "`on` needs real processes: use `harness run`"));
+                }
+                None => {}
+            }
         }
         reader.check_overlaps(&document.step, &steps)?;
         let random = match (&document.random, &document.weights) {
@@ -241,8 +256,9 @@ impl Reader<'_> {
     }
 
     fn start(&self, entry: &Spanned<Entry>) -> Result<Start, BadSchedule> {
-        let Entry { at, after, when, .. } = entry.get_ref();
+        let Entry { at, after, when, on, .. } = entry.get_ref();
         match (at, after, when) {
+            (None, None, None) if on.is_some() => Ok(Start::After(0)),
             (Some(at), None, None) => Ok(Start::At(self.read(at)?)),
             (None, Some(after), None) => Ok(Start::After(*after.get_ref())),
             (None, None, Some(when)) => {
@@ -285,7 +301,8 @@ impl Reader<'_> {
             }
             _ => None,
         };
-        let certain = entries.iter().zip(steps).filter_map(|(entry, step)| Some((entry, certain(step)?)));
+        let without_moment = entries.iter().zip(steps).filter(|(entry, _)| entry.get_ref().on.is_none());
+        let certain = without_moment.filter_map(|(entry, step)| Some((entry, certain(step)?)));
         let mut applied: Vec<(&Spanned<Entry>, AppliedFault)> = certain.collect();
         applied.sort_by_key(|(_, done)| done.at);
         let mut lasting: Vec<&AppliedFault> = Vec::new();

@@ -5,7 +5,8 @@
 //!
 //! A step that is due may have to wait: for a leader to be known, or for another fault on the same node or
 //! link, since heals must not undo other faults. It waits as long as it would have lasted. Then it is skipped
-//! and reported, so that the run does not seem to have tested it.
+//! and reported, so that the run does not seem to have tested it. A step with a [`Moment`] also waits for that, for as
+//! long as its end allows.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -19,6 +20,7 @@ use crate::aim::shape::Impossible;
 use crate::fault::{Claim, Fault};
 use crate::ids::{NodeId, Nodes, Time};
 use crate::roles::{Roles, Scope, Targets};
+use crate::schedule::moment::Moment;
 use crate::schedule::{AppliedFault, End, Happening, Schedule, Start, Step};
 
 /// The time until the next call if a step waits for something that has no known time.
@@ -104,6 +106,8 @@ pub struct Nemesis {
     applied: Vec<AppliedFault>,
     /// The aim of each of them.
     aims: Vec<Aim>,
+    /// For those that began at a moment, by their index: since when they had waited, and for what.
+    moments: BTreeMap<usize, (Time, Moment)>,
     /// The faults of other nodes, by their index, that were active together with one of the same kind that was aimed at
     /// the leader.
     beside_leader: BTreeSet<usize>,
@@ -118,6 +122,7 @@ pub struct Nemesis {
 struct Planned {
     step: Step,
     scope: Option<Scope>,
+    moment: Option<Moment>,
     rng: ChaCha8Rng,
     /// Whether it was due at least once.
     started: bool,
@@ -137,6 +142,16 @@ struct Due {
     is_extended: bool,
     /// The state in which it last failed to begin.
     failed_in: Option<State>,
+    /// Present while nothing but its moment keeps it from beginning.
+    watch: Option<Watch>,
+}
+
+/// The wait for a moment.
+#[derive(Clone, Debug)]
+struct Watch {
+    nodes: Nodes,
+    since: Time,
+    has_come: bool,
 }
 
 /// All that decides whether a due step can begin. Random choices are deterministic, so in the same state the
@@ -173,12 +188,12 @@ impl Nemesis {
         let horizon = schedule.until.map_or(limit, |until| until.min(limit));
         let mut steps = schedule.steps;
         steps.extend(schedule.random.into_iter().flat_map(|random| random.draw(seed, nodes.len(), horizon)));
-        let planned =
-            targets.apply(steps).into_iter().zip(FIRST_STEP_STREAM..).map(|((step, scope), stream)| {
-                let mut rng = ChaCha8Rng::seed_from_u64(seed);
-                rng.set_stream(stream);
-                Planned { step, scope, rng, started: false, settled: None }
-            });
+        let planned = targets.apply(steps).into_iter().enumerate().map(|(index, (step, scope))| {
+            let mut rng = ChaCha8Rng::seed_from_u64(seed);
+            rng.set_stream(FIRST_STEP_STREAM + index as u64);
+            let moment = targets.moments.get(&index).cloned();
+            Planned { step, scope, moment, rng, started: false, settled: None }
+        });
         let steps: Vec<Planned> = planned.collect();
         let mut nemesis = Nemesis {
             roles,
@@ -191,6 +206,7 @@ impl Nemesis {
             baseline: None,
             applied: Vec::new(),
             aims: Vec::new(),
+            moments: BTreeMap::new(),
             beside_leader: BTreeSet::new(),
             active: Vec::new(),
             claimed: BTreeMap::new(),
@@ -213,6 +229,22 @@ impl Nemesis {
         };
         if before != leader {
             self.due.iter_mut().for_each(|due| due.failed_in = None);
+        }
+    }
+
+    /// The moments that steps wait for now, each with the number of its step and the nodes to watch.
+    pub fn awaited_moments(&self) -> impl Iterator<Item = (usize, &Moment, Nodes)> {
+        self.due.iter().filter_map(|due| {
+            let moment = self.steps[due.index].moment.as_ref()?;
+            Some((due.index, moment, due.watch.as_ref()?.nodes.clone()))
+        })
+    }
+
+    /// Tells it that an [awaited moment](Nemesis::awaited_moments) has come.
+    pub fn moment_has_come(&mut self, step: usize) {
+        let due = self.due.iter_mut().find(|due| due.index == step);
+        if let Some(watch) = due.and_then(|due| due.watch.as_mut()) {
+            watch.has_come = true;
         }
     }
 
@@ -292,12 +324,17 @@ impl Nemesis {
     /// meanwhile. Other random choices are replaced by their results.
     pub fn replay(&self) -> String {
         let steps = self.applied.iter().zip(&self.aims).enumerate().map(|(index, (done, aim))| {
-            let exactly = Step::from(done.clone());
+            let mut exactly = Step::from(done.clone());
+            let waited = self.moments.get(&index);
+            if let Some((since, _)) = waited {
+                exactly.start = Start::At(*since);
+            }
             let keeps_role = aim.follows_leader() || self.beside_leader.contains(&index);
             let note = keeps_role.then(|| done.fault.to_string());
-            (if keeps_role { Step { aim: aim.clone(), ..exactly } } else { exactly }, note)
+            let moment = waited.map(|(_, moment)| moment);
+            (if keeps_role { Step { aim: aim.clone(), ..exactly } } else { exactly }, (note, moment))
         });
-        let (steps, notes): (Vec<Step>, Vec<Option<String>>) = steps.unzip();
+        let (steps, notes): (Vec<Step>, Vec<_>) = steps.unzip();
         Schedule::from(steps).to_toml_noted(&notes)
     }
 
@@ -356,7 +393,9 @@ impl Nemesis {
             End::Until(until) => (DueEnd::Until(until), until),
             End::Lasting(wait) => {
                 let lasting = wait.draw(rng).duration();
-                (DueEnd::Lasting(lasting), now.after(lasting.max(SHORTEST_WAIT)))
+                let max_wait = planned.moment.as_ref().map_or(Some(Duration::ZERO), |moment| moment.max_wait);
+                let wait = max_wait.map_or(Duration::MAX, |more| lasting.max(SHORTEST_WAIT) + more);
+                (DueEnd::Lasting(lasting), now.after(wait))
             }
         };
         self.due.push_back(Due {
@@ -366,6 +405,7 @@ impl Nemesis {
             why: GivenUp::Late,
             is_extended: false,
             failed_in: None,
+            watch: None,
         });
         if let Some(every) = planned.step.every {
             let every = every.draw(rng).duration();
@@ -398,8 +438,13 @@ impl Nemesis {
         } else {
             match self.resolve(&self.steps[due_index], seen) {
                 Ok(fault) if !may_begin(&fault) => (false, GivenUp::NotRecovered),
+                Ok(fault) if self.waits_for_moment(turn, now, &fault) => return None,
                 Ok(fault) => {
                     let index = self.applied.len();
+                    let watch = self.due[turn].watch.as_ref().filter(|watch| watch.has_come);
+                    if let Some((watch, moment)) = watch.zip(self.steps[due_index].moment.clone()) {
+                        self.moments.insert(index, (watch.since, moment));
+                    }
                     let aim = self.aim_to_repeat(&self.steps[due_index], &fault);
                     for other in &self.active {
                         if self.applied[*other].fault.kind() == fault.kind() {
@@ -426,8 +471,20 @@ impl Nemesis {
         if !has_recovered && !due.is_extended && matches!(due.end, DueEnd::Lasting(_)) {
             (due.deadline, due.is_extended) = (due.deadline.max(now.after(RECOVERY)), true);
         }
-        (due.why, due.failed_in) = (why, has_recovered.then_some(state));
+        (due.why, due.failed_in, due.watch) = (why, has_recovered.then_some(state), None);
         None
+    }
+
+    /// Whether a step that could begin with this fault still waits for its moment. If the fault hits other nodes than
+    /// before, the wait begins anew.
+    fn waits_for_moment(&mut self, turn: usize, now: Time, fault: &Fault) -> bool {
+        let due = &mut self.due[turn];
+        let Some(moment) = &self.steps[due.index].moment else { return false };
+        let nodes = moment.node.map_or_else(|| fault.nodes(), |node| [node].into());
+        due.watch.take_if(|watch| watch.nodes != nodes);
+        let watch = due.watch.get_or_insert(Watch { nodes, since: now, has_come: false });
+        (due.why, due.failed_in) = (GivenUp::Late, None);
+        !watch.has_come && moment.max_wait.is_none_or(|wait| now < watch.since.after(wait))
     }
 
     /// Resolves an aim to a fault that does not clash with active ones.

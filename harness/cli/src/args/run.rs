@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use parts::PartArgs;
 use runner::{Keep, NetworkKind, Reads};
 use terminal::build_server::BuildServer;
+use terminal::crash_model::CrashModelArgs;
 use terminal::flags::in_seconds;
 use transactions::Isolation;
 
@@ -50,6 +51,19 @@ pub(crate) struct RunArgs {
     /// What happens to unsynced writes when a node is killed
     #[arg(long, value_name = "DISK", value_enum, default_value_t = DiskArg::Real)]
     pub(crate) disk: DiskArg,
+
+    #[command(flatten)]
+    pub(crate) crash_model: CrashModelArgs,
+
+    /// How long each sync takes on a faulty disk, in milliseconds
+    #[arg(long, value_name = "MS", default_value_t = 1, allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u64).range(..=10_000))]
+    pub(crate) sync_delay: u64,
+
+    /// How much data the faulty disk of each node can hold, in MiB; it is kept in memory
+    #[arg(long, value_name = "MIB", default_value_t = 2048, allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u64).range(1..=1 << 20))]
+    pub(crate) disk_size: u64,
 
     /// Read consistency that clients request
     #[arg(long, value_name = "READS", value_enum, default_value_t = ReadsArg::Linearizable)]
@@ -154,6 +168,8 @@ pub(crate) enum DiskArg {
     Real,
     /// They are lost, as in a power failure; for raft and event-store only
     Lossy,
+    /// They survive, but on the faulty disk that `power` and the other disk faults use; needs FUSE
+    Faulty,
 }
 
 /// Which state a read returns.

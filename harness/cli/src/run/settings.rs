@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds, Rhythm, Targets};
+use nemesis::{Kind, Kinds, Rhythm, Targets, UnknownFault};
 use runner::plan::{MOST_CLIENTS, MOST_NODES};
 use runner::system::{Layout, System, catalogue};
 use runner::{Disk, Overrides, Plan};
@@ -60,6 +60,11 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
     let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;
     let mut time_limit = common.time_limit(schedule.as_ref(), LONGEST)?;
     if !common.is_limited() {
+        // A step that waits for a moment may end later than its times say.
+        let has_end = schedule.as_ref().is_some_and(|schedule| schedule.until.is_some());
+        if overrides.targets.moments().next().is_some() && !has_end {
+            time_limit = time_limit.max(common.time_limit(None, LONGEST)?);
+        }
         let for_all =
             runner::time_for_all(&*system, &nemesis, rhythm).saturating_mul(overrides.targets.rounds());
         time_limit = time_limit.max(for_all.min(LONGEST));
@@ -79,7 +84,7 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         seed: args.seed.unwrap_or_else(|| u64::from(rand::random::<u32>())),
         bugs: common.bugs()?,
         disk: match args.disk {
-            DiskArg::Real => Disk::Real,
+            DiskArg::Real | DiskArg::Faulty => Disk::Real,
             DiskArg::Lossy => Disk::Lossy,
         },
         reads: args.reads.into(),
@@ -105,12 +110,17 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
     Ok((plan, Settings { workload, overrides, layout, left_out }))
 }
 
-/// The program of the role that clients use, and what the flags say about other roles and about time.
+/// The program of the role that clients use, and what the flags say about other roles, time and disks.
 fn overrides(args: &RunArgs) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     let mut overrides = Overrides::default();
     overrides.role_nodes = args.common.role_nodes();
     overrides.keeps_fault_durations = args.interval.is_some();
     overrides.keeps_time_limit = args.common.is_limited();
+
+    overrides.mounts_disks = args.disk == DiskArg::Faulty;
+    overrides.disks.rules = args.crash_model.rules();
+    overrides.disks.sync_delay = Duration::from_millis(args.sync_delay);
+    overrides.disks.capacity = args.disk_size << 20;
 
     let timeout = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
     overrides.timeouts.start = timeout("--start-timeout", args.start_timeout)?;
@@ -169,8 +179,17 @@ fn faults(text: &str, system: &dyn System, layout: &Layout) -> Result<(Kinds, Ki
     }
     let (names, targets) = Targets::parse(text, layout.roles()).map_err(of("--nemesis"))?;
     let hosts = layout.roles().nodes().len() + usize::from(targets.names_clients());
-    let (kinds, left_out) = Kinds::parse_for(&names, system.faults(), hosts).map_err(of("--nemesis"))?;
-    Ok((kinds, left_out, targets))
+    if names.trim() == "all" {
+        let (kinds, left_out) = Kinds::parse_for(&names, system.faults(), hosts).map_err(of("--nemesis"))?;
+        return Ok((kinds, left_out, targets));
+    }
+
+    // Only a simulated node stays down after a flipped bit, so that the others must form a majority.
+    let kinds = Kinds::parse(&names, &system.allowed_faults()).map_err(of("--nemesis"))?;
+    match kinds.as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts) {
+        Some(&kind) => Err(of("--nemesis")(UnknownFault::TooFewNodes { kind, nodes: hosts })),
+        None => Ok((kinds, Kinds::default(), targets)),
+    }
 }
 
 fn rhythm(text: &str) -> Result<Rhythm, Refusal> {

@@ -3,7 +3,7 @@
 //! Faults act on a cluster. All processes end when the cluster is dropped or the harness ends.
 
 mod clocks;
-mod disks;
+pub(crate) mod disks;
 pub(crate) mod faketime;
 mod inquiries;
 pub(crate) mod leaders;
@@ -27,6 +27,7 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faulty_disk::Disk;
 use itertools::Itertools as _;
 use nemesis::{Link, NodeId, Nodes, ProcessExit, ProcessState};
 use nemesis_net::process::describe;
@@ -34,7 +35,8 @@ use nemesis_net::{Launch, LaunchError, Process};
 use tokio::runtime::Handle;
 
 use crate::cluster::clocks::{Clocks, Folders};
-use crate::cluster::disks::Disks;
+use crate::cluster::disks::cooperative::Disks;
+use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
 use crate::cluster::faketime::Faketime;
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::places::Place;
@@ -64,12 +66,14 @@ pub struct Cluster {
     version: Option<Launch>,
     programs: Programs,
     pub(crate) runtime: Handle,
+    /// Dropped before the members: a process that waits for its disk cannot end.
+    pub(crate) mounted: MountedDisks,
     members: BTreeMap<NodeId, Member>,
     place: Box<dyn Place>,
     /// The links of clients that are cut. Probes use them, too.
     cut_from_clients: BTreeSet<Link>,
-    /// What the network had to report when the cluster was stopped.
-    pub(crate) network_notes: Vec<String>,
+    /// What the network and the disks had to report when the cluster was stopped.
+    pub(crate) closing_notes: Vec<String>,
     probes: Probes,
     /// Reports on nodes that had ended by themselves before a fault killed or stopped them.
     unexpected_exits: Vec<String>,
@@ -115,8 +119,14 @@ impl Member {
     }
 
     /// Starts its process, and returns the id.
-    fn start(&mut self, node: NodeId, place: &dyn Place) -> Result<u32, LaunchError> {
-        let pid = self.process.insert(place.spawn(node, self.launch.clone())?).pid();
+    fn start(
+        &mut self,
+        node: NodeId,
+        place: &dyn Place,
+        disks: &mut MountedDisks,
+    ) -> Result<u32, LaunchError> {
+        let launch = disks.launch(node, self.launch.clone());
+        let pid = self.process.insert(place.spawn(node, launch)?).pid();
         place.announce(node, pid); // before the next one is started: it may connect at once
         Ok(pid)
     }
@@ -166,7 +176,7 @@ impl Cluster {
     /// Other reasons why a history without a contradiction proves nothing, such as a member that could not
     /// join.
     pub fn doubts(&self) -> Vec<String> {
-        self.slots.doubts().iter().cloned().chain(self.breakdown()).collect()
+        self.slots.doubts().iter().cloned().chain(self.breakdown()).chain(self.mounted.overflows()).collect()
     }
 
     /// Why the links are not disturbed any more, if so.
@@ -190,13 +200,18 @@ impl Cluster {
 
     /// Whether a fault explains that a process of this node has ended by itself with this status.
     fn may_end(&self, node: NodeId, status: ExitStatus) -> bool {
-        self.slots.is_doubtful(node) || self.halted_by_disk(node, status)
+        let has_sick_disk = self.mounted.get(node).is_some_and(NodeDisk::explains_exit);
+        self.slots.is_doubtful(node) || self.halted_by_disk(node, status) || has_sick_disk
     }
 
     fn exit_report(&self, node: NodeId, status: &str) -> String {
+        format!("{node} ended by itself ({status}); last line of its output: {}", self.last_words(node))
+    }
+
+    /// The last line of a node's output.
+    fn last_words(&self, node: NodeId) -> String {
         let output = self.members.get(&node).map(|member| excerpt(member.log()));
-        let words = output.as_deref().and_then(|output| output.lines().last()).unwrap_or_default();
-        format!("{node} ended by itself ({status}); last line of its output: {words}")
+        output.as_deref().and_then(|output| output.lines().last()).unwrap_or_default().to_owned()
     }
 
     /// Probes of all nodes.
@@ -234,6 +249,7 @@ impl Cluster {
 
     /// Stops all nodes, and kills those that do not stop in time.
     pub fn stop(&mut self) {
+        let _passes = self.mounted.guards(&self.layout.roles.nodes(), Disk::pass_syncs);
         std::thread::scope(|scope| {
             for (node, member) in &mut self.members {
                 let Some(process) = &mut member.process else { continue };
@@ -245,7 +261,11 @@ impl Cluster {
                 });
             }
         });
-        self.network_notes = self.place.close();
+        self.closing_notes = self.place.close();
+        if let Err(error) = self.mounted.write_back() {
+            self.closing_notes
+                .push(format!("the data of the nodes could not be written to the run's folder: {error}"));
+        }
     }
 
     /// The node's address for the other nodes.
@@ -267,11 +287,16 @@ impl Cluster {
     pub(crate) fn clear_slot(&mut self, node: NodeId) -> io::Result<Vec<ProcessExit>> {
         self.slots.empty.insert(node);
         let mut deaths = Vec::new();
+        let _passes = self.mounted.guards(&[node].into(), Disk::pass_syncs);
         if let Some(mut process) = self.take(node)? {
             let ending = process.kill()?;
             // A member that has learned of its removal may have stopped by itself before.
             let (pid, status) = (process.pid(), describe(ending.status));
             deaths.push(ProcessExit { node, pid, status, killed: ending.killed() });
+        }
+        if let Ok(own) = self.mounted.of(node) {
+            own.erase();
+            return Ok(deaths);
         }
         match fs::remove_dir_all(self.data(node)?) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -291,7 +316,9 @@ impl Cluster {
     pub(crate) fn spawn(&mut self, node: NodeId) -> io::Result<u32> {
         self.forget_disk_errors(node);
         let member = self.members.get_mut(&node).ok_or_else(|| unknown(node))?;
-        member.start(node, &*self.place).map_err(io::Error::other)
+        let pid = member.start(node, &*self.place, &mut self.mounted).map_err(io::Error::other)?;
+        self.watch_recovery(node);
+        Ok(pid)
     }
 
     /// Whether this node has no running process.
@@ -333,17 +360,19 @@ impl Cluster {
         Ok(states)
     }
 
-    /// Waits until these nodes answer. They need not serve clients: they may have no quorum.
-    fn await_answer(&self, nodes: &Nodes) {
+    /// Waits until these nodes answer or end. They need not serve clients: they may have no quorum.
+    fn await_answer(&mut self, nodes: &Nodes) {
         let is_cut = |node| self.cut_from_clients.iter().any(|link| link.from == node || link.to == node);
+        let reachable: Nodes = nodes.iter().copied().filter(|node| !is_cut(*node)).collect();
+        let runtime = self.runtime.clone();
         let answer = async {
-            for node in nodes.iter().filter(|node| !is_cut(**node)) {
-                while self.probes.of(*node).status().await.is_none() {
+            for node in reachable {
+                while self.probes.of(node).status().await.is_none() && !self.has_ended(node).unwrap_or(true) {
                     tokio::time::sleep(POLL).await;
                 }
             }
         };
-        let late = self.wait_for(async { tokio::time::timeout(RESTART, answer).await });
+        let late = runtime.block_on(async { tokio::time::timeout(RESTART, answer).await });
         if late.is_err() {
             tracing::warn!(?nodes, "restarted, but not all of these nodes respond");
         }

@@ -19,17 +19,20 @@ use tokio::time::timeout;
 
 use super::{Cluster, Member, POLL, excerpt, faketime, places};
 use crate::cluster::clocks::Clocks;
-use crate::cluster::disks::Disks;
+use crate::cluster::disks::cooperative::Disks;
+use crate::cluster::disks::mounted::MountedDisks;
+use crate::cluster::disks::needs_mounts;
 use crate::cluster::faketime::Faketime;
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::programs::{Programs, exit_status};
 use crate::error::Error;
 use crate::folder::Folder;
+use crate::overrides::Overrides;
 use crate::plan::Plan;
 use crate::probe::Probes;
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
-use crate::system::layout::{Commands, Stage, Timeouts};
+use crate::system::layout::{Commands, Stage};
 
 /// The interval of checks that run a command of the system file.
 const SETTLE_POLL: Duration = Duration::from_millis(500);
@@ -46,18 +49,20 @@ enum Readiness {
 impl Cluster {
     /// Starts all nodes, and returns when each of them serves clients.
     pub async fn start(system: Arc<dyn System>, plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
-        Cluster::start_with(system, plan, folder, Timeouts::default()).await
+        Cluster::start_with(system, plan, folder, &Overrides::default()).await
     }
 
-    /// The same, with these time limits in place of the system's.
+    /// The same, with what the user changes about time limits and disks.
     pub(crate) async fn start_with(
         system: Arc<dyn System>,
         plan: &Plan,
         folder: &Folder,
-        timeouts: Timeouts,
+        overrides: &Overrides,
     ) -> Result<Cluster, Error> {
         let mut layout = plan.layout(&*system)?;
-        layout.timeouts = timeouts.or(layout.timeouts);
+        layout.timeouts = overrides.timeouts.or(layout.timeouts);
+        let mounted =
+            MountedDisks::new(needs_mounts(plan, &*system, overrides).map(|_| overrides.disks), plan.seed);
         let (place, map) =
             places::open(places::Opening { system: &*system, layout: &layout, plan, folder }).await?;
         let Commands { stages, agree, version } = system.commands(&map, plan)?;
@@ -87,7 +92,8 @@ impl Cluster {
             runtime,
             place,
             cut_from_clients: [].into(),
-            network_notes: Vec::new(),
+            closing_notes: Vec::new(),
+            mounted,
             members,
             probes,
             unexpected_exits: Vec::new(),
@@ -121,7 +127,9 @@ impl Cluster {
         try_join_all(prepare.into_iter().map(|(node, launch)| self.prepare(node, launch))).await?;
 
         for (node, member) in self.members.iter_mut().filter(|(node, _)| nodes.contains(node)) {
-            member.start(*node, &*self.place)?;
+            let opened = self.mounted.open(*node, &member.endpoints);
+            opened.map_err(|source| Error::Machine { what: "the faulty disk of a node", source })?;
+            member.start(*node, &*self.place, &mut self.mounted)?;
         }
         if let Some(setup) = setup {
             self.await_start(&nodes, Readiness::Listening).await?;

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use faulty_disk::Disk;
 use nemesis::{
-    ClockReading, ConnectionCounts, DiskCounts, Joining, Link, LinkConditions, LinkCounts, NodeId, Nodes,
-    PacketCounts, ProcessExit, ProcessStart, ProcessState, Removal, Sever, Skew, Target, Trouble,
+    ClockReading, ConnectionCounts, DiskCounts, Joining, Link, LinkConditions, LinkCounts, Loss, NodeId,
+    Nodes, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal, Rot, Sever, Skew, Target,
+    Trouble,
 };
 use nemesis_net::Process;
 use nemesis_net::process::{Ending, describe};
@@ -41,10 +43,12 @@ impl Target for Cluster {
         let mut killing = Vec::new();
         for node in nodes {
             if let Some(mut process) = self.member(*node)?.process.take() {
-                let earlier = process.strike()?;
+                let may_wait_for_disk = self.mounted.get(*node).is_some();
+                let earlier = if may_wait_for_disk { process.strike_at_once()? } else { process.strike()? };
                 killing.push((*node, process, earlier));
             }
         }
+        let _abandoned = self.mounted.guards(nodes, Disk::abandon_syncs);
         let mut deaths = Vec::new();
         for (node, mut process, earlier) in killing {
             let ending = process.wait(earlier)?;
@@ -61,6 +65,7 @@ impl Target for Cluster {
     }
 
     fn stop(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>> {
+        let _passes = self.mounted.guards(nodes, Disk::pass_syncs);
         let mut asked = Vec::new();
         for node in nodes {
             asked.extend(self.member(*node)?.process.take().map(|process| (*node, process)));
@@ -89,6 +94,11 @@ impl Target for Cluster {
         let occupied: Nodes = nodes.iter().copied().filter(|node| !self.slots.is_empty(*node)).collect();
         for node in &occupied {
             if self.has_ended(*node)? {
+                let status =
+                    self.ended().into_iter().find(|(ended, _)| ended == node).map(|(_, status)| status);
+                if let Some(status) = status.filter(|status| !self.may_end(*node, *status)) {
+                    self.unexpected_exits.push(self.exit_report(*node, &describe(status)));
+                }
                 births.push(ProcessStart { node: *node, pid: self.spawn(*node)? });
             }
         }
@@ -102,6 +112,22 @@ impl Target for Cluster {
         Ok(births)
     }
 
+    fn refusals(&mut self, nodes: &Nodes) -> io::Result<Vec<Refusal>> {
+        Ok(self.refused_starts(nodes))
+    }
+
+    fn cut_power(&mut self, nodes: &Nodes) -> io::Result<(Vec<ProcessExit>, BTreeMap<NodeId, Loss>)> {
+        self.fail_power(nodes)
+    }
+
+    fn rot(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+        Ok(self.mounted.flip_bits(nodes))
+    }
+
+    fn rot_read(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+        self.end_bit_flips(nodes)
+    }
+
     fn remove(&mut self, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
         Arc::clone(&self.system).protocol().remove(self, node)
     }
@@ -111,6 +137,13 @@ impl Target for Cluster {
     }
 
     fn pause(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>> {
+        // A node that is held at a call gets the signal first, and stops as soon as that call returns.
+        for (node, member) in self.members.iter_mut().filter(|(node, _)| nodes.contains(node)) {
+            if let Some(process) = member.process.as_mut().filter(|_| self.mounted.get(*node).is_some()) {
+                process.suspend()?;
+            }
+        }
+        let _passes = self.mounted.guards(nodes, Disk::pass_syncs);
         for node in nodes {
             if let Some(process) = &mut self.member(*node)?.process {
                 process.pause()?;

@@ -32,6 +32,12 @@ pub(super) struct Ending {
     pub(super) played: Played,
     /// Reasons why a history without a contradiction would prove nothing.
     pub(super) doubts: Vec<String>,
+    /// What is wrong even if the history has no contradiction.
+    pub(super) finding: Option<String>,
+    /// Facts that matter only if the run is not valid.
+    pub(super) explanations: Vec<String>,
+    /// Why a file system of the harness has failed.
+    pub(super) disk_failure: Option<String>,
     /// Whether the run was cancelled while clients and faults were active.
     pub(super) interrupted: bool,
     /// The line of the history at which the final reads began, if all nodes had the same data then.
@@ -49,7 +55,8 @@ pub(super) fn conclude(
     ending: Ending,
     checked: Checked,
 ) -> Result<Results, Error> {
-    let Ending { played, mut doubts, interrupted, lasted, .. } = ending;
+    let Ending { played, mut doubts, finding, mut explanations, disk_failure, interrupted, lasted, .. } =
+        ending;
     let (requested, tally) = (plan.faults(), recorder.tally());
     doubts.extend(report.failings.ended.iter().chain(&report.failings.stuck).cloned());
     // If the run ended early, faults may be missing or not over.
@@ -72,14 +79,22 @@ pub(super) fn conclude(
         // A violation that was found needs no proof that one could be found.
         doubts.extend(checked.unproven.filter(|_| report.violations.is_empty()));
     }
-    let disagreement = report.failings.disagreement.as_deref();
+    let of_nodes = finding.as_deref().or(report.failings.disagreement.as_deref());
     (report.verdict, report.reason) =
-        combined_verdict(&checked.checks, &report.violations, disagreement, &doubts);
+        combined_verdict(&checked.checks, &report.violations, of_nodes, &doubts);
+    explanations.extend(finding.filter(|finding| report.reason.as_ref() != Some(finding)));
     let is_excused = checked.is_excused && report.verdict == "invalid" && report.violations.is_empty();
     if let Some((excuse, _)) = played.excuse.filter(|_| is_excused) {
         let found = report.reason.take().unwrap_or_default();
         (report.verdict, report.reason) = ("unknown", Some(format!("{excuse}; otherwise invalid: {found}")));
     }
+    if let Some(why) = disk_failure {
+        (report.verdict, report.reason) = ("unknown", Some(why));
+    }
+    if report.is_valid() {
+        explanations.clear();
+    }
+    report.notes.extend(explanations.iter().cloned());
     if report.verdict == "invalid" {
         report.notes.append(&mut doubts); // they did not decide, but may help to explain
     }
@@ -90,13 +105,14 @@ pub(super) fn conclude(
     report.figures = Figures::new(tally, report.leaders.len() as u64, lasted);
     report.figures.check_seconds = checked.took.as_secs_f64();
     report.faults = played.faults;
-    report.skipped = played.skipped.into_iter().map(|(_, line)| line).collect();
+    report.skipped = played.skipped.into_iter().map(|(_, line)| line).chain(played.missed_moments).collect();
 
     let writes = (checked.writes)(report.verdict == "invalid");
     let title = format!("{}, {workload}, faults: {requested}, seed {}", plan.system, plan.seed);
     let unchecked = Verdict::Valid { linearization: None };
     let shown = wrong.or(checked.checks.first()).map_or(&unchecked, |check| &check.verdict);
-    let remarks = checked.checks.iter().flat_map(|check| check.remarks.iter().cloned()).collect();
+    let remarks =
+        checked.checks.iter().flat_map(|check| check.remarks.iter().cloned()).chain(explanations).collect();
     let summary = RunSummary { remarks, ..report.summary() };
     folder.write("report.html", (checked.page)(&title, shown, &summary))?;
     report.checks = checked.checks;

@@ -18,7 +18,8 @@
 //! itself must [be able to show a violation](checker::proof). Otherwise a history without a contradiction is
 //! *unknown*, with the reason, and so is one of a workload without a checker. A contradiction is *invalid*
 //! whatever else went wrong. So are a response with data that no client wrote, and nodes that hold different
-//! data at the same revision at the end, or that all serve and never agree.
+//! data at the same revision at the end, or that all serve and never agree, and a node that does not start after a power
+//! failure. Only if the harness's own file system has failed, nothing is a finding.
 //!
 //! If one kind of fault had no effect and others had, the verdict stays as it is, and the report names that
 //! kind.
@@ -54,7 +55,7 @@ use crate::execution::failover::{Failovers, Waiting};
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
 use crate::execution::run_record::{RunRecord, fingerprint, resolved, table};
-use crate::execution::schedule::schedule_of;
+use crate::execution::schedule::{schedule_of, with_random_moments};
 use crate::folder::Folder;
 use crate::overrides::Overrides;
 use crate::plan::Plan;
@@ -161,7 +162,7 @@ impl Run {
         record.write(&self.plan, &self.folder)?;
         self.progress.phase(Phase::Starting);
         let mut cluster = tokio::select! {
-            started = Cluster::start_with(Arc::clone(&self.system), &self.plan, &self.folder, timeouts) => Some(started?),
+            started = Cluster::start_with(Arc::clone(&self.system), &self.plan, &self.folder, &self.overrides) => Some(started?),
             () = self.cancel.cancelled() => None,
         };
         if let Some(cluster) = &mut cluster {
@@ -296,9 +297,11 @@ impl Run {
         self.report.failings.ended.extend(cluster.unexpected_exits());
         self.report.failings.stuck.extend(cluster.doubts());
         self.report.notes.extend(cluster.losses());
+        self.ending.explanations.splice(..0, std::mem::take(&mut cluster.mounted.losses));
+        self.ending.disk_failure = cluster.mounted.failure();
         let left = self.stop(&mut cluster).await.err();
         self.report.notes.extend(left);
-        self.report.notes.append(&mut cluster.network_notes);
+        self.report.notes.append(&mut cluster.closing_notes);
         record.binary = binary.await.expect("reading a file does not panic");
         record.write(&self.plan, &self.folder)
     }
@@ -331,6 +334,7 @@ impl Run {
             return Ok(cluster);
         }
 
+        cluster.mounted.settle();
         let limit = Time::default().after(self.plan.time_limit);
         let player = Player {
             nemesis: self.nemesis(limit),
@@ -411,7 +415,8 @@ impl Run {
     fn nemesis(&self, limit: Time) -> Nemesis {
         let roles = self.layout.roles.clone();
         let schedule = schedule_of(&self.plan, &*self.system, roles.default_role().nodes().len(), limit);
-        Nemesis::with_roles(schedule, roles, &self.overrides.targets, self.plan.seed, limit)
+        let targets = with_random_moments(self.overrides.targets.clone(), &schedule, &self.plan);
+        Nemesis::with_roles(schedule, roles, &targets, self.plan.seed, limit)
     }
 
     fn failovers(&self) -> Failovers {

@@ -137,7 +137,9 @@ fn takes_away(fault: &Fault, leader: NodeId) -> bool {
     let only_leader = Nodes::from([leader]);
     match fault {
         Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => blocks.first() == Some(&only_leader),
-        Fault::Kill { .. } | Fault::Pause { .. } | Fault::Restart { .. } => fault.nodes() == only_leader,
+        Fault::Kill { .. } | Fault::Pause { .. } | Fault::Power { .. } | Fault::Restart { .. } => {
+            fault.nodes() == only_leader
+        }
         _ => false,
     }
 }

@@ -4,6 +4,7 @@ mod conclude;
 pub mod drive;
 pub mod execute;
 mod failover;
+mod moments;
 mod online_check;
 pub(crate) mod open_op;
 pub(crate) mod ops;

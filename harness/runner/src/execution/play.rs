@@ -17,6 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::execution::failover::Failovers;
+use crate::execution::moments::{self, Moments};
 use crate::folder::Folder;
 use crate::probe::Leadership;
 use crate::progress::Progress;
@@ -87,6 +88,8 @@ pub struct Played {
     /// Why the system may lose data and still keeps its promises, and from which line on.
     pub(crate) excuse: Option<(String, u64)>,
     pub(crate) failovers: Failovers,
+    /// A line for each moment that a step has waited for in vain.
+    pub(crate) missed_moments: Vec<String>,
 }
 
 /// Whether the heal of a fault waits until no fault but wrong clocks is active. A new member needs a quorum of the
@@ -135,7 +138,9 @@ impl Player {
         cancel: &CancellationToken,
     ) -> Result<Played, Error> {
         self.keep_schedule()?;
+        let mut moments = Moments::default();
         while !stop.is_cancelled() {
+            self.watch(&mut moments)?;
             let seen = self.seen();
             for (role, leadership) in leaders {
                 self.nemesis.observe_leader(role, leadership.borrow().leader);
@@ -149,6 +154,7 @@ impl Player {
             match self.nemesis.next_if(self.recorder.schedule_time(), &seen, &mut may_begin) {
                 Action::Inject(fault) => {
                     self.inject(fault.clone(), &mut played)?;
+                    self.watch(&mut moments)?;
                     played.failovers.after_injection(self, stop, &fault, seen.leader);
                 }
                 Action::Heal(fault) if heals_last(&fault) => {
@@ -166,7 +172,10 @@ impl Player {
                     played.skipped.push((aim.kind(), line));
                 }
                 Action::Wait(until) => {
+                    self.watch(&mut moments)?;
                     let until = self.recorder.schedule_instant(until);
+                    let until =
+                        if moments.is_empty() { until } else { until.min(Instant::now() + moments::POLL) };
                     runtime.block_on(pause(until, stop));
                 }
                 Action::Done => runtime.block_on(stop.cancelled()),
@@ -175,6 +184,7 @@ impl Player {
         if cancel.is_cancelled() {
             return Ok(played);
         }
+        played.missed_moments.extend(moments.missed());
         let late = self.nemesis.waiting();
         let late = late.map(|step| {
             let line = format!("{} {}: not injected, the run had ended", step.aim, step.start);
@@ -190,6 +200,14 @@ impl Player {
         self.heal_postponed(&mut played)?;
         played.faults.sort_by_key(|fault| fault.began);
         Ok(played)
+    }
+
+    /// Watches for the moments that steps wait for, and releases the nodes of steps that have begun.
+    fn watch(&mut self, moments: &mut Moments) -> Result<(), Error> {
+        let come = moments.update(&mut self.nemesis, &self.cluster);
+        let come = come.map_err(|source| Error::Machine { what: "reading the output of a node", source })?;
+        come.iter().for_each(|line| self.report(line));
+        Ok(())
     }
 
     /// Heals the faults that had to wait, if no other fault is active. Wrong clocks do not hinder them, and last for long.

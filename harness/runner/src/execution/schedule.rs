@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use nemesis::{
-    Aim, End, Fault, Harm, Kind, Kinds, Rhythm, Schedule, Shift, Skew, Start, Step, Time, Who, ids,
+    Aim, End, Fault, Harm, Kind, Kinds, Moment, Rhythm, Schedule, Shift, Skew, Start, Step, Targets, Time,
+    Who, ids,
 };
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
 
 use crate::plan::Plan;
 use crate::system::interface::System;
@@ -21,7 +24,7 @@ pub(super) fn schedule_of(plan: &Plan, system: &dyn System, nodes: usize, limit:
         let drawn = drawn.map(|drawn| drawn.on_connections(plan.seed));
         (schedule, drawn.unwrap_or_default())
     } else {
-        let drawn = drawn(plan, system, nodes, limit);
+        let drawn = with_telling_power_failures(drawn(plan, system, nodes, limit));
         (Schedule::default(), if system.loses_data() { one_at_a_time(drawn) } else { drawn })
     };
     let drawn = if plan.is_private() { drawn.on_packets(plan.seed) } else { drawn };
@@ -30,6 +33,30 @@ pub(super) fn schedule_of(plan: &Plan, system: &dyn System, nodes: usize, limit:
     let possible = |step| if plan.is_private() { step } else { on_connections(step) };
     let steps = listed.steps.into_iter().map(possible).chain(drawn.steps).collect();
     Schedule { steps, ..listed }
+}
+
+/// Lets half of the random power failures begin at a random call. The first one does not wait.
+pub(super) fn with_random_moments(mut targets: Targets, schedule: &Schedule, plan: &Plan) -> Targets {
+    let listed = plan.schedule.as_ref().map_or(0, |schedule| schedule.steps.len());
+    let drawn = schedule.steps.iter().enumerate().skip(listed);
+    let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
+    for (index, _) in drawn.filter(|(_, step)| step.aim.kind() == Kind::Power).skip(1).step_by(2) {
+        targets.set_moment(index, Moment::random(&mut rng));
+    }
+    targets
+}
+
+/// The same faults, but power first fails for all nodes: otherwise, replicas hide what one node has lost.
+fn with_telling_power_failures(mut schedule: Schedule) -> Schedule {
+    let mut first = [Who::All, Who::Leader, Who::Majority].into_iter();
+    for step in &mut schedule.steps {
+        if let Aim::Harm { who, harm: Harm::Power } = &mut step.aim
+            && let Some(telling) = first.next()
+        {
+            *who = telling;
+        }
+    }
+    schedule
 }
 
 /// The same fault, without conditions of links that connections do not show.

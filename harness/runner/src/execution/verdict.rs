@@ -6,10 +6,11 @@ use crate::recorder::Violation;
 use crate::report::Check;
 
 /// A contradiction makes a run `invalid` whatever else is wrong. Without one, any doubt makes it `unknown`.
+/// `of_nodes` is a finding outside of the history.
 pub(crate) fn combined_verdict(
     checks: &[Check],
     violations: &[Violation],
-    disagreement: Option<&str>,
+    of_nodes: Option<&str>,
     doubts: &[String],
 ) -> (&'static str, Option<String>) {
     if let Some(violation) = violations.first() {
@@ -19,7 +20,7 @@ pub(crate) fn combined_verdict(
     let doubts = itertools::join(doubts, "; ");
     match worst {
         Some(Verdict::Invalid { witness }) => ("invalid", Some(witness.sentence)),
-        _ if disagreement.is_some() => ("invalid", disagreement.map(str::to_owned)),
+        _ if of_nodes.is_some() => ("invalid", of_nodes.map(str::to_owned)),
         None => {
             let none = "this workload has no checker yet".to_owned();
             ("unknown", Some(if doubts.is_empty() { none } else { format!("{none}; {doubts}") }))

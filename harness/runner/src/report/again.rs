@@ -144,6 +144,18 @@ fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
         }
     }
 
+    let (disks, usual) = (overrides.disks, faulty_disk::Settings::default());
+    let of_disks = [
+        (overrides.mounts_disks, "--disk faulty".to_owned()),
+        (disks.rules.names != usual.rules.names, format!("--crash-model {}", disks.rules.names.name())),
+        (disks.rules.sector != usual.rules.sector, format!("--sector {}", disks.rules.sector.bytes())),
+        (disks.sync_delay != usual.sync_delay, format!("--sync-delay {}", disks.sync_delay.as_millis())),
+        (disks.capacity != usual.capacity, format!("--disk-size {}", disks.capacity >> 20)),
+    ];
+    for (_, flag) in of_disks.iter().filter(|(is_given, _)| *is_given) {
+        let _ = write!(more, " {flag}");
+    }
+
     let usual = Plan::default();
     let omitted = [
         ("isolation", (plan.isolation == usual.isolation).then(|| usual.isolation.to_string())),

@@ -9,7 +9,7 @@
 //! * `report.html`: the same as a page for a browser;
 //! * `certificate.json`: an order of the ops that explains a valid history;
 //! * `hosts`, `traffic.pcapng`: the addresses in a private network, and with `--capture` its packets;
-//! * `nodes/<node>/`: the output of each node, and its data if the run was not valid.
+//! * `nodes/<node>/`: the output of each node, and if the run was not valid, its data and what power failures left.
 //!
 //! `OUT/latest` links to the newest.
 
@@ -26,6 +26,9 @@ use crate::error::Error;
 use crate::plan::Plan;
 use crate::report::KeptData;
 use crate::system::interface::System;
+
+/// The folder of a node that has the state after each power failure.
+pub(crate) const AFTER_POWER: &str = "after-power";
 
 /// The folder of one run.
 #[derive(Clone, Debug)]
@@ -108,7 +111,8 @@ impl Folder {
     pub fn data(&self) -> Option<KeptData> {
         let path = self.path.join("nodes");
         let nodes = fs::read_dir(&path).ok()?.flatten();
-        let bytes = nodes.map(|node| size(&node.path().join("data"))).sum();
+        let bytes =
+            nodes.flat_map(|node| ["data", AFTER_POWER].map(|name| size(&node.path().join(name)))).sum();
         (bytes > 0).then_some(KeptData { path, bytes })
     }
 
@@ -117,7 +121,7 @@ impl Folder {
         let nodes = self.path.join("nodes");
         for node in fs::read_dir(&nodes).map_err(Error::file(&nodes))? {
             let node = node.map_err(Error::file(&nodes))?.path();
-            for data in ["data", "tmp"].map(|name| node.join(name)) {
+            for data in ["data", "tmp", AFTER_POWER].map(|name| node.join(name)) {
                 match fs::remove_dir_all(&data) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     other => other.map_err(Error::file(&data))?,

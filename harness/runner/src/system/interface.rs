@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
 
+use crate::cluster::disks::DISK_FAULTS;
 use crate::error::Error;
 use crate::plan::{Disk, Plan};
 use crate::protocol::{Probe, Protocol};
@@ -35,8 +37,20 @@ pub trait System: Send + Sync {
     /// The protocol of its clients.
     fn protocol(&self) -> &dyn Protocol;
 
-    /// The faults that it supports.
+    /// The faults that `all` stands for.
     fn faults(&self) -> &[Kind];
+
+    /// The faults that it also supports if they are chosen by name. The harness causes those of disks, which any system
+    /// that survives a kill can have.
+    fn faults_by_name(&self) -> Vec<Kind> {
+        let own = self.faults();
+        DISK_FAULTS.into_iter().filter(|kind| own.contains(&Kind::Kill) && !own.contains(kind)).collect()
+    }
+
+    /// All faults that it supports.
+    fn allowed_faults(&self) -> Vec<Kind> {
+        self.faults().iter().copied().chain(self.faults_by_name()).unique().collect()
+    }
 
     /// Why it does not support this fault, if there is more to say than that.
     fn obstacle(&self, _fault: Kind) -> Option<String> {

@@ -9,6 +9,7 @@ use nemesis::Roles;
 use workload::Isolation;
 use workload::registry::{Choice, Entry};
 
+use crate::cluster::disks;
 use crate::error::Error;
 use crate::overrides::Overrides;
 use crate::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
@@ -117,9 +118,9 @@ impl Plan {
         } else if let Some(why) = self.setting_without_nodes(&self.layout(&*system)?) {
             why
         } else if let Some(kind) =
-            self.faults().as_slice().iter().find(|kind| !system.faults().contains(kind))
+            self.faults().as_slice().iter().find(|kind| !system.allowed_faults().contains(kind))
         {
-            let known = itertools::join(system.faults(), ", ");
+            let known = itertools::join(system.allowed_faults(), ", ");
             if let Some(why) = system.obstacle(*kind) {
                 return Err(Error::Plan(format!("fault `{kind}` is not supported: {why}")));
             }
@@ -128,6 +129,8 @@ impl Plan {
                 self.system
             )
         } else if let Err(why) = self.check_workload(&*system, &overrides.workload_of(self)) {
+            why
+        } else if let Some(why) = disks::obstacle(self, &*system, overrides) {
             why
         } else if self.reads == Reads::Local && !system.protocol().reads_locally() {
             format!("--reads local: clients of {} do not support local reads", self.system)
@@ -252,12 +255,12 @@ mod tests {
             refused(conditions("duplicate = 5")),
             "--schedule: packets (duplicate 5%) needs a private network, so it cannot be combined with --network proxy"
         );
-        let power = refused(chance("kill,power", 1));
+        let wipe = refused(chance("kill,wipe", 1));
         assert!(
-            power.starts_with(
-                "raft does not support the fault `power` with real processes; it supports partition"
+            wipe.starts_with(
+                "raft does not support the fault `wipe` with real processes; it supports partition"
             ),
-            "{power}"
+            "{wipe}"
         );
     }
 }

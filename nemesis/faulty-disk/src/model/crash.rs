@@ -181,20 +181,22 @@ impl LostData {
 }
 
 impl fmt::Display for LostData {
-    /// `log: bytes 4096 to 8191; its length is 4096 instead of 8192`.
+    /// `bytes 4096 to 8191 of log`, or `the truncation of log to 0 bytes`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: ", self.path)?;
-        for (number, range) in self.ranges.iter().take(MAX_SHOWN_RANGES).enumerate() {
-            let before = if number == 0 { "bytes" } else { "," };
-            write!(f, "{before} {} to {}", range.start, range.end - 1)?;
+        let LostData { path, ranges, former_len, len } = self;
+        let mut parts: Vec<String> = ranges
+            .iter()
+            .take(MAX_SHOWN_RANGES)
+            .map(|range| format!("{} to {}", range.start, range.end - 1))
+            .collect();
+        if ranges.len() > MAX_SHOWN_RANGES {
+            parts.push(format!("{} more ranges", ranges.len() - MAX_SHOWN_RANGES));
         }
-        if self.ranges.len() > MAX_SHOWN_RANGES {
-            write!(f, " and {} more ranges", self.ranges.len() - MAX_SHOWN_RANGES)?;
+        let ranges = parts.join(", ");
+        match (parts.is_empty(), len > former_len) {
+            (true, _) => write!(f, "the truncation of {path} to {former_len} bytes"),
+            (false, true) => write!(f, "bytes {ranges} of {path}, and its truncation to {former_len} bytes"),
+            (false, false) => write!(f, "bytes {ranges} of {path}"),
         }
-        if self.len != self.former_len {
-            let separator = if self.ranges.is_empty() { "" } else { "; " };
-            write!(f, "{separator}its length is {} instead of {}", self.len, self.former_len)?;
-        }
-        Ok(())
     }
 }

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use crate::aim::Aim;
 use crate::fault::{Fault, Grudge, Harm, LinkConditions, Sever, Skew};
+use crate::schedule::moment::Moment;
 use crate::schedule::random::RandomFaults;
 use crate::schedule::{End, Schedule, Start, Step};
 
@@ -13,8 +14,8 @@ impl Schedule {
         self.to_toml_noted(&[])
     }
 
-    /// The same, with comments at some of the steps.
-    pub(crate) fn to_toml_noted(&self, notes: &[Option<String>]) -> String {
+    /// The same, with a comment or a moment for some of the steps.
+    pub(crate) fn to_toml_noted(&self, notes: &[(Option<String>, Option<&Moment>)]) -> String {
         let mut text = String::from("# The faults of a run. To repeat them: harness run --schedule FILE\n");
         let mut line = |line: String| text.write_str(&(line + "\n")).expect("writing to a string succeeds");
         if let Some(until) = self.until {
@@ -23,11 +24,12 @@ impl Schedule {
         if let Some(random) = &self.random {
             line(section(random));
         }
-        let notes = notes.iter().map(Option::as_deref).chain(std::iter::repeat(None));
-        for (step, note) in self.steps.iter().zip(notes) {
+        let notes = notes.iter().cloned().chain(std::iter::repeat((None, None)));
+        for (step, (note, moment)) in self.steps.iter().zip(notes) {
             let (timing, kind) = (timing(step), step.aim.kind());
             let note = note.map_or_else(String::new, |note| format!(" # {note}"));
-            line(format!("\n[[step]]{note}\n{timing}\nfault = \"{kind}\"\n{}", fields(&step.aim)));
+            let on = moment.map_or_else(String::new, |moment| format!("\non = {}", moment.to_toml()));
+            line(format!("\n[[step]]{note}\n{timing}{on}\nfault = \"{kind}\"\n{}", fields(&step.aim)));
         }
         text
     }

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use nemesis::Target as _;
+use nemesis::{Nodes, Target as _};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
 use super::Run;
 use crate::cluster::Cluster;
+use crate::cluster::disks::FailedRecovery;
 use crate::drive::{Drive, End};
 use crate::error::Error;
 use crate::progress::Phase;
@@ -35,6 +36,11 @@ impl Run {
         let system = Arc::clone(&self.system);
         let protocol = system.protocol();
         self.recover(cluster, recorder).await?;
+        if let Some(FailedRecovery { sentence, output }) = cluster.failed_recovery() {
+            self.ending.finding = Some(sentence);
+            self.ending.explanations.extend(output);
+            return Ok(());
+        }
         if !self.plan.faults().is_empty() {
             // Reads alone do not show that the system works again.
             drive.go_on();
@@ -62,9 +68,22 @@ impl Run {
     async fn recover(&mut self, cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
         recorder.nemesis("await-health", Value::Null)?;
         let limit = cluster.layout.timeouts.for_recovery();
-        let missing = tokio::select! {
-            missing = cluster.await_health(limit) => missing,
-            () = self.cancel.cancelled() => return Ok(()),
+        let mut revived = Nodes::new();
+        let mut revive = |cluster: &mut Cluster| {
+            let result = block_in_place(|| cluster.revive(&mut revived));
+            result.map_err(|source| Error::Machine {
+                what: "restarting nodes after faults of their disks",
+                source,
+            })
+        };
+        revive(cluster)?;
+        let missing = loop {
+            let Some(missing) = self.cancel.run_until_cancelled(cluster.await_health(limit)).await else {
+                return Ok(());
+            };
+            if !revive(cluster)? {
+                break missing;
+            }
         };
         recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
         if !missing.is_empty() {

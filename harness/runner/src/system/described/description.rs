@@ -95,6 +95,8 @@ pub(crate) struct RoleSpec {
     pub(crate) nodes: Option<u16>,
     pub(crate) node_limits: NodeLimits,
     pub(crate) faults: Option<Vec<Kind>>,
+    /// Faults that are not part of `all`.
+    pub(crate) faults_by_name: Vec<Kind>,
     /// An option, and the value that it must have for the role to exist.
     pub(crate) only_if: Option<(String, String)>,
     /// The protocol in which its nodes are probed.

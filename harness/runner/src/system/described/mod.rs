@@ -10,6 +10,7 @@ mod borrowed;
 mod check;
 mod claims;
 mod commands;
+mod data_folder;
 mod description;
 mod installed;
 mod launcher;
@@ -43,6 +44,7 @@ use super::addresses::{ClusterMap, Endpoints, Links, Ports, url};
 use super::file::Speaks;
 use super::interface::System;
 use super::layout::{Commands, Layout, LeaderSource, ports_of};
+use crate::cluster::disks::DISK_FAULTS;
 use crate::cluster::programs::Programs;
 use crate::command::Command;
 use crate::error::Error;
@@ -59,6 +61,9 @@ pub(super) struct Described {
     protocol: Box<dyn Protocol>,
     /// The faults of all roles.
     faults: Vec<Kind>,
+    faults_by_name: Vec<Kind>,
+    /// Why its disks cannot have faults.
+    no_disk: Option<String>,
     /// Why its clocks cannot be made wrong, if the file says that they can.
     no_clock: Option<String>,
     programs: Programs,
@@ -95,6 +100,16 @@ impl Described {
         let no_clock = check::clock_obstacle(&roster);
         faults.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
 
+        // The harness causes the faults of disks even if the file makes them part of `all`.
+        let no_disk = data_folder::obstacle(&file, &roster);
+        let is_possible = |kind: &Kind| no_disk.is_none() || !DISK_FAULTS.contains(kind);
+        faults.retain(is_possible);
+        let is_by_name = |kind: &Kind| DISK_FAULTS.contains(kind) || !faults.contains(kind);
+        let mut faults_by_name = roster.roles.iter().flat_map(Role::allowed_faults).unique().collect_vec();
+        faults_by_name
+            .retain(|kind| is_by_name(kind) && is_possible(kind) && !file.unsupported.contains_key(kind));
+        faults_by_name.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
+
         let programs = Programs::default();
         let launchers = Launchers::default();
         let protocol: Box<dyn Protocol> = match &file.protocol {
@@ -117,6 +132,8 @@ impl Described {
             overrides: overrides.clone(),
             protocol,
             faults,
+            faults_by_name,
+            no_disk,
             no_clock,
             programs,
             launchers,
@@ -205,9 +222,14 @@ impl System for Described {
         &self.faults
     }
 
+    fn faults_by_name(&self) -> Vec<Kind> {
+        self.faults_by_name.clone()
+    }
+
     fn obstacle(&self, fault: Kind) -> Option<String> {
+        let no_disk = self.no_disk.as_ref().filter(|_| DISK_FAULTS.contains(&fault));
         let no_clock = self.no_clock.as_ref().filter(|_| fault == Kind::Clock);
-        self.file.unsupported.get(&fault).or(no_clock).cloned()
+        self.file.unsupported.get(&fault).or(no_clock).or(no_disk).cloned()
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
@@ -314,7 +336,12 @@ impl System for Described {
         let mut stop_signals = BTreeMap::new();
         for (index, role) in roster.roles.iter().enumerate() {
             let has_leader = index == default || self.observes_leader(role, false);
-            roles.push(nemesis::Role::new(&role.spec.name, role.nodes.clone(), role.faults(), has_leader));
+            roles.push(nemesis::Role::new(
+                &role.spec.name,
+                role.nodes.clone(),
+                &role.allowed_faults(),
+                has_leader,
+            ));
             ports.extend(role.nodes.iter().map(|node| (*node, self.ports_of(role))));
             stop_signals.extend(role.nodes.iter().filter_map(|node| Some((*node, role.spec.stop_signal?))));
         }

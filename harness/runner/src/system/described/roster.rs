@@ -13,6 +13,7 @@ use nemesis::{Kind, NodeId, Nodes};
 
 use super::description::{CommandLine, Description, Files, Need, OptionSpec, RoleSpec, Runs};
 use super::installed::SearchPath;
+use crate::cluster::disks::DISK_FAULTS;
 use crate::overrides::Overrides;
 use crate::plan::MOST_NODES;
 use crate::system::file::Speaks;
@@ -67,6 +68,15 @@ impl Role {
 
     pub(super) fn faults(&self) -> &[Kind] {
         self.spec.faults.as_deref().unwrap_or_default()
+    }
+
+    /// Its faults, with those that must be chosen by name. A node that can be killed can have those of disks.
+    pub(super) fn allowed_faults(&self) -> Vec<Kind> {
+        let mut kinds = [self.faults(), &self.spec.faults_by_name].concat();
+        if kinds.contains(&Kind::Kill) {
+            kinds.extend(DISK_FAULTS);
+        }
+        kinds.into_iter().unique().collect()
     }
 
     /// The program under test, as the file names it. None if one of our servers runs on its nodes.

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::reader::{CheckEntry, Names, NeedEntry, Reader, Scalar};
+use crate::cluster::disks::DISK_FAULTS;
 use crate::plan::{MOST_NODES, NetworkKind};
 use crate::registry::{self, ClientEntry};
 use crate::system::described::description::{Check, OptionSpec, RoleSpec, Runs};
@@ -18,9 +19,10 @@ use crate::system::described::placeholders::Known;
 use crate::system::described::templates::Template;
 
 /// The keys that describe nodes. A file without roles has them at its top level.
-pub(super) const NODE_KEYS: [&str; 22] = [
+pub(super) const NODE_KEYS: [&str; 23] = [
     "environment",
     "faults",
+    "faults-by-name",
     "join",
     "leader",
     "leaves-shared-memory",
@@ -70,6 +72,8 @@ pub(super) struct RoleEntry {
     #[serde(default)]
     unset: Vec<String>,
     faults: Option<Vec<Spanned<String>>>,
+    #[serde(default)]
+    faults_by_name: Vec<Spanned<String>>,
     pub(super) after: Option<Spanned<Names>>,
     only_if: Option<Spanned<String>>,
     protocol: Option<Spanned<String>>,
@@ -164,6 +168,11 @@ impl Reader<'_> {
             nodes,
             node_limits,
             faults,
+            faults_by_name: entry
+                .faults_by_name
+                .iter()
+                .map(|name| self.fault(name, context))
+                .try_collect()?,
             only_if: entry
                 .only_if
                 .map(|condition| self.condition(&condition, context.options))
@@ -214,10 +223,11 @@ impl Reader<'_> {
                 "the fault `membership` needs the protocol `etcd`, and a file without roles",
             ));
         }
-        if DEFAULT_FAULTS.contains(&kind) || matches!(kind, Kind::Clock | Kind::Membership) {
+        let known = [&DEFAULT_FAULTS[..], &[Kind::Clock, Kind::Membership], &DISK_FAULTS].concat();
+        if known.contains(&kind) {
             return Ok(kind);
         }
-        let known = DEFAULT_FAULTS.iter().chain(&[Kind::Clock, Kind::Membership]).join(", ");
+        let known = known.iter().join(", ");
         Err(self.error(
             name.span(),
             format!("the fault `{kind}` is not available in a system file (available: {known})"),

@@ -1,4 +1,4 @@
-//! Faults of disks. The nodes of our own systems carry them out, as told by files in a folder of each node.
+//! Faults of disks that the nodes of our own systems carry out themselves, as told by files in a folder of each node.
 //!
 //! A node whose disk is full, or has failed a sync, halts. That is correct, and no unexpected exit, if its exit code
 //! fits to an error that its disk has returned to this very process.
@@ -13,7 +13,8 @@ use machine::disk::{Control, Counts};
 use nemesis::{DiskCounts, NodeId, Nodes, Pace, Trouble};
 use nemesis_net::process::describe;
 
-use super::{Cluster, POLL, RESTART};
+use super::mounted::NodeDisk;
+use crate::cluster::{Cluster, POLL, RESTART};
 
 /// The exit code of a node whose disk is full.
 const NO_ROOM: i32 = 4;
@@ -22,7 +23,7 @@ const FAILED: [i32; 2] = [3, 1];
 
 /// What the disks had done at certain times.
 #[derive(Debug, Default)]
-pub(super) struct Disks {
+pub(in crate::cluster) struct Disks {
     /// When this trouble began.
     before: Vec<(NodeId, Trouble, Counts)>,
     /// When the current process of the node was started.
@@ -43,23 +44,23 @@ impl Cluster {
     }
 
     /// Called when a process of this node is about to start: earlier errors of the disk do not explain its end.
-    pub(super) fn forget_disk_errors(&mut self, node: NodeId) {
+    pub(in crate::cluster) fn forget_disk_errors(&mut self, node: NodeId) {
         let now = self.disk(node).and_then(|disk| disk.counts().ok());
         self.disks.at_start.insert(node, now.unwrap_or_default());
     }
 
     /// Whether the process that ended with this status halted because of its disk.
-    pub(super) fn halted_by_disk(&self, node: NodeId, status: ExitStatus) -> bool {
+    pub(in crate::cluster) fn halted_by_disk(&self, node: NodeId, status: ExitStatus) -> bool {
         explains(self.disk_counts(node), status)
     }
 
     /// Whether a process of this node could start now.
-    pub(super) fn has_usable_disk(&self, node: NodeId) -> bool {
+    pub(in crate::cluster) fn has_usable_disk(&self, node: NodeId) -> bool {
         let troubles = self.disk(node).and_then(|disk| disk.troubles().ok()).unwrap_or_default();
-        !troubles.is_stuck && !troubles.is_full
+        !troubles.is_stuck && !troubles.is_full && self.mounted.get(node).is_none_or(NodeDisk::is_usable)
     }
 
-    pub(super) fn begin_trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
+    pub(super) fn begin_cooperative_trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
         for node in nodes {
             let disk = Control::open(&self.member(*node)?.endpoints.faults())?;
             self.disks.before.push((*node, trouble, disk.counts()?));
@@ -70,7 +71,7 @@ impl Cluster {
     }
 
     /// Afterwards, nodes that this trouble has made halt have ended.
-    pub(super) fn end_trouble(
+    pub(super) fn end_cooperative_trouble(
         &mut self,
         nodes: &Nodes,
         trouble: Trouble,

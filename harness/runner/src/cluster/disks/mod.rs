@@ -1,0 +1,80 @@
+//! Faults of disks.
+//!
+//! Any program can get them through a [file system of the harness](mounted) in place of its data folder. Our own servers
+//! also [carry out some themselves](cooperative), which works on machines without FUSE.
+
+pub(super) mod cooperative;
+pub(super) mod mounted;
+mod power;
+mod recovery;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::OnceLock;
+
+use nemesis::{Activity, DiskCounts, Kind, NodeId, Nodes, Trouble};
+
+pub(crate) use self::recovery::FailedRecovery;
+use super::Cluster;
+use crate::overrides::Overrides;
+use crate::plan::Plan;
+use crate::system::interface::System;
+
+/// The faults that the file system of the harness can cause.
+pub(crate) const DISK_FAULTS: [Kind; 5] =
+    [Kind::Power, Kind::SlowDisk, Kind::FullDisk, Kind::FailedSync, Kind::BitFlip];
+
+/// The part of a run that needs the file system of the harness, if any.
+pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
+    let faults = plan.faults();
+    if let Some(kind) = faults.as_slice().iter().find(|kind| is_caused_by_mount(system, **kind)) {
+        Some(format!("fault `{kind}`"))
+    } else if overrides.targets.moments().any(|moment| moment.activity != Activity::Output) {
+        Some("--schedule: the field `on`".to_owned())
+    } else {
+        overrides.mounts_disks.then(|| "--disk faulty".to_owned())
+    }
+}
+
+/// Why this run cannot have the file system that it needs.
+pub(crate) fn obstacle(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
+    static OF_MACHINE: OnceLock<Option<String>> = OnceLock::new();
+    let part = needs_mounts(plan, system, overrides)?;
+    let why = OF_MACHINE.get_or_init(|| faulty_disk::check_machine().err().map(|error| error.to_string()));
+    Some(format!("{part} needs a FUSE file system, which is not available here: {}", why.as_ref()?))
+}
+
+fn is_caused_by_mount(system: &dyn System, kind: Kind) -> bool {
+    DISK_FAULTS.contains(&kind) && system.faults_by_name().contains(&kind)
+}
+
+fn kind_of(trouble: Trouble) -> Kind {
+    match trouble {
+        Trouble::Slow(_) => Kind::SlowDisk,
+        Trouble::Full => Kind::FullDisk,
+        Trouble::FailedSync => Kind::FailedSync,
+    }
+}
+
+impl Cluster {
+    pub(super) fn begin_trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
+        if !is_caused_by_mount(&*self.system, kind_of(trouble)) {
+            return self.begin_cooperative_trouble(nodes, trouble);
+        }
+        for node in nodes {
+            self.mounted.of(*node)?.begin(trouble);
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_trouble(
+        &mut self,
+        nodes: &Nodes,
+        trouble: Trouble,
+    ) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
+        if !is_caused_by_mount(&*self.system, kind_of(trouble)) {
+            return self.end_cooperative_trouble(nodes, trouble);
+        }
+        nodes.iter().map(|node| Ok((*node, self.mounted.of(*node)?.end(trouble)))).collect()
+    }
+}

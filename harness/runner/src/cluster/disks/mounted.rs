@@ -1,0 +1,207 @@
+//! The disks that nodes see in place of their data folders.
+//!
+//! The harness holds their files in memory. A disk takes over the data folder before the first start of its node, and
+//! writes it back when the run ends.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use faulty_disk::{Counts, Disk, Flip, Guard, HELPER, Settings};
+use nemesis::{DiskCounts, NodeId, Nodes, Pace, Rot, Trouble};
+use nemesis_net::Launch;
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
+
+use super::recovery::Recovery;
+use crate::system::addresses::Endpoints;
+
+/// The random stream of disks, apart from those of the schedule.
+const STREAM: u64 = 1 << 50;
+
+/// The disks of a cluster. It has none unless the run needs them.
+pub(crate) struct MountedDisks {
+    settings: Option<Settings>,
+    pub(super) nodes: BTreeMap<NodeId, NodeDisk>,
+    pub(super) rng: ChaCha8Rng,
+    /// What each power failure has lost, in a sentence.
+    pub(crate) losses: Vec<String>,
+}
+
+/// The disk of one node.
+pub(crate) struct NodeDisk {
+    pub(crate) disk: Disk,
+    data: PathBuf,
+    /// What it had done when each active trouble began, and when the node's process started.
+    before: Vec<(Trouble, Counts)>,
+    at_start: Counts,
+    /// The last flipped bit.
+    flip: Option<Flip>,
+    pub(super) power_failures: u32,
+    /// How the node has fared since its last power failure.
+    pub(super) recovery: Option<Recovery>,
+}
+
+impl MountedDisks {
+    pub(crate) fn new(settings: Option<Settings>, seed: u64) -> MountedDisks {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        rng.set_stream(STREAM);
+        MountedDisks { settings, nodes: BTreeMap::new(), rng, losses: Vec::new() }
+    }
+
+    /// Takes over the data folder of a node, if the run needs that.
+    pub(crate) fn open(&mut self, node: NodeId, endpoints: &Endpoints) -> io::Result<()> {
+        let Some(settings) = self.settings else { return Ok(()) };
+        let data = endpoints.data();
+        let disk = Disk::open(&data, &endpoints.folder.join("disk.sock"), settings)?;
+        let (before, at_start) = Default::default();
+        self.nodes.insert(
+            node,
+            NodeDisk { disk, data, before, at_start, flip: None, power_failures: 0, recovery: None },
+        );
+        Ok(())
+    }
+
+    pub(crate) fn get(&self, node: NodeId) -> Option<&NodeDisk> {
+        self.nodes.get(&node)
+    }
+
+    pub(crate) fn of(&mut self, node: NodeId) -> io::Result<&mut NodeDisk> {
+        let missing = || {
+            io::Error::new(io::ErrorKind::Unsupported, format!("{node} was started without a faulty disk"))
+        };
+        self.nodes.get_mut(&node).ok_or_else(missing)
+    }
+
+    /// How to start the next process of a node on its disk.
+    pub(crate) fn launch(&mut self, node: NodeId, launch: Launch) -> Launch {
+        let Some(own) = self.nodes.get_mut(&node) else { return launch };
+        own.at_start = own.disk.counts();
+        let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
+        Launch {
+            arguments: [own.disk.helper_arguments(&launch.program, name), launch.arguments].concat(),
+            program: "/proc/self/exe".into(),
+            name: Some(HELPER.into()),
+            ..launch
+        }
+    }
+
+    /// Applies a guard to the disk of each of these nodes.
+    pub(crate) fn guards(&self, nodes: &Nodes, guard: fn(&Disk) -> Guard) -> Vec<Guard> {
+        nodes.iter().filter_map(|node| self.get(*node)).map(|own| guard(&own.disk)).collect()
+    }
+
+    /// Makes everything durable. Installers, such as `initdb --no-sync`, need not survive a power failure.
+    pub(crate) fn settle(&self) {
+        self.nodes.values().for_each(|own| own.disk.settle());
+    }
+
+    /// Flips a bit on each of these disks that has data.
+    pub(crate) fn flip_bits(&mut self, nodes: &Nodes) -> BTreeMap<NodeId, Rot> {
+        let mut flipped = BTreeMap::new();
+        for (node, own) in self.nodes.iter_mut().filter(|(node, _)| nodes.contains(node)) {
+            if let Some(flip) = own.disk.flip_bit(&mut self.rng) {
+                flipped.insert(*node, rot(&flip));
+                own.flip = Some(flip);
+            }
+        }
+        flipped
+    }
+
+    /// Why a file system has stopped working. Then nothing that its node did is a finding.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.nodes.iter().find_map(|(node, own)| {
+            let why = own.disk.failure()?;
+            Some(format!("the file system that the harness gave to {node} failed: {why}"))
+        })
+    }
+
+    /// Names the disks that were full without a fault.
+    pub(crate) fn overflows(&self) -> impl Iterator<Item = String> {
+        let megabytes = self.settings.map_or(0, |settings| settings.capacity >> 20);
+        let full = self.nodes.iter().filter(|(_, own)| own.disk.has_overflowed());
+        full.map(move |(node, _)| {
+            format!("the disk of {node} was full at {megabytes} MiB; --disk-size allows more")
+        })
+    }
+
+    /// Replaces each data folder by the files of its disk. The nodes must have ended.
+    pub(crate) fn write_back(&self) -> io::Result<()> {
+        for own in self.nodes.values() {
+            fs::remove_dir_all(&own.data)?;
+            own.disk.image().save(&own.data)?;
+        }
+        Ok(())
+    }
+}
+
+impl NodeDisk {
+    pub(super) fn begin(&mut self, trouble: Trouble) {
+        self.before.push((trouble, self.disk.counts()));
+        self.set(trouble, true);
+    }
+
+    /// Returns what the trouble has done.
+    pub(super) fn end(&mut self, trouble: Trouble) -> DiskCounts {
+        self.set(trouble, false);
+        let before = self.before.extract_if(.., |(begun, _)| *begun == trouble).last();
+        let (before, now) = (before.map(|(_, counts)| counts).unwrap_or_default(), self.disk.counts());
+        match trouble {
+            Trouble::Slow(_) => DiskCounts { slowed: now.slowed - before.slowed, ..DiskCounts::default() },
+            Trouble::Full => DiskCounts { errors: now.refused - before.refused, ..DiskCounts::default() },
+            Trouble::FailedSync => DiskCounts {
+                errors: now.failed_syncs - before.failed_syncs,
+                lost: now.dropped - before.dropped,
+                ..DiskCounts::default()
+            },
+        }
+    }
+
+    fn set(&self, trouble: Trouble, is_on: bool) {
+        match trouble {
+            Trouble::Slow(Pace::Sync(span)) => {
+                self.disk.set_extra_delay(if is_on { span.duration() } else { Duration::ZERO });
+            }
+            Trouble::Slow(Pace::Stuck) => self.disk.set_stuck(is_on),
+            Trouble::Full => self.disk.set_full(is_on),
+            Trouble::FailedSync => self.disk.set_failing(is_on),
+        }
+    }
+
+    /// Whether a process could start on it now.
+    pub(super) fn is_usable(&self) -> bool {
+        !self.before.iter().any(|(trouble, _)| matches!(trouble, Trouble::Full | Trouble::Slow(Pace::Stuck)))
+    }
+
+    /// Whether the node's process had a right to end: it got an error, or its data may be corrupt. A flipped bit can
+    /// spread to other files, so that holds for the rest of the run.
+    pub(crate) fn explains_exit(&self) -> bool {
+        let now = self.disk.counts();
+        let has_failed = now.refused > self.at_start.refused || now.failed_syncs > self.at_start.failed_syncs;
+        has_failed || self.flip.is_some() || self.disk.has_overflowed()
+    }
+
+    /// Whether anything but a power failure has ever damaged its data.
+    pub(super) fn is_damaged(&self) -> bool {
+        let now = self.disk.counts();
+        now.refused > 0 || now.failed_syncs > 0 || self.explains_exit()
+    }
+
+    /// The last flipped bit, if the node's process has read one.
+    pub(super) fn flip_that_was_read(&self) -> Option<Rot> {
+        let was_read = self.disk.counts().flipped_reads > self.at_start.flipped_reads;
+        self.flip.as_ref().filter(|_| was_read).map(rot)
+    }
+
+    /// Deletes all files, for a new member.
+    pub(crate) fn erase(&mut self) {
+        self.disk.erase();
+        (self.flip, self.recovery) = (None, None);
+    }
+}
+
+fn rot(flip: &Flip) -> Rot {
+    Rot { file: flip.path.clone(), byte: flip.offset, bit: flip.bit }
+}

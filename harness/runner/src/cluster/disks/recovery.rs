@@ -1,0 +1,117 @@
+//! Whether nodes start again after a fault of their disks.
+//!
+//! A node may end after an error of its disk, and may refuse to start with a flipped bit. It is then started again, with
+//! the bit restored, so that the run can go on. But it must start after a power failure. A first attempt may fail for
+//! another reason, such as a peer that is still down, so only a second one in the healed cluster decides.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use nemesis::{NodeId, Nodes, Refusal, Rot, Target as _};
+use nemesis_net::process::describe;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::mounted::NodeDisk;
+use crate::cluster::{Cluster, excerpt};
+
+/// The interval of checks whether a node serves again. A check may start a program.
+const POLL: Duration = Duration::from_millis(250);
+/// How many lines of its output the report shows for a node that does not start.
+const LAST_LINES: usize = 6;
+
+/// The attempts of a node to start after a power failure.
+#[derive(Default)]
+pub(super) struct Recovery {
+    attempts: u32,
+    has_served: Arc<AtomicBool>,
+    watch: Option<AbortOnDropHandle<()>>,
+}
+
+/// A node that does not start after a power failure.
+pub(crate) struct FailedRecovery {
+    pub(crate) sentence: String,
+    /// The end of its output.
+    pub(crate) output: Vec<String>,
+}
+
+impl Cluster {
+    /// Called when a process of this node has been started.
+    pub(in crate::cluster) fn watch_recovery(&mut self, node: NodeId) {
+        let Some(recovery) = self.mounted.nodes.get_mut(&node).and_then(|own| own.recovery.as_mut()) else {
+            return;
+        };
+        recovery.attempts += 1;
+        let (probes, has_served) = (self.probes.clone(), Arc::clone(&recovery.has_served));
+        recovery.watch = Some(AbortOnDropHandle::new(self.runtime.spawn(async move {
+            while !probes.of(node).serves().await {
+                tokio::time::sleep(POLL).await;
+            }
+            has_served.store(true, Ordering::Relaxed);
+        })));
+    }
+
+    /// How often a node has been started since a power failure without serving; none if it has served.
+    fn failed_attempts(&self, node: NodeId) -> Option<u32> {
+        let recovery = self.mounted.get(node)?.recovery.as_ref()?;
+        (!recovery.has_served.load(Ordering::Relaxed)).then_some(recovery.attempts)
+    }
+
+    /// Those of these nodes that have ended instead of starting on their disks.
+    pub(in crate::cluster) fn refused_starts(&mut self, nodes: &Nodes) -> Vec<Refusal> {
+        let ended = self.ended().into_iter().map(|(node, _)| node);
+        let refused = ended.filter(|node| nodes.contains(node) && self.mounted.get(*node).is_some());
+        refused.map(|node| Refusal { node, words: self.last_words(node) }).collect()
+    }
+
+    /// The flipped bits that these nodes have read. A node that has refused to start gets its bit back.
+    pub(in crate::cluster) fn end_bit_flips(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+        let read =
+            nodes.iter().filter_map(|node| Some((*node, self.mounted.get(*node)?.flip_that_was_read()?)));
+        let read = read.collect();
+        let refused = self.refused_starts(nodes).into_iter().map(|refusal| refusal.node).collect();
+        self.repair_and_restart(&refused)?;
+        Ok(read)
+    }
+
+    /// Starts the nodes that are down because of their disks, except for those in `tried`, and adds them to it. Returns
+    /// whether there were any.
+    pub(crate) fn revive(&mut self, tried: &mut Nodes) -> io::Result<bool> {
+        let ended = self.ended().into_iter().map(|(node, _)| node).filter(|node| !tried.contains(node));
+        let is_explained = |node: &NodeId| self.mounted.get(*node).is_some_and(NodeDisk::explains_exit);
+        let down: Nodes =
+            ended.filter(|node| is_explained(node) || self.failed_attempts(*node).is_some()).collect();
+        self.repair_and_restart(&down)?;
+        tried.extend(&down);
+        Ok(!down.is_empty())
+    }
+
+    fn repair_and_restart(&mut self, nodes: &Nodes) -> io::Result<()> {
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        for node in nodes {
+            self.mounted.of(*node)?.disk.repair_bits();
+        }
+        self.restart(nodes).map(drop)
+    }
+
+    /// A node that has failed to start twice since a power failure, on a disk without any other damage.
+    pub(crate) fn failed_recovery(&mut self) -> Option<FailedRecovery> {
+        let (node, status) = self.ended().into_iter().find(|(node, _)| {
+            let is_intact = self.mounted.get(*node).is_some_and(|own| !own.is_damaged());
+            is_intact && self.failed_attempts(*node) >= Some(2)
+        })?;
+        let sentence = format!(
+            "{node} does not start after a power failure ({}); last line of its output: {}",
+            describe(status),
+            self.last_words(node)
+        );
+        let output = excerpt(self.members[&node].log());
+        let earlier = output.lines().count().saturating_sub(LAST_LINES);
+        let output = output.lines().skip(earlier).map(|line| format!("output of {node}: {line}")).collect();
+        Some(FailedRecovery { sentence, output })
+    }
+}

@@ -1,0 +1,163 @@
+//! Watches nodes for the moments that steps of the schedule wait for.
+//!
+//! At a call on a file, the node's disk holds it until the fault has begun. A line of output is only noticed, a few
+//! milliseconds later.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::path::Path;
+use std::time::Duration;
+
+use faulty_disk::{Call, Trap};
+use nemesis::{Activity, Moment, Nemesis, NodeId, Nodes};
+
+use crate::cluster::Cluster;
+
+/// The interval of checks while a step waits.
+pub(super) const POLL: Duration = Duration::from_millis(2);
+
+/// How many bytes of output are read at a time. A longer line is split.
+const CHUNK: u64 = 1 << 20;
+
+/// The moments of a run.
+#[derive(Default)]
+pub(super) struct Moments {
+    /// By the number of the step that waits.
+    watches: BTreeMap<usize, Watch>,
+    /// The listed steps whose moment has not come, since they last began to wait.
+    missed: BTreeMap<usize, String>,
+}
+
+struct Watch {
+    moment: Moment,
+    nodes: Nodes,
+    sources: Vec<(NodeId, Source)>,
+    has_come: bool,
+}
+
+enum Source {
+    Disk(Trap),
+    Output { files: Vec<Tail>, seen: u64 },
+}
+
+/// Reads the lines that are appended to a file.
+struct Tail {
+    file: File,
+    unfinished: Vec<u8>,
+}
+
+impl Moments {
+    pub(super) fn is_empty(&self) -> bool {
+        self.watches.is_empty()
+    }
+
+    /// Releases all nodes, and returns a line for each moment that has not come.
+    pub(super) fn missed(self) -> impl Iterator<Item = String> {
+        self.missed.into_values()
+    }
+
+    /// Watches what the nemesis waits for now, and tells it what has happened. This releases the nodes of steps that have
+    /// begun. Returns a line for each moment that has come.
+    pub(super) fn update(&mut self, nemesis: &mut Nemesis, cluster: &Cluster) -> io::Result<Vec<String>> {
+        let mut earlier = std::mem::take(&mut self.watches);
+        for (step, moment, nodes) in nemesis.awaited_moments() {
+            let watch = match earlier.remove(&step).filter(|watch| watch.nodes == nodes) {
+                Some(watch) => watch,
+                None => {
+                    if moment.max_wait.is_none() {
+                        self.missed.insert(
+                            step,
+                            format!("step {} waited for {moment}, which did not come", step + 1),
+                        );
+                    }
+                    Watch::begin(moment, nodes, cluster)?
+                }
+            };
+            self.watches.insert(step, watch);
+        }
+
+        let mut lines = Vec::new();
+        for (step, watch) in self.watches.iter_mut().filter(|(_, watch)| !watch.has_come) {
+            if let Some(line) = watch.poll()? {
+                watch.has_come = true;
+                self.missed.remove(step);
+                nemesis.moment_has_come(*step);
+                lines.push(line);
+            }
+        }
+        Ok(lines)
+    }
+}
+
+impl Watch {
+    fn begin(moment: &Moment, nodes: Nodes, cluster: &Cluster) -> io::Result<Watch> {
+        let call = match moment.activity {
+            Activity::Sync => Some(Call::Sync),
+            Activity::Rename => Some(Call::Rename),
+            Activity::Write => Some(Call::Write),
+            _ => None,
+        };
+        let mut sources = Vec::new();
+        for started in cluster.table().filter(|started| nodes.contains(&started.node)) {
+            let source = match (call, cluster.mounted.get(started.node)) {
+                (Some(call), Some(own)) => {
+                    let meant = moment.clone();
+                    Source::Disk(own.disk.trap(call, moment.nth, move |path| meant.matches(path)))
+                }
+                (Some(_), None) => continue,
+                (None, _) => {
+                    let files =
+                        vec![Tail::open(&started.launch.stdout)?, Tail::open(&started.launch.stderr)?];
+                    Source::Output { files, seen: 0 }
+                }
+            };
+            sources.push((started.node, source));
+        }
+        Ok(Watch { moment: moment.clone(), nodes, sources, has_come: false })
+    }
+
+    /// What has happened, if the moment has come.
+    fn poll(&mut self) -> io::Result<Option<String>> {
+        for (node, source) in &mut self.sources {
+            match source {
+                Source::Disk(trap) => {
+                    if let Some(call) = trap.caught() {
+                        return Ok(Some(format!("{node} is held at `{call}`")));
+                    }
+                }
+                Source::Output { files, seen } => {
+                    for tail in files {
+                        *seen +=
+                            tail.new_lines()?.iter().filter(|line| self.moment.matches(line)).count() as u64;
+                    }
+                    if *seen >= self.moment.nth {
+                        return Ok(Some(format!("{node} has printed {}", self.moment)));
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Tail {
+    fn open(path: &Path) -> io::Result<Tail> {
+        let mut file = File::open(path)?;
+        file.seek(SeekFrom::End(0))?;
+        Ok(Tail { file, unfinished: Vec::new() })
+    }
+
+    fn new_lines(&mut self) -> io::Result<Vec<String>> {
+        (&mut self.file).take(CHUNK).read_to_end(&mut self.unfinished)?;
+        let complete = match self.unfinished.iter().rposition(|byte| *byte == b'\n') {
+            Some(last) => last + 1,
+            None if self.unfinished.len() as u64 >= CHUNK => self.unfinished.len(),
+            None => 0,
+        };
+        let lines =
+            String::from_utf8_lossy(&self.unfinished[..complete]).lines().map(str::to_owned).collect();
+        self.unfinished.drain(..complete);
+        Ok(lines)
+    }
+}

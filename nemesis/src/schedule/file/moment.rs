@@ -1,0 +1,55 @@
+//! Parses the field `on`: the moment inside a node for which a step waits.
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::BadSchedule;
+use super::reader::Reader;
+use crate::ids::NodeId;
+use crate::schedule::moment::{Activity, Moment};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table such as { sync = \"*.wal\", nth = 3 }")]
+pub(super) struct MomentEntry {
+    sync: Option<String>,
+    rename: Option<String>,
+    write: Option<String>,
+    output: Option<String>,
+    nth: Option<u64>,
+    node: Option<Spanned<String>>,
+}
+
+impl Reader<'_> {
+    pub(super) fn moment(&self, spanned: &Spanned<MomentEntry>) -> Result<Moment, BadSchedule> {
+        let MomentEntry { sync, rename, write, output, nth, node } = spanned.get_ref();
+        let refuse = |problem| Err(self.error(&spanned.span(), problem));
+
+        let (activity, pattern) = match (sync, rename, write, output) {
+            (Some(path), None, None, None) => (Activity::Sync, path),
+            (None, Some(path), None, None) => (Activity::Rename, path),
+            (None, None, Some(path), None) => (Activity::Write, path),
+            (None, None, None, Some(text)) => (Activity::Output, text),
+            _ => return refuse("`on` needs exactly one of `sync`, `rename`, `write` and `output`"),
+        };
+        if pattern.is_empty() {
+            return refuse("the pattern of `on` is empty; \"*\" matches everything");
+        }
+        if activity != Activity::Output && (pattern.starts_with('/') || pattern.contains("{data}")) {
+            return refuse("the path of `on` must be relative to the data folder, such as \"wal/*\"");
+        }
+        if *nth == Some(0) {
+            return refuse("`nth` counts from 1");
+        }
+        let node = node.as_ref().map(|name| self.watched_node(name)).transpose()?;
+        Ok(Moment { activity, pattern: pattern.clone(), nth: nth.unwrap_or(1), node, max_wait: None })
+    }
+
+    fn watched_node(&self, name: &Spanned<String>) -> Result<NodeId, BadSchedule> {
+        let node = self.read::<NodeId>(name)?;
+        if self.nodes.contains(&node) {
+            return Ok(node);
+        }
+        let known = itertools::join(self.nodes, " ");
+        Err(self.error(&name.span(), format!("there is no {node}; the nodes are {known}")))
+    }
+}

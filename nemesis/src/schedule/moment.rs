@@ -1,0 +1,120 @@
+//! Moments inside a node at which a fault can begin.
+//!
+//! Most bugs of recovery need a failure between two particular calls, a window that a fault at a random time almost
+//! never hits. So a step that is due can wait for such a call, and the node is held there until the fault has begun.
+
+use std::fmt;
+use std::time::Duration;
+
+use rand::{Rng, RngExt as _};
+
+use crate::aim::random::magnitude;
+use crate::ids::NodeId;
+
+/// How long a random moment is waited for. A program may never make that call.
+const RANDOM_WAIT: Duration = Duration::from_secs(1);
+
+/// What a node does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display)]
+#[strum(serialize_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Activity {
+    /// It syncs a file or folder.
+    Sync,
+    /// It renames one.
+    Rename,
+    /// It writes to a file.
+    Write,
+    /// It prints a line.
+    Output,
+}
+
+/// The n-th time that a node does something, counted from when the step is due.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Moment {
+    /// What it does.
+    pub activity: Activity,
+    /// A path in its data folder, or a part of the line. `*` stands for any text.
+    pub pattern: String,
+    /// From 1.
+    pub nth: u64,
+    /// The node, if not one of those that the fault hits.
+    pub node: Option<NodeId>,
+    /// After this time, the fault begins nevertheless.
+    pub max_wait: Option<Duration>,
+}
+
+impl Moment {
+    /// One of the next calls on any file.
+    pub fn random(rng: &mut impl Rng) -> Moment {
+        let (activity, nth) = match rng.random_range(0..4) {
+            0 => (Activity::Rename, 1),
+            1 => (Activity::Write, magnitude(1, 16, rng)),
+            _ => (Activity::Sync, magnitude(1, 16, rng)),
+        };
+        Moment { activity, pattern: "*".to_owned(), nth, node: None, max_wait: Some(RANDOM_WAIT) }
+    }
+
+    /// Whether a line or a path is meant. A pattern without a slash also matches the last part of a path.
+    pub fn matches(&self, text: &str) -> bool {
+        if self.activity == Activity::Output {
+            return matches_whole(&format!("*{}*", self.pattern), text);
+        }
+        let name = text.rsplit('/').next().unwrap_or(text);
+        matches_whole(&self.pattern, text) || matches_whole(&self.pattern, name)
+    }
+
+    /// The value of the field `on` in a schedule.
+    pub(crate) fn to_toml(&self) -> String {
+        let pattern = toml::Value::String(self.pattern.clone());
+        let node = self.node.map(|node| format!(", node = \"{node}\"")).unwrap_or_default();
+        format!("{{ {} = {pattern}, nth = {}{node} }}", self.activity, self.nth)
+    }
+}
+
+impl fmt::Display for Moment {
+    /// ``sync 3 of `*.wal` ``, or ``line 1 with `snapshot` on n2``.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Moment { activity, pattern, nth, .. } = self;
+        match activity {
+            Activity::Output => write!(f, "line {nth} with `{pattern}`")?,
+            _ => write!(f, "{activity} {nth} of `{pattern}`")?,
+        }
+        self.node.map_or(Ok(()), |node| write!(f, " on {node}"))
+    }
+}
+
+fn matches_whole(pattern: &str, text: &str) -> bool {
+    let Some((first, pattern)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, last) = pattern.rsplit_once('*').unwrap_or(("", pattern));
+    let Some(between) = text.strip_prefix(first).and_then(|rest| rest.strip_suffix(last)) else {
+        return false;
+    };
+    middle.split('*').try_fold(between, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn matches(activity: Activity, pattern: &str, text: &str) -> bool {
+        Moment { activity, pattern: pattern.to_owned(), nth: 1, node: None, max_wait: None }.matches(text)
+    }
+
+    #[test]
+    fn pattern_matches_a_path_or_its_last_part() {
+        for pattern in ["*", "*.wal", "0-1.wal", "member/*", "member/wal/0-1.wal", "m*/w*/*-*l"] {
+            assert!(matches(Activity::Sync, pattern, "member/wal/0-1.wal"), "{pattern}");
+        }
+        for pattern in ["wal", "wal/*", "*.snap", "0-1.wal*wal", "*1*0*"] {
+            assert!(!matches(Activity::Sync, pattern, "member/wal/0-1.wal"), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn pattern_matches_a_part_of_a_line() {
+        assert!(matches(Activity::Output, "saved*index", "12:00 saved snapshot at index 7"));
+        assert!(!matches(Activity::Output, "index*saved", "12:00 saved snapshot at index 7"));
+    }
+}
