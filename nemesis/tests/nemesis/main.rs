@@ -3,6 +3,7 @@
 mod effects;
 mod faults;
 mod files;
+mod moments;
 mod play;
 mod random_schedules;
 mod roles;

@@ -1,1 +1,335 @@
+//! Each rule of the crash model, by all the states that it allows.
 
+use rand::{RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use super::content::PAGE;
+use super::*;
+
+/// A file system, and shorthands for ops on files at its top.
+struct Scenario {
+    files: FileSystem,
+    now: Duration,
+}
+
+fn at_top(name: &str) -> Name {
+    (Inode::ROOT, name.into())
+}
+
+impl Scenario {
+    fn new(sector: Sector, names: NameModel) -> Scenario {
+        Scenario { files: FileSystem::new(Rules { sector, names }, &Image::default()), now: Duration::ZERO }
+    }
+
+    fn journal() -> Scenario {
+        Scenario::new(Sector::Page, NameModel::Journal)
+    }
+
+    fn apply(&mut self, op: &Op) {
+        self.files.apply(op, self.now);
+    }
+
+    fn create_at(&mut self, name: Name, kind: Kind) -> Inode {
+        let inode = self.files.next_inode();
+        self.apply(&Op::Create { name: Some(name), kind, mode: 0o700, target: Vec::new() });
+        inode
+    }
+
+    fn create(&mut self, name: &str) -> Inode {
+        self.create_at(at_top(name), Kind::File)
+    }
+
+    /// A file that is durable with this content.
+    fn existing(&mut self, name: &str, content: &[u8]) -> Inode {
+        let file = self.create(name);
+        if !content.is_empty() {
+            self.write(file, 0, content);
+        }
+        self.apply(&Op::SyncAll);
+        file
+    }
+
+    fn write(&mut self, file: Inode, offset: u64, data: &[u8]) {
+        self.apply(&Op::Write(file, offset, data.into()));
+    }
+
+    fn outcomes(&self) -> Vec<Outcome> {
+        let crash = self.files.crash();
+        let mut all = vec![Vec::new()];
+        for greatest in crash.greatest_picks() {
+            all = all
+                .iter()
+                .flat_map(|picks| (0..=greatest).map(|pick| [&picks[..], &[pick]].concat()))
+                .collect();
+        }
+        all.iter().map(|picks| crash.outcome(picks)).collect()
+    }
+
+    /// All states, each as `name=content` for its files. A run of equal bytes is written once, and zeros as `0`.
+    fn states(&self) -> Vec<String> {
+        let show = |image: &Image, path: &Path| {
+            let mut bytes = image.read(path).unwrap();
+            bytes.dedup();
+            format!("{}={}", path.display(), String::from_utf8_lossy(&bytes).replace('\0', "0"))
+        };
+        let state = |Outcome { image, .. }| {
+            image.paths().map(|path| show(&image, path)).collect::<Vec<_>>().join(" ")
+        };
+        self.outcomes().into_iter().map(state).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+}
+
+fn pages(letters: &str) -> Vec<u8> {
+    letters.bytes().flat_map(|letter| [letter; 4096]).collect()
+}
+
+#[test]
+fn sync_makes_only_its_file_durable() {
+    let mut disk = Scenario::journal();
+    let (a, b) = (disk.existing("a", b"x"), disk.existing("b", b"x"));
+    disk.write(a, 0, b"y");
+    disk.write(b, 0, b"y");
+    disk.apply(&Op::Sync(a));
+    assert_eq!(disk.states(), ["a=y b=x", "a=y b=y"]);
+    disk.apply(&Op::SyncAll);
+    assert_eq!(disk.states(), ["a=y b=y"]);
+}
+
+#[test]
+fn sectors_keep_versions_independently() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", &pages("ab"));
+    disk.write(file, 0, &pages("cd"));
+    disk.write(file, 0, &pages("e"));
+    assert_eq!(disk.states(), ["f=ab", "f=ad", "f=cb", "f=cd", "f=eb", "f=ed"]);
+}
+
+#[test]
+fn later_write_to_a_sector_includes_the_earlier_one() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"ab");
+    disk.write(file, 0, b"c");
+    disk.write(file, 1, b"d");
+    assert_eq!(disk.states(), ["f=ab", "f=cb", "f=cd"]);
+}
+
+#[test]
+fn page_tears_only_with_small_sectors() {
+    let count = |sector| {
+        let mut disk = Scenario::new(sector, NameModel::Journal);
+        let file = disk.existing("f", &[b'a'; 1024]);
+        disk.write(file, 0, &[b'b'; 1024]);
+        disk.states().len()
+    };
+    assert_eq!((count(Sector::Page), count(Sector::Small)), (2, 4));
+}
+
+#[test]
+fn append_ends_at_a_page_and_may_have_holes() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"");
+    disk.write(file, 0, &pages("ab")[..5000]);
+    assert_eq!(disk.states(), ["f=", "f=0", "f=0b", "f=a", "f=a0", "f=ab"]);
+    let lengths: BTreeSet<usize> =
+        disk.outcomes().iter().map(|left| left.image.read("f").unwrap().len()).collect();
+    assert_eq!(lengths, [0, 4096, 5000].into());
+}
+
+#[test]
+fn writes_after_a_lost_truncation_are_lost() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"old");
+    disk.apply(&Op::Resize(file, 0));
+    disk.write(file, 0, b"n");
+    assert_eq!(disk.states(), ["f=", "f=0", "f=n", "f=old"]);
+
+    // A sync of another file commits the truncation, but not the data.
+    let other = disk.create("g");
+    disk.apply(&Op::Sync(other));
+    assert_eq!(disk.states(), ["f= g=", "f=0 g=", "f=n g="]);
+}
+
+#[test]
+fn save_by_rename_needs_both_syncs() {
+    let states = |syncs: usize| {
+        let mut disk = Scenario::journal();
+        disk.existing("f", b"old");
+        let new = disk.create("t");
+        disk.write(new, 0, b"n");
+        if syncs > 0 {
+            disk.apply(&Op::Sync(new));
+        }
+        disk.apply(&Op::Rename(at_top("t"), at_top("f")));
+        if syncs > 1 {
+            disk.apply(&Op::Sync(Inode::ROOT));
+        }
+        disk.states()
+    };
+    assert_eq!(states(0), ["f=", "f=0", "f=n", "f=old", "f=old t=", "f=old t=0", "f=old t=n"]);
+    assert_eq!(states(1), ["f=n", "f=old t=n"]);
+    assert_eq!(states(2), ["f=n"]);
+}
+
+#[test]
+fn names_survive_in_order_only_with_a_journal() {
+    let states = |names| {
+        let mut disk = Scenario::new(Sector::Page, names);
+        disk.create("a");
+        disk.create("b");
+        disk.apply(&Op::Rename(at_top("b"), at_top("c")));
+        disk.states()
+    };
+    assert_eq!(states(NameModel::Journal), ["", "a=", "a= b=", "a= c="]);
+    assert_eq!(states(NameModel::Posix), ["", "a=", "a= b=", "a= c=", "b=", "c="]);
+}
+
+#[test]
+fn posix_commits_names_only_with_their_folder() {
+    let mut disk = Scenario::new(Sector::Page, NameModel::Posix);
+    let folder = disk.create_at(at_top("d"), Kind::Folder);
+    let file = disk.create_at((folder, "f".into()), Kind::File);
+    disk.apply(&Op::Sync(file));
+    assert_eq!(disk.states(), ["", "d=", "d= d/f="]);
+    disk.apply(&Op::Sync(folder));
+    assert_eq!(disk.states(), ["", "d= d/f="]);
+    disk.apply(&Op::Sync(Inode::ROOT));
+    assert_eq!(disk.states(), ["d= d/f="]);
+}
+
+#[test]
+fn failed_sync_drops_pages_until_they_are_written_again() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", &pages("ab"));
+    disk.write(file, 0, &pages("cd"));
+    disk.apply(&Op::FailedSync(file));
+    disk.apply(&Op::Sync(file));
+    assert_eq!(disk.files.image().read("f"), Some(pages("cd")), "the pages stay readable");
+    assert_eq!(disk.states(), ["f=ab"]);
+
+    disk.write(file, PAGE, b"e");
+    disk.apply(&Op::Sync(file));
+    assert_eq!(disk.states(), ["f=aed"]);
+}
+
+#[test]
+fn old_changes_become_durable() {
+    let mut disk = Scenario::journal();
+    let file = disk.create("f");
+    disk.write(file, 0, b"a");
+    let mut states_after = |seconds| {
+        disk.files.write_back(Duration::from_secs(seconds));
+        disk.states()
+    };
+    assert_eq!(states_after(4), ["", "f=", "f=0", "f=a"]);
+    assert_eq!(states_after(34), ["f=", "f=0", "f=a"]);
+    assert_eq!(states_after(35), ["f=a"]);
+}
+
+#[test]
+fn unsynced_data_is_bounded() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"");
+    let megabyte = vec![1; 1 << 20];
+    for _ in 0..200 {
+        disk.write(file, 0, &megabyte);
+        disk.files.write_back(Duration::ZERO);
+        assert!(disk.files.unsynced_bytes(file) <= MAX_UNSYNCED);
+    }
+}
+
+#[test]
+fn file_is_freed_when_no_crash_can_restore_it() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", &pages("a\0b"));
+    disk.apply(&Op::Remove(at_top("f")));
+    disk.files.free_unreachable([]);
+    assert_eq!(disk.files.stored(), 2 * PAGE, "the removal may be lost; zeros take no space");
+    disk.apply(&Op::SyncAll);
+    disk.files.free_unreachable([file]);
+    assert_eq!(disk.files.stored(), 2 * PAGE, "it is still open");
+    disk.files.free_unreachable([]);
+    assert_eq!(disk.files.stored(), 0);
+}
+
+#[test]
+fn outcome_says_what_was_lost() {
+    let mut disk = Scenario::journal();
+    let log = disk.existing("log", b"abc");
+    disk.write(log, 3, b"def");
+    disk.apply(&Op::Rename(at_top("log"), at_top("old")));
+    let Outcome { lost_ops, lost_names, lost_data, .. } = disk.outcomes().swap_remove(0);
+    assert_eq!(lost_ops, [4, 5].into());
+    assert_eq!(lost_names, ["rename log to old"]);
+    assert_eq!((lost_data[0].to_string(), lost_data[0].bytes()), ("bytes 3 to 5 of old".to_owned(), 3));
+}
+
+/// The oracle keeps a plain copy of the file after each op, and knows nothing of how the model stores it.
+#[test]
+fn random_crashes_leave_only_versions_since_the_last_sync() {
+    const SECTOR: usize = 512;
+    const MAX_LEN: usize = 12_000;
+    let sector = |version: &[u8], start: usize, len: usize| -> Vec<u8> {
+        (start..len.min(start + SECTOR)).map(|at| version.get(at).copied().unwrap_or(0)).collect()
+    };
+    for seed in 0..300 {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut disk = Scenario::new(Sector::Small, NameModel::Journal);
+        let file = disk.existing("f", b"");
+        let mut versions = vec![Vec::new()];
+        for letter in 1..20 {
+            let mut next = versions.last().unwrap().clone();
+            let at = rng.random_range(0..MAX_LEN);
+            match rng.random_range(0..8) {
+                0 => {
+                    disk.apply(&Op::Sync(file));
+                    versions.clear();
+                }
+                1 => disk.apply(&Op::Sync(Inode::ROOT)),
+                2 => {
+                    disk.apply(&Op::Resize(file, at as u64));
+                    next.resize(at, 0);
+                }
+                _ => {
+                    let data = vec![letter; rng.random_range(1..5000)];
+                    disk.write(file, at as u64, &data);
+                    next.resize(next.len().max(at + data.len()), 0);
+                    next[at..at + data.len()].copy_from_slice(&data);
+                }
+            }
+            versions.push(next);
+
+            let crash = disk.files.crash();
+            let left = |pattern, rng: &mut ChaCha8Rng| crash.outcome(&crash.draw(pattern, rng));
+            let whole = left(Pattern::Nothing, &mut rng);
+            assert_eq!(whole.image.read("f").as_ref(), versions.last(), "seed {seed}");
+            assert!(whole.lost_ops.is_empty() && whole.lost_data.is_empty(), "seed {seed}: {whole:?}");
+            for pattern in [Pattern::Everything, Pattern::Suffixes, Pattern::Mix] {
+                let left = left(pattern, &mut rng).image.read("f").unwrap();
+                let len = left.len();
+                assert!(
+                    len % 4096 == 0 || versions.iter().any(|version| version.len() == len),
+                    "seed {seed}"
+                );
+                for start in (0..len).step_by(SECTOR) {
+                    // A truncation that survives cuts an older version of its sector short.
+                    let found = sector(&left, start, len);
+                    let is_version = versions.iter().any(|version| {
+                        let earlier = sector(version, start, len);
+                        found.iter().zip(earlier).skip_while(|(a, b)| **a == *b).all(|(a, _)| *a == 0)
+                    });
+                    let is_synced = versions
+                        .iter()
+                        .all(|version| sector(version, start, len) == sector(&versions[0], start, len));
+                    assert!(
+                        is_version,
+                        "seed {seed}, {pattern:?}: the sector at {start} never looked like this"
+                    );
+                    assert!(
+                        !is_synced || found == sector(&versions[0], start, len),
+                        "seed {seed}: {start} was synced"
+                    );
+                }
+            }
+        }
+    }
+}

@@ -18,10 +18,12 @@ mod cleanup;
 mod detections;
 mod disks;
 mod etcd;
+mod file_system;
 mod footprint;
 mod links;
 mod manual;
 mod other_systems;
+mod power;
 mod private_network;
 mod raft_node;
 mod searches;
@@ -185,6 +187,18 @@ fn has_namespaces() -> bool {
     let has = tried.is_ok_and(|status| status.success());
     if !has {
         println!("skipped: this machine allows no user namespaces");
+    }
+    has
+}
+
+/// Whether this user can mount a FUSE file system.
+#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
+fn has_fuse() -> bool {
+    let opens =
+        Command::new("unshare").args(["--map-root-user", "--mount", "sh", "-c", ": <>/dev/fuse"]).output();
+    let has = opens.is_ok_and(|output| output.status.success());
+    if !has {
+        println!("skipped: the test needs user namespaces and access to /dev/fuse");
     }
     has
 }

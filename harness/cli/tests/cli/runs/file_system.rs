@@ -1,0 +1,275 @@
+//! The file system of faulty disks, with small programs on it: ordinary calls, and each known trap of FUSE.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use faulty_disk::model::{Image, Op, Pattern};
+use faulty_disk::{Call, Disk, HELPER, Settings};
+use tempfile::TempDir;
+
+use super::cleanup::becomes_true;
+use super::{has_fuse, is_night};
+
+/// A disk in place of the folder `data`.
+struct Machine {
+    disk: Disk,
+    folder: TempDir,
+}
+
+impl Machine {
+    /// None if this machine has no FUSE.
+    fn new() -> Option<Machine> {
+        Machine::with(|_| ())
+    }
+
+    fn with(change: impl FnOnce(&mut Settings)) -> Option<Machine> {
+        let folder = has_fuse().then(|| tempfile::tempdir().unwrap())?;
+        fs::create_dir(folder.path().join("data")).unwrap();
+        let mut settings = Settings::default();
+        (settings.sync_delay, settings.writes_back) = (Duration::ZERO, false);
+        change(&mut settings);
+        let disk = Disk::open(&folder.path().join("data"), &folder.path().join("socket"), settings).unwrap();
+        Some(Machine { disk, folder })
+    }
+
+    fn data(&self) -> PathBuf {
+        self.folder.path().join("data")
+    }
+
+    /// Starts a Python script whose working directory is the data folder from before the mount.
+    fn start(&self, script: &str, arguments: &[&str]) -> Child {
+        let script = format!("import ctypes, errno, fcntl, mmap, os, socket, sys, time\n{script}");
+        let mut helper = Command::new(env!("CARGO_BIN_EXE_harness"));
+        helper.arg0(HELPER).args(self.disk.helper_arguments("python3".as_ref(), "python3".as_ref()));
+        helper.args(["-u", "-c", &script]).args(arguments).current_dir(self.data());
+        helper.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap()
+    }
+
+    /// Runs a script to its end, and returns what it printed.
+    #[track_caller]
+    fn run(&self, script: &str) -> String {
+        let output = self.start(script, &[]).wait_with_output().unwrap();
+        assert!(output.status.success() && self.disk.failure().is_none(), "{:?}", self.disk.failure());
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    fn cut_power(&self) -> Image {
+        self.disk.cut_power(Pattern::Everything, &mut rand::rng()).image
+    }
+
+    /// What is left of the file `f`, which has held `old`, after a script has changed it through the descriptor `f`.
+    #[track_caller]
+    fn left_after(&self, script: &str) -> String {
+        self.run("open('f', 'w').write('old')");
+        self.disk.settle();
+        self.run(&format!("f = os.open('f', os.O_RDWR)\n{script}"));
+        assert_eq!(self.disk.image().read("f").unwrap()[..3], *b"new", "{script}");
+        String::from_utf8(self.cut_power().read("f").unwrap()).unwrap()
+    }
+}
+
+fn await_line(child: &mut Child) {
+    let mut line = String::new();
+    BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    assert!(!line.is_empty(), "the program has ended");
+}
+
+#[test]
+fn random_calls_have_the_results_of_a_plain_folder() {
+    let Some(machine) = Machine::new() else { return };
+    let plain = machine.folder.path().join("plain");
+    fs::create_dir(&plain).unwrap();
+    let count = if is_night() { "1000000" } else { "100000" };
+    let arguments = [".", plain.to_str().unwrap(), count];
+    assert!(machine.start(include_str!("random_calls.py"), &arguments).wait().unwrap().success());
+
+    // What was in the kernel's cache has also reached the disk.
+    let (ours, theirs) = (machine.disk.image(), Image::load(&plain, u64::MAX).unwrap());
+    let files =
+        |image: &Image| image.paths().map(|path| (path.to_owned(), image.read(path))).collect::<Vec<_>>();
+    assert!(files(&ours) == files(&theirs));
+}
+
+#[test]
+fn every_way_to_sync_makes_data_durable() {
+    let Some(machine) = Machine::new() else { return };
+    for script in [
+        "os.write(f, b'new'); os.fsync(f)",
+        "os.write(f, b'new'); os.fdatasync(f)",
+        "os.write(f, b'new'); os.sync()",
+        "os.write(f, b'new'); assert ctypes.CDLL(None).syncfs(f) == 0",
+        "os.write(os.open('f', os.O_WRONLY | os.O_DSYNC), b'new')",
+        "os.pwritev(f, [b'new'], 0, os.RWF_DSYNC)",
+        "m = mmap.mmap(f, 0); m[:] = b'new'; m.flush()",
+    ] {
+        assert_eq!(machine.left_after(script), "new", "{script}");
+    }
+}
+
+#[test]
+fn other_calls_leave_data_unsynced() {
+    let Some(machine) = Machine::new() else { return };
+    for script in [
+        "os.write(f, b'new'); os.close(f)",
+        "os.write(f, b'new'); ctypes.CDLL(None).sync_file_range(f, ctypes.c_long(0), ctypes.c_long(0), 7)",
+        "m = mmap.mmap(-1, 4096); m[:3] = b'new'; os.write(os.open('f', os.O_WRONLY | os.O_DIRECT), m)",
+        "m = mmap.mmap(f, 0); m[:] = b'new'",
+    ] {
+        assert_eq!(machine.left_after(script), "old", "{script}");
+    }
+}
+
+#[test]
+fn stores_of_a_killed_program_arrive_as_unsynced_writes() {
+    let Some(machine) = Machine::new() else { return };
+    let script =
+        "open('f', 'w').write('old'); os.sync(); m = mmap.mmap(os.open('f', os.O_RDWR), 0); m[:] = b'new'";
+    let mut program = machine.start(&format!("{script}; print(); sys.stdin.read()"), &[]);
+    await_line(&mut program);
+    program.kill().unwrap();
+    program.wait().unwrap();
+    assert_eq!(machine.disk.image().read("f").unwrap(), b"new");
+    assert_eq!(machine.cut_power().read("f").unwrap(), b"old");
+    assert_eq!(machine.run("print(open('f').read())"), "old", "no cache survives");
+}
+
+#[test]
+fn writes_are_not_merged_but_may_be_split() {
+    let Some(machine) = Machine::new() else { return };
+    let (sender, sizes) = std::sync::mpsc::channel();
+    machine.disk.observe(move |_, op| {
+        if let Op::Write(_, _, data) = op {
+            sender.send(data.len()).unwrap();
+        }
+    });
+    machine.run(
+        "f = os.open('f', os.O_WRONLY | os.O_CREAT)\nfor size in 1, 2, 5_000_000: os.write(f, b'x' * size)",
+    );
+    let sizes: Vec<usize> = sizes.try_iter().collect();
+    assert_eq!((&sizes[..2], sizes[2..].iter().sum()), (&[1, 2][..], 5_000_000));
+}
+
+#[test]
+fn killed_program_ends_during_a_stuck_sync() {
+    let Some(machine) = Machine::new() else { return };
+    machine.disk.set_stuck(true);
+    let mut program =
+        machine.start("f = os.open('f', os.O_WRONLY | os.O_CREAT); os.write(f, b'x'); os.fsync(f)", &[]);
+    assert!(becomes_true(|| machine.disk.counts().slowed == 1));
+    program.kill().unwrap();
+    let _abandoned = machine.disk.abandon_syncs();
+    program.wait().unwrap();
+    assert_eq!(machine.cut_power().read("f"), None, "the sync has not happened");
+}
+
+#[test]
+fn program_holds_no_copy_of_the_device() {
+    let Some(machine) = Machine::new() else { return };
+    let open =
+        machine.run("print([os.path.realpath(f'/proc/self/fd/{fd}') for fd in os.listdir('/proc/self/fd')])");
+    assert!(open.contains("pipe") && !open.contains("fuse") && !open.contains("seccomp"), "{open}");
+}
+
+#[test]
+fn only_the_program_sees_the_disk() {
+    let Some(machine) = Machine::new() else { return };
+    let mut program = machine.start("open('f', 'w').close(); print(); sys.stdin.read()", &[]);
+    await_line(&mut program);
+    assert_eq!(machine.disk.image().read("f"), Some(Vec::new()));
+    assert!(!machine.data().join("f").exists());
+    program.wait().unwrap();
+}
+
+#[test]
+fn locks_sockets_owners_and_unnamed_files_work() {
+    let Some(machine) = Machine::new() else { return };
+    let script = "
+first, second = (os.open('lock', os.O_RDWR | os.O_CREAT) for _ in range(2))
+fcntl.flock(first, fcntl.LOCK_EX)
+fcntl.lockf(first, fcntl.LOCK_EX)
+try: fcntl.flock(second, fcntl.LOCK_EX | fcntl.LOCK_NB)
+except BlockingIOError: print('locked')
+server = socket.create_server('socket', family=socket.AF_UNIX)
+socket.socket(socket.AF_UNIX).connect('socket')
+assert os.stat('.').st_uid == os.geteuid()
+unnamed = os.open('.', os.O_TMPFILE | os.O_WRONLY)
+os.write(unnamed, b'x')
+os.link(f'/proc/self/fd/{unnamed}', 'named', dst_dir_fd=os.open('.', os.O_RDONLY))
+try: os.setxattr('named', 'user.x', b'')
+except OSError as error: print(error.errno == errno.ENOTSUP)";
+    assert_eq!(machine.run(script), "locked\nTrue");
+    assert_eq!(machine.disk.image().read("named").unwrap(), b"x");
+}
+
+#[test]
+fn disk_is_full_at_its_capacity_and_reserved_space_is_free() {
+    let Some(machine) = Machine::with(|settings| settings.capacity = 1 << 20) else { return };
+    let script = "
+f = os.open('f', os.O_WRONLY | os.O_CREAT)
+os.posix_fallocate(f, 0, 1 << 30)
+try:
+    for written in range(1000): os.write(f, b'x' * 4096)
+except OSError as error: print(written, errno.errorcode[error.errno])";
+    assert_eq!(machine.run(script), "256 ENOSPC");
+    assert!(machine.disk.has_overflowed());
+}
+
+#[test]
+fn full_disk_refuses_growth_but_not_overwriting() {
+    let Some(machine) = Machine::new() else { return };
+    machine.run("open('f', 'w').write('x' * 4096)");
+    machine.disk.set_full(true);
+    let script = "
+f = os.open('f', os.O_WRONLY)
+for call in lambda: os.pwrite(f, b'y', 0), lambda: os.pwrite(f, b'y', 4096), lambda: os.mkdir('d'):
+    try: print(call())
+    except OSError as error: print(errno.errorcode[error.errno])";
+    assert_eq!(machine.run(script), "1\nENOSPC\nENOSPC");
+}
+
+#[test]
+fn retry_of_a_failed_sync_succeeds_but_saves_nothing() {
+    let Some(machine) = Machine::new() else { return };
+    machine.disk.set_failing(true);
+    let script = "os.write(f, b'new')\ntry: os.fsync(f); sys.exit(1)\nexcept OSError: os.fsync(f)";
+    assert_eq!(machine.left_after(script), "old");
+}
+
+#[test]
+fn trap_holds_a_program_after_its_rename() {
+    let Some(machine) = Machine::new() else { return };
+    let trap = machine.disk.trap(Call::Rename, 2, |path| path == "f");
+    let script = "for name in 'a', 'b', 'c': open(name, 'w').write(name); os.rename(name, 'f')";
+    let mut program = machine.start(script, &[]);
+    assert!(becomes_true(|| trap.caught().is_some()));
+    assert_eq!(trap.caught().unwrap(), "rename b to f");
+    assert_eq!(machine.disk.image().read("f").unwrap(), b"b");
+    drop(trap);
+    assert!(program.wait().unwrap().success());
+}
+
+#[test]
+fn flipped_bit_is_read_until_it_is_repaired() {
+    let Some(machine) = Machine::new() else { return };
+    machine.run("open('f', 'w').write('\\0' * 9000 + 'x')");
+    let flip = machine.disk.flip_bit(&mut rand::rng()).unwrap();
+    let last_byte = || machine.run("print(open('f', 'rb').read()[-1])");
+    assert_eq!((flip.offset, last_byte()), (9000, (b'x' ^ (1 << flip.bit)).to_string()));
+    assert!(machine.disk.counts().flipped_reads > 0);
+    machine.disk.repair_bits();
+    assert_eq!(last_byte(), b'x'.to_string());
+}
+
+#[test]
+fn mount_that_fails_is_a_failure_of_the_disk() {
+    let Some(machine) = Machine::new() else { return };
+    let mut helper = Command::new(env!("CARGO_BIN_EXE_harness"));
+    helper.arg0(HELPER).args(machine.disk.helper_arguments("true".as_ref(), "true".as_ref()));
+    fs::remove_dir(machine.data()).unwrap();
+    assert!(!helper.output().unwrap().status.success());
+    assert!(becomes_true(|| machine.disk.failure().is_some_and(|why| why.contains("cannot mount"))));
+}

@@ -1,0 +1,210 @@
+//! Runs on faulty disks: power failures, moments, and the faults of disks for programs of others.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tempfile::TempDir;
+
+use super::cleanup::{becomes_true, children, runs};
+use super::{
+    Run, command, evidence, folder, folder_with_step, has_fuse, has_namespaces, has_postgres, is_night, run,
+    run_alone, share_machine,
+};
+
+/// The server of the manual syncs its file and renames it, but does not sync the folder.
+const OWN_SYSTEM: &str = "--system examples/own-system/system.toml --schedule schedule.toml --rate 100";
+const POWER_FAILS: &str = "after = 50\nlasting = '200ms'\nfault = 'power'\nnodes = 'all'";
+
+/// The same server, started by a script that runs `before` first.
+fn wrapped(before: &str, step: &str) -> TempDir {
+    let system = format!(
+        r#"protocol = "command"
+start = ["sh", "-c", '{before}; exec python3 examples/own-system/server.py {{port}} "$HARNESS_DATA/values.json"']
+client = ["python3", "examples/own-system/client.py", "{{host}}", "{{port}}"]
+nodes = 1
+"#
+    );
+    folder(&[("system.toml", &system), ("schedule.toml", &format!("[[step]]\n{step}\n"))])
+}
+
+const WRAPPED: &str = "--system system.toml --schedule schedule.toml --rate 100 --time-limit 8";
+
+fn survives(flags: &str) -> Option<(Run, TempDir)> {
+    let folder = has_fuse().then(|| folder(&[]))?;
+    let run = run(&folder, &format!("--rate 200 --interval 1,2 {flags}"));
+    if run.is_skipped() {
+        return None;
+    }
+    run.assert_correct();
+    Some((run, folder))
+}
+
+#[test]
+fn raft_node_survives_power_failures_in_a_private_network() {
+    if has_namespaces() {
+        survives("--nemesis power --network private --time-limit 10");
+    }
+}
+
+#[test]
+fn event_store_survives_power_failures() {
+    survives("--system event-store --nemesis power --time-limit 10");
+}
+
+#[test]
+fn postgres_survives_a_power_failure() {
+    let flags = "--system postgres --workload set --nemesis power --time-limit 4";
+    let Some((run, folder)) = has_postgres().then(|| survives(flags)).flatten() else { return };
+    if run.is_valid() {
+        assert!(evidence(&folder, "power")[0]["lost"]["n1"]["bytes"].as_u64() > Some(0), "{run}");
+    }
+}
+
+#[test]
+fn etcd_survives_sick_disks() {
+    survives("--system etcd --nemesis slow-disk,full-disk,failed-sync --time-limit 10");
+}
+
+#[test]
+fn missing_sync_is_detected() {
+    if has_fuse() {
+        let folder = folder_with_step(&format!("every = '4s'\n{POWER_FAILS}"));
+        let flags =
+            "--schedule schedule.toml --rate 200 --fail-fast --time-limit 300 --nodes 1 --bug skip-sync";
+        run_alone(&folder, flags).assert_verdict("invalid");
+    }
+}
+
+/// At this moment, the rename of the last acknowledged write is certain to be unsynced.
+#[test]
+fn power_failure_at_a_sync_reveals_a_lost_rename() {
+    if !has_fuse() {
+        return;
+    }
+    let folder =
+        folder_with_step(&format!("on = {{ sync = '*.new', nth = 5 }}\nevery = '3s'\n{POWER_FAILS}"));
+    let run = run_alone(&folder, &format!("{OWN_SYSTEM} --workload register --fail-fast --time-limit 300"));
+    run.assert_verdict("invalid");
+    assert!(run.stderr.contains("n1 is held at `sync values.json.new`"), "{run}");
+    assert!(run.report["notes"].to_string().contains("`rename values.json.new to values.json`"), "{run}");
+
+    let latest = folder.path().join("latest");
+    assert!(latest.join("nodes/n1/after-power/1/values.json").exists());
+    let recorded = fs::read_to_string(latest.join("schedule.toml")).unwrap();
+    assert!(recorded.contains(r#"on = { sync = "*.new", nth = 5 }"#), "{recorded}");
+}
+
+#[test]
+fn step_begins_at_a_line_or_says_that_none_came() {
+    let kill_at = |line: &str| {
+        format!("on = {{ output = '{line}', nth = 2 }}\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'")
+    };
+    let ticks = "(while sleep 0.2; do echo a tick here; done) & true";
+    let folder = wrapped(ticks, &format!("{}\n[[step]]\n{}", kill_at("tick"), kill_at("tock")));
+    let run = run(&folder, WRAPPED);
+    assert_eq!(run.faults().len(), 1, "{run}");
+    assert!(run.report["skipped"].to_string().contains("step 2 waited for line 2 with `tock`"), "{run}");
+}
+
+#[test]
+fn node_that_does_not_start_after_power_is_invalid() {
+    if !has_fuse() {
+        return;
+    }
+    let once = r#"if ! mkdir "$HARNESS_DATA/lock"; then echo the lock is stale >&2; exit 7; fi"#;
+    let folder = wrapped(once, &POWER_FAILS.replace("after = 50", "at = '0s'"));
+    let run = run(&folder, WRAPPED);
+    run.assert_verdict("invalid");
+    let finding =
+        "n1 does not start after a power failure (exit 7); last line of its output: the lock is stale";
+    assert_eq!(run.reason(), finding);
+
+    // After a kill, that is no promise.
+    let folder = wrapped(once, &POWER_FAILS.replace("after = 50", "at = '0s'").replace("power", "kill"));
+    super::run(&folder, &format!("{WRAPPED} --disk faulty")).assert_verdict("unknown");
+}
+
+#[test]
+fn node_may_refuse_to_start_with_a_flipped_bit() {
+    if !has_fuse() {
+        return;
+    }
+    // The server saves its values elsewhere, so the bit is in the file that the script checks.
+    let checks =
+        r#"f="$HARNESS_DATA/f"; [ -e "$f" ] || echo intact >"$f"; echo intact | cmp - "$f" >&2 || exit 3"#;
+    let step = "at = '0s'\nlasting = '2s'\nfault = 'bit-flip'\nnodes = 'all'";
+    let folder = wrapped(&format!("{checks}; HARNESS_DATA=."), step);
+    let run = run(&folder, WRAPPED);
+    run.assert_correct();
+    let refusal = &evidence(&folder, "heal-bit-flip")[0]["refusals"][0];
+    assert!(refusal["words"].as_str().is_some_and(|words| words.contains("differ")), "{run}");
+}
+
+#[test]
+fn node_can_be_paused_and_killed_during_a_stuck_sync() {
+    if !has_fuse() {
+        return;
+    }
+    let steps = "at = '0s'\nuntil = '7s'\nfault = 'slow-disk'\nnodes = 'all'\npace = 'stuck'\n\
+                 [[step]]\nat = '1s'\nlasting = '500ms'\nfault = 'pause'\nnodes = 'all'\n\
+                 [[step]]\nat = '3s'\nlasting = '500ms'\nfault = 'kill'\nnodes = 'all'";
+    run(&folder_with_step(steps), &format!("{OWN_SYSTEM} --time-limit 9")).assert_correct();
+}
+
+#[test]
+fn sigkill_during_a_stuck_sync_leaves_nothing() {
+    if !has_fuse() {
+        return;
+    }
+    let _machine = share_machine();
+    for _ in 0..if is_night() { 20 } else { 1 } {
+        let stuck = "at = '0s'\nlasting = '600s'\nfault = 'slow-disk'\nnodes = 'all'\npace = 'stuck'";
+        let folder = folder_with_step(stuck);
+        let mut harness =
+            command(folder.path(), OWN_SYSTEM).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+
+        let history = folder.path().join("latest/history.jsonl");
+        assert!(becomes_true(|| fs::read_to_string(&history).is_ok_and(|lines| lines.contains("slow-disk"))));
+        let waits_for_disk = |pid: &u32| {
+            let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+            let mut calls =
+                threads.filter_map(|thread| fs::read_to_string(thread.path().join("syscall")).ok());
+            calls.any(|call| call.starts_with(&format!("{} ", nix::libc::SYS_fsync)))
+        };
+        assert!(becomes_true(|| children(harness.id()).iter().any(waits_for_disk)));
+
+        let processes = children(harness.id());
+        kill(Pid::from_raw(harness.id().try_into().unwrap()), Signal::SIGKILL).unwrap();
+        harness.wait().unwrap();
+        assert!(becomes_true(|| !processes.iter().any(|pid| runs(*pid))));
+        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
+        assert!(!mounts.contains(folder.path().to_str().unwrap()), "{mounts}");
+    }
+}
+
+/// The device is denied only in a mount namespace of the test.
+#[test]
+fn machine_without_fuse_gets_the_remedy() {
+    if !has_fuse() || !has_namespaces() {
+        return;
+    }
+    let deny = r#"mount --bind /dev/fuse /dev/fuse && mount -o remount,bind,nodev /dev/fuse && exec "$0" run --nemesis power"#;
+    let mut denied = Command::new("unshare");
+    denied.args(["--map-root-user", "--mount", "sh", "-c", deny, env!("CARGO_BIN_EXE_harness")]);
+    let run = Run::of(&mut denied);
+    assert_eq!((run.code, run.stderr.lines().count()), (Some(254), 1), "{run}");
+    assert!(
+        run.stderr.contains("cannot open /dev/fuse") && run.stderr.contains("sudo chmod 666 /dev/fuse"),
+        "{run}"
+    );
+}
+
+#[test]
+fn command_that_needs_the_data_folder_is_refused() {
+    let system = "protocol = 'redis'\nstart = ['true']\nready = ['test', '-e', '{data}/up']\n";
+    let run = run(&folder(&[("system.toml", system)]), "--system system.toml --nemesis power");
+    assert_eq!(run.code, Some(254), "{run}");
+    assert!(format!("{run}").contains("`ready` uses the data folder"), "{run}");
+}

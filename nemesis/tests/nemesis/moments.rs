@@ -1,0 +1,72 @@
+//! Steps that wait for a moment inside a node.
+
+use nemesis::{Action, Fault, Moment, Nemesis, NodeId, Roles, Schedule, Seen, Targets, Time, cluster};
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
+
+const KILL_LEADER: &str = "[[step]]\nat = \"1s\"\nlasting = \"2s\"\nfault = \"kill\"\nnodes = \"leader\"\n";
+
+fn parse(on: &str) -> Result<(Schedule, Targets), String> {
+    let parsed = Schedule::parse_with_roles(&format!("{KILL_LEADER}{on}"), &Roles::single(cluster(3)));
+    parsed.map_err(|error| error.to_string())
+}
+
+fn play((schedule, targets): (Schedule, Targets)) -> Nemesis {
+    Nemesis::with_roles(schedule, Roles::single(cluster(3)), &targets, 1, Time::seconds(60))
+}
+
+fn led_by(node: u16) -> Seen {
+    Seen { leader: Some(NodeId(node)), ..Seen::default() }
+}
+
+fn watched(nemesis: &Nemesis) -> Vec<String> {
+    nemesis.awaited_moments().map(|(_, moment, nodes)| format!("{moment} at {nodes:?}")).collect()
+}
+
+#[test]
+fn step_waits_for_its_moment_at_the_current_leader() {
+    let mut nemesis = play(parse("on = { sync = '*.wal', nth = 3 }").unwrap());
+    nemesis.next(Time::seconds(0), &led_by(1));
+    assert!(watched(&nemesis).is_empty(), "the step is not due");
+    nemesis.next(Time::seconds(1), &led_by(1));
+    let first = watched(&nemesis);
+    assert!(matches!(nemesis.next(Time::seconds(20), &led_by(2)), Action::Wait(_)));
+    assert!(first.len() == 1 && first != watched(&nemesis), "another node leads: {first:?}");
+
+    nemesis.moment_has_come(0);
+    assert_eq!(
+        nemesis.next(Time::seconds(21), &led_by(2)),
+        Action::Inject(Fault::Kill { nodes: [NodeId(2)].into() })
+    );
+    assert!(watched(&nemesis).is_empty());
+    let replay = nemesis.replay();
+    assert!(replay.contains("at = \"20s\"\nuntil = \"23s\"\non = { sync = \"*.wal\", nth = 3 }"), "{replay}");
+}
+
+#[test]
+fn random_moment_is_not_waited_for_long() {
+    let (schedule, mut targets) = parse("").unwrap();
+    targets.set_moment(0, Moment::random(&mut ChaCha8Rng::seed_from_u64(1)));
+    let mut nemesis = play((schedule, targets));
+    assert!(matches!(nemesis.next(Time::seconds(1), &led_by(1)), Action::Wait(_)));
+    assert!(matches!(nemesis.next(Time::seconds(2), &led_by(1)), Action::Inject(_)));
+    assert!(!nemesis.replay().contains("on ="));
+}
+
+#[test]
+fn wrong_moment_is_refused_with_its_line() {
+    for (on, problem) in [
+        ("{ nth = 2 }", "needs exactly one of"),
+        ("{ sync = 'a', write = 'b' }", "needs exactly one of"),
+        ("{ sync = '' }", "is empty"),
+        ("{ sync = '{data}/log' }", "relative to the data folder"),
+        ("{ sync = 'a', nth = 0 }", "counts from 1"),
+        ("{ sync = 'a', node = 'n4' }", "there is no n4"),
+        ("'sync'", "a table such as"),
+    ] {
+        let error = parse(&format!("on = {on}")).unwrap_err();
+        assert!(error.starts_with("line 6: ") && error.contains(problem), "{error}");
+    }
+    let without_targets = Schedule::parse(&format!("{KILL_LEADER}on = {{ sync = 'a' }}"), &cluster(3));
+    assert!(without_targets.unwrap_err().problem.contains("needs real processes"));
+}
