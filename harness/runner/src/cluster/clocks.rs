@@ -1,8 +1,8 @@
 //! Wrong clocks of nodes.
 //!
 //! Each of our servers reads from a file how its clocks are wrong, and writes to another one how it used them
-//! ([`machine::clock`]). So the evidence comes from the node itself. For other programs, [`faketime`](super::faketime)
-//! does the same.
+//! ([`machine::clock`]). So the evidence comes from the node itself. For other programs,
+//! [`foreign_clock`](super::foreign_clock) does the same.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -68,7 +68,9 @@ impl Clocks {
                 stamps: used.stamps - begun.stamps,
                 timers: used.timers - begun.timers,
             };
-            changed.push((*node, files, now, reading));
+            // A node that read its clocks between `now` and the write still got the old ones.
+            let written = self::now()?;
+            changed.push((*node, files, written, reading));
         }
         let deadline = Instant::now() + ANSWER;
         let read = changed.into_iter().map(|(node, files, since, reading)| {

@@ -1,9 +1,8 @@
 //! Wrong clocks of programs that know nothing of the harness, through [libfaketime].
 //!
 //! The library stands between a program and the functions of libc that read the time, and adds an offset that it
-//! reads from a file, each time anew. A thread of the harness keeps that offset as [`machine::clock`] describes it, so
-//! it does for such a program what our servers do themselves. The program has read its wall clock when it has opened
-//! the file: that is the evidence.
+//! reads from a file, each time anew. The program has read its wall clock when it has opened the file: that is the
+//! evidence.
 //!
 //! Only the wall clock is wrong: the library would let a monotonic clock jump. A program that reads the time without
 //! libc, as those in Go do, never sees the library.
@@ -11,22 +10,12 @@
 //! [libfaketime]: https://github.com/wolfcw/libfaketime
 
 use std::fs;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread;
-use std::time::Duration;
 
-use machine::clock::{Both, ClockFiles, ClockUse};
-use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
 use nix::errno::Errno;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
-
-use crate::cluster::clocks::{Folders, now};
-use crate::error::Error;
-use crate::plan::Plan;
-use crate::system::programs::find_program_of;
 
 /// The name of the library for programs with several threads.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
@@ -35,55 +24,18 @@ const FOLDERS: [&str; 5] =
     ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib", "/usr/local/lib"];
 /// The file with the offset.
 const OFFSET: &str = "faketime";
-/// How often offsets are written that change, and how often uses are counted.
-const TURN: Duration = Duration::from_millis(5);
-
-/// Why the clocks of this program cannot be made wrong, if they cannot.
-pub(crate) fn obstacle(program: &Path) -> Option<String> {
-    if let Some(why) = missing_library() {
-        return Some(why);
-    }
-    let program = find_program_of(program);
-    let how = reads_time_without_libc(&program).ok()??;
-    Some(format!("{} {how}, so it reads the time without libc", program.display()))
-}
 
 /// Says how to install the library, if it is missing.
 pub(crate) fn missing_library() -> Option<String> {
     library().is_none().then(|| "libfaketime is not installed (apt-get install libfaketime)".to_owned())
 }
 
-/// Refuses a plan with wrong clocks for a program that would not notice.
-pub(crate) fn check(plan: &Plan, program: &Path) -> Result<(), Error> {
-    let obstacle = plan.faults().as_slice().contains(&Kind::Clock).then(|| obstacle(program)).flatten();
-    obstacle
-        .map_or(Ok(()), |why| Err(Error::Plan(format!("fault `{}` is not supported: {why}", Kind::Clock))))
-}
-
 fn library() -> Option<PathBuf> {
     FOLDERS.iter().map(|folder| Path::new(folder).join(LIBRARY)).find(|path| path.exists())
 }
 
-/// What keeps this program from seeing the library: it was written in Go, or linked statically.
-fn reads_time_without_libc(program: &Path) -> io::Result<Option<&'static str>> {
-    /// Go puts this before the description of a build.
-    const GO: &[u8] = b"\xff Go buildinf:";
-    /// A dynamically linked program names its loader at the beginning.
-    const LOADER: &[u8] = b"/ld-";
-    let mut begin = Vec::new();
-    fs::File::open(program)?.take(4096).read_to_end(&mut begin)?;
-    let has = |bytes: &[u8], part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
-    if !begin.starts_with(b"\x7fELF") {
-        return Ok(None); // A script: its interpreter is unknown.
-    }
-    if has(&fs::read(program)?, GO) {
-        return Ok(Some("is written in Go"));
-    }
-    Ok((!has(&begin, LOADER)).then_some("is linked statically"))
-}
-
 /// The same program, with the library and a file in this folder for its offset.
-pub(crate) fn preload(mut launch: Launch, folder: &Path) -> io::Result<Launch> {
+pub(super) fn preload(mut launch: Launch, folder: &Path) -> io::Result<Launch> {
     let Some(library) = library() else { return Ok(launch) };
     fs::create_dir_all(folder)?;
     let folder = std::path::absolute(folder)?;
@@ -115,102 +67,47 @@ fn set_offset(folder: &Path, offset: i64) -> io::Result<()> {
     fs::rename(next, folder.join(OFFSET))
 }
 
-/// Keeps the offsets of programs with the library, until it is dropped.
-#[derive(Debug)]
-pub(crate) struct Faketime {
-    /// The thread ends when this is gone.
-    _ends: mpsc::Sender<()>,
-}
-
-/// A program with the library.
-struct Program {
+/// The file from which programs with the library read their offset.
+pub(super) struct OffsetFile {
     folder: PathBuf,
-    files: ClockFiles,
     opened: Inotify,
-    /// The offset in the file, and the last time at which that was checked.
-    offset: i64,
-    at: u64,
-    used: ClockUse,
 }
 
-impl Faketime {
-    /// Starts to keep the offsets of these nodes.
-    pub(crate) fn start(folders: &Folders) -> io::Result<Faketime> {
-        let open = |(node, folder): &(NodeId, PathBuf)| Ok((*node, Program::open(folder.clone())?));
-        let mut programs: Vec<(NodeId, Program)> = folders.iter().map(open).collect::<io::Result<_>>()?;
-        let (ends, end) = mpsc::channel();
-        thread::Builder::new().name("faketime".to_owned()).spawn(move || {
-            while end.recv_timeout(TURN) == Err(RecvTimeoutError::Timeout) {
-                for (node, program) in &mut programs {
-                    if let Err(error) = program.turn() {
-                        tracing::warn!(%node, %error, "its clocks cannot be changed any more");
-                        return;
-                    }
-                }
-            }
-        })?;
-        Ok(Faketime { _ends: ends })
-    }
-}
-
-impl Program {
-    fn open(folder: PathBuf) -> io::Result<Program> {
+impl OffsetFile {
+    /// Starts to count how often the file in this folder is read.
+    pub(super) fn watch(folder: &Path) -> io::Result<OffsetFile> {
         let opened = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
-        opened.add_watch(&folder, AddWatchFlags::IN_OPEN)?;
-        let files = ClockFiles::open(&folder)?;
-        Ok(Program { folder, files, opened, offset: 0, at: 0, used: ClockUse::default() })
+        opened.add_watch(folder, AddWatchFlags::IN_OPEN)?;
+        Ok(OffsetFile { folder: folder.to_owned(), opened })
     }
 
-    fn turn(&mut self) -> io::Result<()> {
-        let now = now()?;
-        // The kernel counts several openings in a row as one, so this is the least number.
-        let opened = match self.opened.read_events() {
-            Ok(events) => {
-                events.iter().filter(|event| event.name.as_ref().is_some_and(|name| name == OFFSET)).count()
-            }
-            Err(Errno::EAGAIN) => 0,
-            Err(error) => return Err(error.into()),
+    /// Replaces the offset, in nanoseconds.
+    pub(super) fn set(&self, offset: i64) -> io::Result<()> {
+        set_offset(&self.folder, offset)
+    }
+
+    /// The readings since the last call. The kernel counts several in a row as one, so this is the least number.
+    pub(super) fn new_readings(&self) -> io::Result<u64> {
+        let events = match self.opened.read_events() {
+            Err(Errno::EAGAIN) => return Ok(0),
+            events => events?,
         };
-        if opened > 0 {
-            self.used.stamps += opened as u64;
-            self.used.offsets = Both { mono: 0, wall: self.offset };
-            self.used.read_at = self.at;
-            self.files.set_used(&self.used)?;
-        }
-        let offset = self.files.wrong()?.offsets(now).wall;
-        if offset != self.offset {
-            set_offset(&self.folder, offset)?;
-            self.offset = offset;
-        }
-        self.at = now;
-        Ok(())
+        let names = events.iter().filter_map(|event| event.name.as_ref());
+        Ok(names.filter(|name| *name == OFFSET).count() as u64)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::process::{Command, Stdio};
-    use std::time::{Instant, SystemTime, UNIX_EPOCH};
+    use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-    use nemesis::{Fault, Met, Shift, Skew, effect_of};
+    use machine::clock::ClockFiles;
+    use nemesis::{Fault, Met, NodeId, Shift, Skew, effect_of};
 
     use super::*;
-    use crate::cluster::clocks::Clocks;
-
-    #[test]
-    fn program_without_libc_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let found = |begin: &[u8], rest: &[u8]| {
-            let program = folder.path().join("program");
-            fs::write(&program, [begin, rest].concat()).unwrap();
-            reads_time_without_libc(&program).unwrap()
-        };
-        assert_eq!(found(b"#!/bin/sh", b""), None);
-        assert_eq!(found(b"\x7fELF /lib64/ld-linux-x86-64.so.2", b"main"), None);
-        assert_eq!(found(b"\x7fELF", b"main"), Some("is linked statically"));
-        let go = found(b"\x7fELF /lib64/ld-linux-x86-64.so.2", b"\xff Go buildinf:");
-        assert_eq!(go, Some("is written in Go"));
-    }
+    use crate::cluster::clocks::{Clocks, Folders};
+    use crate::cluster::foreign_clock::ForeignClock;
 
     /// A shell that prints the time whenever it is asked.
     #[test]
@@ -220,9 +117,9 @@ mod tests {
             return;
         }
         let folder = tempfile::tempdir().unwrap();
-        let launch = preload(Launch::default(), folder.path()).unwrap();
+        let (_clock, launch) =
+            ForeignClock::start(NodeId(1), Launch::default(), None, folder.path()).unwrap();
         let of = Folders::from([(NodeId(1), folder.path().to_owned())]);
-        let _faketime = Faketime::start(&of).unwrap();
         let ahead = || {
             let mut date = Command::new("date");
             date.arg("+%s%N").stdin(Stdio::null());

@@ -5,6 +5,7 @@
 mod clocks;
 pub(crate) mod disks;
 pub(crate) mod faketime;
+pub(crate) mod foreign_clock;
 mod inquiries;
 pub(crate) mod leaders;
 pub(crate) mod membership;
@@ -37,7 +38,7 @@ use tokio::runtime::Handle;
 use crate::cluster::clocks::{Clocks, Folders};
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
-use crate::cluster::faketime::Faketime;
+use crate::cluster::foreign_clock::ForeignClock;
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::places::Place;
 use crate::cluster::programs::Programs;
@@ -83,8 +84,6 @@ pub struct Cluster {
     /// How many unsynced bytes were lost in kills; only for nodes whose disk counts them.
     lost: BTreeMap<NodeId, u64>,
     clocks: Clocks,
-    /// For systems that do not make their clocks wrong themselves.
-    _faketime: Option<Faketime>,
 }
 
 /// How a node was started.
@@ -106,6 +105,8 @@ struct Member {
     /// Its address for the other nodes.
     url: String,
     endpoints: Endpoints,
+    /// For systems that do not make their clocks wrong themselves.
+    clock: Option<ForeignClock>,
     /// None before the start, and while a fault keeps the node down.
     process: Option<Process>,
 }
@@ -125,7 +126,11 @@ impl Member {
         place: &dyn Place,
         disks: &mut MountedDisks,
     ) -> Result<u32, LaunchError> {
-        let launch = disks.launch(node, self.launch.clone());
+        let mut launch = self.launch.clone();
+        if let Some(clock) = &self.clock {
+            launch = clock.launch(launch);
+        }
+        let launch = disks.launch(node, launch);
         let pid = self.process.insert(place.spawn(node, launch)?).pid();
         place.announce(node, pid); // before the next one is started: it may connect at once
         Ok(pid)

@@ -17,12 +17,12 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::{Cluster, Member, POLL, excerpt, faketime, places};
+use super::{Cluster, Member, POLL, excerpt, places};
 use crate::cluster::clocks::Clocks;
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::MountedDisks;
 use crate::cluster::disks::needs_mounts;
-use crate::cluster::faketime::Faketime;
+use crate::cluster::foreign_clock::{ForeignClock, patch_scope};
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::programs::{Programs, exit_status};
 use crate::error::Error;
@@ -66,21 +66,25 @@ impl Cluster {
         let (place, map) =
             places::open(places::Opening { system: &*system, layout: &layout, plan, folder }).await?;
         let Commands { stages, agree, version } = system.commands(&map, plan)?;
-        let preloads = plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir();
+        let keeps_clocks = plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir();
         let member = |node: NodeId| {
             let endpoints = map.nodes[&node].clone();
             let output = |name: &str| endpoints.folder.join(name);
-            let launch = system.launch(node, &map, plan);
-            let launch = if preloads { faketime::preload(launch, &endpoints.faults())? } else { launch };
+            let (mut launch, mut clock) = (system.launch(node, &map, plan), None);
+            if keeps_clocks {
+                let mut roles = layout.roles.as_slice().iter();
+                let is_target = roles.any(|role| role.nodes().contains(&node) && role.allows(Kind::Clock));
+                let scope = if is_target { patch_scope(&system.program(&launch)) } else { None };
+                let (started, with_library) = ForeignClock::start(node, launch, scope, &endpoints.faults())?;
+                (launch, clock) = (with_library, Some(started));
+            }
             let launch = Launch { stdout: output("stdout"), stderr: output("stderr"), ..launch };
             let (joining, url) = (system.joining(launch.clone()), system.peer_url(node, &map));
-            Ok((node, Member { launch, joining, url, endpoints, process: None }))
+            Ok((node, Member { launch, joining, url, endpoints, clock, process: None }))
         };
         let in_folder = |source| Error::Machine { what: "the folder of wrong clocks", source };
         let members = map.nodes.keys().copied().map(member).collect::<io::Result<_>>();
         let members: BTreeMap<NodeId, Member> = members.map_err(in_folder)?;
-        let folders = map.nodes.iter().map(|(node, endpoints)| (*node, endpoints.faults())).collect();
-        let faketime = preloads.then(|| Faketime::start(&folders)).transpose().map_err(in_folder)?;
         let probes = Probes::new(&*system, members.iter().map(|(node, member)| (*node, &member.endpoints)));
         let runtime = Handle::current();
         let mut cluster = Cluster {
@@ -101,7 +105,6 @@ impl Cluster {
             disks: Disks::default(),
             lost: BTreeMap::new(),
             clocks: Clocks::default(),
-            _faketime: faketime,
         };
         match cluster.come_up(stages, folder).await {
             Err(error) if cluster.system.is_user_defined() => Err(Error::OwnSystem(Box::new(error))),

@@ -60,6 +60,10 @@ macro_rules! stands_for {
                 Self::described().faults()
             }
 
+            fn faults_by_name(&self) -> Vec<Kind> {
+                Self::described().faults_by_name()
+            }
+
             fn obstacle(&self, fault: Kind) -> Option<String> {
                 Self::described().obstacle(fault)
             }

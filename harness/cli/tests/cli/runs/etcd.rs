@@ -1,12 +1,13 @@
 //! The same tests with etcd: it passes, and the faults are real.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{Run, evidence, folder, is_installed, is_night, record, run};
+use super::{Run, evidence, folder, folder_with_step, is_installed, is_night, record, run};
 
 /// A short run with frequent faults.
 const FAULTS: &str = "--strict --interval 2,1 --time-limit 8 --rate 200 --seed 1";
@@ -39,6 +40,30 @@ fn etcd_survives_kills_and_pauses_and_is_cleaned_up() {
     for pid in started.chain(restarted.map(|start| &start["pid"])) {
         assert!(!Path::new(&format!("/proc/{pid}")).exists(), "process {pid} is still there");
     }
+}
+
+/// etcd is written in Go, so no preloaded library reaches its clock.
+#[test]
+fn etcd_logs_the_time_of_its_wrong_clock() {
+    if cfg!(not(target_arch = "x86_64")) || !is_installed("etcd") {
+        return;
+    }
+    // The node restarts during the jump, so it has something to log.
+    let jump = "at = '0.5s'\nlasting = '3s'\nfault = 'clock'\nnodes = ['n1']\nskew = { jump = '+86400s' }";
+    let kill = "at = '1s'\nlasting = '0.5s'\nfault = 'kill'\nnodes = ['n1']";
+    let folder = folder_with_step(&format!("{jump}\n[[step]]\n{kill}"));
+    let run = run(&folder, "--system etcd --nodes 1 --schedule schedule.toml --time-limit 4 --rate 100");
+    run.assert_correct();
+    if !is_night() && run.faults().len() < 2 {
+        return;
+    }
+
+    let reading = &evidence(&folder, "heal-clock")[0]["clocks"]["n1"];
+    assert!(reading["stamps"].as_u64() > Some(0), "{reading:#}");
+    let log = fs::read_to_string(folder.path().join("latest/nodes/n1/stderr")).unwrap();
+    let dates: BTreeSet<&str> =
+        log.lines().filter_map(|line| line.split_once(r#""ts":""#)?.1.get(.."2000-01-01".len())).collect();
+    assert!(dates.len() > 1, "{log}");
 }
 
 /// These workloads rest on versions, revisions of changes, and revisions in the conditions of transactions.

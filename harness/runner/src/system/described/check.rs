@@ -1,15 +1,13 @@
 //! Refuses a plan that a described system cannot run, before anything starts.
 
-use std::path::PathBuf;
-
 use nemesis::Kind;
 
 use super::description::{Check, CommandLine, RoleSpec, Runs};
 use super::installed::SearchPath;
 use super::placeholders::{names, node_number};
-use super::roster::Roster;
+use super::roster::{Role, Roster};
 use super::{Described, borrowed};
-use crate::cluster::faketime;
+use crate::cluster::{faketime, foreign_clock};
 use crate::error::Error;
 use crate::plan::Plan;
 use crate::system::file::Speaks;
@@ -18,9 +16,6 @@ use crate::system::programs::is_program;
 
 pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
     refuses_bugs_and_lossy_disks(system, plan)?;
-    for program in clocked_programs(roster) {
-        faketime::check(plan, &program)?;
-    }
     let path = SearchPath::with(&roster.path);
     for role in &roster.roles {
         if let (Some(given), Some(found)) = (&role.program, role.program(&path))
@@ -31,6 +26,9 @@ pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(
     }
     let checked = references(system, roster).and_then(|()| programs(system, roster, plan));
     checked.map_err(|why| Error::Plan(format!("{}: {why}", system.file.name)))?;
+    if plan.faults().as_slice().contains(&Kind::Clock) {
+        clocks(roster)?;
+    }
     for role in &roster.roles {
         if let Some(system) = &role.system {
             borrowed::check(roster, role, &**system, plan)?;
@@ -103,21 +101,37 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Stri
     Ok(())
 }
 
-/// Why no run of this system can have wrong clocks. The key `program` expects `--bin`, so only a plan decides about it.
-pub(super) fn clock_obstacle(roster: &Roster) -> Option<String> {
+/// Refuses wrong clocks for a program that would not notice them.
+fn clocks(roster: &Roster) -> Result<(), Error> {
     let path = SearchPath::with(&roster.path);
-    let mut roles = roster.roles.iter().filter(|role| role.faults().contains(&Kind::Clock));
-    roles.find_map(|role| match role.spec.program {
-        Some(_) => faketime::missing_library(),
-        None => faketime::obstacle(&role.program(&path)?),
+    let mut roles = roster.roles.iter().filter(|role| role.allowed_faults().contains(&Kind::Clock));
+    match roles.find_map(|role| foreign_clock::obstacle(&role.program(&path)?)) {
+        Some(why) => Err(Error::Plan(format!("fault `{}` is not supported: {why}", Kind::Clock))),
+        None => Ok(()),
+    }
+}
+
+/// Why no run of this system can have wrong clocks. Only a plan decides about a program that needs no library.
+pub(super) fn clock_obstacle(roster: &Roster) -> Option<String> {
+    let (why, path) = (faketime::missing_library()?, SearchPath::with(&roster.path));
+    let mut programs = clocked_roles(roster).filter_map(|role| role.program(&path));
+    programs.any(|program| !foreign_clock::bypasses_libc(&program)).then_some(why)
+}
+
+/// Whether `all` leaves out `clock` although the file lists it, as it does wherever libfaketime cannot cause it. The key
+/// `program` expects `--bin`, so the program that it names does not count.
+pub(super) fn clock_is_only_by_name(roster: &Roster) -> bool {
+    let path = SearchPath::with(&roster.path);
+    clocked_roles(roster).any(|role| {
+        let Some(program) = role.program(&path) else { return false };
+        faketime::missing_library().is_some()
+            || (role.spec.program.is_none() && foreign_clock::bypasses_libc(&program))
     })
 }
 
-/// The programs of the roles whose clocks may be made wrong.
-fn clocked_programs(roster: &Roster) -> impl Iterator<Item = PathBuf> {
-    let roles = roster.roles.iter().filter(|role| role.faults().contains(&Kind::Clock));
-    let path = SearchPath::with(&roster.path);
-    roles.filter_map(move |role| role.program(&path))
+/// The roles that list `clock` among their `faults`.
+fn clocked_roles(roster: &Roster) -> impl Iterator<Item = &Role> {
+    roster.roles.iter().filter(|role| role.faults().contains(&Kind::Clock))
 }
 
 /// The commands of a role, each with its key.

@@ -98,7 +98,9 @@ impl Described {
         let mut faults =
             roster.roles.iter().flat_map(Role::faults).chain(of_file).copied().unique().collect_vec();
         let no_clock = check::clock_obstacle(&roster);
-        faults.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
+        if check::clock_is_only_by_name(&roster) {
+            faults.retain(|kind| *kind != Kind::Clock);
+        }
 
         // The harness causes the faults of disks even if the file makes them part of `all`.
         let no_disk = data_folder::obstacle(&file, &roster);

@@ -232,6 +232,8 @@ impl Roster {
         spec.is_implicit = false;
         spec.nodes = outer.nodes.or(spec.nodes);
         spec.faults = outer.faults.or(spec.faults.take());
+        // Not inherited: an inner `clock` would draw the fault away from the roles that the outer file gives it to.
+        spec.faults_by_name = outer.faults_by_name;
         // Members are replaced only in a cluster of one role.
         spec.faults.iter_mut().for_each(|faults| faults.retain(|kind| *kind != Kind::Membership));
         spec.ready = outer.ready.or(spec.ready.take());

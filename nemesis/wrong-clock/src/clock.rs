@@ -1,0 +1,65 @@
+//! The file that a clock shares with the programs that read it.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::io;
+use std::path::{self, Path, PathBuf};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+
+use crate::helper::Scope;
+use crate::sys::Mapping;
+
+/// The content of the file. The stubs use it, too.
+#[repr(C)]
+pub(crate) struct Shared {
+    /// How far the clock is ahead, in nanoseconds.
+    pub(crate) offset: AtomicI64,
+    /// How often it was read.
+    pub(crate) count: AtomicU64,
+    /// The offset that the last reading got.
+    pub(crate) last_offset: AtomicI64,
+}
+
+/// A wall clock for any number of processes.
+#[derive(Debug)]
+pub struct Clock {
+    path: PathBuf,
+    shared: Mapping,
+}
+
+/// How programs have read a [`Clock`]. They record this themselves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Readings {
+    /// The number of readings since the file was created.
+    pub count: u64,
+    /// The offset that the last reading got, in nanoseconds.
+    pub last_offset: i64,
+}
+
+impl Clock {
+    /// Opens the clock in this file. A new file has the true time.
+    pub fn open(path: &Path) -> io::Result<Clock> {
+        let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+        Ok(Clock { path: path::absolute(path)?, shared: Mapping::of(&file)? })
+    }
+
+    /// The arguments with which [`HELPER`](crate::HELPER) starts `program` under this `name`, with this clock. The
+    /// arguments of the program follow.
+    pub fn helper_arguments(&self, scope: Scope, program: &Path, name: &OsStr) -> Vec<OsString> {
+        vec![scope.word().into(), self.path.clone().into(), program.into(), name.into()]
+    }
+
+    /// From now on, the clock is this many nanoseconds ahead of the true time. It never shows a time before 1970.
+    pub fn set_offset(&self, offset: i64) {
+        self.shared.get().offset.store(offset, Ordering::SeqCst);
+    }
+
+    /// How programs have read it.
+    pub fn readings(&self) -> Readings {
+        let Shared { count, last_offset, .. } = self.shared.get();
+        // A stub writes in the opposite order, so the offset is never older than the count.
+        let count = count.load(Ordering::SeqCst);
+        Readings { count, last_offset: last_offset.load(Ordering::SeqCst) }
+    }
+}

@@ -1,0 +1,41 @@
+//! Tells from the file of a program how it reads the time.
+
+use std::fs;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+/// Whether a preloaded library cannot change this program's clock: it is written in Go, or linked statically.
+pub fn bypasses_libc(program: &Path) -> io::Result<bool> {
+    /// Go puts this before the description of a build.
+    const GO: &[u8] = b"\xff Go buildinf:";
+    /// A dynamically linked program names its loader at the beginning.
+    const LOADER: &[u8] = b"/ld-";
+    let mut begin = Vec::new();
+    fs::File::open(program)?.take(4096).read_to_end(&mut begin)?;
+    if !begin.starts_with(b"\x7fELF") {
+        return Ok(false); // A script: its interpreter is unknown.
+    }
+    let has = |bytes: &[u8], part: &[u8]| {
+        bytes.windows(part.len()).any(|window| window[0] == part[0] && window == part)
+    };
+    Ok(!has(&begin, LOADER) || has(&fs::read(program)?, GO))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn go_and_static_programs_bypass_libc() {
+        let folder = tempfile::tempdir().unwrap();
+        let bypasses = |content: &[u8]| {
+            let program = folder.path().join("program");
+            fs::write(&program, content).unwrap();
+            bypasses_libc(&program).unwrap()
+        };
+        assert!(!bypasses(b"#!/bin/sh"));
+        assert!(!bypasses(b"\x7fELF /lib64/ld-linux-x86-64.so.2 main"));
+        assert!(bypasses(b"\x7fELF main"));
+        assert!(bypasses(b"\x7fELF /lib64/ld-linux-x86-64.so.2 \xff Go buildinf:"));
+    }
+}

@@ -1,0 +1,144 @@
+//! The process that patches each program which a helper starts, directly or through scripts.
+//!
+//! It attaches to the helper only, and the kernel adds the helper's descendants. It lets go of a process when that
+//! starts a second thread, and ends with the last traced process. So a typical server runs untraced.
+//!
+//! That rule also keeps pauses exact. The tracer is in the program's process group, and is killed and stopped with it.
+//! A traced thread that takes SIGSTOP waits for the tracer before it stops its process, so other threads would run on.
+//!
+//! Left out: a program that a process starts after it has had threads reads the true time.
+
+mod patch;
+mod vdso;
+
+use std::collections::BTreeMap;
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::{env, process};
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::ptrace::{self, Options};
+use nix::sys::signal::SigSet;
+use nix::sys::wait::waitpid;
+use nix::unistd::{ForkResult, Pid};
+
+use self::patch::Patch;
+use crate::{Scope, bypasses_libc, cannot, sys};
+
+/// Starts a tracer, and returns when it has attached to this process.
+pub(crate) fn trace_this_process(clock: &Path, scope: Scope) -> io::Result<()> {
+    let helper = Pid::this();
+    let (mut to_tracer, to_helper) = UnixStream::pair()?;
+    let ForkResult::Parent { child } = sys::fork()? else {
+        drop(to_tracer);
+        let tracer = Tracer { clock: clock.to_owned(), scope, unfinished: BTreeMap::new() };
+        // The helper reports a failure: it finds the socket closed.
+        process::exit(i32::from(tracer.run_as_orphan(helper, to_helper).is_err()));
+    };
+    drop(to_helper);
+    waitpid(child, None)?;
+
+    // The tracer sends its id, waits for the permission, and answers with an error number.
+    sys::allow_tracer(Pid::from_raw(receive(&mut to_tracer)?));
+    send(&mut to_tracer, 0)?;
+    match receive(&mut to_tracer)? {
+        0 => Ok(()),
+        error => Err(io::Error::other(format!(
+            "ptrace is not allowed ({}); set `kernel.yama.ptrace_scope` to 0 or 1, start a container with \
+             `--cap-add SYS_PTRACE`, and do not run under a debugger",
+            Errno::from_raw(error).desc()
+        ))),
+    }
+}
+
+fn send(socket: &mut UnixStream, number: i32) -> io::Result<()> {
+    socket.write_all(&number.to_ne_bytes())
+}
+
+fn receive(socket: &mut UnixStream) -> io::Result<i32> {
+    let mut bytes = [0; 4];
+    socket.read_exact(&mut bytes).map_err(cannot("start the tracer"))?;
+    Ok(i32::from_ne_bytes(bytes))
+}
+
+struct Tracer {
+    clock: PathBuf,
+    scope: Scope,
+    /// The processes that are mapping the clock.
+    unfinished: BTreeMap<Pid, Patch>,
+}
+
+impl Tracer {
+    /// Runs in a grandchild of the helper, since the program may wait for all of its children.
+    fn run_as_orphan(mut self, helper: Pid, mut to_helper: UnixStream) -> io::Result<()> {
+        // A signal to the group is meant for the program.
+        SigSet::all().thread_block()?;
+        env::set_current_dir("/")?;
+        if sys::fork()?.is_parent() {
+            return Ok(());
+        }
+
+        send(&mut to_helper, Pid::this().as_raw())?;
+        receive(&mut to_helper)?;
+        let options = Options::PTRACE_O_TRACEEXEC
+            | Options::PTRACE_O_TRACEFORK
+            | Options::PTRACE_O_TRACEVFORK
+            | Options::PTRACE_O_TRACECLONE
+            | Options::PTRACE_O_EXITKILL;
+        let attached = ptrace::seize(helper, options);
+        send(&mut to_helper, attached.err().map_or(0, |error| error as i32))?;
+        drop(to_helper);
+
+        loop {
+            match sys::wait() {
+                // This fails only for a thread that was killed meanwhile, and its end is reported next.
+                Ok((thread, status)) => self.handle(thread, status).unwrap_or_default(),
+                Err(Errno::EINTR) => {}
+                Err(Errno::ECHILD) => return Ok(()),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Handles a wait status, and lets the thread do what it would have done without a tracer.
+    fn handle(&mut self, thread: Pid, status: i32) -> Result<(), Errno> {
+        const NO_EVENT: i32 = 0;
+        if !libc::WIFSTOPPED(status) {
+            self.unfinished.remove(&thread);
+            return Ok(());
+        }
+        match (status >> 16, libc::WSTOPSIG(status)) {
+            (libc::PTRACE_EVENT_EXEC, _) => report(self.begin_patch(thread)),
+            // A program that is being patched has not run yet, so the trap is that of the stub.
+            (NO_EVENT, libc::SIGTRAP) if let Some(patch) = self.unfinished.remove(&thread) => {
+                report(patch.finish());
+            }
+            (NO_EVENT, signal) => return sys::deliver(thread, signal),
+            _ if sys::threads(thread).is_ok_and(|threads| threads > 1) => {
+                return ptrace::detach(thread, None);
+            }
+            (libc::PTRACE_EVENT_STOP, signal) if signal != libc::SIGTRAP => {
+                return sys::leave_stopped(thread);
+            }
+            _ => {}
+        }
+        ptrace::cont(thread, None)
+    }
+
+    fn begin_patch(&mut self, process: Pid) -> io::Result<()> {
+        if self.scope == Scope::All || bypasses_libc(format!("/proc/{process}/exe").as_ref())? {
+            self.unfinished.insert(process, Patch::begin(process, &self.clock)?);
+        }
+        Ok(())
+    }
+}
+
+/// A program that cannot be patched runs with the true time, and its readings are not counted.
+fn report(patched: io::Result<()>) {
+    if let Err(error) = patched {
+        // A panic at a full disk would kill all traced processes.
+        let _ = writeln!(io::stderr(), "a program keeps the true time: {error}");
+    }
+}

@@ -1,0 +1,106 @@
+//! Gives one process the wrong clock.
+//!
+//! The process has just passed `exec`: it has one thread, and has not looked up any symbol. So no thread runs the bytes
+//! that change, and no pointer to the kernel's functions exists. Its first write gives it a private copy of the vDSO.
+//!
+//! Only the process itself can map the clock, so there are two steps, and it runs a stub in between. The symbols change
+//! last: after a failure, the process runs as if nothing had happened.
+
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use nix::errno::Errno;
+use nix::libc::user_regs_struct;
+use nix::sys::ptrace;
+use nix::unistd::Pid;
+
+use super::vdso::Vdso;
+use crate::cannot;
+use crate::sys::stubs;
+
+/// Each function that is replaced, and the position of its stub.
+const REPLACED: [(&str, u64); 3] =
+    [("clock_gettime", stubs::CLOCK_GETTIME), ("gettimeofday", stubs::GETTIMEOFDAY), ("time", stubs::TIME)];
+
+/// Each function that the stubs call, and the position at which they expect its address.
+const CALLED: [(&str, u64); 2] =
+    [("clock_gettime", stubs::REAL_CLOCK_GETTIME), ("gettimeofday", stubs::REAL_GETTIMEOFDAY)];
+
+/// The stack that the stub which maps the clock may use, in bytes.
+const STUB_STACK: u64 = 128;
+
+/// A process that is mapping the clock.
+pub(super) struct Patch {
+    process: Pid,
+    memory: File,
+    vdso: Vdso,
+    /// The address of the vDSO.
+    base: u64,
+    /// The position of the stubs in the vDSO.
+    room: u64,
+    /// The registers with which the program starts.
+    start: user_regs_struct,
+}
+
+impl Patch {
+    /// Copies the stubs into a process that is stopped at `exec`. When it continues, it maps the clock and traps.
+    pub(super) fn begin(process: Pid, clock: &Path) -> io::Result<Patch> {
+        let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"));
+        let memory = memory.map_err(cannot("open its memory"))?;
+        let Range { start: base, end } = vdso_addresses(process)?;
+        let mut image = vec![0; usize::try_from(end - base).map_err(io::Error::other)?];
+        memory.read_exact_at(&mut image, base).map_err(cannot("read the vDSO"))?;
+        let vdso = Vdso::parse(&image).ok_or_else(|| io::Error::other("the vDSO is not for x86-64"))?;
+        let room =
+            vdso.room(stubs::SIZE).ok_or_else(|| io::Error::other("this kernel's vDSO has no room"))?;
+
+        memory.write_all_at(&stubs::CODE, base + room).map_err(cannot("write to the vDSO"))?;
+        for (name, position) in CALLED {
+            let symbol = vdso.symbols(name).next();
+            let symbol = symbol.ok_or_else(|| io::Error::other(format!("the vDSO has no `{name}`")))?;
+            memory.write_all_at(&(base + symbol.value).to_ne_bytes(), base + room + position)?;
+        }
+
+        // The kernel sets the result of `exec` only after this stop.
+        let start = user_regs_struct { rax: 0, ..ptrace::getregs(process)? };
+        let path = [clock.as_os_str().as_bytes(), b"\0"].concat();
+        let path_address = start.rsp - STUB_STACK - path.len() as u64;
+        memory.write_all_at(&path, path_address).map_err(cannot("write to its stack"))?;
+        let at_stub = user_regs_struct { rip: base + room + stubs::MAP_CLOCK, rdi: path_address, ..start };
+        ptrace::setregs(process, at_stub)?;
+        Ok(Patch { process, memory, vdso, base, room, start })
+    }
+
+    /// Points the symbols at the stubs, once the process has trapped. When it continues, its program starts.
+    pub(super) fn finish(self) -> io::Result<()> {
+        let Patch { process, memory, vdso, base, room, start } = self;
+        let mapped = ptrace::getregs(process)?.rax;
+        ptrace::setregs(process, start)?;
+        if let Ok(error @ 1..) = i32::try_from(mapped.wrapping_neg()) {
+            return Err(cannot("map the file of the clock")(Errno::from_raw(error)));
+        }
+
+        memory.write_all_at(&mapped.to_ne_bytes(), base + room + stubs::CLOCK_ADDRESS)?;
+        for (name, position) in REPLACED {
+            for symbol in vdso.symbols(name) {
+                memory.write_all_at(&(room + position).to_ne_bytes(), base + symbol.value_position)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn vdso_addresses(process: Pid) -> io::Result<Range<u64>> {
+    let maps = fs::read(format!("/proc/{process}/maps"))?;
+    let maps = String::from_utf8_lossy(&maps);
+    let range = |line: &str| {
+        let (start, end) = line.split_once(' ')?.0.split_once('-')?;
+        Some(u64::from_str_radix(start, 16).ok()?..u64::from_str_radix(end, 16).ok()?)
+    };
+    let found = maps.lines().find(|line| line.ends_with(" [vdso]")).and_then(range);
+    found.ok_or_else(|| io::Error::other("this kernel provides no vDSO"))
+}
