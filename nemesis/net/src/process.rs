@@ -379,9 +379,32 @@ impl Process {
     /// The wait status, if the process has ended. No process of its group is running any more then.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         if self.ended.is_none() && self.has_ended(WaitPidFlag::WNOHANG)? {
-            self.finish(Instant::now())?;
+            if self.outside.is_empty() {
+                self.finish_group()?;
+            } else {
+                self.finish(Instant::now())?;
+            }
         }
         Ok(self.ended)
+    }
+
+    /// Like [`Process::finish`] without a delay, if only the group has to end. It reads `/proc` only if the leader was
+    /// not alone, since that costs as much as a short program.
+    fn finish_group(&mut self) -> io::Result<()> {
+        let group = Pid::from_raw(i32::try_from(self.pid()).map_err(io::Error::other)?);
+        let _ = self.signal(Signal::SIGKILL); // the group may be empty
+        let status = self.child.wait()?;
+        self.guard.forget(self.pid());
+        self.ended = Some(status);
+
+        // The number of the group may be reused from now on, so it gets no more signals.
+        let has_members =
+            || killpg(group, None).is_ok() && !followers(Path::new(PROC), self.pid()).is_empty();
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while has_members() && Instant::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
     }
 
     /// Whether it has ended. It stays a zombie, so its id is not reused.
