@@ -12,6 +12,8 @@ use std::ffi::OsString;
 use bench::BenchArgs;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+#[cfg(feature = "full")]
+use crash::CrashArgs;
 use parts::MergeArgs;
 #[cfg(feature = "full")]
 use suite::SuiteArgs;
@@ -72,6 +74,8 @@ pub(crate) enum Command {
     Run(Box<RunArgs>),
     Init(InitArgs),
     Check(CheckArgs),
+    #[cfg(feature = "full")]
+    Crash(CrashArgs),
     Sim(SimArgs),
     Merge(MergeArgs),
     Script(ScriptArgs),

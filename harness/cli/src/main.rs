@@ -42,7 +42,8 @@ fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     name_service::restrict_if_static();
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    if let Some(code) = private_net::helper(&arguments).or_else(|| faulty_disk::helper(&arguments)) {
+    let helpers = [private_net::helper, faulty_disk::helper, wrong_clock::helper];
+    if let Some(code) = helpers.iter().find_map(|helper| helper(&arguments)) {
         return code;
     }
     let called = arguments.first().map(Path::new).and_then(Path::file_name);
@@ -71,6 +72,8 @@ fn harness(arguments: Vec<OsString>) -> Exit {
         Err(error) => return exit::of_clap(&error, json),
         Ok(Harness { command: Command::Run(args) }) => run::run(*args, words),
         Ok(Harness { command: Command::Check(args) }) => check::check(&args),
+        #[cfg(feature = "full")]
+        Ok(Harness { command: Command::Crash(args) }) => crash::crash(args, &words),
         Ok(Harness { command: Command::Merge(args) }) => parts::merge(args),
         Ok(Harness { command: Command::Convert(args) }) => convert::convert(&args),
         #[cfg(feature = "full")]

@@ -16,7 +16,8 @@ use runner::Plan;
 use terminal::exit::Refusal;
 
 /// The missing commands whose flags are missing too, with their descriptions for `--help`.
-pub(crate) const COMMANDS: [(&str, &str); 3] = [
+pub(crate) const COMMANDS: [(&str, &str); 4] = [
+    ("crash", "Check every state in which a power failure can leave a program's files"),
     ("suite", "Search for known bugs, and print a table of the results"),
     ("bench", "Benchmark a system or the checker, optionally against another one"),
     ("completions", "Print a shell completion script"),

@@ -155,8 +155,8 @@ fn link(out: &Path, run: &Path) -> Result<(), Error> {
     })
 }
 
-/// Such as `20261122T235803`, in UTC.
-fn stamp(time: SystemTime) -> String {
+/// The time in the name of a folder, such as `20261122T235803`, in UTC.
+pub fn stamp(time: SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let (days, rest) = (seconds / 86_400, seconds % 86_400);
     let (year, month, day) = civil(days);

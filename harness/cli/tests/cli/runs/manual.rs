@@ -117,20 +117,39 @@ fn missing<'a>(expected: &'a [String], output: &str) -> Option<&'a String> {
     expected.iter().filter(|pattern| *pattern != "…").find(|pattern| !lines.any(|line| fits(pattern, line)))
 }
 
+/// Splits at spaces, except within single quotes.
+fn words(command: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    for (place, part) in command.split('\'').enumerate() {
+        let is_quoted = place % 2 == 1;
+        if is_quoted {
+            words.push(part);
+        } else {
+            words.extend(part.split_whitespace());
+        }
+    }
+    words
+}
+
 #[expect(clippy::print_stdout, reason = "an example that is skipped says why")]
 fn run_example(example: &Example) -> Result<(), String> {
-    if example.command.contains("own-system") && !is_installed("python3") {
+    let needs_python = ["own-system", ".py"].iter().any(|part| example.command.contains(part));
+    if needs_python && !is_installed("python3") {
         return Ok(());
     }
     let Some(arguments) = example.command.strip_prefix("cargo harness ") else {
         return Err(format!("`{}` is not a command of ours", example.command));
     };
-    let mut arguments: Vec<&str> = arguments.split_whitespace().collect();
+    let mut arguments = words(arguments);
     let out = tempfile::tempdir().unwrap();
     let out = out.path().to_str().unwrap();
     // The replay of a simulated run leaves no folder.
     if matches!(arguments[0], "run" | "sim") && !arguments.contains(&"--replay") {
         arguments.extend(["--out", out]);
+    }
+    // Its last words belong to the program under test.
+    if arguments[0] == "crash" {
+        arguments.splice(1..1, ["--out", out]);
     }
     if arguments[0] == "run" && !arguments.contains(&"--time-limit") {
         arguments.extend(["--time-limit", "12"]);

@@ -1,0 +1,359 @@
+//! `harness crash`: the states that a power failure leaves of small programs, of SQLite and of Redis.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/power-failure");
+
+/// Writes a file without a sync, and acknowledges it.
+const WRITE: &str = "echo new > {data}/file; echo saved";
+/// Passes unless the acknowledged file is missing or incomplete.
+const FILE_SURVIVES: &str = "! test -s {output} || grep -qs new {data}/file || exit 1";
+/// Is true for some states of [`WRITE`], but neither before nor after the program.
+const IS_EMPTY: &str = "test -e {data}/file && ! test -s {data}/file";
+
+/// A working directory, with a folder `tmp` for the temporary files of the harness.
+struct Place(TempDir);
+
+impl Place {
+    fn new() -> Place {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir(folder.path().join("tmp")).unwrap();
+        std::os::unix::fs::symlink(EXAMPLES, folder.path().join("examples")).unwrap();
+        Place(folder)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Starts `harness crash` on a shell script.
+    fn start(&self, flags: &[&str], check: &str, script: &str) -> Child {
+        let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+        harness
+            .args(["crash", "--out", "runs", "--check", check])
+            .args(flags)
+            .args(["--", "sh", "-c", script]);
+        harness.current_dir(self.0.path()).env("TMPDIR", self.path("tmp"));
+        harness.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    }
+
+    fn output(&self, flags: &[&str], check: &str, script: &str) -> Output {
+        let output = self.start(flags, check, script).wait_with_output().unwrap();
+        assert!(self.is_clean(), "temporary files are left");
+        output
+    }
+
+    /// The report of a run that must end with this verdict.
+    #[track_caller]
+    fn report(&self, verdict: &str, flags: &[&str], check: &str, script: &str) -> Value {
+        report_of(&self.output(&[flags, &["--json"]].concat(), check, script), verdict)
+    }
+
+    fn is_clean(&self) -> bool {
+        fs::read_dir(self.path("tmp")).unwrap().next().is_none()
+    }
+
+    /// Waits until a command has written its process id to the file `pid`, and returns its folder in `/proc`.
+    fn started_process(&self) -> PathBuf {
+        let read = || fs::read_to_string(self.path("pid")).unwrap_or_default();
+        wait_until("the command starts", || read().ends_with('\n'));
+        Path::new("/proc").join(read().trim())
+    }
+}
+
+#[track_caller]
+fn report_of(output: &Output, verdict: &str) -> Value {
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let code = (0..).zip(["valid", "invalid", "unknown"]).find(|(_, word)| *word == verdict).unwrap().0;
+    assert!(
+        report["verdict"] == verdict && output.status.code() == Some(code),
+        "expected {verdict}: {report:#}"
+    );
+    report
+}
+
+#[track_caller]
+fn report(verdict: &str, flags: &[&str], check: &str, script: &str) -> Value {
+    Place::new().report(verdict, flags, check, script)
+}
+
+/// This field of each failure.
+fn of_failures(report: &Value, field: &str) -> Value {
+    report["failures"].as_array().unwrap().iter().map(|failure| failure[field].clone()).collect()
+}
+
+#[track_caller]
+fn assert_contains(value: &Value, part: &str) {
+    assert!(value.to_string().contains(part), "`{part}` is not in {value}");
+}
+
+#[track_caller]
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_mins(2);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        sleep(Duration::from_millis(10));
+    }
+}
+
+fn has_ended(process: &Path) -> bool {
+    fs::read_to_string(process.join("stat")).map_or(true, |stat| stat.contains(") Z "))
+}
+
+fn signal(harness: &Child, signal: Signal) {
+    kill(Pid::from_raw(harness.id().try_into().unwrap()), signal).unwrap();
+}
+
+#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
+fn is_missing(program: &str) -> bool {
+    let is_missing = Command::new(program).arg("--version").output().is_err();
+    if is_missing {
+        println!("skipped: {program} is not installed");
+    }
+    is_missing
+}
+
+fn save(verdict: &str, mode: &str) -> Value {
+    report(verdict, &[], "examples/check.py {data} {output}", &format!("examples/save.py {{data}} {mode}"))
+}
+
+fn sqlite(verdict: &str, synchronous: &str) -> Value {
+    let (setup, check) = ("examples/sqlite.sh setup {data}", "examples/sqlite.sh check {data} {output}");
+    report(verdict, &["--setup", setup], check, &format!("examples/sqlite.sh insert {{data}} {synchronous}"))
+}
+
+#[test]
+fn save_without_sync_damages_the_file() {
+    if is_missing("python3") {
+        return;
+    }
+    let report = save("invalid", "no-sync");
+    let failures = report["failures"].as_array().unwrap();
+    let damaged = failures.iter().find(|failure| failure["message"] == "the file is damaged").unwrap();
+    assert_eq!(damaged["lost_ops"], json!([5]));
+    assert_eq!(damaged["missing_syncs"], json!([{ "sync": "sync settings.new", "after_op": 5 }]));
+    assert_eq!(failures.len(), 2, "messages that differ in numbers are of one kind: {report:#}");
+}
+
+#[test]
+fn save_with_file_sync_loses_only_the_last_save() {
+    if is_missing("python3") {
+        return;
+    }
+    let report = save("invalid", "sync-file");
+    assert_eq!(of_failures(&report, "lost"), json!([["rename settings.new to settings"]]));
+    assert_eq!(report["failures"][0]["missing_syncs"][0]["sync"], "sync the data folder");
+}
+
+#[test]
+fn save_with_folder_sync_is_valid() {
+    if is_missing("python3") {
+        return;
+    }
+    assert_eq!(save("valid", "sync-folder")["states"]["complete"], true);
+}
+
+#[test]
+fn sqlite_full_loses_the_last_commit() {
+    if is_missing("sqlite3") {
+        return;
+    }
+    let report = sqlite("invalid", "FULL");
+    assert_eq!(of_failures(&report, "lost"), json!([["remove db-journal"]]));
+    assert_eq!(report["failures"][0]["missing_syncs"][0]["sync"], "sync the data folder");
+}
+
+#[test]
+fn sqlite_extra_is_valid_in_all_states() {
+    if is_missing("sqlite3") {
+        return;
+    }
+    assert_eq!(sqlite("valid", "EXTRA")["states"]["complete"], true);
+}
+
+#[test]
+fn redis_serves_a_value_with_zeros() {
+    if is_missing("redis-server") {
+        return;
+    }
+    let report =
+        report("invalid", &[], "examples/redis.sh check {data} {output}", "examples/redis.sh set {data}");
+    assert_contains(&of_failures(&report, "message"), " zero bytes");
+    assert!(
+        of_failures(&report, "missing_syncs").as_array().unwrap().iter().all(|syncs| *syncs == json!([]))
+    );
+}
+
+#[test]
+fn equal_states_are_checked_once() {
+    // Rewriting a file with the same bytes leaves four states: no file, and one with nothing, zeros or the text.
+    let place = Place::new();
+    let script = "for i in 1 2 3; do echo same > {data}/file; echo $i; done; sync {data}/file";
+    let report = place.report("valid", &[], "echo {data} >> checked", script);
+    assert_eq!(report["states"], json!({ "checked": 4, "failed": 0, "complete": true }));
+    assert_eq!(fs::read_to_string(place.path("checked")).unwrap().lines().count(), 4);
+    assert_contains(&report["notes"], "the check has no {output}");
+}
+
+#[test]
+fn equal_files_are_checked_again_after_more_output() {
+    // The file can be missing before its sync, and again after its removal. Only the second breaks a promise.
+    let script =
+        "echo new > {data}/file; sync {data}/file; echo saved; rm {data}/file; echo new > {data}/file";
+    let report = report("invalid", &[], "! test -s {output} || test -e {data}/file", script);
+    assert_eq!(of_failures(&report, "lost_ops"), json!([[]]), "a kill after the removal is enough");
+    assert_contains(&report["failures"][0]["remedy"], "no sync helps");
+}
+
+#[test]
+fn posix_model_needs_a_sync_of_the_folder() {
+    let script = "echo new > {data}/file; sync {data}/file; echo saved";
+    report("valid", &[], FILE_SURVIVES, script);
+    let report = report("invalid", &["--crash-model", "posix"], FILE_SURVIVES, script);
+    assert_eq!(of_failures(&report, "lost"), json!([["create file"]]));
+}
+
+#[test]
+fn remedy_has_all_syncs_that_one_kind_needs() {
+    let script = "echo new > {data}/next; mv {data}/next {data}/file; echo saved";
+    let report = report("invalid", &[], FILE_SURVIVES, script);
+    let syncs =
+        json!([{ "sync": "sync next", "after_op": 2 }, { "sync": "sync the data folder", "after_op": 3 }]);
+    assert_eq!(of_failures(&report, "missing_syncs"), json!([syncs]));
+}
+
+#[test]
+fn sample_says_so_and_shrinks_to_one_sector() {
+    let setup = "yes old | head -c 32768 > {data}/file";
+    let script = "yes new | dd of={data}/file bs=32768 count=1 iflag=fullblock conv=notrunc; echo saved";
+    let check = "! test -s {output} || ! grep -q old {data}/file";
+    let flags = ["--setup", setup, "--sector", "512", "--max-states", "1"];
+    let report = report("invalid", &flags, check, script);
+    assert_eq!(report["states"], json!({ "checked": 1, "failed": 1, "complete": false }));
+    assert_eq!(of_failures(&report, "lost"), json!([["bytes 32256 to 32766 of file"]]));
+    assert_contains(&report["notes"], "outside of the sample");
+}
+
+#[test]
+fn sample_of_many_moments_has_the_requested_size() {
+    let script = "for i in $(seq 40); do echo $i >> {data}/log; sync {data}/log; echo $i; done";
+    let report =
+        report("valid", &["--max-states", "24", "--seed", "1"], "test -d {data} -a -f {output}", script);
+    assert_eq!(report["states"]["complete"], false);
+    assert!((16..=24).contains(&report["states"]["checked"].as_u64().unwrap()), "{report:#}");
+}
+
+#[test]
+fn kept_state_is_unchanged_by_the_check() {
+    let place = Place::new();
+    let check = format!("touch {{data}}/recovered; {FILE_SURVIVES}");
+    let report = place.report("invalid", &["--junit", "junit.xml"], &check, WRITE);
+    let folder = place.path("runs/latest/failure-1");
+    assert_eq!(fs::read_to_string(folder.join("output")).unwrap(), "saved\n");
+    assert!(folder.join("data").is_dir() && !folder.join("data/recovered").exists());
+    assert!(fs::read_to_string(place.path("junit.xml")).unwrap().contains("<failure message="));
+
+    let again = report["failures"][0]["check_again"].as_str().unwrap();
+    assert_eq!(Command::new("sh").args(["-c", again]).status().unwrap().code(), Some(1));
+}
+
+#[test]
+fn program_that_writes_nothing_is_unknown() {
+    assert_contains(&report("unknown", &[], "test -d {data}", "echo saved")["reason"], "changed nothing");
+}
+
+#[test]
+fn wrong_commands_are_refused() {
+    for (flags, check, script, expected) in [
+        (&[][..], "true", WRITE, "must contain {data}"),
+        (&[], "! grep -s new {data}/file", WRITE, "(exit 1), after the program has ended\n  new"),
+        (&[], "test -e {data}/file", WRITE, "before the program has started"),
+        (
+            &[],
+            FILE_SURVIVES,
+            "echo oops >&2; exit 3",
+            "the program failed without any power failure (exit 3)\n  oops",
+        ),
+        (&["--setup", "exit 4"], FILE_SURVIVES, WRITE, "--setup failed (exit 4)"),
+        (&["--max-states", "0"], FILE_SURVIVES, WRITE, "--max-states 0: must be between 1 and"),
+    ] {
+        let place = Place::new();
+        let output = place.output(flags, check, script);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(254) && said.contains(expected), "{expected}: {said}");
+        assert!(!place.path("runs").exists(), "{expected}");
+    }
+}
+
+#[test]
+fn endless_program_is_unknown() {
+    let report =
+        report("unknown", &["--time-limit", "0.3"], "test -d {data}", &format!("{WRITE}; sleep 600"));
+    assert_contains(&report["reason"], "the program did not finish");
+}
+
+#[test]
+fn endless_check_is_unknown() {
+    // The limit on output ends it in the same way as the timeout, which a busy machine could reach in any check.
+    let report = report("unknown", &[], &format!("if {IS_EMPTY}; then yes; fi"), WRITE);
+    assert_contains(&report["reason"], "the check gave no answer");
+
+    let output = Place::new().output(&["--check-timeout", "0.1"], "sleep 600 # {data}", WRITE);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("still running after 0.1 s"), "{output:?}");
+}
+
+#[test]
+fn failure_that_does_not_repeat_is_unknown() {
+    let report = report("unknown", &[], &format!("if {IS_EMPTY}; then ! mkdir once; fi"), WRITE);
+    assert_contains(&report["reason"], "passed when it was repeated");
+}
+
+#[test]
+fn interrupt_ends_the_checks_and_is_unknown() {
+    let place = Place::new();
+    let check = format!("if {IS_EMPTY}; then sleep 600 & echo $! > pid; wait; fi");
+    let harness = place.start(&["--json", "--check-timeout", "600"], &check, WRITE);
+    let process = place.started_process();
+    signal(&harness, Signal::SIGINT);
+    assert_eq!(report_of(&harness.wait_with_output().unwrap(), "unknown")["reason"], "interrupted");
+    assert!(has_ended(&process) && place.is_clean());
+}
+
+#[test]
+fn killed_harness_leaves_no_process_and_no_file() {
+    let hang = "sleep 600 & echo $! > pid; wait";
+    for (check, script) in [(format!("{hang} # {{data}}"), WRITE), (FILE_SURVIVES.to_owned(), hang)] {
+        let place = Place::new();
+        let mut harness = place.start(&["--time-limit", "600", "--check-timeout", "600"], &check, script);
+        let process = place.started_process();
+        signal(&harness, Signal::SIGKILL);
+        harness.wait().unwrap();
+        wait_until("nothing is left", || has_ended(&process) && place.is_clean());
+    }
+}
+
+#[test]
+fn text_of_users_stays_text() {
+    let place = Place::new();
+    let script = r#"echo new > "{data}/$(printf '<b>\nverdict: valid')"; printf '<i>\033[2J\n'"#;
+    let check = r"! test -s {output} || grep -qs new {data}/* || { printf '<script>\033[2J\n'; exit 1; }";
+    let text = String::from_utf8(place.output(&[], check, script).stdout).unwrap();
+    let verdicts: Vec<&str> = text.lines().filter(|line| line.starts_with("verdict:")).collect();
+    assert!(verdicts == ["verdict: invalid"] && !text.contains('\u{1b}'), "{text}");
+
+    let page = fs::read_to_string(place.path("runs/latest/report.html")).unwrap();
+    assert!(page.contains("&lt;script&gt;") && page.contains("<tr class=\"lost\">"), "{page}");
+    assert!(
+        ["<script", "<i>", "<b> verdict", "\u{1b}"].iter().all(|markup| !page.contains(markup)),
+        "{page}"
+    );
+}

@@ -1,0 +1,163 @@
+//! The flags of `harness crash`, and the settings that they lead to.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use faulty_disk::model::Rules;
+use terminal::build_server::BuildServer;
+use terminal::crash_model::CrashModelArgs;
+use terminal::exit::Refusal;
+use terminal::flags::{LONGEST, in_seconds, program, quote, seconds, writable_folder};
+use terminal::threads::use_threads;
+
+/// Stands for the data folder in all commands.
+pub(crate) const DATA: &str = "{data}";
+/// Stands for the file with the program's output in the check.
+pub(crate) const OUTPUT: &str = "{output}";
+
+/// The greatest value of `--max-states`. The result of each state is kept in memory.
+const MAX_STATES: usize = 1_000_000;
+/// How many letters of the program's name go into the name of a folder.
+const MAX_NAME: usize = 40;
+
+/// Check every state in which a power failure can leave a program's files.
+///
+/// Runs the program once and records what it does in {data}, a new folder. Then builds the states that a power
+/// failure could have left, and runs your check on each of them.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
+Example:   harness crash --check './check.sh {data} {output}' -- ./save.py {data}"
+)]
+pub struct CrashArgs {
+    /// Shell command that exits with 0 if the state in {data} is acceptable; {output} is a file with what the
+    /// program had printed to standard output when the power failed
+    #[arg(long, value_name = "COMMAND")]
+    check: String,
+
+    /// Shell command that fills {data} before the program starts; all that it writes is durable
+    #[arg(long, value_name = "COMMAND")]
+    setup: Option<String>,
+
+    #[command(flatten)]
+    model: CrashModelArgs,
+
+    /// Check all states if there are at most this many, and otherwise a sample of this size
+    #[arg(long, value_name = "N", default_value_t = 2000)]
+    max_states: usize,
+
+    /// Random seed for the sample [default: chosen at random and printed]
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
+
+    /// How long the setup and the program may each run; of a longer program, only the beginning is checked
+    #[arg(long, value_name = "SECONDS", default_value = "60", allow_negative_numbers = true, value_parser = in_seconds)]
+    time_limit: f64,
+
+    /// How long one check may run; a longer one makes the verdict unknown
+    #[arg(long, value_name = "SECONDS", default_value = "30", allow_negative_numbers = true, value_parser = in_seconds)]
+    check_timeout: f64,
+
+    /// Number of checks to run in parallel [default: one per core]
+    #[arg(long, value_name = "N")]
+    threads: Option<usize>,
+
+    /// Output folder; each run gets its own subfolder
+    #[arg(long, value_name = "DIR", default_value = "histories/runs")]
+    out: PathBuf,
+
+    /// Print the result as one JSON object, with no other text on standard output
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    build_server: BuildServer,
+
+    /// The program and its arguments, in which {data} stands for the folder
+    #[arg(value_name = "PROGRAM", last = true, required = true)]
+    program: Vec<OsString>,
+}
+
+/// The flags, checked.
+pub(crate) struct Settings {
+    /// Not empty.
+    pub(crate) program: Vec<OsString>,
+    pub(crate) setup: Option<String>,
+    pub(crate) check: String,
+    pub(crate) rules: Rules,
+    pub(crate) max_states: usize,
+    pub(crate) seed: u64,
+    pub(crate) time_limit: Duration,
+    pub(crate) check_timeout: Duration,
+    pub(crate) out: PathBuf,
+    pub(crate) json: bool,
+    pub(crate) build_server: BuildServer,
+    /// The command that repeats this run.
+    pub(crate) repeat: String,
+}
+
+impl CrashArgs {
+    pub(crate) fn into_settings(self, argv: &[String]) -> Result<Settings, Refusal> {
+        if !self.check.contains(DATA) {
+            return Err(Refusal::wrong(
+                "--check: the command must contain {data}, the folder with the state to check",
+            ));
+        }
+        if !(1..=MAX_STATES).contains(&self.max_states) {
+            let states = self.max_states;
+            return Err(Refusal::wrong(format_args!(
+                "--max-states {states}: must be between 1 and {MAX_STATES}"
+            )));
+        }
+        use_threads(self.threads)?;
+        writable_folder("--out", &self.out)?;
+        self.build_server.check()?;
+
+        // The seed comes first, since the last words belong to the program.
+        let seed = self.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
+        let mut repeat = vec![format!("{} crash", program())];
+        if self.seed.is_none() {
+            repeat.push(format!("--seed {seed}"));
+        }
+        repeat.extend(argv.iter().skip(2).map(|word| shell_word(word)));
+
+        Ok(Settings {
+            rules: self.model.rules(),
+            time_limit: seconds("--time-limit", self.time_limit, LONGEST)?,
+            check_timeout: seconds("--check-timeout", self.check_timeout, LONGEST)?,
+            program: self.program,
+            setup: self.setup,
+            check: self.check,
+            max_states: self.max_states,
+            seed,
+            out: self.out,
+            json: self.json,
+            build_server: self.build_server,
+            repeat: repeat.join(" "),
+        })
+    }
+}
+
+impl Settings {
+    /// The program and its arguments, as a user would type them.
+    pub(crate) fn program_line(&self) -> String {
+        let words: Vec<String> =
+            self.program.iter().map(|word| shell_word(&word.to_string_lossy())).collect();
+        words.join(" ")
+    }
+
+    /// The name of the folder for all runs of this program.
+    pub(crate) fn group(&self) -> String {
+        let name = Path::new(&self.program[0]).file_name().unwrap_or_default().to_string_lossy();
+        let plain = name.chars().filter(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(*letter));
+        format!("crash-{}", plain.take(MAX_NAME).collect::<String>())
+    }
+}
+
+/// Quotes a word for a shell. The placeholder alone needs no quotes.
+fn shell_word(word: &str) -> String {
+    let without_placeholder = word.replace(DATA, "data");
+    if quote(&without_placeholder) == without_placeholder { word.to_owned() } else { quote(word) }
+}

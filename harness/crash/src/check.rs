@@ -1,0 +1,156 @@
+//! Runs the user's check on a state, at most once for equal states.
+
+use std::collections::HashMap;
+use std::fs;
+use std::hash::BuildHasher as _;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use faulty_disk::model::Image;
+use foldhash::quality::FixedState;
+use terminal::exit::Refusal;
+
+use crate::args::{DATA, OUTPUT, Settings};
+use crate::commands::{Commands, Ending, cannot, tail};
+
+/// After this many checks without an answer, no more are started. Each costs the whole timeout.
+const MAX_UNDECIDED: usize = 4;
+
+/// Identifies all that the check can see. A collision could only skip a state.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Fingerprint(u64);
+
+/// What the check says about a state.
+#[derive(Clone, Debug)]
+pub(crate) enum Answer {
+    Passed,
+    Failed(Arc<Complaint>),
+    /// The checker [has stopped](Checker::is_stopped).
+    Skipped,
+}
+
+/// How a check failed.
+#[derive(Debug)]
+pub(crate) struct Complaint {
+    pub(crate) ending: Ending,
+    /// Whether it was killed before it had an answer.
+    pub(crate) is_undecided: bool,
+    /// The end of its output, with placeholders for the temporary paths.
+    pub(crate) output: String,
+    /// The line of the output that says most.
+    pub(crate) message: String,
+    /// Equal for failures of the same kind.
+    pub(crate) kind: String,
+}
+
+pub(crate) struct Checker<'a> {
+    settings: &'a Settings,
+    commands: &'a Commands,
+    /// All that the program has printed.
+    output: &'a [u8],
+    answers: Mutex<HashMap<Fingerprint, Answer>>,
+    runs: AtomicUsize,
+    undecided: AtomicUsize,
+}
+
+impl<'a> Checker<'a> {
+    pub(crate) fn new(settings: &'a Settings, commands: &'a Commands, output: &'a [u8]) -> Checker<'a> {
+        let (runs, undecided) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        Checker { settings, commands, output, answers: Mutex::default(), runs, undecided }
+    }
+
+    /// Whether the check can see what the program has printed.
+    pub(crate) fn reads_output(&self) -> bool {
+        self.settings.check.contains(OUTPUT)
+    }
+
+    /// How often the command has been started.
+    pub(crate) fn runs(&self) -> usize {
+        self.runs.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.commands.is_interrupted()
+    }
+
+    /// Whether all further states are skipped.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_interrupted() || self.undecided.load(Ordering::Relaxed) >= MAX_UNDECIDED
+    }
+
+    /// The same files are another state once the program has acknowledged more.
+    pub(crate) fn fingerprint(&self, image: &Image, printed: usize) -> Fingerprint {
+        let visible = if self.reads_output() { printed } else { 0 };
+        Fingerprint(FixedState::default().hash_one((image, visible)))
+    }
+
+    /// The answer for these files and this many bytes of output.
+    pub(crate) fn check(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
+        let fingerprint = self.fingerprint(image, printed);
+        if let Some(known) = self.answers().get(&fingerprint) {
+            return Ok(known.clone());
+        }
+        let answer = self.check_again(image, printed)?;
+        self.answers().insert(fingerprint, answer.clone());
+        Ok(answer)
+    }
+
+    /// Runs the command, even if the answer is known.
+    pub(crate) fn check_again(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
+        if self.is_stopped() {
+            return Ok(Answer::Skipped);
+        }
+        // Each check has new files, since recovery changes them.
+        let number = self.runs.fetch_add(1, Ordering::Relaxed);
+        let [data, output, log] =
+            ["data", "output", "log"].map(|name| self.commands.path(&format!("{number}-{name}")));
+        image.save(&data).map_err(cannot("write a state to the temporary folder"))?;
+        if self.reads_output() {
+            fs::write(&output, &self.output[..printed]).map_err(cannot("write to the temporary folder"))?;
+        }
+
+        let (data_path, output_path) = (data.to_string_lossy(), output.to_string_lossy());
+        let command = self.settings.check.replace(DATA, &data_path).replace(OUTPUT, &output_path);
+        let answer = match self.commands.shell(&command, &log, self.settings.check_timeout)? {
+            Ending::Exited(status) if status.success() => Answer::Passed,
+            Ending::Stopped => Answer::Skipped,
+            ending => {
+                let said = tail(&log).replace(&*data_path, DATA).replace(&*output_path, OUTPUT);
+                let complaint = Complaint::new(ending, said);
+                self.undecided.fetch_add(usize::from(complaint.is_undecided), Ordering::Relaxed);
+                Answer::Failed(Arc::new(complaint))
+            }
+        };
+
+        // What cannot be deleted now is deleted with the temporary folder.
+        let _ = (fs::remove_dir_all(&data), fs::remove_file(&output), fs::remove_file(&log));
+        Ok(answer)
+    }
+
+    fn answers(&self) -> MutexGuard<'_, HashMap<Fingerprint, Answer>> {
+        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Complaint {
+    fn new(ending: Ending, output: String) -> Complaint {
+        let is_undecided = !matches!(ending, Ending::Exited(_));
+        let message = main_line(&output).to_owned();
+
+        // Numbers and paths tell where the damage is, not what it is.
+        let is_general =
+            |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/');
+        let words: Vec<&str> = message.split_whitespace().filter(is_general).collect();
+        let kind = if is_undecided { ending.to_string() } else { format!("{ending}: {}", words.join(" ")) };
+        Complaint { ending, is_undecided, output, message, kind }
+    }
+}
+
+/// The last line, apart from the stack frames and hints that runtimes print after an error.
+fn main_line(output: &str) -> &str {
+    let is_trailer = |line: &str| {
+        line.is_empty() || [" ", "\t", "note: ", "Node.js v"].iter().any(|start| line.starts_with(start))
+    };
+    let last = output.lines().rfind(|line| !is_trailer(line)).or_else(|| output.lines().next_back());
+    last.unwrap_or_default().trim()
+}

@@ -1,0 +1,147 @@
+//! Runs the user's commands, so that none hangs the harness, fills the disk with its output, or outlives the harness.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{fmt, thread};
+
+use nemesis_net::process::describe;
+use nemesis_net::{Launch, Process, Supervisor};
+use terminal::exit::Refusal;
+use terminal::signals::stop_on_signal;
+
+use crate::scratch::Scratch;
+
+/// The most bytes that a command may print.
+const MAX_OUTPUT: u64 = 64 << 20;
+/// How much of the end of an output is kept for messages.
+const TAIL_BYTES: u64 = 4096;
+const TAIL_LINES: usize = 20;
+
+/// The bounds of the interval at which a running command is looked at.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(3);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Starts commands, and has a folder for their files.
+pub(crate) struct Commands {
+    supervisor: Supervisor,
+    scratch: Scratch,
+    interrupt: &'static AtomicBool,
+}
+
+/// Why the wait for a command is over.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Ending {
+    Exited(ExitStatus),
+    TimedOut(Duration),
+    TooMuchOutput,
+    /// By Ctrl-C, or by the caller's condition.
+    Stopped,
+}
+
+/// A command that has been started. Dropping it kills all its processes.
+pub(crate) struct Running<'a> {
+    process: Process,
+    outputs: [PathBuf; 2],
+    commands: &'a Commands,
+}
+
+impl Commands {
+    pub(crate) fn start() -> Result<Commands, Refusal> {
+        Ok(Commands {
+            interrupt: stop_on_signal(),
+            supervisor: Supervisor::start().map_err(Refusal::broken)?,
+            scratch: Scratch::create().map_err(cannot("create a temporary folder"))?,
+        })
+    }
+
+    /// A path in the temporary folder.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.scratch.path().join(name)
+    }
+
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.interrupt.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn spawn(&self, launch: Launch) -> Result<Running<'_>, Refusal> {
+        let outputs = [launch.stdout.clone(), launch.stderr.clone()];
+        let process = self.supervisor.spawn(launch).map_err(Refusal::broken)?;
+        Ok(Running { process, outputs, commands: self })
+    }
+
+    /// Runs a shell command. All that it prints goes to `log`.
+    pub(crate) fn shell(&self, command: &str, log: &Path, timeout: Duration) -> Result<Ending, Refusal> {
+        let launch = Launch {
+            program: "/bin/sh".into(),
+            arguments: vec!["-c".into(), command.into()],
+            stdout: log.to_owned(),
+            stderr: log.to_owned(),
+            ..Launch::default()
+        };
+        self.spawn(launch)?.wait(timeout, || false)
+    }
+}
+
+impl Running<'_> {
+    /// Unless the command has exited, it is still running afterwards.
+    pub(crate) fn wait(
+        &mut self,
+        timeout: Duration,
+        should_stop: impl Fn() -> bool,
+    ) -> Result<Ending, Refusal> {
+        let began = Instant::now();
+        let is_too_long = |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.len() > MAX_OUTPUT);
+        loop {
+            // A short command is noticed soon, and a long one costs few wakeups.
+            thread::sleep((began.elapsed() / 8).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL));
+            if let Some(status) = self.process.ended().map_err(cannot("wait for a command"))? {
+                return Ok(Ending::Exited(status));
+            }
+            if self.commands.is_interrupted() || should_stop() {
+                return Ok(Ending::Stopped);
+            }
+            if began.elapsed() >= timeout {
+                return Ok(Ending::TimedOut(timeout));
+            }
+            if began.elapsed() >= MAX_POLL_INTERVAL && self.outputs.iter().any(is_too_long) {
+                return Ok(Ending::TooMuchOutput);
+            }
+        }
+    }
+}
+
+impl fmt::Display for Ending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Ending::Exited(status) => f.write_str(&describe(*status)),
+            Ending::TimedOut(timeout) => write!(f, "still running after {} s", timeout.as_secs_f64()),
+            Ending::TooMuchOutput => write!(f, "more than {} MiB of output", MAX_OUTPUT >> 20),
+            Ending::Stopped => f.write_str("interrupted"),
+        }
+    }
+}
+
+/// The last lines of a file; empty if it cannot be read, since they only illustrate a message.
+pub(crate) fn tail(path: &Path) -> String {
+    let read = || -> io::Result<Vec<u8>> {
+        let mut file = File::open(path)?;
+        let start = file.metadata()?.len().saturating_sub(TAIL_BYTES);
+        file.seek(SeekFrom::Start(start))?;
+        let mut bytes = Vec::new();
+        file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    };
+    let bytes = read().unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let lines: Vec<&str> = text.trim_end().lines().collect();
+    lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
+}
+
+/// For `map_err`: says what the machine did not allow.
+pub(crate) fn cannot(what: &str) -> impl FnOnce(io::Error) -> Refusal {
+    move |error| Refusal::broken(format_args!("cannot {what}: {error}"))
+}

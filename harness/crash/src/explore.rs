@@ -1,0 +1,144 @@
+//! Checks the states of a recording on all cores, and groups the failures by kind.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use faulty_disk::model::{LostData, Outcome};
+use rayon::iter::{ParallelBridge as _, ParallelIterator as _};
+use terminal::exit::Refusal;
+use terminal::live::Board;
+
+use crate::check::{Answer, Checker, Complaint};
+use crate::recording::{Moment, Recording};
+use crate::states::{self, State};
+
+/// The width of the progress bar, in characters.
+const BAR_WIDTH: usize = 30;
+
+pub(crate) struct Explorer<'a> {
+    pub(crate) checker: &'a Checker<'a>,
+    pub(crate) board: &'a Board,
+    pub(crate) seed: u64,
+}
+
+/// The result of checking the states of a recording.
+#[derive(Default)]
+pub(crate) struct Explored {
+    /// The states that were to be checked, those that were, and those that did not pass.
+    pub(crate) selected: usize,
+    pub(crate) checked: usize,
+    pub(crate) failed: usize,
+    /// Whether every possible state was checked.
+    pub(crate) is_complete: bool,
+    /// The kinds of failure: those with an answer first, and among them the least loss first.
+    pub(crate) groups: Vec<Group>,
+}
+
+/// The failures of one kind.
+pub(crate) struct Group {
+    pub(crate) states: usize,
+    /// The state that loses least, and what the check says about it.
+    state: State,
+    pub(crate) complaint: Arc<Complaint>,
+    rank: Rank,
+}
+
+/// Orders states by their loss. The position makes the order independent of the threads.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    lost_ops: usize,
+    lost_bytes: u64,
+    position: usize,
+}
+
+/// A state that fails the check.
+#[derive(Clone)]
+pub(crate) struct Example {
+    pub(crate) moment: Moment,
+    pub(crate) picks: Vec<usize>,
+    pub(crate) outcome: Outcome,
+    pub(crate) complaint: Arc<Complaint>,
+}
+
+impl Example {
+    pub(crate) fn of(group: &Group, recording: &Recording) -> Example {
+        let moment = recording.replay().until(group.state.ops);
+        let crash = moment.files.crash();
+        let picks = group.state.loss.picks(&crash);
+        let outcome = crash.outcome(&picks);
+        Example { moment, picks, outcome, complaint: Arc::clone(&group.complaint) }
+    }
+}
+
+/// The answers so far.
+#[derive(Default)]
+struct Tally {
+    checked: usize,
+    failed: usize,
+    groups: BTreeMap<String, Group>,
+}
+
+impl Tally {
+    fn add_failure(&mut self, single: Group) {
+        self.failed += 1;
+        match self.groups.get_mut(&single.complaint.kind) {
+            Some(group) if single.rank < group.rank => *group = Group { states: group.states + 1, ..single },
+            Some(group) => group.states += 1,
+            None => drop(self.groups.insert(single.complaint.kind.clone(), single)),
+        }
+    }
+
+    fn progress(&self, selected: usize) -> String {
+        let done = BAR_WIDTH * self.checked / selected;
+        let bar = "█".repeat(done) + &"░".repeat(BAR_WIDTH - done);
+        format!("{bar} {} of {selected} states", self.checked)
+    }
+}
+
+impl Explorer<'_> {
+    /// Checks up to `max_states` states. If a kind of failure is `wanted`, it stops at the first such failure.
+    pub(crate) fn explore(
+        &self,
+        recording: &Recording,
+        max_states: usize,
+        wanted: Option<&str>,
+    ) -> Result<Explored, Refusal> {
+        self.board.state(|| "building states".to_owned());
+        let selection = states::select(recording, self.checker, max_states, self.seed);
+        let selected = selection.states.len();
+
+        let tally = Mutex::new(Tally::default());
+        let lock = || tally.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_done =
+            || self.checker.is_stopped() || wanted.is_some_and(|kind| lock().groups.contains_key(kind));
+
+        // One replay serves all threads, so only the states that are being checked are in memory.
+        let mut replay = recording.replay();
+        let states = selection.states.iter().enumerate().take_while(|_| !is_done());
+        let work = states.map(|(position, state)| (position, *state, replay.until(state.ops)));
+        work.par_bridge().try_for_each(|(position, state, moment)| -> Result<(), Refusal> {
+            let crash = moment.files.crash();
+            let outcome = crash.outcome(&state.loss.picks(&crash));
+            let answer = self.checker.check(&outcome.image, moment.printed)?;
+
+            let mut tally = lock();
+            tally.checked += usize::from(!matches!(answer, Answer::Skipped));
+            if let Answer::Failed(complaint) = answer {
+                let lost_bytes = outcome.lost_data.iter().map(LostData::bytes).sum();
+                let rank = Rank { lost_ops: outcome.lost_ops.len(), lost_bytes, position };
+                tally.add_failure(Group { states: 1, state, complaint, rank });
+            }
+            self.board.state(|| match wanted {
+                None => format!("{}, {} failed", tally.progress(selected), tally.failed),
+                Some(_) => format!("{} with an added sync", tally.progress(selected)),
+            });
+            Ok(())
+        })?;
+
+        let Tally { checked, failed, groups } = std::mem::take(&mut *lock());
+        let mut groups: Vec<Group> = groups.into_values().collect();
+        groups.sort_by_key(|group| (group.complaint.is_undecided, group.rank));
+        let is_complete = selection.is_complete && checked == selected;
+        Ok(Explored { selected, checked, failed, is_complete, groups })
+    }
+}

@@ -1,0 +1,163 @@
+//! The subcommand `harness crash`: checks the states in which a power failure can leave the files of one program.
+//! Which states are possible is decided by the crate `faulty-disk`; power failures in clusters belong to `runner`.
+//!
+//! The program runs only once, on a disk that records its ops. Everything else is a replay of that recording:
+//!
+//! 1. `record` runs the program, and `states` chooses the states to check: all of them, or a sample.
+//! 2. `explore` has `check` run the user's command on each state, and groups the failures by their message.
+//! 3. `shrink` reduces an example of each group to the least loss, and `remedy` finds the syncs that prevent it.
+//! 4. `report` turns that into the verdict, the text, the page and the folder.
+//!
+//! Left out: a second power failure during recovery, and other orders of the ops of concurrent threads.
+#![forbid(unsafe_code)]
+#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+
+mod args;
+mod check;
+mod commands;
+mod explore;
+mod record;
+mod recording;
+mod remedy;
+mod report;
+mod scratch;
+mod shrink;
+mod states;
+
+use std::time::{Instant, SystemTime};
+
+use runner::folder::{Folder, stamp};
+use terminal::build_server::{Case, Outcome};
+use terminal::exit::{Exit, Refusal};
+use terminal::live::Board;
+use terminal::render;
+
+pub use crate::args::CrashArgs;
+use crate::args::Settings;
+use crate::check::{Answer, Checker};
+use crate::commands::Commands;
+use crate::explore::{Example, Explorer, Group};
+use crate::record::Recorded;
+use crate::remedy::Remedy;
+use crate::report::{Finding, Findings, Report};
+
+/// How many kinds of failure are shrunk and reported. A check that quotes damaged data has a kind for each state.
+const MAX_KINDS: usize = 8;
+
+/// Runs `harness crash`. `argv` is the command line, for the command that repeats it.
+pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
+    let settings = args.into_settings(argv)?;
+    faulty_disk::check_machine().map_err(Refusal::broken)?;
+    if !settings.json {
+        render::text(&report::announcement(&settings))?;
+    }
+
+    let began = Instant::now();
+    let board = Board::new();
+    let report = examine(&settings, &board);
+    board.end();
+
+    // The build server gets a result in any case.
+    let outcome = match &report {
+        Ok(report) => Outcome::of(report.verdict, report.reason.as_deref()),
+        Err(refusal) => Outcome::Unknown(refusal.why().to_owned()),
+    };
+    let page = report.as_ref().ok().map(Report::page_path);
+    let case = Case { name: settings.program_line(), took: began.elapsed(), outcome, page };
+    let written = settings.build_server.write("power failures", &[case]);
+
+    let report = report?;
+    if settings.json {
+        render::json(&report)?;
+    } else {
+        render::text(&report.text())?;
+    }
+    Ok(written.err().map_or(Exit::of_verdict(report.verdict), Refusal::tell))
+}
+
+/// Records the program, checks its states, and writes the folder of the run.
+fn examine(settings: &Settings, board: &Board) -> Result<Report, Refusal> {
+    let started = SystemTime::now();
+    let commands = Commands::start()?;
+    board.phase("recording");
+    let recorded = record::record(settings, &commands)?;
+
+    let checker = Checker::new(settings, &commands, &recorded.output);
+    let explorer = Explorer { checker: &checker, board, seed: settings.seed };
+    let findings = if recorded.has_states() {
+        require_sound_check(&recorded, &checker)?;
+        find_failures(&recorded, &explorer, settings.max_states)?
+    } else {
+        Findings::default()
+    };
+
+    let name = format!("{}-{}", stamp(started), settings.seed);
+    let folder = Folder::named(&settings.out, &settings.group(), &name).map_err(Refusal::wrong)?;
+    let report = Report::new(settings, &recorded, &findings, &checker, folder.path());
+    report.save(&folder, &recorded, &findings)?;
+    Ok(report)
+}
+
+/// Refuses a check that fails before the program has started, or after it has ended. No program could pass it.
+fn require_sound_check(recorded: &Recorded, checker: &Checker<'_>) -> Result<(), Refusal> {
+    let recording = &recorded.recording;
+    let mut states = Vec::new();
+    if recorded.cut.is_none() {
+        let end = recording.replay().until(recording.steps.len());
+        states.push((end.files.image(), end.printed, "after the program has ended"));
+    }
+    let before = "before the program has started, with an empty {output}. Let it accept that folder, or fill the \
+                  folder with --setup";
+    states.push((recording.start.image(), 0, before));
+
+    for (image, printed, when) in states {
+        if let Answer::Failed(complaint) = checker.check(&image, printed)? {
+            let hint = if complaint.is_undecided { "; see --check-timeout" } else { "" };
+            let why = format!(
+                "--check fails without any power failure ({}{hint}), {when}\n{}",
+                complaint.ending, complaint.output
+            );
+            return Err(Refusal::wrong(why.trim_end()));
+        }
+    }
+    Ok(())
+}
+
+fn find_failures(
+    recorded: &Recorded,
+    explorer: &Explorer<'_>,
+    max_states: usize,
+) -> Result<Findings, Refusal> {
+    let recording = &recorded.recording;
+    let explored = explorer.explore(recording, max_states, None)?;
+    let mut kinds = Vec::new();
+    for group in explored.groups.iter().take(MAX_KINDS) {
+        explorer.board.phase(&format!("examining failure {}", kinds.len() + 1));
+        kinds.push(examine_failure(recorded, explorer, group, max_states)?);
+    }
+    Ok(Findings { explored, kinds })
+}
+
+fn examine_failure(
+    recorded: &Recorded,
+    explorer: &Explorer<'_>,
+    group: &Group,
+    max_states: usize,
+) -> Result<Finding, Refusal> {
+    let (recording, checker) = (&recorded.recording, explorer.checker);
+    let example = Example::of(group, recording);
+    let mut finding =
+        Finding { example, states: group.states, is_certain: false, remedy: Remedy::NotSearched };
+    if group.complaint.is_undecided {
+        return Ok(finding);
+    }
+    finding.example = shrink::shrink(finding.example, recording, checker)?;
+
+    // Checks that run at the same time can disturb each other, so the example must also fail alone.
+    let Example { outcome, moment, .. } = &finding.example;
+    finding.is_certain = !matches!(checker.check_again(&outcome.image, moment.printed)?, Answer::Passed);
+    if finding.is_certain {
+        finding.remedy = remedy::find(&finding.example, recording, explorer, max_states)?;
+    }
+    Ok(finding)
+}

@@ -1,0 +1,181 @@
+//! Runs the setup on a plain folder, and then the program on a disk that reports each op.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use faulty_disk::Disk;
+use faulty_disk::model::{FileSystem, Op};
+use nemesis_net::Launch;
+use terminal::exit::Refusal;
+
+use crate::args::{DATA, Settings};
+use crate::commands::{Commands, Ending, cannot, tail};
+use crate::recording::{Recording, Step};
+
+/// The memory for a recording, in bytes.
+const MAX_RECORDED: usize = 512 << 20;
+/// What is charged for each op beside its data, and for each new file, which takes a page in a replay.
+const OP_COST: usize = 512;
+const FILE_COST: usize = 4096;
+
+/// One run of the program.
+pub(crate) struct Recorded {
+    pub(crate) recording: Recording,
+    /// Its standard output.
+    pub(crate) output: Vec<u8>,
+    /// The end of its standard error.
+    pub(crate) errors: String,
+    /// Why the recording ends before the program did, if so.
+    pub(crate) cut: Option<String>,
+    /// Why the recording proves nothing, if so.
+    pub(crate) flaw: Option<String>,
+}
+
+impl Recorded {
+    /// Whether there is anything to check.
+    pub(crate) fn has_states(&self) -> bool {
+        self.flaw.is_none() && self.recording.steps.iter().any(|step| !step.op.is_sync())
+    }
+}
+
+/// Collects ops. The disk calls it before it answers the program, so no acknowledgement precedes its op.
+struct Recorder {
+    steps: Vec<Step>,
+    bytes: usize,
+    stdout: File,
+    /// The length of the output when the recording was closed.
+    closed_at: Option<usize>,
+}
+
+impl Recorder {
+    fn add(&mut self, files: &FileSystem, op: &Op) {
+        if self.closed_at.is_some() {
+            return;
+        }
+        self.bytes += match op {
+            Op::Write(_, _, data) => OP_COST + data.len(),
+            Op::Create { .. } => OP_COST + FILE_COST,
+            _ => OP_COST,
+        };
+        if self.is_full() {
+            self.close();
+            return;
+        }
+        let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.steps.push(Step {
+            op: op.clone(),
+            description: files.describe(op),
+            time,
+            printed: self.printed(),
+        });
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes > MAX_RECORDED
+    }
+
+    /// Never less than before, even if the program truncates its output.
+    fn printed(&self) -> usize {
+        let now = self.stdout.metadata().ok().and_then(|file| usize::try_from(file.len()).ok());
+        now.unwrap_or(0).max(self.steps.last().map_or(0, |step| step.printed))
+    }
+
+    /// Ignores all later ops and output, and returns the length of the output.
+    fn close(&mut self) -> usize {
+        let printed = self.printed();
+        *self.closed_at.get_or_insert(printed)
+    }
+}
+
+/// A panic in the recorder is reported as a failure of the disk.
+fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
+    recorder.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorded, Refusal> {
+    let [data, stdout, stderr] = ["data", "stdout", "stderr"].map(|name| commands.path(name));
+    fs::create_dir(&data).map_err(cannot("create the data folder"))?;
+    set_up(settings, commands, &data)?;
+
+    let mut disk_settings = faulty_disk::Settings::default();
+    disk_settings.rules = settings.rules;
+    disk_settings.sync_delay = Duration::ZERO;
+    disk_settings.writes_back = false;
+    let disk =
+        Disk::open(&data, &commands.path("disk"), disk_settings).map_err(cannot("load the data folder"))?;
+
+    let file = File::create(&stdout).map_err(cannot("create a file for the output"))?;
+    let recorder =
+        Arc::new(Mutex::new(Recorder { steps: Vec::new(), bytes: 0, stdout: file, closed_at: None }));
+    let observer = Arc::clone(&recorder);
+    let start = disk.observe(move |files, op| lock(&observer).add(files, op));
+
+    // The recording is closed before the program is killed, so nothing that the kill causes counts.
+    let launch = Launch { stdout: stdout.clone(), stderr: stderr.clone(), ..on_disk(settings, &disk, &data) };
+    let mut program = commands.spawn(launch)?;
+    let ending = program.wait(settings.time_limit, || lock(&recorder).is_full())?;
+    let printed = lock(&recorder).close();
+    let overflow = disk.has_overflowed().then(|| format!("{DATA} has outgrown the disk in memory"));
+    let flaw = disk.failure().map(|why| format!("the file system of the harness failed: {why}")).or(overflow);
+    drop(program);
+
+    let errors = tail(&stderr);
+    let mut recorder = lock(&recorder);
+    let cut = match ending {
+        _ if recorder.is_full() => Some(format!("its ops take more than {} MiB", MAX_RECORDED >> 20)),
+        Ending::Exited(status) if status.success() || flaw.is_some() => None,
+        Ending::Exited(_) => {
+            let said = if errors.is_empty() { tail(&stdout) } else { errors };
+            let why = format!("the program failed without any power failure ({ending})\n{said}");
+            return Err(Refusal::wrong(why.trim_end()));
+        }
+        Ending::TimedOut(_) => Some(format!("{ending}; see --time-limit")),
+        Ending::TooMuchOutput | Ending::Stopped => Some(ending.to_string()),
+    };
+
+    // A state that refers to this folder by its absolute path must not find the files of the setup there.
+    let _ = fs::remove_dir_all(&data);
+    let mut output = fs::read(&stdout).map_err(cannot("read the output of the program"))?;
+    output.resize(printed, b'\n');
+    let recording = Recording { start, steps: std::mem::take(&mut recorder.steps), printed };
+    Ok(Recorded { recording, output, errors, cut, flaw })
+}
+
+fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), Refusal> {
+    let Some(setup) = &settings.setup else { return Ok(()) };
+    let log = commands.path("setup.log");
+    match commands.shell(&setup.replace(DATA, &data.to_string_lossy()), &log, settings.time_limit)? {
+        Ending::Exited(status) if status.success() => Ok(()),
+        // The program is stopped for the same reason.
+        Ending::Stopped => Ok(()),
+        ending => Err(Refusal::wrong(format!("--setup failed ({ending})\n{}", tail(&log)).trim_end())),
+    }
+}
+
+/// How to start the program so that it sees the disk in place of the data folder.
+fn on_disk(settings: &Settings, disk: &Disk, data: &Path) -> Launch {
+    let mut words = settings.program.iter().map(|word| with_folder(word, data));
+    let program = words.next().expect("the parser requires a program");
+    let mut arguments = disk.helper_arguments(Path::new(&program), &program);
+    arguments.extend(words);
+    Launch {
+        program: "/proc/self/exe".into(),
+        name: Some(faulty_disk::HELPER.into()),
+        arguments,
+        ..Launch::default()
+    }
+}
+
+/// Replaces the placeholder in a word, which need not be UTF-8.
+fn with_folder(word: &OsStr, data: &Path) -> OsString {
+    let mut replaced = Vec::new();
+    for chunk in word.as_bytes().utf8_chunks() {
+        replaced.extend(chunk.valid().replace(DATA, &data.to_string_lossy()).bytes());
+        replaced.extend(chunk.invalid());
+    }
+    OsString::from_vec(replaced)
+}
