@@ -7,6 +7,7 @@ use std::time::Duration;
 use history::{History, Line, Moment, Operation, Pairing};
 use smallvec::SmallVec;
 
+use crate::assessment::Assessment;
 use crate::evidence::explain::{self, Explanation, Refuted};
 use crate::span::Span;
 use crate::verdict::Verdict;
@@ -165,6 +166,17 @@ pub trait Checker<Op, Ret>: Send + Sync {
     /// The same, with remarks for people.
     fn check_with_remarks(&self, history: &History<Op, Ret>, budget: &Budget) -> (Verdict, Vec<String>) {
         (self.check(history, budget), Vec::new())
+    }
+
+    /// The same, with all else that it can say.
+    fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
+        let (verdict, remarks) = self.check_with_remarks(history, budget);
+        Assessment::new(verdict, remarks)
+    }
+
+    /// Whether only [`assess`](Checker::assess) tells all about a history, so that it cannot be checked line by line.
+    fn needs_whole_history(&self) -> bool {
+        false
     }
 
     /// Checks a history while it is being written. Ends at the first answer that cannot be explained, or when

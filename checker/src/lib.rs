@@ -20,6 +20,7 @@
 //! Not here: reading history files (crate `history`) and generating load (crate `workload`).
 #![forbid(unsafe_code)]
 
+mod assessment;
 mod engine;
 mod evidence;
 mod interface;
@@ -29,6 +30,7 @@ mod span;
 mod testing;
 mod verdict;
 
+pub use assessment::{Assessment, Fates};
 pub use engine::setup::{Choice, Reductions, Setup};
 pub use evidence::certificate::{NotALinearization, verify_linearization};
 pub use evidence::explain::{Explanation, Refuted};

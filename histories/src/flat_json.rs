@@ -6,6 +6,7 @@
 
 use serde_json::Value;
 
+use crate::details;
 use crate::flat_steps::StepParser;
 use crate::json::{Actor, JsonLine, RawLine, Type};
 use crate::names::{Key, NodeId, Process};
@@ -16,7 +17,7 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
     let mut rest = Rest(str::from_utf8(line).ok()?);
     let (mut index, mut time, mut process, mut kind, mut f) = (None, None, None, None, None);
     let (mut key, mut value, mut result, mut error, mut node) = (None, None, None, None, None);
-    let mut has_steps = false;
+    let (mut has_steps, mut details) = (false, Vec::new());
     rest.take(b'{')?;
     loop {
         let name = rest.text()?;
@@ -37,7 +38,7 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
             RESULT => once(&mut result, rest.value()?)?,
             ERROR => once(&mut error, rest.text()?.to_owned())?,
             NODE => once(&mut node, NodeId::named(rest.text()?))?,
-            _ => return None,
+            _ => details.push((details::named(name)?, rest.value()?)),
         }
         if rest.take(b',').is_none() {
             break;
@@ -64,6 +65,7 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
         node: node.flatten(),
         written: time,
         unknown: Vec::new(),
+        details,
         steps: parser.filter(|_| has_steps).map(|parser| parser.take(kind)),
         is_ambiguous: false,
     };

@@ -10,6 +10,7 @@ use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAcces
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
+use crate::details::{self, Details};
 use crate::fields;
 use crate::names::{Key, NodeId, Process};
 use crate::ops::txn::{self, Steps};
@@ -40,6 +41,9 @@ pub(crate) struct RawLine {
     /// The names of unknown fields.
     #[serde(skip)]
     pub(crate) unknown: Vec<String>,
+    /// Fields that may belong to `result`.
+    #[serde(skip)]
+    pub(crate) details: Details,
     /// The steps of a transaction, if a quick parser has read them. `value` is null then.
     #[serde(skip)]
     pub(crate) steps: Option<Steps>,
@@ -156,7 +160,7 @@ impl<'de> Visitor<'de> for LineVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<JsonLine, A::Error> {
         let (mut index, mut time, mut process, mut kind, mut f) = (None, None, None, None, None);
         let (mut key, mut value, mut result, mut error, mut node) = (None, None, None, None, None);
-        let mut unknown = Vec::new();
+        let (mut unknown, mut details) = (Vec::new(), Vec::new());
         while let Some(name) = map.next_key::<Field>()? {
             match name {
                 Field::Index => read_once(&mut map, &mut index, "index")?,
@@ -170,8 +174,12 @@ impl<'de> Visitor<'de> for LineVisitor {
                 Field::Error => read_once(&mut map, &mut error, "error")?,
                 Field::Node => read_once(&mut map, &mut node, "node")?,
                 Field::Unknown(name) => {
-                    map.next_value::<IgnoredAny>()?;
-                    unknown.push(name);
+                    if let Some(name) = details::named(&name) {
+                        details.push((name, map.next_value()?));
+                    } else {
+                        map.next_value::<IgnoredAny>()?;
+                        unknown.push(name);
+                    }
                 }
             }
         }
@@ -197,6 +205,7 @@ impl<'de> Visitor<'de> for LineVisitor {
             }),
             written: time.flatten(),
             unknown,
+            details,
             steps: None,
             is_ambiguous: false,
         };

@@ -28,6 +28,7 @@
 
 mod ahead;
 mod attempt;
+mod details;
 mod fields;
 mod flat_edn;
 mod flat_json;
@@ -50,6 +51,7 @@ mod untimed;
 mod writer;
 
 pub use attempt::{Attempt, History, Pairing, Torn};
+pub use details::{DETAILS, with_details};
 pub use fields::meant_by;
 pub use formats::detect::{Format, Glimpse, Opening};
 pub use formats::edn::{Edn, EdnError, NotEdn};

@@ -19,6 +19,7 @@ use std::num::NonZero;
 use std::thread;
 
 use crate::attempt::{History, Pairing, Torn};
+use crate::details::with_details;
 use crate::fields;
 use crate::flat_steps::StepParser;
 use crate::formats::detect::Format;
@@ -297,6 +298,12 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         }
         if O::TXN.is_some() {
             ops::split_tuple(raw);
+        }
+        let details = std::mem::take(&mut raw.details);
+        if O::HAS_DETAILS && raw.kind == Type::Ok {
+            raw.result = with_details(raw.result.take(), details).map_err(Flaw::Malformed)?;
+        } else {
+            raw.unknown.extend(details.into_iter().map(|(name, _)| name.to_owned()));
         }
         self.check_fields(raw)
     }

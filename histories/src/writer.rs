@@ -163,6 +163,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
             node: None,
             written: None,
             unknown: Vec::new(),
+            details: Vec::new(),
             steps: None,
             is_ambiguous: false,
         }

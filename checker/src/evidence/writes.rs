@@ -6,6 +6,7 @@ use history::{History, Operation};
 use serde::Serialize;
 
 use super::draw::impact::{Loss, Outage};
+use crate::assessment::Fates;
 
 /// What became of the writes of a history. The page of a run shows the same numbers.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
@@ -19,7 +20,12 @@ pub struct Writes {
 impl Writes {
     /// `is_invalid` says whether the run that recorded the history is invalid. Otherwise some models allow for stale reads.
     pub fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Writes {
-        let loss = Loss::of(history, is_invalid);
+        Writes::with_fates(history, is_invalid, None)
+    }
+
+    /// The same, with what the checker has found out about the writes.
+    pub fn with_fates<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool, fates: Option<&Fates>) -> Writes {
+        let loss = Loss::assessed(history, is_invalid, fates);
         let is_exact = loss.is_exact() && loss.acknowledged > 0;
         let outage = Outage::longest(history).map(|outage| Duration::from_nanos(outage.duration()));
         Writes {

@@ -99,12 +99,24 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     let context = Context { args, budget };
     let held = |ret| if let register::Ret::Value(value) = ret { Some(value) } else { None };
     let no_levels = || Refusal::wrong("--isolation: only transactions have an isolation level");
+    if args.expect.iter().any(|expected| expected.level().is_some()) {
+        return Err(Refusal::wrong("--expect: to check an isolation level, use --isolation"));
+    }
     if let Some(workload) = source.workload(&args.model_name)? {
         return if args.isolation.is_some() { Err(no_levels()) } else { context.check_as(workload, source) };
     }
     let model = source.ops(args.model())?;
     if args.isolation.is_some() && model != Model::Transactions {
         return Err(no_levels());
+    }
+    // A history without a compare-and-set is detected as one that may have some.
+    let name = if model == Model::CasRegister { Model::Register.name() } else { model.name() };
+    let has_flags = |workload: &&'static Entry| !args.flags().is_empty() || !source.as_recorded(workload).flags().is_empty();
+    if let Some(workload) = registry::find(name).filter(has_flags) {
+        return context.check_as(workload, source);
+    }
+    if let Some(flag) = args.flags().first() {
+        return Err(Refusal::wrong(format_args!("{flag} does not apply to the model {name}")));
     }
     match model {
         Model::Register => {
@@ -170,7 +182,8 @@ impl Visitor for AsWorkload<'_> {
         if let Some(level) = self.source.run.as_ref().and_then(|run| run.isolation) {
             workload = workload.with_isolation(level, 0);
         }
-        let checker = workload.checkers().pop().expect("a workload has a checker");
+        let checker = definition.other_checker()(&self.choice).or_else(|| workload.checkers().pop());
+        let checker = checker.expect("a workload has a checker");
         let checker = Initial(self.context.args.initial.as_deref()).none(checker)?;
         self.context.check(&*checker, self.source, |_| true)
     }
@@ -246,17 +259,23 @@ impl Context<'_> {
     ) -> Result<Checked, Refusal> {
         let Context { args, budget } = *self;
         self.report(checker.name(), source, |source, run| {
-            if args.online {
-                by_line(checker, args, source, run, budget, knows)
-            } else {
-                at_once(checker, args, load(checker.name(), args, source, knows)?, run, budget)
+            if args.online && !checker.needs_whole_history() {
+                return by_line(checker, args, source, run, budget, knows);
             }
+            let mut found = at_once(checker, args, load(checker.name(), args, source, knows)?, run, budget)?;
+            if args.online {
+                found.notes.push("--online had no effect: such a history can only be checked as a whole".to_owned());
+            }
+            Ok(found)
         })
     }
 
     /// Checks with the checker of a workload.
     fn check_as(&self, workload: &'static Entry, source: Source) -> Result<Checked, Refusal> {
-        workload.visit(AsWorkload { choice: source.as_recorded(workload), context: self, source })
+        let flags = [source.as_recorded(workload).flags(), &self.args.flags()].concat();
+        let choice = Choice::new(workload).with_flags(flags);
+        choice.check().map_err(Refusal::wrong)?;
+        workload.visit(AsWorkload { choice, context: self, source })
     }
 
     /// Like `check`, but the file may have no real time, and a valid history may never be unpacked.

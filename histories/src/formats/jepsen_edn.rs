@@ -37,6 +37,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::details::DETAILS;
 use crate::flat_edn::TxnMap;
 use crate::formats::edn::Edn;
 use crate::formats::edn::fields::Fields;
@@ -84,7 +85,11 @@ impl Decoder {
         };
         let node = fields.take("node")?.and_then(|node| NodeId::named(node.name()?));
         let found = self.read_op(&mut fields, reading)?;
-        Ok(RawLine { written, node, unknown: fields.unknown(), ..found.at(index) })
+        let mut details = Vec::new();
+        for name in DETAILS {
+            details.extend(fields.take(name).ok().flatten().map(|value| (*name, value.into_json())));
+        }
+        Ok(RawLine { written, node, unknown: fields.unknown(), details, ..found.at(index) })
     }
 
     /// The same for a map that the quick parser has read. None if the map has to be [read](Decoder::read) in full.

@@ -63,6 +63,7 @@ impl LineFields {
             node,
             written,
             unknown,
+            details: Vec::new(),
             steps,
             is_ambiguous,
         }

@@ -23,6 +23,9 @@ pub trait Operation: Sized + Clone {
     #[doc(hidden)]
     const TXN: Option<AsTxn<Self>> = None;
 
+    /// Whether the [details](crate::DETAILS) of an `ok` line belong to its `result`.
+    const HAS_DETAILS: bool = false;
+
     /// The fields of this op.
     fn ask(&self) -> Asked;
 

@@ -11,6 +11,7 @@ use history::{History, Operation};
 use rustc_hash::FxHashSet;
 use serde::Serialize;
 
+use crate::assessment::Fates;
 use crate::evidence::draw::bands::{Fault, faults};
 use crate::evidence::draw::charts::{length, start};
 use crate::evidence::draw::cycle;
@@ -63,6 +64,7 @@ impl<'a> Answers<'a> {
         word: &'a str,
         witness: Option<&'a Witness>,
         run: &RunSummary,
+        fates: Option<&Fates>,
     ) -> Answers<'a> {
         let start = length(history).map(|_| start(history));
         let leaders = run.leaders.iter().filter_map(|change| {
@@ -77,7 +79,7 @@ impl<'a> Answers<'a> {
             word,
             witness,
             start,
-            loss: Loss::of(history, word == "invalid"),
+            loss: Loss::assessed(history, word == "invalid", fates),
             outage: start.and_then(|_| Outage::longest(history)),
             holds: Holds::of(history),
             faults: faults(&history.nemesis),

@@ -11,6 +11,7 @@ use std::borrow::Cow;
 use history::{History, Operation, printable_lines};
 use serde_json::{Value, json};
 
+use crate::assessment::Fates;
 use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::charts::{charts, start};
 use crate::evidence::draw::impact::Loss;
@@ -46,12 +47,23 @@ pub fn run_page<O: Operation>(
     verdict: &Verdict,
     run: &RunSummary,
 ) -> String {
+    run_page_with_fates(title, history, verdict, run, None)
+}
+
+/// The same, with what the checker has found out about the writes.
+pub fn run_page_with_fates<O: Operation>(
+    title: &str,
+    history: &History<O, O::Ret>,
+    verdict: &Verdict,
+    run: &RunSummary,
+    fates: Option<&Fates>,
+) -> String {
     let witness = match verdict {
         Verdict::Invalid { witness } => Some(&**witness),
         Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
     };
     let word = if run.verdict.is_empty() { verdict.word() } else { &run.verdict };
-    let answers = Answers::of(history, word, witness, run);
+    let answers = Answers::of(history, word, witness, run, fates);
     let cycle = witness.and_then(cycle::Figure::of);
     let drawn = timeline::choose(history, witness);
 

@@ -7,6 +7,9 @@ use terminal::build_server::BuildServer;
 use terminal::flags::in_seconds;
 use terminal::source::{FormatArg, Model, SemanticsArg, UnitArg};
 use transactions::Level;
+use workload::registry::Flag;
+
+use super::registered::{Expected, WorkloadFlags};
 
 /// Check recorded histories.
 ///
@@ -34,6 +37,13 @@ pub(crate) struct CheckArgs {
     /// strong-session-serializable or strict-serializable [default: serializable]
     #[arg(long, value_name = "LEVEL")]
     pub(crate) isolation: Option<Level>,
+
+    #[arg(long, value_name = "GUARANTEE", value_parser = Expected::parse, value_delimiter = ',',
+        help = Expected::help("Check this guarantee"))]
+    pub(crate) expect: Vec<Expected>,
+
+    #[command(flatten)]
+    pub(crate) workload_flags: WorkloadFlags<false>,
 
     /// Input format
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = FormatArg::Auto)]
@@ -85,6 +95,12 @@ pub(crate) struct CheckArgs {
 }
 
 impl CheckArgs {
+    /// The flags of workloads that were given.
+    pub(crate) fn flags(&self) -> Vec<Flag> {
+        let guarantees = self.expect.iter().filter_map(|expected| expected.guarantee());
+        self.workload_flags.0.iter().copied().chain(guarantees).collect()
+    }
+
     /// The chosen model. It is `Auto` if `--model` names a workload instead.
     pub(crate) fn model(&self) -> Model {
         Model::from_str(&self.model_name, false).unwrap_or(Model::Auto)

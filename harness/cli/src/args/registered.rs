@@ -1,35 +1,88 @@
 //! Flags and choices that come from the registry, so that a new workload or place changes nothing here.
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum as _};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum as _, value_parser};
+use itertools::Itertools as _;
 use runner::{NetworkKind, registry};
 use terminal::source::{Model, workloads_without_model};
-use workload::registry::{Flag, flags};
+use transactions::Isolation;
+use workload::registry::{Flag, Form, flags};
 
-/// The flags of workloads that were given.
+/// The flags of workloads that were given. `SWITCHES` includes those that only change what clients do.
 #[derive(Debug)]
-pub(crate) struct WorkloadFlags(pub(crate) Vec<Flag>);
+pub(crate) struct WorkloadFlags<const SWITCHES: bool>(pub(crate) Vec<Flag>);
 
-impl Args for WorkloadFlags {
+impl<const SWITCHES: bool> Args for WorkloadFlags<SWITCHES> {
     fn augment_args(command: Command) -> Command {
-        let switch = |flag: Flag| Arg::new(flag.name()).long(flag.name()).help(flag.help());
-        command.args(flags().into_iter().map(|flag| switch(flag).action(ArgAction::SetTrue)))
+        command.args(flags().into_iter().filter_map(|flag| {
+            let arg = Arg::new(flag.name()).long(flag.name());
+            match flag.form() {
+                Form::Switch if SWITCHES => Some(arg.help(flag.help()).action(ArgAction::SetTrue)),
+                Form::Seconds { value, max } => Some(
+                    arg.help(format!("{} [default: {value}]", flag.help()))
+                        .value_name("SECONDS")
+                        .allow_negative_numbers(true)
+                        .value_parser(value_parser!(u32).range(..=i64::from(max))),
+                ),
+                _ => None,
+            }
+        }))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
-        WorkloadFlags::augment_args(command)
+        Self::augment_args(command)
     }
 }
 
-impl FromArgMatches for WorkloadFlags {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<WorkloadFlags, clap::Error> {
-        Ok(WorkloadFlags(flags().into_iter().filter(|flag| matches.get_flag(flag.name())).collect()))
+impl<const SWITCHES: bool> FromArgMatches for WorkloadFlags<SWITCHES> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given = flags().into_iter().filter_map(|flag| match flag.form() {
+            Form::Switch if SWITCHES => matches.get_flag(flag.name()).then_some(flag),
+            Form::Seconds { .. } => matches.get_one(flag.name()).map(|value| flag.with_seconds(*value)),
+            _ => None,
+        });
+        Ok(WorkloadFlags(given.collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = WorkloadFlags::from_arg_matches(matches)?;
+        *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+/// A value of `--expect`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Expected {
+    Level(Isolation),
+    Guarantee(Flag),
+}
+
+impl Expected {
+    pub(crate) fn parse(text: &str) -> Result<Expected, String> {
+        if let Some(flag) = guarantees().find(|flag| flag.name() == text) {
+            return Ok(Expected::Guarantee(flag));
+        }
+        let others = guarantees().map(Flag::name).join(", ");
+        text.parse().map(Expected::Level).map_err(|why| format!("{why}; or one of these guarantees: {others}"))
+    }
+
+    pub(crate) fn level(self) -> Option<Isolation> {
+        if let Expected::Level(level) = self { Some(level) } else { None }
+    }
+
+    pub(crate) fn guarantee(self) -> Option<Flag> {
+        if let Expected::Guarantee(flag) = self { Some(flag) } else { None }
+    }
+
+    /// The text of `--help`, which begins with this sentence.
+    pub(super) fn help(first: &str) -> String {
+        let each = guarantees().map(|flag| format!("{}: {}", flag.name(), flag.help()));
+        format!("{first}; repeatable. {}", each.format(". "))
+    }
+}
+
+fn guarantees() -> impl Iterator<Item = Flag> {
+    flags().into_iter().filter(|flag| flag.form() == Form::Guarantee)
 }
 
 /// Parses the value of `--network`.

@@ -10,7 +10,7 @@ use terminal::crash_model::CrashModelArgs;
 use terminal::flags::in_seconds;
 use transactions::Isolation;
 
-use super::registered::{WorkloadFlags, network};
+use super::registered::{Expected, WorkloadFlags, network};
 use crate::common::Common;
 
 /// Run clients against a real cluster, inject faults, and check the recorded history.
@@ -75,9 +75,9 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "LEVEL")]
     pub(crate) isolation: Option<Isolation>,
 
-    /// Check this isolation level instead of the one requested with --isolation
-    #[arg(long, value_name = "LEVEL")]
-    pub(crate) expect: Option<Isolation>,
+    #[arg(long, value_name = "GUARANTEE", value_parser = Expected::parse, value_delimiter = ',',
+        help = Expected::help("Check this isolation level instead of the one requested with --isolation, or another guarantee"))]
+    pub(crate) expect: Vec<Expected>,
 
     /// On SQL databases, keep some transactions open while up to this many others commit; 0 disables
     /// long-running transactions
@@ -85,7 +85,7 @@ pub(crate) struct RunArgs {
     pub(crate) stay_open: u32,
 
     #[command(flatten)]
-    pub(crate) workload_flags: WorkloadFlags,
+    pub(crate) workload_flags: WorkloadFlags<true>,
 
     /// Latency to add between nodes, in milliseconds in each direction. Keep it well below a third of the
     /// election timeout, or no leader will be elected

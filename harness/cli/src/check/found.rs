@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use checker::draw::html;
 use checker::draw::html::RunSummary;
 use checker::proof::unproven;
-use checker::{Budget, Caveat, Checker, Verdict, Witness};
+use checker::{Assessment, Budget, Caveat, Checker, Fates, Verdict, Witness};
 use history::{History, Kind, Line, Observation, Operation, Pairing, Torn, Txn};
 use serde_json::Value;
 use terminal::exit::Refusal;
@@ -111,8 +111,9 @@ pub(super) fn at_once<O: Operation>(
     }
     let unchecked = audit(checker, &path, &history)?;
     let started = Instant::now();
-    let (verdict, of_checker) = checker.check_with_remarks(&history, budget);
+    let Assessment { verdict, remarks: of_checker, caveat, fates, .. } = checker.assess(&history, budget);
     let took = started.elapsed();
+    let unchecked = unchecked.or(refuse_if_unfit(caveat, checker.name(), &path)?);
     // Runs record nanoseconds.
     if let Some(units) = remarks.units.filter(|_| times_matter && run.is_none()) {
         time_unit::require_same_verdict(&path, &history, &verdict, units, |other| {
@@ -141,7 +142,7 @@ pub(super) fn at_once<O: Operation>(
         notes,
     };
     if let Some(page) = &args.html {
-        write_page(page, &path, &history, &found, of_checker, run)?;
+        write_page(page, &path, &history, &found, of_checker, fates.as_ref(), run)?;
     }
     // The program ends after its only history. Freeing millions of ops one by one would only delay that.
     if args.together || args.files.len() == 1 {
@@ -156,10 +157,14 @@ fn audit<O: Operation>(
     path: &Path,
     history: &History<O, O::Ret>,
 ) -> Result<Option<String>, Refusal> {
-    match checker.audit().and_then(|audit| audit(history)) {
+    refuse_if_unfit(checker.audit().and_then(|audit| audit(history)), checker.name(), path)
+}
+
+fn refuse_if_unfit(caveat: Option<Caveat>, model: &str, path: &Path) -> Result<Option<String>, Refusal> {
+    match caveat {
         None => Ok(None),
         Some(Caveat::Unchecked(why)) => Ok(Some(why)),
-        Some(unfit) => Err(source::refuse(path, format_args!("for the model {}, {unfit}", checker.name()))),
+        Some(unfit) => Err(source::refuse(path, format_args!("for the model {model}, {unfit}"))),
     }
 }
 
@@ -183,13 +188,14 @@ fn write_page<O: Operation>(
     history: &History<O, O::Ret>,
     found: &Findings,
     remarks: Vec<String>,
+    fates: Option<&Fates>,
     run: Option<&RunRecord>,
 ) -> Result<(), Refusal> {
     let (verdict, reason) = report::summary(found, run);
     let said = run.map(|run| run.summary.clone()).unwrap_or_default();
     let (verdict, reason) = (verdict.to_owned(), reason.map(str::to_owned));
     let summary = RunSummary { verdict, reason, remarks, ..said };
-    let text = html::run_page(&path.display().to_string(), history, &found.verdict, &summary);
+    let text = html::run_page_with_fates(&path.display().to_string(), history, &found.verdict, &summary, fates);
     let text = text + overwrite::PAGE;
     std::fs::write(page, text)
         .map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", page.display())))

@@ -9,6 +9,8 @@ use runner::system::LeaderSource;
 use runner::{Disk, Plan, Reads, Report, Results};
 use terminal::flags::{count, quote};
 use terminal::render::Lines;
+use transactions::Isolation;
+use workload::registry::Form;
 
 use super::Settings;
 use crate::common::left_out_of_all;
@@ -87,7 +89,9 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     } else {
         String::new()
     };
-    let expected = plan.expect.map_or_else(String::new, |level| format!(", checked for {level}"));
+    let guarantees = settings.workload.flags().iter().filter(|flag| flag.form() == Form::Guarantee);
+    let expected = itertools::join(plan.expect.map(Isolation::name).into_iter().chain(guarantees.map(|flag| flag.name())), " and ");
+    let expected = if expected.is_empty() { expected } else { format!(", checked for {expected}") };
     let Settings { layout, overrides, .. } = settings;
     let roles = if layout.roles().as_slice().len() > 1 {
         format!("roles: {}\n", layout.roles())

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use nemesis::{Kind, Kinds, Rhythm, Targets, UnknownFault};
 use runner::plan::{MOST_CLIENTS, MOST_NODES};
 use runner::system::{Layout, System, catalogue};
@@ -11,7 +12,7 @@ use runner::{Disk, Overrides, Plan};
 use terminal::exit::Refusal;
 use terminal::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use transactions::Isolation;
-use workload::registry::Choice;
+use workload::registry::{Choice, Flag};
 
 use crate::args::{Command, DiskArg, Harness, RunArgs};
 
@@ -42,13 +43,15 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         ));
     }
 
-    apply_defaults(&mut args, &argv, &layout)?;
+    let default_flags = apply_defaults(&mut args, &argv, &layout)?;
     args.common.usual_nodes = u16::try_from(layout.client_nodes().len()).ok();
     if let Some(clients) = system.usual_clients() {
         args.common.default_concurrency(clients);
     }
     // Where clients cannot ask for a level, it is only what is checked.
-    let expect = args.expect.or(args.isolation.filter(|_| !system.protocol().isolates()));
+    let level = args.expect.iter().filter_map(|expected| expected.level()).at_most_one();
+    let level = level.map_err(|_| Refusal::wrong("--expect: only one isolation level can be checked"))?;
+    let expect = level.or(args.isolation.filter(|_| !system.protocol().isolates()));
 
     let common = &args.common;
     let nodes = common.nodes(MOST_NODES)?;
@@ -70,7 +73,10 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         time_limit = time_limit.max(for_all.min(LONGEST));
     }
 
-    let workload = Choice::new(common.registered_workload()?).with_flags(args.workload_flags.0);
+    let entry = common.registered_workload()?;
+    let guarantees = args.expect.iter().filter_map(|expected| expected.guarantee());
+    let flags = default_flags.into_iter().filter(|flag| entry.takes(*flag)).chain(args.workload_flags.0).chain(guarantees);
+    let workload = Choice::new(entry).with_flags(flags.unique_by(|flag| flag.name()));
     overrides.workload = Some(workload.clone());
     let plan = Plan {
         // Systems and clients of earlier releases read this name.
@@ -141,11 +147,13 @@ fn overrides(args: &RunArgs) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     Ok((bin, overrides))
 }
 
-/// Takes the system's defaults for the flags that the user has not given.
-fn apply_defaults(args: &mut RunArgs, argv: &[String], layout: &Layout) -> Result<(), Refusal> {
+/// Takes the system's defaults for the flags that the user has not given. Returns those that belong to workloads.
+fn apply_defaults(args: &mut RunArgs, argv: &[String], layout: &Layout) -> Result<Vec<Flag>, Refusal> {
+    let mut of_workloads = Vec::new();
     for (name, value) in layout.defaults() {
         let flag = format!("--{name}");
-        if argv.iter().any(|word| word.split('=').next() == Some(&flag)) {
+        // A guarantee of the system holds whatever else the user expects.
+        if name != "expect" && argv.iter().any(|word| word.split('=').next() == Some(&flag)) {
             continue;
         }
         let words = ["harness", "run", &format!("{flag}={value}")].map(Into::into);
@@ -165,10 +173,15 @@ fn apply_defaults(args: &mut RunArgs, argv: &[String], layout: &Layout) -> Resul
             "rate" => args.common.rate = default.common.rate,
             "stay-open" => args.stay_open = default.stay_open,
             "workload" => args.common.workload = default.common.workload,
-            _ => unreachable!("a system file can have no other default"),
+            "expect" if default.expect.iter().any(|expected| expected.level().is_some()) => {
+                let system = &args.common.system;
+                return Err(Refusal::wrong(format_args!("{system}: `defaults`: for a level, use `isolation`")));
+            }
+            "expect" => of_workloads.extend(default.expect.iter().filter_map(|expected| expected.guarantee())),
+            _ => of_workloads.extend(default.workload_flags.0),
         }
     }
-    Ok(())
+    Ok(of_workloads)
 }
 
 /// The faults of `--nemesis`, those of `all` that need more nodes, and their targets.

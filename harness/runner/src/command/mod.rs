@@ -131,6 +131,10 @@ struct Line {
     #[serde(default, deserialize_with = "present")]
     result: Option<Value>,
     error: Option<Value>,
+    /// The [details](history::DETAILS) of an answer.
+    offset: Option<Value>,
+    redelivered: Option<Value>,
+    confirmed: Option<Value>,
     /// Some programs repeat these from the request.
     #[serde(rename = "f")]
     _f: Option<IgnoredAny>,
@@ -271,7 +275,10 @@ fn take_in(
             return Err(strange(&"the `value` is missing; it must be null if there is none"));
         }
         Kind::Ok => {
-            let answered = Answered { value: line.value.unwrap_or_default(), result: line.result };
+            let details = [("offset", line.offset), ("redelivered", line.redelivered), ("confirmed", line.confirmed)];
+            let details = details.into_iter().filter_map(|(name, value)| Some((name, value?)));
+            let result = history::with_details(line.result, details).map_err(|why| strange(&why))?;
+            let answered = Answered { value: line.value.unwrap_or_default(), result };
             return pending.answered(&answered).map_err(|error| match error {
                 ClientError::Program(why) => strange(&why),
                 of_the_system @ ClientError::InvalidResponse(_) => of_the_system,

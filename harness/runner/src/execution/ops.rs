@@ -8,10 +8,10 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use checker::draw::html::{self, RunSummary};
-use checker::{Budget, Verdict, Writes, proof};
+use checker::{Assessment, Budget, Checker, Verdict, Writes, proof};
 use history::{Kind, Line, Observation, Operation as _, Outcome, Pairing, Process};
 use nemesis::{NodeId, Nodes};
-use workload::registry::{Choice, Definition, Translations, Visitor};
+use workload::registry::{Choice, Definition, OtherChecker, Translations, Visitor};
 use workload::sql::Terms;
 use workload::store::InvalidResponse;
 use workload::{ClientSlots, Generator, PATIENCE, Remark, Slots, Turn, Workload};
@@ -128,7 +128,8 @@ impl<'a> Visitor for Start<'_, 'a> {
         let generator = Box::new(workload::stagger(rate, seed, workload.generator(seed)));
         let (nodes, concurrency) = (nemesis::cluster(nodes), self.plan.concurrency());
         let ops = OpsOf::new(workload, translations, self.recorder, nodes, concurrency, generator);
-        Box::new(OpsOf { sql, timeout: self.timeout, ..ops })
+        let other_checker = Some((definition.other_checker(), self.choice.clone()));
+        Box::new(OpsOf { sql, timeout: self.timeout, other_checker, ..ops })
     }
 }
 
@@ -144,6 +145,8 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     sql: Option<Terms>,
     /// How long clients wait for the outcome of an op.
     timeout: Duration,
+    /// The flags of the run, which may ask for another checker than the workload's.
+    other_checker: Option<(OtherChecker<W>, Choice)>,
 }
 
 impl<'a, W: Workload> OpsOf<'a, W> {
@@ -166,7 +169,13 @@ impl<'a, W: Workload> OpsOf<'a, W> {
             online: Vec::new(),
             sql: None,
             timeout: PATIENCE,
+            other_checker: None,
         }
+    }
+
+    fn checkers(&self) -> Vec<Box<dyn Checker<W::Op, W::Ret>>> {
+        let other = self.other_checker.as_ref().and_then(|(find, choice)| find(choice));
+        other.map_or_else(|| self.workload.checkers(), |other| vec![other])
     }
 
     fn observe(&mut self, line: PlainLine, kind: Kind<W::Op, W::Ret>) {
@@ -261,7 +270,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     }
 
     fn check_online(&mut self, online: &mut OnlineCheck) {
-        for checker in self.workload.checkers() {
+        for checker in self.checkers().into_iter().filter(|checker| !checker.needs_whole_history()) {
             let (sender, lines) = sync_channel(WAITING);
             self.online.push(sender);
             online.add(Box::new(move || {
@@ -281,10 +290,11 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     ) -> Checked {
         self.push_nemesis();
         self.online.clear(); // there are no more lines
+        let checkers = self.checkers().into_iter();
         let OpsOf { workload, history, .. } = *self;
         let (history, found_online) = (history.finish(), online.conclude());
         let unproven = proof::unproven(&untyped(&history));
-        let unproven = unproven.map(|why| match history.attempts.first().map(|first| &first.outcome) {
+        let mut unproven = unproven.map(|why| match history.attempts.first().map(|first| &first.outcome) {
             Some(Outcome::Fail(first) | Outcome::Info(first))
                 if history.attempts.iter().all(|attempt| attempt.ret().is_none()) =>
             {
@@ -293,10 +303,12 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             _ => why,
         });
         let began = Instant::now();
-        let checkers = workload.checkers().into_iter();
         let mut is_excused = may_lose_from.is_some();
+        let mut all_fates = None;
         let checks = checkers.map(|checker| {
-            let (mut verdict, remarks) = checker.check_with_remarks(&history, &Budget::default());
+            let Assessment { mut verdict, remarks, caveat, fates, .. } = checker.assess(&history, &Budget::default());
+            unproven = unproven.take().or(caveat.map(|caveat| caveat.to_string()));
+            all_fates = all_fates.take().or(fates);
             if let (Verdict::Invalid { .. }, Some(from)) = (&verdict, may_lose_from) {
                 let before = checker.check(&history.before(from), &Budget::default());
                 if matches!(before, Verdict::Invalid { .. }) {
@@ -313,11 +325,16 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             remarks: Vec::new(),
         });
         let (checks, took) = (lost.into_iter().chain(checks).collect(), began.elapsed());
-        let history = Rc::new(history);
-        let measured = Rc::clone(&history);
-        let writes = Box::new(move |is_invalid| Writes::of(&untyped(&measured), is_invalid));
-        let page =
-            move |title: &str, verdict: &_, run: &_| html::run_page(title, &untyped(&history), verdict, run);
+        let drawn = Rc::new((history, all_fates));
+        let measured = Rc::clone(&drawn);
+        let writes = Box::new(move |is_invalid| {
+            let (history, fates) = &*measured;
+            Writes::with_fates(&untyped(history), is_invalid, fates.as_ref())
+        });
+        let page = move |title: &str, verdict: &_, run: &_| {
+            let (history, fates) = &*drawn;
+            html::run_page_with_fates(title, &untyped(history), verdict, run, fates.as_ref())
+        };
         Checked { checks, is_excused, took, found_online, unproven, writes, page: Box::new(page) }
     }
 }

@@ -39,7 +39,7 @@ impl RunRecord {
         let network = plan.network.unwrap_or(NetworkKind::Proxy);
         let is_asked = plan.argv.iter().any(|word| word.starts_with("--network"));
         let why = if is_asked { "--network" } else { "the default for this run on this machine" };
-        let flags: Vec<&str> = self.workload.flags().iter().map(|flag| flag.name()).collect();
+        let flags: Vec<String> = self.workload.flags().iter().map(|flag| flag.to_record()).collect();
         let mut run = json!({
             "harness": env!("CARGO_PKG_VERSION"),
             "argv": plan.argv,

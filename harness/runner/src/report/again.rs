@@ -116,7 +116,7 @@ fn flags_of_plan(plan: &Plan, workload: &Choice) -> String {
         let _ = write!(flags, " --stay-open {}", plan.stay_open);
     }
     for flag in workload.flags() {
-        let _ = write!(flags, " --{}", flag.name());
+        let _ = write!(flags, " {flag}");
     }
     if plan.fail_fast {
         flags.push_str(" --fail-fast");

@@ -4,14 +4,13 @@
 //! transfer belongs to a bank, and an `add` to a set or a counter, depending on what the first answered read
 //! returns.
 
-use checker::{
-    async_set, bank, counter, events, kv, lock, log, projection, register, set, unique_ids, watch,
-};
+use checker::{kv, log};
 use history::{Asked, Glimpse, Operation, Txn, Unreadable, meant_by, printable};
 use itertools::Itertools as _;
 use serde_json::Value;
+use workload::registry::{self, Entry};
 
-use super::Model;
+use super::{Model, workloads_without_model};
 
 /// What the lines so far have shown.
 #[derive(Default)]
@@ -36,30 +35,17 @@ enum Shape {
     Map,
 }
 
-/// The names of all ops. Each data type lists its own when it refuses an unknown one.
+/// The names of all ops.
 fn known_ops() -> Vec<&'static str> {
+    // These data types have no workload.
     fn of<O: Operation>() -> &'static str {
         match O::read_ask(&Asked { f: String::new(), value: Value::Null }) {
             Err(Unreadable::UnknownF { known, .. }) => known,
             _ => "",
         }
     }
-    let lists = [
-        of::<register::Op>(),
-        of::<kv::Op>(),
-        of::<set::Op>(),
-        of::<counter::Op>(),
-        of::<log::Op>(),
-        of::<lock::Op>(),
-        of::<unique_ids::Generate>(),
-        of::<bank::Op>(),
-        of::<Txn>(),
-        of::<watch::Op>(),
-        of::<events::Op>(),
-        of::<projection::Op>(),
-        of::<async_set::Op>(),
-    ];
-    let words = lists.into_iter().flat_map(|list| list.split([',', ' ']));
+    let lists = registry::entries().iter().map(Entry::ops).chain([of::<kv::Op>(), of::<log::Op>()]);
+    let words = lists.flat_map(|list| list.split([',', ' ']));
     words.filter(|word| !matches!(*word, "" | "and")).unique().collect()
 }
 
@@ -76,7 +62,10 @@ impl Inference {
     /// Reads a line. Returns whether the data type is known now.
     pub(crate) fn observe(&mut self, line: Glimpse<'_>) -> bool {
         let of = Some::<Model>;
-        self.found = match line.f {
+        // A transaction whose steps are ops of a workload belongs to that workload.
+        let step = line.value[0][0].as_str().filter(|_| line.f == "txn");
+        let is_op = |step: &&str| workloads_without_model().any(|entry| entry.has_op(step));
+        self.found = match step.filter(is_op).unwrap_or(line.f) {
             "read" | "write" if has_steps(line) => of(Model::Transactions),
             "write" | "cas" => of(Model::CasRegister),
             "append" if line.value.is_number() || line.result.is_some_and(Value::is_number) => of(Model::Log),

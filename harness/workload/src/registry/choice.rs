@@ -1,8 +1,10 @@
 //! A workload with the flags that a user has given.
 
 use std::fmt;
+use std::time::Duration;
 
-use super::definition::{Entry, Flag};
+use super::definition::Entry;
+use super::flag::{Flag, Form};
 
 /// The workload of a run.
 #[derive(Clone, Debug)]
@@ -37,14 +39,23 @@ impl Choice {
         self.flags.contains(&flag)
     }
 
+    /// The value of a flag that takes seconds: the last one given, or its default.
+    pub(crate) fn duration(&self, flag: Flag) -> Duration {
+        let given = self.flags.iter().rfind(|given| given.name() == flag.name());
+        match given.unwrap_or(&flag).form() {
+            Form::Seconds { value, .. } => Duration::from_secs(value.into()),
+            _ => unreachable!("the flag takes seconds"),
+        }
+    }
+
     /// Refuses a flag of another workload.
     pub fn check(&self) -> Result<(), String> {
-        let Some(flag) = self.flags.iter().find(|flag| !self.entry.flags().contains(flag)) else {
+        let Some(flag) = self.flags.iter().find(|flag| !self.entry.takes(**flag)) else {
             return Ok(());
         };
-        let owners = super::entries().iter().filter(|entry| entry.flags().contains(flag));
+        let owners = super::entries().iter().filter(|entry| entry.takes(*flag));
         let owners = owners.map(Entry::name).collect::<Vec<_>>().join(" or ");
-        Err(format!("--{} applies only to the {owners} workload, not to {self}", flag.name()))
+        Err(format!("{flag} applies only to the {owners} workload, not to {self}"))
     }
 }
 

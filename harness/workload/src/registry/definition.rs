@@ -2,36 +2,15 @@
 
 use std::fmt;
 
+use checker::Checker;
 use history::{Asked, Operation, Unreadable};
 
 use super::choice::Choice;
+use super::flag::Flag;
 use super::translations::Translations;
 use crate::generator::Workload;
 use crate::sql::Table;
 use crate::{redis, store};
-
-/// A switch of `harness run` that belongs to a workload.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Flag {
-    name: &'static str,
-    help: &'static str,
-}
-
-impl Flag {
-    pub(crate) const fn new(name: &'static str, help: &'static str) -> Flag {
-        Flag { name, help }
-    }
-
-    /// Its name without dashes.
-    pub fn name(self) -> &'static str {
-        self.name
-    }
-
-    /// Its text in `--help`.
-    pub fn help(self) -> &'static str {
-        self.help
-    }
-}
 
 /// A form in which a workload offers its ops. Any client can also take them as the history records them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +35,7 @@ pub struct Entry {
     has_levels: bool,
     forms: Vec<Via>,
     has_op: fn(&str) -> bool,
+    ops: &'static str,
 }
 
 impl Entry {
@@ -74,6 +54,11 @@ impl Entry {
         self.flags
     }
 
+    /// Whether this flag is one of them.
+    pub fn takes(&self, flag: Flag) -> bool {
+        self.flags.iter().any(|own| own.name() == flag.name())
+    }
+
     /// Whether it is checked against an isolation level.
     pub fn has_levels(&self) -> bool {
         self.has_levels
@@ -88,6 +73,11 @@ impl Entry {
     pub fn has_op(&self, f: &str) -> bool {
         (self.has_op)(f)
     }
+
+    /// The names of its ops, as a list in words.
+    pub fn ops(&self) -> &'static str {
+        self.ops
+    }
 }
 
 impl fmt::Display for Entry {
@@ -96,19 +86,28 @@ impl fmt::Display for Entry {
     }
 }
 
+/// The checker that the flags of a workload ask for, if not its usual one.
+pub type OtherChecker<W> = fn(&Choice) -> Option<Box<dyn Checker<<W as Workload>::Op, <W as Workload>::Ret>>>;
+
 /// A workload of the registry, with the types of its ops.
 pub struct Definition<W: Workload> {
     pub(super) entry: Entry,
     build: fn(&Choice) -> W,
     translations: Translations<W>,
+    other_checker: OtherChecker<W>,
 }
 
 impl<W: Workload> Definition<W> {
     /// `build` creates the workload with the flags that the user has chosen.
     pub(crate) fn new(name: &'static str, description: &'static str, build: fn(&Choice) -> W) -> Self {
-        let has_op = has_op::<W::Op>;
-        let entry = Entry { name, description, flags: &[], has_levels: false, forms: Vec::new(), has_op };
-        Definition { entry, build, translations: Translations::NONE }
+        let (has_op, ops) = (has_op::<W::Op>, names_of_ops::<W::Op>());
+        let entry = Entry { name, description, flags: &[], has_levels: false, forms: Vec::new(), has_op, ops };
+        Definition { entry, build, translations: Translations::NONE, other_checker: |_| None }
+    }
+
+    pub(crate) fn with_other_checker(mut self, other_checker: OtherChecker<W>) -> Self {
+        self.other_checker = other_checker;
+        self
     }
 
     pub(crate) fn with_flags(mut self, flags: &'static [Flag]) -> Self {
@@ -155,9 +154,22 @@ impl<W: Workload> Definition<W> {
         (self.build)(choice)
     }
 
+    /// Finds the checker that replaces those of the workload, if the flags ask for one.
+    pub fn other_checker(&self) -> OtherChecker<W> {
+        self.other_checker
+    }
+
     /// Its ops in the terms of the protocols that it supports.
     pub fn translations(&self) -> Translations<W> {
         self.translations
+    }
+}
+
+/// Each type of ops lists its names when it refuses an unknown one.
+fn names_of_ops<O: Operation>() -> &'static str {
+    match O::read_ask(&Asked { f: String::new(), value: ().into() }) {
+        Err(Unreadable::UnknownF { known, .. }) => known,
+        _ => "",
     }
 }
 

@@ -5,12 +5,14 @@
 
 mod choice;
 mod definition;
+mod flag;
 mod translations;
 
 use std::sync::LazyLock;
 
 pub use self::choice::Choice;
-pub use self::definition::{Definition, Entry, Flag, Via};
+pub use self::definition::{Definition, Entry, OtherChecker, Via};
+pub use self::flag::{Flag, Form};
 pub use self::translations::{Exchange, Translations};
 use crate::generator::Workload;
 use crate::{

@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use super::accesses::{Change, LastRead, Place, changes, last_reads};
 use super::succeeded;
+use crate::assessment::Fates;
 
 /// What became of the acknowledged writes. Those that no field counts could not be checked.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -44,6 +45,14 @@ enum Fate {
 }
 
 impl Loss {
+    /// What the checker has found, or else what the fields of the ops show.
+    pub(crate) fn assessed<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool, fates: Option<&Fates>) -> Loss {
+        let Some(Fates { acknowledged, kept, lost }) = fates else { return Loss::of(history, is_invalid) };
+        let mut moments = lost.clone();
+        moments.sort_unstable();
+        Loss { acknowledged: *acknowledged, kept: *kept, lost: lost.len(), moments, ..Loss::default() }
+    }
+
     /// `is_invalid` says whether the run that recorded the history is invalid.
     pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Loss {
         let writes: Vec<_> = history.attempts.iter().filter(|attempt| attempt.op.is_write()).collect();

@@ -12,6 +12,7 @@ use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Roles, ids};
 use serde::Deserialize;
 use toml::Spanned;
+use workload::registry::{Flag, Form};
 
 use self::reader::{Keys, Names, NeedEntry, Reader, Scalar};
 use self::role::{Context, NODE_KEYS, ROLE_KEYS, RoleEntry, SYSTEM_KEYS};
@@ -47,8 +48,8 @@ const FILE_KEYS: [&str; 20] = [
     "version",
 ];
 
-/// The flags of `harness run` for which a file can give a default.
-const FLAGS: [&str; 6] = ["concurrency", "isolation", "link-delay", "rate", "stay-open", "workload"];
+/// The flags of `harness run` for which a file can give a default, beside those of workloads.
+const FLAGS: [&str; 7] = ["concurrency", "expect", "isolation", "link-delay", "rate", "stay-open", "workload"];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -320,9 +321,12 @@ impl Reader<'_> {
         &self,
         entries: BTreeMap<Spanned<String>, Scalar>,
     ) -> Result<BTreeMap<String, String>, String> {
+        let of_workloads = workload::registry::flags().into_iter();
+        let with_values = of_workloads.filter(|flag| matches!(flag.form(), Form::Seconds { .. }));
+        let known: Vec<&str> = FLAGS.into_iter().chain(with_values.map(Flag::name)).collect();
         let mut defaults = BTreeMap::new();
         for (flag, value) in entries {
-            self.check_name("flag", flag.get_ref(), flag.span(), &FLAGS)?;
+            self.check_name("flag", flag.get_ref(), flag.span(), &known)?;
             defaults.insert(flag.into_inner(), value.to_text());
         }
         Ok(defaults)

@@ -1,0 +1,75 @@
+//! All that a checker can say about a complete history.
+
+use history::{Attempt, Moment, Operation, Outcome};
+
+use crate::interface::Caveat;
+use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
+
+/// A verdict, and what belongs to it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Assessment {
+    /// Whether the history has a contradiction.
+    pub verdict: Verdict,
+    /// Remarks for people.
+    pub remarks: Vec<String>,
+    /// Why the verdict means less than it says.
+    pub caveat: Option<Caveat>,
+    /// What became of the writes, if only this checker can tell.
+    pub fates: Option<Fates>,
+}
+
+impl Assessment {
+    /// A verdict with remarks.
+    pub fn new(verdict: Verdict, remarks: Vec<String>) -> Assessment {
+        Assessment { verdict, remarks, caveat: None, fates: None }
+    }
+}
+
+/// What became of the acknowledged writes. Those that are neither kept nor lost could not be checked.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Fates {
+    /// How many there are.
+    pub acknowledged: usize,
+    /// How many have been read.
+    pub kept: usize,
+    /// When each lost one was acknowledged.
+    pub lost: Vec<Moment>,
+}
+
+impl Witness {
+    /// The evidence that these ops break a rule, which is named by `by`. The last answer among them completes it.
+    pub fn of_rule<O: Operation>(by: By, sentence: String, ops: &[&Attempt<O, O::Ret>]) -> Witness {
+        let key = ops.first().and_then(|attempt| attempt.key.clone());
+        let mut ops: Vec<WitnessOp> = ops.iter().map(|attempt| witness_op(attempt)).collect();
+        ops.sort_by_key(|op| op.invoked);
+        ops.dedup_by_key(|op| op.invoked);
+        let answered = ops.iter().filter(|op| op.standing != Standing::Open).filter_map(|op| op.completed);
+        let prefix_ends = answered.chain(ops.iter().map(|op| op.invoked)).max().unwrap_or_default();
+        let (shortest, minimal, since, others, states) = (true, true, None, 0, Vec::new());
+        Witness { sentence, key, by, prefix_ends, shortest, ops, minimal, since, others, states }
+    }
+}
+
+fn witness_op<O: Operation>(attempt: &Attempt<O, O::Ret>) -> WitnessOp {
+    let asked = attempt.op.ask();
+    let answered = attempt.ret().map(|ret| attempt.op.answer(ret));
+    let (value, result) = answered.map_or((asked.value, None), |answered| (answered.value, answered.result));
+    WitnessOp {
+        process: attempt.process,
+        node: attempt.node,
+        f: asked.f,
+        value,
+        result,
+        invoked: attempt.invoked.index,
+        completed: attempt.completed.map(|at| at.index),
+        standing: match attempt.outcome {
+            Outcome::Ok(_) => Standing::Acknowledged,
+            Outcome::Fail(_) => Standing::Failed,
+            Outcome::Info(_) => Standing::Open,
+        },
+        needed: true,
+        named: true,
+    }
+}

@@ -1,0 +1,93 @@
+//! The flags of `harness run` and `harness check` that belong to a workload.
+
+use std::fmt;
+
+/// A flag of a workload, with its value if it takes one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Flag {
+    name: &'static str,
+    help: &'static str,
+    form: Form,
+}
+
+/// How a flag is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Form {
+    /// `--NAME`.
+    Switch,
+    /// `--expect NAME`: a guarantee that is checked only on request.
+    Guarantee,
+    /// `--NAME SECONDS`.
+    Seconds {
+        /// The given value, or else the default.
+        value: u32,
+        /// The greatest value.
+        max: u32,
+    },
+}
+
+impl Flag {
+    pub(crate) const fn new(name: &'static str, help: &'static str) -> Flag {
+        Flag { name, help, form: Form::Switch }
+    }
+
+    pub(crate) const fn guarantee(name: &'static str, help: &'static str) -> Flag {
+        Flag { name, help, form: Form::Guarantee }
+    }
+
+    pub(crate) const fn seconds(name: &'static str, help: &'static str, default: u32, max: u32) -> Flag {
+        Flag { name, help, form: Form::Seconds { value: default, max } }
+    }
+
+    /// Its name without dashes.
+    pub fn name(self) -> &'static str {
+        self.name
+    }
+
+    /// Its text in `--help`.
+    pub fn help(self) -> &'static str {
+        self.help
+    }
+
+    /// How it is written.
+    pub fn form(self) -> Form {
+        self.form
+    }
+
+    /// The same flag with this value, if it takes one.
+    #[must_use]
+    pub fn with_seconds(self, value: u32) -> Flag {
+        match self.form {
+            Form::Seconds { max, .. } => Flag { form: Form::Seconds { value, max }, ..self },
+            _ => self,
+        }
+    }
+
+    /// How a run records it: `NAME`, or `NAME=VALUE`.
+    pub fn to_record(self) -> String {
+        match self.form {
+            Form::Seconds { value, .. } => format!("{}={value}", self.name),
+            _ => self.name.to_owned(),
+        }
+    }
+
+    /// This flag as a run has [recorded](Flag::to_record) it; none if the text is about another one.
+    pub fn recorded(self, text: &str) -> Option<Flag> {
+        match text.split_once('=') {
+            Some((name, value)) if name == self.name => Some(self.with_seconds(value.parse().ok()?)),
+            _ => (text == self.name).then_some(self),
+        }
+    }
+}
+
+impl fmt::Display for Flag {
+    /// As on a command line.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.form {
+            Form::Switch => write!(f, "--{}", self.name),
+            Form::Guarantee => write!(f, "--expect {}", self.name),
+            Form::Seconds { value, .. } => write!(f, "--{} {value}", self.name),
+        }
+    }
+}
