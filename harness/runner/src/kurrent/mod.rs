@@ -9,6 +9,7 @@ mod probe;
 mod read_models;
 mod stored;
 mod system;
+mod topic;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -36,6 +37,7 @@ use wire::event_store::client::wrong_expected_version::CurrentStreamRevisionOpti
 use wire::event_store::client::{
     AllStreamPosition, Empty, StreamIdentifier, Uuid, WrongExpectedVersion, uuid,
 };
+use workload::registry::Entry;
 use workload::store::InvalidResponse;
 
 use crate::cluster::Cluster;
@@ -87,7 +89,12 @@ impl Protocol for Kurrent {
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         let channel = channel(endpoints.client);
         let streams = StreamsClient::new(channel.clone()).max_decoding_message_size(LARGEST);
-        Box::new(Client { streams, reads, read_models: ReadModels::new(channel, reads) })
+        let (read_models, positions) = (ReadModels::new(channel, reads), topic::Positions::new());
+        Box::new(Client { streams, reads, read_models, positions })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        workload.name() == "topic" || self.workloads.iter().any(|name| name.as_str() == workload.name())
     }
 
     fn workloads(&self) -> &'static [workload::Name] {
@@ -123,6 +130,7 @@ struct Client {
     streams: StreamsClient<Channel>,
     reads: Reads,
     read_models: ReadModels,
+    positions: topic::Positions,
 }
 
 /// The outcome of an op.
@@ -145,6 +153,9 @@ impl Client {
         let limit = pending.timeout();
         let (key, asked) = pending.asked();
         let stream = key.cloned().ok_or_else(|| ClientError::Program("an op without a stream".to_owned()))?;
+        if matches!(asked.f.as_str(), "send" | "poll" | "assign") {
+            return self.carry_out_on_topic(&stream, &asked, pending).await;
+        }
         if let Ok(op) = projection::Op::read_ask(&asked) {
             let heard = self.transfer_or_query(&stream, &op, limit).await?;
             return record(&op, heard, pending);
@@ -167,7 +178,7 @@ impl Client {
             }
             Op::Read { last } => {
                 let patience = if stream.as_str() == ALL { LONG.max(limit) } else { limit };
-                match timeout(patience, self.read(&stream, *last)).await {
+                match timeout(patience, self.read(&stream, read(&stream, *last))).await {
                     Ok(Ok(events)) => Heard::Answer(Ret::Events(Arc::new(events?))),
                     // A read changes nothing.
                     Ok(Err(status)) => Heard::Refusal(told(&status)),
@@ -227,10 +238,10 @@ impl Client {
     async fn read(
         &mut self,
         stream: &Key,
-        last: Option<u64>,
+        request: ReadReq,
     ) -> Result<Result<Vec<Seen>, InvalidResponse>, Status> {
         let is_of_all = stream.as_str() == ALL;
-        let mut request = Request::new(read(stream, last));
+        let mut request = Request::new(request);
         if self.reads == Reads::Local {
             request.metadata_mut().insert("requires-leader", MetadataValue::from_static("false"));
         }

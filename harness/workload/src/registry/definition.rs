@@ -101,7 +101,8 @@ impl<W: Workload> Definition<W> {
     /// `build` creates the workload with the flags that the user has chosen.
     pub(crate) fn new(name: &'static str, description: &'static str, build: fn(&Choice) -> W) -> Self {
         let (has_op, ops) = (has_op::<W::Op>, names_of_ops::<W::Op>());
-        let entry = Entry { name, description, flags: &[], has_levels: false, forms: Vec::new(), has_op, ops };
+        let entry =
+            Entry { name, description, flags: &[], has_levels: false, forms: Vec::new(), has_op, ops };
         Definition { entry, build, translations: Translations::NONE, other_checker: |_| None }
     }
 

@@ -6,6 +6,8 @@
 //! name that write. `cas-register` writes few values, so that a compare-and-set often finds the expected one.
 //! Equal values hide which write was seen, so its keys are replaced sooner.
 
+mod sessions;
+
 use checker::Checker;
 use checker::register::{self, Op, Ret};
 use rand::RngExt;
@@ -56,6 +58,8 @@ impl Registers {
 pub(crate) fn register() -> Definition<Registers> {
     let description = "reads and writes of unique values on rotating keys; checked: linearizability per key";
     Definition::new("register", description, |_| Registers::register())
+        .with_flags(&[sessions::MONOTONIC_READS, sessions::READ_YOUR_WRITES])
+        .with_other_checker(sessions::checker)
         .for_programs()
         .for_stores()
         .for_redis()

@@ -1,0 +1,205 @@
+//! What is known of each message of one queue or log, and the anomalies that both can have.
+
+use std::collections::hash_map::Entry as Slot;
+
+use history::{Attempt, Operation};
+use rustc_hash::FxHashMap;
+
+use super::findings::{Anomaly, Findings, acknowledged, named};
+use super::values::{Message, Offset};
+
+/// The messages of one queue or log. Ops are named by their positions in the history.
+pub(crate) struct Ledger<'a, O: Operation> {
+    attempts: &'a [Attempt<O, O::Ret>],
+    /// In the order of their sends; phantoms come last.
+    pub(crate) entries: Vec<Entry<'a>>,
+    positions: FxHashMap<&'a Message, usize>,
+    /// The first message that was seen at each offset, and the op that saw it there.
+    at_offset: FxHashMap<Offset, (usize, usize)>,
+}
+
+/// One message.
+pub(crate) struct Entry<'a> {
+    pub(crate) message: &'a Message,
+    pub(crate) send: Option<usize>,
+    /// The delivery that ended first.
+    pub(crate) delivery: Option<usize>,
+    /// Its first offset, and the op that saw it there.
+    pub(crate) offset: Option<(Offset, usize)>,
+    /// Whether it has been counted as stored twice, and as being in conflict.
+    is_stored_twice: bool,
+    has_conflict: bool,
+}
+
+impl<'a, O: Operation> Ledger<'a, O> {
+    pub(crate) fn new(attempts: &'a [Attempt<O, O::Ret>]) -> Ledger<'a, O> {
+        Ledger {
+            attempts,
+            entries: Vec::new(),
+            positions: FxHashMap::default(),
+            at_offset: FxHashMap::default(),
+        }
+    }
+
+    /// The position of a message in `entries`.
+    pub(crate) fn position(&mut self, message: &'a Message) -> usize {
+        *self.positions.entry(message).or_insert_with(|| {
+            let (send, delivery, offset, is_stored_twice, has_conflict) = Default::default();
+            self.entries.push(Entry { message, send, delivery, offset, is_stored_twice, has_conflict });
+            self.entries.len() - 1
+        })
+    }
+
+    /// The op that has sent a message.
+    pub(crate) fn send_of(&self, message: &Message) -> Option<usize> {
+        self.entries[*self.positions.get(message)?].send
+    }
+
+    /// The offsets that are known to hold a message.
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = Offset> {
+        self.at_offset.keys().copied()
+    }
+
+    /// The message at such an offset, and the op that saw it there.
+    pub(crate) fn at(&self, offset: Offset) -> (&'a Message, usize) {
+        let (entry, op) = self.at_offset[&offset];
+        (self.entries[entry].message, op)
+    }
+
+    /// All sends come before all deliveries. A message may be sent again after its send has failed.
+    pub(crate) fn sent(
+        &mut self,
+        message: &'a Message,
+        op: usize,
+        offset: Option<Offset>,
+        findings: &mut Findings,
+    ) {
+        let entry = self.position(message);
+        match self.entries[entry].send.filter(|earlier| !self.attempts[*earlier].failed()) {
+            Some(_) if self.attempts[op].failed() => return,
+            Some(earlier) => {
+                let (first, second) = (named(&self.attempts[earlier]), named(&self.attempts[op]));
+                let why =
+                    format!("each message must be sent once, but {first} and {second} both send {message}");
+                findings.unfit.get_or_insert(why);
+            }
+            None => self.entries[entry].send = Some(op),
+        }
+        if let Some(offset) = offset {
+            self.placed(entry, offset, op, findings);
+        }
+    }
+
+    /// Returns the position of the message. Deliveries come in the order in which they ended.
+    pub(crate) fn delivered(
+        &mut self,
+        message: &'a Message,
+        op: usize,
+        offset: Option<Offset>,
+        findings: &mut Findings,
+    ) -> usize {
+        let entry = self.position(message);
+        if self.entries[entry].delivery.is_none() {
+            self.entries[entry].delivery = Some(op);
+            self.check_origin(entry, op, findings);
+        }
+        if let Some(offset) = offset {
+            self.placed(entry, offset, op, findings);
+        }
+        entry
+    }
+
+    fn check_origin(&self, entry: usize, op: usize, findings: &mut Findings) {
+        let Entry { message, send, .. } = self.entries[entry];
+        let returned = || format!("{} returned {message}", named(&self.attempts[op]));
+        let Some(send) = send else {
+            return findings
+                .add(Anomaly::Phantom, || (format!("{}, which was never sent", returned()), vec![op]));
+        };
+        let sender = &self.attempts[send];
+        let (anomaly, what) = if sender.failed() {
+            (Anomaly::RefusedButDelivered, "had failed")
+        } else if acknowledged(&self.attempts[op]) < Some(sender.invoked.index) {
+            (Anomaly::Phantom, "began only later")
+        } else if sender.ret().is_none() {
+            (Anomaly::UnknownButDelivered, "has an unknown outcome")
+        } else {
+            return;
+        };
+        findings.add(anomaly, || (format!("{}, but {} {what}", returned(), named(sender)), vec![send, op]));
+    }
+
+    /// An op has seen a message at an offset.
+    fn placed(&mut self, entry: usize, offset: Offset, op: usize, findings: &mut Findings) {
+        let message = self.entries[entry].message;
+        let of = |op: usize| named(&self.attempts[op]);
+
+        let (first, seen_by) = *self.entries[entry].offset.get_or_insert((offset, op));
+        if first != offset && !std::mem::replace(&mut self.entries[entry].is_stored_twice, true) {
+            findings.add(Anomaly::StoredTwice, || {
+                let sentence = format!(
+                    "{message} is at offset {first} for {}, and at {offset} for {}",
+                    of(seen_by),
+                    of(op)
+                );
+                (sentence, vec![seen_by, op])
+            });
+        }
+
+        match self.at_offset.entry(offset) {
+            Slot::Vacant(slot) => drop(slot.insert((entry, op))),
+            Slot::Occupied(slot) => {
+                let (holder, seen_by) = *slot.get();
+                if holder != entry && !std::mem::replace(&mut self.entries[entry].has_conflict, true) {
+                    findings.add(Anomaly::OffsetConflict, || {
+                        let other = self.entries[holder].message;
+                        let sentence = format!(
+                            "offset {offset} holds {other} for {}, and {message} for {}",
+                            of(seen_by),
+                            of(op)
+                        );
+                        (sentence, vec![seen_by, op])
+                    });
+                }
+            }
+        }
+    }
+
+    /// Counts the acknowledged messages, and returns those that were never delivered, each with its send.
+    pub(crate) fn undelivered(&self, findings: &mut Findings) -> Vec<(&Entry<'a>, usize)> {
+        let mut undelivered = Vec::new();
+        for entry in &self.entries {
+            let Some(send) = entry.send.filter(|send| self.attempts[*send].ret().is_some()) else { continue };
+            findings.fates.acknowledged += 1;
+            if entry.delivery.is_some() {
+                findings.fates.kept += 1;
+            } else {
+                undelivered.push((entry, send));
+            }
+        }
+        undelivered
+    }
+
+    /// Counts an undelivered message as lost if `proof` has an op that shows it, and otherwise as unseen. `why` ends the
+    /// sentence.
+    pub(crate) fn missing(
+        &self,
+        (entry, send): (&Entry<'a>, usize),
+        proof: Option<usize>,
+        why: impl FnOnce() -> String,
+        findings: &mut Findings,
+    ) {
+        let sender = &self.attempts[send];
+        let anomaly = if proof.is_some() { Anomaly::Lost } else { Anomaly::Unseen };
+        findings.fates.lost.extend(sender.completed.filter(|_| proof.is_some()));
+        findings.add(anomaly, || {
+            let sentence = format!(
+                "{} of {} was acknowledged, but the message was never delivered{}",
+                named(sender),
+                entry.message,
+                why()
+            );
+            (sentence, [send].into_iter().chain(proof).collect())
+        });
+    }
+}

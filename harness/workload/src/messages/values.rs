@@ -1,0 +1,142 @@
+//! Messages and offsets, as histories write them.
+
+use std::fmt;
+use std::sync::Arc;
+
+use history::{Answered, Unreadable, printable};
+use serde_json::{Map, Value, json};
+
+/// The identity of a message: a number, or a text.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) enum Message {
+    Number(i64),
+    Text(Arc<str>),
+}
+
+impl Message {
+    pub(crate) const EXPECTED: &str = "a whole number or a text";
+
+    pub(crate) fn read(value: &Value) -> Option<Message> {
+        match value {
+            Value::String(text) => Some(Message::Text(text.as_str().into())),
+            other => other.as_i64().map(Message::Number),
+        }
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        match self {
+            Message::Number(number) => json!(number),
+            Message::Text(text) => json!(**text),
+        }
+    }
+}
+
+impl fmt::Display for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Message::Number(number) => number.fmt(f),
+            Message::Text(text) => write!(f, "\"{}\"", printable(text)),
+        }
+    }
+}
+
+/// A position in a log: a number, or a pair such as the ids of Redis. Offsets may begin anywhere, and have gaps.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct Offset(i64, Option<u32>);
+
+impl Offset {
+    pub(crate) const EXPECTED: &str = "a whole number, or a pair such as [1700000000000, 0]";
+
+    pub(crate) fn read(value: &Value) -> Option<Offset> {
+        match value {
+            Value::Array(pair) if pair.len() == 2 => {
+                Some(Offset(pair[0].as_i64()?, Some(pair[1].as_u64()?.try_into().ok()?)))
+            }
+            Value::String(id) => {
+                let (first, second) = id.split_once('-')?;
+                Some(Offset(first.parse().ok()?, Some(second.parse().ok()?)))
+            }
+            other => other.as_i64().map(Offset::from),
+        }
+    }
+
+    pub(crate) fn to_json(self) -> Value {
+        self.1.map_or_else(|| json!(self.0), |second| json!([self.0, second]))
+    }
+}
+
+impl From<i64> for Offset {
+    fn from(number: i64) -> Offset {
+        Offset(number, None)
+    }
+}
+
+impl fmt::Display for Offset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)?;
+        self.1.map_or(Ok(()), |second| write!(f, "-{second}"))
+    }
+}
+
+/// What an answer says beside its value.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Details {
+    pub(crate) offset: Option<Offset>,
+    pub(crate) redelivered: Option<bool>,
+    pub(crate) confirmed: Option<bool>,
+}
+
+impl Details {
+    /// Reads the result of an answer to `f`, which may have only the fields in `allowed`.
+    pub(crate) fn read(f: &str, answered: &Answered, allowed: &'static str) -> Result<Details, Unreadable> {
+        let mut details = Details::default();
+        let fields = match &answered.result {
+            None | Some(Value::Null) => return Ok(details),
+            Some(Value::Object(fields)) => fields,
+            Some(other) => return Err(bad("result", f, allowed, other)),
+        };
+        for (name, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
+            let flag = |field| value.as_bool().ok_or_else(|| bad(field, f, "true or false", value));
+            match name.as_str() {
+                "offset" if allowed.contains("offset") => {
+                    details.offset =
+                        Some(Offset::read(value).ok_or_else(|| bad("offset", f, Offset::EXPECTED, value))?);
+                }
+                "redelivered" if allowed.contains("redelivered") => {
+                    details.redelivered = Some(flag("redelivered")?);
+                }
+                "confirmed" if allowed.contains("confirmed") => details.confirmed = Some(flag("confirmed")?),
+                _ => return Err(bad("result", f, allowed, &json!({ name: value }))),
+            }
+        }
+        Ok(details)
+    }
+
+    pub(crate) fn with_value(self, value: Value) -> Answered {
+        let fields = [
+            ("offset", self.offset.map(Offset::to_json)),
+            ("redelivered", self.redelivered.map(Value::Bool)),
+            ("confirmed", self.confirmed.map(Value::Bool)),
+        ];
+        let fields: Map<String, Value> =
+            fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
+        Answered { value, result: (!fields.is_empty()).then_some(Value::Object(fields)) }
+    }
+}
+
+pub(crate) fn bad(field: &'static str, f: &str, expected: &'static str, found: &Value) -> Unreadable {
+    Unreadable::BadValue { field, f: f.to_owned(), expected, found: found.to_string() }
+}
+
+/// The message in the value of an op.
+pub(crate) fn message_of(f: &str, value: &Value) -> Result<Message, Unreadable> {
+    Message::read(value).ok_or_else(|| bad("value", f, Message::EXPECTED, value))
+}
+
+/// Refuses an answer that names another message than its op.
+pub(crate) fn check_repeated(f: &str, message: &Message, answered: &Answered) -> Result<(), Unreadable> {
+    if answered.value.is_null() || Message::read(&answered.value).as_ref() == Some(message) {
+        return Ok(());
+    }
+    Err(bad("value", f, "the same as in its invocation, or null", &answered.value))
+}

@@ -1,0 +1,258 @@
+//! The checker of queues.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use checker::{Assessment, Budget, Checker, Verdict};
+use history::{Attempt, History, Key, Outcome};
+
+use super::drain::Drain;
+use super::op::{Op, Ret};
+use super::{EXACTLY_ONCE, FIFO, FLAGGED_REPEATS, Queue};
+use crate::messages::{Anomaly, Findings, Ledger, Message, Offset, Ruling, acknowledged, is_before, named};
+
+type Attempts = [Attempt<Op, Ret>];
+
+impl Checker<Op, Ret> for Queue {
+    fn name(&self) -> &'static str {
+        "queue"
+    }
+
+    fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
+        self.assess(history, budget).verdict
+    }
+
+    fn assess(&self, history: &History<Op, Ret>, _: &Budget) -> Assessment {
+        self.find(&history.attempts).assess(&history.attempts, |anomaly| self.rule(anomaly))
+    }
+
+    fn needs_whole_history(&self) -> bool {
+        true
+    }
+}
+
+impl Queue {
+    fn rule(&self, anomaly: Anomaly) -> (Ruling, Option<&'static str>) {
+        let unless =
+            |is_expected, name| if is_expected { Ruling::Invalid } else { Ruling::AllowedWithout(name) };
+        match anomaly {
+            Anomaly::Phantom => (Ruling::Invalid, Some("unexpected")),
+            Anomaly::UnflaggedRepeat => (unless(self.flags_repeats, FLAGGED_REPEATS.name()), None),
+            Anomaly::Overtaken => (unless(self.is_fifo, FIFO.name()), None),
+            Anomaly::Repeated => (unless(self.is_exactly_once, EXACTLY_ONCE.name()), Some("duplicated")),
+            Anomaly::Unseen => (Ruling::Unknown, None),
+            Anomaly::OvertakenByRedelivery => (Ruling::Allowed, None),
+            Anomaly::UnknownButDelivered => (Ruling::Allowed, Some("recovered")),
+            _ => (Ruling::Invalid, None),
+        }
+    }
+
+    /// Each key is a queue of its own.
+    pub(super) fn find(&self, attempts: &Attempts) -> Findings {
+        let mut queues: BTreeMap<Option<&Key>, Vec<usize>> = BTreeMap::new();
+        for (op, attempt) in attempts.iter().enumerate() {
+            queues.entry(attempt.key.as_ref()).or_default().push(op);
+        }
+        let mut findings = Findings::default();
+        for ops in queues.into_values() {
+            let ledger = Ledger::new(attempts);
+            let analysis = Analysis { attempts, ledger, seen: Vec::new(), findings: &mut findings };
+            analysis.run(ops, self.empty_for());
+        }
+        findings
+    }
+}
+
+/// The analysis of one queue. Ops are named by their positions in the history.
+struct Analysis<'a, 'f> {
+    attempts: &'a Attempts,
+    ledger: Ledger<'a, Op>,
+    /// For each entry of the ledger.
+    seen: Vec<Seen>,
+    findings: &'f mut Findings,
+}
+
+/// What consumers have done with a message.
+#[derive(Clone, Copy, Default)]
+struct Seen {
+    /// A delivery that claimed to be the first one.
+    unflagged: Option<usize>,
+    /// The first confirmed ack.
+    ack: Option<usize>,
+}
+
+impl<'a> Analysis<'a, '_> {
+    fn run(mut self, mut ops: Vec<usize>, must_be_empty_for: Duration) {
+        let attempts = self.attempts;
+        for &op in &ops {
+            if let Op::Enqueue(message) = &attempts[op].op {
+                let offset =
+                    if let Some(Ret::Enqueued(offset)) = attempts[op].ret() { *offset } else { None };
+                self.ledger.sent(message, op, offset, self.findings);
+            }
+        }
+
+        ops.sort_by_key(|op| attempts[*op].completed.map_or(u64::MAX, |at| at.index));
+        for &op in &ops {
+            match (&attempts[op].op, attempts[op].ret()) {
+                (_, Some(Ret::Delivered { message, offset, redelivered })) => {
+                    self.delivered(message, op, *offset, *redelivered);
+                }
+                (_, Some(Ret::Drained(messages))) => {
+                    messages.iter().for_each(|message| self.delivered(message, op, None, None));
+                }
+                (Op::Ack(message), Some(Ret::Acked { confirmed: true })) => {
+                    let entry = self.ledger.position(message);
+                    self.seen(entry).ack.get_or_insert(op);
+                }
+                _ => {}
+            }
+        }
+        self.find_overtaken();
+        self.find_missing(&ops, must_be_empty_for);
+    }
+
+    fn seen(&mut self, entry: usize) -> &mut Seen {
+        self.seen.resize(self.ledger.entries.len(), Seen::default());
+        &mut self.seen[entry]
+    }
+
+    fn delivered(
+        &mut self,
+        message: &'a Message,
+        op: usize,
+        offset: Option<Offset>,
+        redelivered: Option<bool>,
+    ) {
+        let attempts = self.attempts;
+        let entry = self.ledger.position(message);
+        let first = self.ledger.entries[entry].delivery;
+        self.ledger.delivered(message, op, offset, self.findings);
+        let Seen { unflagged, ack } = *self.seen(entry);
+        let both = |other: usize| {
+            format!("{} and {} both returned {message}", named(&attempts[other]), named(&attempts[op]))
+        };
+
+        if let Some(first) = first {
+            self.findings.add(Anomaly::Repeated, || (both(first), vec![first, op]));
+        }
+        if let Some(ack) = ack.filter(|ack| is_before(&attempts[*ack], &attempts[op])) {
+            self.findings.add(Anomaly::DeliveredAfterAck, || {
+                let (dequeue, confirmed) = (named(&attempts[op]), named(&attempts[ack]));
+                (format!("{dequeue} returned {message}, although {confirmed} had been confirmed before it began"), vec![ack, op])
+            });
+        }
+        match unflagged {
+            _ if redelivered != Some(false) => {}
+            None => self.seen(entry).unflagged = Some(op),
+            Some(other) => self.findings.add(Anomaly::UnflaggedRepeat, || {
+                (format!("{}, and neither was marked as redelivered", both(other)), vec![other, op])
+            }),
+        }
+    }
+
+    /// Finds each message `a` for which a message `b` was enqueued after it, but delivered before it. Of all messages that
+    /// were enqueued after `a`, only the one that was delivered first needs to be compared.
+    fn find_overtaken(&mut self) {
+        let attempts = self.attempts;
+        let entries = self.ledger.entries.iter();
+        let mut delivered: Vec<_> =
+            entries.filter_map(|entry| Some((entry.send?, entry.delivery?, entry.message))).collect();
+        delivered.sort_unstable_by_key(|(send, ..)| *send);
+
+        // For each position, the position of the first delivery among the messages from there on.
+        let mut earliest: Vec<usize> = (0..delivered.len()).collect();
+        for at in (1..delivered.len()).rev() {
+            let ended = |at: usize| acknowledged(&attempts[delivered[at].1]);
+            if ended(earliest[at]) < ended(at - 1) {
+                earliest[at - 1] = earliest[at];
+            }
+        }
+
+        // A timeout may have taken a message unseen. If the broker has no flag, that explains a late delivery, too.
+        let first_timeout = attempts
+            .iter()
+            .filter(|attempt| may_have_taken(attempt))
+            .map(|attempt| attempt.invoked.index)
+            .min();
+        for &(send, delivery, message) in &delivered {
+            let later =
+                delivered.partition_point(|(other, ..)| !is_before(&attempts[send], &attempts[*other]));
+            let Some(&(other_send, other_delivery, other)) = earliest.get(later).map(|at| &delivered[*at])
+            else {
+                continue;
+            };
+            if !is_before(&attempts[other_delivery], &attempts[delivery]) {
+                continue;
+            }
+            let flag = if let Some(Ret::Delivered { redelivered, .. }) = attempts[delivery].ret() {
+                *redelivered
+            } else {
+                None
+            };
+            let follows_timeout =
+                first_timeout.is_some() && first_timeout < acknowledged(&attempts[other_delivery]);
+            let anomaly = if flag.unwrap_or(follows_timeout) {
+                Anomaly::OvertakenByRedelivery
+            } else {
+                Anomaly::Overtaken
+            };
+            self.findings.add(anomaly, || {
+                let (first, second) = (named(&attempts[other_delivery]), named(&attempts[delivery]));
+                let sentence = format!("{message} was enqueued before {other}, but {first} returned {other} before {second} returned {message}");
+                (sentence, vec![send, other_send, other_delivery, delivery])
+            });
+        }
+    }
+
+    /// `ops` are in the order in which they ended.
+    fn find_missing(&mut self, ops: &[usize], must_be_empty_for: Duration) {
+        let attempts = self.attempts;
+        let of_queue = || ops.iter().map(|op| (*op, &attempts[*op]));
+        let mut drain = Drain::default();
+        for (_, attempt) in of_queue() {
+            if let Some(end) = attempt.completed {
+                drain.observe(attempt.node, end.time, &attempt.op, &attempt.outcome);
+            }
+        }
+        let empty_for = drain.empty_for().unwrap_or_default();
+        let last_empty =
+            of_queue().rfind(|(_, attempt)| attempt.ret() == Some(&Ret::Empty)).map(|(op, _)| op);
+        let last_empty = last_empty.filter(|_| empty_for >= must_be_empty_for);
+        let last_drain = of_queue()
+            .filter(|(_, attempt)| matches!(attempt.ret(), Some(Ret::Drained(_))))
+            .map(|(op, _)| op)
+            .max();
+
+        // Without acks, a dequeue removes its message, even if its answer is lost.
+        let undelivered = self.ledger.undelivered(self.findings);
+        let has_acks = of_queue().any(|(_, attempt)| matches!(attempt.op, Op::Ack(_)));
+        let unanswered = of_queue().filter(|(_, attempt)| !has_acks && may_have_taken(attempt));
+        let may_be_taken = unanswered
+            .map(|(_, attempt)| if attempt.op == Op::Drain { undelivered.len() } else { 1 })
+            .sum::<usize>();
+        let is_explained = undelivered.len() <= may_be_taken;
+
+        let seconds = empty_for.as_secs_f64();
+        for (entry, send) in undelivered {
+            let drained_by = last_drain.filter(|drain| is_before(&attempts[send], &attempts[*drain]));
+            let proof = drained_by.or(last_empty).filter(|_| !is_explained);
+            let why = || match (proof, drained_by) {
+                (Some(_), Some(drain)) => format!(", not even by {}", named(&attempts[drain])),
+                (Some(_), None) => format!(", and the queue was empty for the last {seconds:.1} s"),
+                (None, _) if is_explained => {
+                    "; a dequeue or drain whose answer is missing may have taken it".to_owned()
+                }
+                (None, _) => format!(
+                    "; the history ends with {seconds:.1} s of empty answers, and a loss needs {} s from each node that serves",
+                    must_be_empty_for.as_secs()
+                ),
+            };
+            self.ledger.missing((entry, send), proof, why, self.findings);
+        }
+    }
+}
+
+fn may_have_taken(attempt: &Attempt<Op, Ret>) -> bool {
+    matches!((&attempt.op, &attempt.outcome), (Op::Dequeue(_) | Op::Drain, Outcome::Info(_)))
+}

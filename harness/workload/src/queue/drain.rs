@@ -1,0 +1,54 @@
+//! Whether a queue is proven to be empty. The generator drains until it is, and the checker calls nothing lost before.
+//!
+//! A dequeue that timed out may have taken a message, which is then invisible until the broker delivers it again. So each
+//! node that serves dequeues must answer "empty" for longer than that takes. A timeout is not "empty": the node's time
+//! begins anew. A node whose last dequeue was not answered, such as a replica, does not count.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use history::{NodeId, Outcome};
+
+use super::op::{Op, Ret};
+
+/// The empty answers since the last message was enqueued or delivered.
+#[derive(Debug, Default)]
+pub(super) struct Drain {
+    nodes: BTreeMap<Option<NodeId>, Node>,
+}
+
+#[derive(Debug, Default)]
+struct Node {
+    /// Whether its last dequeue was answered.
+    serves: bool,
+    /// The times of its first and its last empty answer in a row.
+    empty: Option<(u64, u64)>,
+}
+
+impl Drain {
+    /// Takes the end of an op, at this time in nanoseconds. Ops come in the order in which they ended.
+    pub(super) fn observe(&mut self, node: Option<NodeId>, time: u64, op: &Op, outcome: &Outcome<Ret>) {
+        if matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. } | Ret::Drained(_))) {
+            self.nodes.values_mut().for_each(|node| node.empty = None);
+        }
+        if !matches!(op, Op::Dequeue(_)) {
+            return;
+        }
+        let node = self.nodes.entry(node).or_default();
+        node.serves = matches!(outcome, Outcome::Ok(_));
+        match outcome {
+            Outcome::Ok(Ret::Empty) => node.empty.get_or_insert((time, time)).1 = time,
+            Outcome::Info(_) => node.empty = None,
+            _ => {}
+        }
+    }
+
+    /// For how long every node that serves has been empty; none if no node serves.
+    pub(super) fn empty_for(&self) -> Option<Duration> {
+        let serving = self.nodes.values().filter(|node| node.serves);
+        serving
+            .map(|node| node.empty.map_or(0, |(first, last)| last.saturating_sub(first)))
+            .min()
+            .map(Duration::from_nanos)
+    }
+}

@@ -1,0 +1,82 @@
+//! Queues: producers enqueue unique messages, and consumers dequeue and acknowledge them.
+//!
+//! By default, the checker asks for what brokers promise: each acknowledged message is delivered at least once. `ack` is
+//! an op of its own, so a dequeue that times out consumes nothing. A message is *lost* only if the queue is
+//! [proven to be empty](drain) at the end; otherwise it is *unseen*, and the verdict is *unknown*.
+
+mod check;
+mod drain;
+mod generator;
+mod op;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use checker::Checker;
+
+use self::op::{Op, Ret};
+use crate::generator::{Generator, Workload};
+use crate::registry::{Choice, Definition, Flag};
+
+const FIFO: Flag = Flag::guarantee("fifo", "a queue first delivers messages in the order of their enqueues");
+const EXACTLY_ONCE: Flag = Flag::guarantee("exactly-once", "a queue delivers no message twice");
+const FLAGGED_REPEATS: Flag =
+    Flag::guarantee("flagged-repeats", "a queue marks each further delivery of a message as redelivered");
+
+/// The final reads of a run must end within a minute.
+const REDELIVERY: Flag = Flag::seconds(
+    "redelivery",
+    "How long a queue may take to deliver an unacknowledged message again; only then can a message count as lost",
+    3,
+    40,
+);
+
+/// A queue must be empty for this much longer than its time of redelivery.
+const MARGIN: Duration = Duration::from_secs(1);
+
+pub(crate) fn definition() -> Definition<Queue> {
+    let description = "enqueues, dequeues and acks of unique messages; \
+            checked: each acknowledged message is delivered, and none after its ack";
+    Definition::new("queue", description, Queue::chosen)
+        .with_flags(&[FIFO, EXACTLY_ONCE, FLAGGED_REPEATS, REDELIVERY])
+        .for_programs()
+}
+
+/// The workload, and its checker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Queue {
+    is_fifo: bool,
+    is_exactly_once: bool,
+    flags_repeats: bool,
+    redelivery: Duration,
+}
+
+impl Queue {
+    fn chosen(choice: &Choice) -> Queue {
+        Queue {
+            is_fifo: choice.has(FIFO),
+            is_exactly_once: choice.has(EXACTLY_ONCE),
+            flags_repeats: choice.has(FLAGGED_REPEATS),
+            redelivery: choice.duration(REDELIVERY),
+        }
+    }
+
+    /// How long the queue must be empty before a message counts as lost.
+    fn empty_for(&self) -> Duration {
+        self.redelivery + MARGIN
+    }
+}
+
+impl Workload for Queue {
+    type Op = Op;
+    type Ret = Ret;
+
+    fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
+        Box::new(generator::Clients::new(seed, self.empty_for()))
+    }
+
+    fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
+        vec![Box::new(*self)]
+    }
+}

@@ -1,0 +1,243 @@
+//! The checker of topics.
+
+use std::collections::BTreeMap;
+
+use checker::{Assessment, Budget, Checker, Verdict};
+use history::{Attempt, History};
+
+use super::Topic;
+use super::logs::{Log, Pass, Start, logs_of};
+use super::op::{Op, Record, Ret};
+use crate::messages::{Anomaly, Findings, Ledger, Offset, Ruling, acknowledged, is_before, named};
+
+type Attempts = [Attempt<Op, Ret>];
+
+impl Checker<Op, Ret> for Topic {
+    fn name(&self) -> &'static str {
+        "topic"
+    }
+
+    fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
+        self.assess(history, budget).verdict
+    }
+
+    fn assess(&self, history: &History<Op, Ret>, _: &Budget) -> Assessment {
+        find(&history.attempts).assess(&history.attempts, rule)
+    }
+
+    fn needs_whole_history(&self) -> bool {
+        true
+    }
+}
+
+fn rule(anomaly: Anomaly) -> (Ruling, Option<&'static str>) {
+    match anomaly {
+        Anomaly::Lost => (Ruling::Invalid, Some("lost-write")),
+        Anomaly::RefusedButDelivered => (Ruling::Invalid, Some("G1a")),
+        Anomaly::OffsetConflict => (Ruling::Invalid, Some("inconsistent-offsets")),
+        Anomaly::StoredTwice => (Ruling::Invalid, Some("duplicate")),
+        Anomaly::Skip => (Ruling::Invalid, Some("poll-skip, int-poll-skip")),
+        Anomaly::Rewind => (Ruling::Invalid, Some("nonmonotonic-poll, int-nonmonotonic-poll")),
+        Anomaly::SendOrder => (Ruling::Invalid, Some("nonmonotonic-send, int-nonmonotonic-send")),
+        Anomaly::Unseen => (Ruling::Unknown, None),
+        Anomaly::Rebalanced => (Ruling::Allowed, Some("poll-skip, nonmonotonic-poll")),
+        Anomaly::UnknownButDelivered => (Ruling::Allowed, None),
+        _ => (Ruling::Invalid, None),
+    }
+}
+
+pub(super) fn find(attempts: &Attempts) -> Findings {
+    let mut findings = Findings::default();
+    for log in logs_of(attempts).values() {
+        let mut ledger = Ledger::new(attempts);
+        for &(op, message, offset) in &log.sends {
+            ledger.sent(message, op, offset, &mut findings);
+        }
+        let mut polls: Vec<_> = log.passes.iter().flat_map(|pass| &pass.polls).collect();
+        polls.sort_by_key(|(op, _)| acknowledged(&attempts[*op]));
+        for (op, records) in polls {
+            for (offset, message) in *records {
+                ledger.delivered(message, *op, Some(*offset), &mut findings);
+            }
+        }
+
+        let mut offsets: Vec<Offset> = ledger.offsets().collect();
+        offsets.sort_unstable();
+        let analysis = Analysis { attempts, log, ledger, offsets };
+        for pass in &log.passes {
+            analysis.find_skips_and_rewinds(pass, &mut findings);
+        }
+        analysis.find_sends_out_of_order(&mut findings);
+        analysis.find_divergence(&mut findings);
+        analysis.find_missing(&mut findings);
+    }
+    findings
+}
+
+/// The analysis of one log. Ops are named by their positions in the history.
+struct Analysis<'a, 'l> {
+    attempts: &'a Attempts,
+    log: &'l Log<'a>,
+    ledger: Ledger<'a, Op>,
+    /// The offsets that are known to hold a message, in ascending order.
+    offsets: Vec<Offset>,
+}
+
+impl Analysis<'_, '_> {
+    fn named(&self, op: usize) -> String {
+        named(&self.attempts[op])
+    }
+
+    fn find_skips_and_rewinds(&self, pass: &Pass<'_>, findings: &mut Findings) {
+        // The op that has set the position, and the offset: the first one that may come, or the last one that has.
+        let mut position =
+            if let Start::Assigned(op, from) = pass.start { Some((op, from, false)) } else { None };
+        for (op, &(offset, _)) in pass.records() {
+            let Some((earlier, from, was_returned)) = position.replace((op, Some(offset), true)) else {
+                continue;
+            };
+            let is_behind =
+                |known: &Offset| if was_returned { Some(*known) <= from } else { Some(*known) < from };
+            let expected = self.offsets.get(self.offsets.partition_point(is_behind)).copied();
+            let skipped = expected.filter(|expected| *expected < offset);
+            if skipped.is_none() && !is_behind(&offset) {
+                continue;
+            }
+
+            let anomaly = match skipped {
+                _ if pass.is_in_group && earlier != op => Anomaly::Rebalanced,
+                Some(_) => Anomaly::Skip,
+                None => Anomaly::Rewind,
+            };
+            findings.add(anomaly, || {
+                let from = from.map_or_else(|| "the start".to_owned(), |from| format!("offset {from}"));
+                let before = match (earlier == op, was_returned) {
+                    (true, _) => from,
+                    (false, true) => format!("{} had ended with {from}", self.named(earlier)),
+                    (false, false) => format!("{} had moved to {from}", self.named(earlier)),
+                };
+                let mut sentence =
+                    format!("{} returned offset {offset} right after {before}", self.named(op));
+                let mut ops = vec![earlier, op];
+                if let Some(skipped) = skipped {
+                    let (message, seen_by) = self.ledger.at(skipped);
+                    sentence = format!(
+                        "{sentence}, but {} shows {message} at offset {skipped}",
+                        self.named(seen_by)
+                    );
+                    ops.push(seen_by);
+                }
+                (sentence, ops)
+            });
+        }
+    }
+
+    /// Finds each message whose offset is smaller than that of one that was sent before it: by an op that had been
+    /// acknowledged, or by an earlier step of the same op.
+    fn find_sends_out_of_order(&self, findings: &mut Findings) {
+        let entries = self.ledger.entries.iter();
+        let sent: Vec<_> =
+            entries.filter_map(|entry| Some((entry.send?, entry.offset?.0, entry.message))).collect();
+        let mut by_start = sent.clone();
+        by_start.sort_by_key(|(op, ..)| *op);
+        let mut by_end: Vec<_> =
+            sent.into_iter().filter(|(op, ..)| self.attempts[*op].ret().is_some()).collect();
+        by_end.sort_by_key(|(op, ..)| acknowledged(&self.attempts[*op]));
+
+        let mut ended = by_end.into_iter().peekable();
+        let (mut greatest, mut previous) = (None, None);
+        for current @ (op, offset, message) in by_start {
+            while let Some(earlier) =
+                ended.next_if(|(other, ..)| is_before(&self.attempts[*other], &self.attempts[op]))
+            {
+                greatest =
+                    [greatest, Some(earlier)].into_iter().flatten().max_by_key(|(_, offset, _)| *offset);
+            }
+            let same_op = previous.replace(current).filter(|(other, ..)| *other == op);
+            let mut earlier = [greatest, same_op].into_iter().flatten();
+            if let Some((other, other_offset, other_message)) = earlier.find(|(_, other, _)| *other > offset)
+            {
+                findings.add(Anomaly::SendOrder, || {
+                    let (first, second) = (self.named(other), self.named(op));
+                    let sentence = format!(
+                        "{other_message} of {first} is at offset {other_offset}, but {message}, which {second} sent later, is at offset {offset}"
+                    );
+                    (sentence, vec![other, op])
+                });
+            }
+        }
+    }
+
+    /// Compares the reads from the start up to the marker: the last message that was acknowledged.
+    fn find_divergence(&self, findings: &mut Findings) {
+        let Some((_, marker, _)) = self.log.sends.iter().rfind(|(op, ..)| self.attempts[*op].ret().is_some())
+        else {
+            return;
+        };
+        let mut first: Option<(usize, Vec<&Record>)> = None;
+        for pass in self.log.passes.iter().filter(|pass| matches!(pass.start, Start::Assigned(_, None))) {
+            let Some((last, (op, _))) =
+                pass.records().enumerate().find(|(_, (_, record))| record.1 == **marker)
+            else {
+                continue;
+            };
+            let records: Vec<&Record> = pass.records().take(last + 1).map(|(_, record)| record).collect();
+            let (other, other_records) = first.get_or_insert_with(|| (op, records.clone()));
+            if *other_records != records && self.attempts[*other].node != self.attempts[op].node {
+                findings.add(Anomaly::Divergence, || {
+                    let same =
+                        other_records.iter().zip(&records).take_while(|(one, other)| one == other).count();
+                    let (one, two) = (self.named(*other), self.named(op));
+                    let sentence = format!(
+                        "the reads from the start that end with {one} and {two} differ after {same} records"
+                    );
+                    (sentence, vec![*other, op])
+                });
+            }
+        }
+    }
+
+    /// A message is lost if a consumer has read past its offset, or from the start up to a message that was sent later.
+    fn find_missing(&self, findings: &mut Findings) {
+        let undelivered = self.ledger.undelivered(findings);
+        if undelivered.is_empty() {
+            return;
+        }
+
+        // For each offset at which a pass began: the greatest offset that it, or one that began earlier, has read.
+        let mut reached: BTreeMap<Option<Offset>, (Offset, usize)> = BTreeMap::new();
+        let mut latest_send = None;
+        for pass in &self.log.passes {
+            for (op, (offset, message)) in pass.records() {
+                let furthest = reached.entry(pass.first_offset()).or_insert((*offset, op));
+                *furthest = (*furthest).max((*offset, op));
+                if pass.first_offset().is_none() {
+                    latest_send = latest_send.max(self.ledger.send_of(message).map(|send| (send, op)));
+                }
+            }
+        }
+        let mut so_far = None;
+        for furthest in reached.values_mut() {
+            so_far = so_far.max(Some(*furthest));
+            *furthest = so_far.expect("it was just set");
+        }
+
+        for (entry, send) in undelivered {
+            let offset = entry.offset.map(|(offset, _)| offset);
+            let furthest =
+                offset.and_then(|_| reached.range(..=offset).next_back()).map(|(_, furthest)| *furthest);
+            let passed = furthest.filter(|(furthest, _)| Some(*furthest) > offset);
+            let later =
+                latest_send.filter(|(later, _)| is_before(&self.attempts[send], &self.attempts[*later]));
+            let why = || match (passed, later) {
+                (Some((furthest, op)), _) => {
+                    format!(", although {} reached offset {furthest}", self.named(op))
+                }
+                (None, Some((_, op))) => format!(", although {} returned a later message", self.named(op)),
+                (None, None) => "; no consumer has read that far".to_owned(),
+            };
+            let proof = passed.map(|(_, op)| op).or(later.map(|(_, op)| op));
+            self.ledger.missing((entry, send), proof, why, findings);
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Producers and consumers of topics. At the end, a marker is sent to each log, and each node reads up to it from the
+//! start: a replica that merely lags has not lost anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use history::{Key, Kind, NodeId, Observation, Process};
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use super::op::{Op, Ret};
+use crate::generator::{Generator, Next, Now};
+use crate::messages::{Message, Offset};
+
+const LOGS: usize = 2;
+/// A consumer moves once in so many polls. One move in so many goes to the start, and the others to a recent offset.
+const MOVES: u32 = 30;
+const RESTARTS: u32 = 10;
+/// The final reads are given up after this long without progress, in nanoseconds.
+const GIVE_UP: u64 = 20_000_000_000;
+/// How long a final read waits after an empty poll, in nanoseconds.
+const EMPTY_PAUSE: u64 = 100_000_000;
+
+pub(super) struct Clients {
+    rng: ChaCha8Rng,
+    last_message: i64,
+    /// For each log, the first offset of the last poll that returned something.
+    recent: [Option<Offset>; LOGS],
+    /// The consumers that have a position in a log.
+    assigned: BTreeSet<(Process, usize)>,
+    /// The log and the op that each process has open.
+    open: BTreeMap<Process, (usize, Op)>,
+    end: Option<End>,
+}
+
+/// The final reads.
+#[derive(Default)]
+struct End {
+    nodes: usize,
+    markers: [Option<Message>; LOGS],
+    /// The read in progress of each process: its log, and when it may poll again.
+    reading: BTreeMap<Process, (usize, u64)>,
+    /// The logs that have been read up to their markers, each with the number of the node.
+    complete: BTreeSet<(usize, u64)>,
+    last_progress: Option<u64>,
+}
+
+impl End {
+    fn node_of(&self, process: Process) -> u64 {
+        process.0 % self.nodes as u64
+    }
+
+    /// A log that has a marker, and that the node of this process still has to read.
+    fn unread(&self, process: Process) -> Option<usize> {
+        let node = self.node_of(process);
+        let is_taken =
+            |log| self.reading.iter().any(|(other, (read, _))| *read == log && self.node_of(*other) == node);
+        (0..LOGS).find(|log| {
+            self.markers[*log].is_some() && !self.complete.contains(&(*log, node)) && !is_taken(*log)
+        })
+    }
+
+    fn unread_logs(&self) -> usize {
+        (0..LOGS).filter(|log| !self.complete.iter().any(|(read, _)| read == log)).count()
+    }
+
+    fn observe(&mut self, seen: &Observation<Op, Ret>, log: usize, op: Op) {
+        match (&seen.kind, op) {
+            (Kind::Ok(_), Op::Send(marker)) => {
+                self.markers[log] = Some(marker);
+                self.last_progress = Some(seen.time);
+            }
+            (Kind::Ok(Ret::Polled(records)), _) if records.is_empty() => {
+                self.reading.insert(seen.process, (log, seen.time + EMPTY_PAUSE));
+            }
+            (Kind::Ok(Ret::Polled(records)), _) => {
+                self.last_progress = Some(seen.time);
+                if records.iter().any(|(_, message)| Some(message) == self.markers[log].as_ref()) {
+                    self.complete.insert((log, self.node_of(seen.process)));
+                    self.reading.remove(&seen.process);
+                }
+            }
+            (Kind::Ok(_), _) => {}
+            _ => drop(self.reading.remove(&seen.process)),
+        }
+    }
+}
+
+impl Clients {
+    pub(super) fn new(seed: u64) -> Clients {
+        let (assigned, open) = Default::default();
+        Clients {
+            rng: ChaCha8Rng::seed_from_u64(seed),
+            last_message: 0,
+            recent: [None; LOGS],
+            assigned,
+            open,
+            end: None,
+        }
+    }
+
+    fn invoke(&mut self, process: Process, log: usize, op: Op) -> Next<Op> {
+        self.open.insert(process, (log, op.clone()));
+        Next::Invoke { process, key: Some(Key::new(format!("t{log}"))), op }
+    }
+
+    fn send(&mut self, process: Process, log: usize) -> Next<Op> {
+        self.last_message += 1;
+        self.invoke(process, log, Op::Send(Message::Number(self.last_message)))
+    }
+
+    fn next_at_end(&mut self, now: Now<'_>) -> Next<Op> {
+        let end = self.end.as_mut().expect("the run has concluded");
+        let deadline = *end.last_progress.get_or_insert(now.time) + GIVE_UP;
+        if now.time >= deadline {
+            return Next::Done;
+        }
+
+        // Reads that are under way come first, then markers, then new reads.
+        let mut wake = deadline;
+        for process in now.free {
+            match end.reading.get(process) {
+                Some(&(log, ready_at)) if ready_at <= now.time => {
+                    return self.invoke(*process, log, Op::Poll);
+                }
+                Some(&(_, ready_at)) => wake = wake.min(ready_at),
+                None => {}
+            }
+        }
+        let idle: Vec<Process> =
+            now.free.iter().copied().filter(|process| !end.reading.contains_key(process)).collect();
+        let unmarked = (0..LOGS)
+            .find(|log| end.markers[*log].is_none() && !self.open.values().any(|(open, _)| open == log));
+        if let Some((log, process)) = unmarked.zip(idle.choose(&mut self.rng)) {
+            return self.send(*process, log);
+        }
+        if let Some((process, log)) = idle.iter().find_map(|process| Some((*process, end.unread(*process)?)))
+        {
+            end.reading.insert(process, (log, 0));
+            return self.invoke(process, log, Op::Assign(None));
+        }
+
+        // A node that refuses reads is left out, since its clients back off.
+        let is_over = self.open.is_empty() && end.reading.is_empty() && end.unread_logs() == 0;
+        if is_over { Next::Done } else { Next::Wait { until: Some(wake) } }
+    }
+}
+
+impl Generator for Clients {
+    type Op = Op;
+    type Ret = Ret;
+
+    fn next(&mut self, now: Now<'_>) -> Next<Op> {
+        if self.end.is_some() {
+            return self.next_at_end(now);
+        }
+        let Some(&process) = now.free.choose(&mut self.rng) else { return Next::Wait { until: None } };
+        let log = self.rng.random_range(0..LOGS);
+        if self.rng.random_bool(0.6) {
+            return self.send(process, log);
+        }
+        if self.assigned.contains(&(process, log)) && !self.rng.random_ratio(1, MOVES) {
+            return self.invoke(process, log, Op::Poll);
+        }
+        let from = self.recent[log].filter(|_| !self.rng.random_ratio(1, RESTARTS));
+        self.invoke(process, log, Op::Assign(from))
+    }
+
+    fn observe(&mut self, seen: &Observation<Op, Ret>) {
+        if matches!(seen.kind, Kind::Invoke(_)) {
+            return;
+        }
+        let Some((log, op)) = self.open.remove(&seen.process) else { return };
+        match &seen.kind {
+            Kind::Ok(Ret::Done) => drop(self.assigned.insert((seen.process, log))),
+            Kind::Ok(Ret::Polled(records)) => {
+                self.recent[log] = records.first().map(|(offset, _)| *offset).or(self.recent[log]);
+            }
+            Kind::Info(_) => self.assigned.retain(|(process, _)| *process != seen.process),
+            _ => {}
+        }
+        if let Some(end) = &mut self.end {
+            end.observe(seen, log, op);
+        }
+    }
+
+    fn conclude(&mut self) {
+        self.conclude_at(&[NodeId(1)]);
+    }
+
+    fn conclude_at(&mut self, nodes: &[NodeId]) {
+        self.end = Some(End { nodes: nodes.len(), ..End::default() });
+    }
+
+    fn given_up(&self) -> usize {
+        self.end.as_ref().map_or(0, |end| end.unread_logs().max(end.reading.len()))
+    }
+}

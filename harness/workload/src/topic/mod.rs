@@ -1,0 +1,40 @@
+//! Topics: producers send unique messages to logs, and consumers poll them in the order of their offsets.
+//!
+//! Polls may be short, empty or stale. But all consumers must see the same message at an offset, skip none, and never go
+//! back by themselves. Each key is a log. Histories of Jepsen's tests for Kafka are read, too, without transactions.
+
+mod check;
+mod generator;
+mod logs;
+mod op;
+#[cfg(test)]
+mod tests;
+
+use checker::Checker;
+
+use self::op::{Op, Ret};
+use crate::generator::{Generator, Workload};
+use crate::registry::Definition;
+
+pub(crate) fn definition() -> Definition<Topic> {
+    let description = "sends of unique messages to logs, and polls; \
+            checked: consumers see every acknowledged message, at one offset and in one order";
+    Definition::new("topic", description, |_| Topic).for_programs()
+}
+
+/// The workload, and its checker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Topic;
+
+impl Workload for Topic {
+    type Op = Op;
+    type Ret = Ret;
+
+    fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
+        Box::new(generator::Clients::new(seed))
+    }
+
+    fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
+        vec![Box::new(Topic)]
+    }
+}

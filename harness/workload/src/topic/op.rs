@@ -1,0 +1,230 @@
+//! The ops of a topic, in our own form and in that of Jepsen's tests for Kafka.
+//!
+//! An op of ours is about its key. One of Jepsen has no key, and a list of steps that name theirs.
+
+use history::{Answered, Asked, Key, Operation, Unreadable};
+use serde_json::{Map, Value, json};
+
+use crate::messages::{Details, Message, Offset, bad, check_repeated, message_of};
+
+const RECORDS: &str = "a list of records, such as [[0, 7], [1, 8]] for the messages 7 and 8";
+const STEPS: &str = "a list of steps that repeats those of its invocation, such as [[:send 1 [0 7]]] or [[:poll {1 [[0 7]]}]]";
+
+/// An op on a topic.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Op {
+    Send(Message),
+    /// Returns the next records, and moves this client's position behind them.
+    Poll,
+    /// Moves this client's position to an offset, or to the start.
+    Assign(Option<Offset>),
+    /// Jepsen's `send` and `poll`.
+    Steps(Box<[Step]>),
+    /// Jepsen's `assign` and `subscribe`. The client keeps its positions in these keys, and forgets all others.
+    Select {
+        keys: Box<[Key]>,
+        joins_group: bool,
+    },
+    /// An op of Jepsen that reads and changes nothing.
+    Other(&'static str),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    Send(Key, Message),
+    Poll,
+}
+
+/// A message in a log.
+pub(crate) type Record = (Offset, Message);
+
+/// The answer to an op or to a step.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Ret {
+    Sent(Option<Offset>),
+    Polled(Box<[Record]>),
+    Done,
+    /// One answer for each step.
+    Steps(Box<[Ret]>),
+    PolledKeys(Box<[(Key, Box<[Record]>)]>),
+}
+
+impl Op {
+    fn name(&self) -> &'static str {
+        match self {
+            Op::Send(_) => "send",
+            Op::Steps(_) if self.is_write() => "send",
+            Op::Poll | Op::Steps(_) => "poll",
+            Op::Select { joins_group: true, .. } => "subscribe",
+            Op::Assign(_) | Op::Select { .. } => "assign",
+            Op::Other(name) => name,
+        }
+    }
+}
+
+impl Operation for Op {
+    type Ret = Ret;
+
+    const HAS_DETAILS: bool = true;
+
+    fn ask(&self) -> Asked {
+        let value = match self {
+            Op::Send(message) => message.to_json(),
+            Op::Poll | Op::Other(_) => Value::Null,
+            Op::Assign(from) => json!({ "from": from.map(Offset::to_json) }),
+            Op::Steps(steps) => steps.iter().map(|step| step.to_json(None)).collect(),
+            Op::Select { keys, .. } => keys.iter().map(Key::as_str).collect(),
+        };
+        Asked { f: self.name().to_owned(), value }
+    }
+
+    fn read_ask(Asked { f, value }: &Asked) -> Result<Op, Unreadable> {
+        let wrong = |expected| bad("value", f, expected, value);
+        match (f.as_str(), value) {
+            ("txn", _) => Err(wrong("part of another workload: Kafka's transactions are not supported")),
+            ("send" | "poll", Value::Array(steps)) => {
+                let steps: Option<Box<[Step]>> = steps.iter().map(|step| Step::read(f, step)).collect();
+                steps
+                    .map(Op::Steps)
+                    .ok_or_else(|| wrong("a list of steps of one kind, such as [[:send 1 7]] or [[:poll]]"))
+            }
+            ("send", _) => message_of(f, value).map(Op::Send),
+            ("poll", Value::Null) => Ok(Op::Poll),
+            ("poll", _) => Err(wrong("null in its invocation")),
+            ("assign" | "subscribe", Value::Array(keys)) => {
+                let keys =
+                    keys.iter().map(key_of).collect::<Option<_>>().ok_or_else(|| wrong("a list of keys"))?;
+                Ok(Op::Select { keys, joins_group: f == "subscribe" })
+            }
+            ("subscribe", _) => Err(wrong("a list of keys")),
+            ("assign", _) => {
+                let from = value
+                    .as_object()
+                    .filter(|fields| fields.len() == 1)
+                    .and_then(|fields| fields.get("from"));
+                let from = from
+                    .and_then(|from| if from.is_null() { Some(None) } else { Offset::read(from).map(Some) });
+                from.map(Op::Assign)
+                    .ok_or_else(|| wrong(r#"{"from": OFFSET}, or {"from": null} for the start"#))
+            }
+            ("crash", _) => Ok(Op::Other("crash")),
+            ("debug-topic-partitions", _) => Ok(Op::Other("debug-topic-partitions")),
+            _ => Err(Unreadable::UnknownF { f: f.clone(), known: "send, poll, assign and subscribe" }),
+        }
+    }
+
+    fn answer(&self, ret: &Ret) -> Answered {
+        let none = Details::default();
+        match (self, ret) {
+            (_, Ret::Sent(offset)) => Details { offset: *offset, ..none }.with_value(self.ask().value),
+            (_, Ret::Polled(records)) => none.with_value(records_to_json(records)),
+            (Op::Steps(steps), Ret::Steps(rets)) => {
+                none.with_value(steps.iter().zip(rets).map(|(step, ret)| step.to_json(Some(ret))).collect())
+            }
+            _ => none.with_value(self.ask().value),
+        }
+    }
+
+    fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
+        let (f, value) = (self.name(), &answered.value);
+        let allowed = if matches!(self, Op::Send(_)) { "an object with `offset`" } else { "absent" };
+        let Details { offset, .. } = Details::read(f, answered, allowed)?;
+        match self {
+            Op::Send(message) => check_repeated(f, message, answered).map(|()| Ret::Sent(offset)),
+            Op::Poll => read_records(value).map(Ret::Polled).ok_or_else(|| bad("value", f, RECORDS, value)),
+            Op::Steps(steps) => {
+                let answers = value.as_array().filter(|answers| answers.len() == steps.len());
+                let read = |answers: &Vec<Value>| {
+                    steps.iter().zip(answers).map(|(step, answer)| step.read_answer(answer)).collect()
+                };
+                answers.and_then(read).map(Ret::Steps).ok_or_else(|| bad("value", f, STEPS, value))
+            }
+            Op::Assign(_) | Op::Select { .. } | Op::Other(_) => Ok(Ret::Done),
+        }
+    }
+
+    fn is_write(&self) -> bool {
+        match self {
+            Op::Steps(steps) => matches!(steps.first(), Some(Step::Send(..))),
+            other => matches!(other, Op::Send(_)),
+        }
+    }
+
+    fn is_read(&self) -> bool {
+        self.name() == "poll"
+    }
+
+    fn is_refused(&self, _: &Ret) -> bool {
+        false
+    }
+}
+
+impl Step {
+    /// A step of an op with this name. An op with both kinds would be a transaction.
+    fn read(f: &str, step: &Value) -> Option<Step> {
+        match step.as_array()?.as_slice() {
+            [name, key, message] if name == f && f == "send" => {
+                Some(Step::Send(key_of(key)?, Message::read(message)?))
+            }
+            [name] | [name, Value::Null] if name == f && f == "poll" => Some(Step::Poll),
+            _ => None,
+        }
+    }
+
+    fn read_answer(&self, answer: &Value) -> Option<Ret> {
+        match (self, answer.as_array()?.as_slice()) {
+            (Step::Send(key, message), [name, sent_to, sent])
+                if name == "send" && key_of(sent_to)? == *key =>
+            {
+                let (offset, sent) = match sent.as_array().map(Vec::as_slice) {
+                    Some([Value::Null, sent]) => (None, sent),
+                    Some([offset, sent]) => (Some(Offset::read(offset)?), sent),
+                    _ => (None, sent),
+                };
+                (Message::read(sent)? == *message).then_some(Ret::Sent(offset))
+            }
+            (Step::Poll, [name] | [name, Value::Null]) if name == "poll" => Some(Ret::PolledKeys([].into())),
+            (Step::Poll, [name, Value::Object(keys)]) if name == "poll" => {
+                let keys =
+                    keys.iter().map(|(key, records)| Some((Key::new(key.as_str()), read_records(records)?)));
+                keys.collect::<Option<_>>().map(Ret::PolledKeys)
+            }
+            _ => None,
+        }
+    }
+
+    fn to_json(&self, ret: Option<&Ret>) -> Value {
+        match (self, ret) {
+            (Step::Send(key, message), Some(Ret::Sent(Some(offset)))) => {
+                json!(["send", key.as_str(), [offset.to_json(), message.to_json()]])
+            }
+            (Step::Send(key, message), _) => json!(["send", key.as_str(), message.to_json()]),
+            (Step::Poll, Some(Ret::PolledKeys(keys))) => {
+                let keys =
+                    keys.iter().map(|(key, records)| (key.as_str().to_owned(), records_to_json(records)));
+                json!(["poll", keys.collect::<Map<String, Value>>()])
+            }
+            (Step::Poll, _) => json!(["poll"]),
+        }
+    }
+}
+
+fn key_of(value: &Value) -> Option<Key> {
+    match value {
+        Value::String(name) => Some(Key::new(name.as_str())),
+        Value::Number(number) => Some(Key::new(number.to_string())),
+        _ => None,
+    }
+}
+
+fn read_records(value: &Value) -> Option<Box<[Record]>> {
+    let read = |record: &Value| match record.as_array()?.as_slice() {
+        [offset, message] => Offset::read(offset).zip(Message::read(message)),
+        _ => None,
+    };
+    value.as_array()?.iter().map(read).collect()
+}
+
+fn records_to_json(records: &[Record]) -> Value {
+    records.iter().map(|(offset, message)| json!([offset.to_json(), message.to_json()])).collect()
+}

@@ -1,0 +1,141 @@
+//! The checker against a model of a broker, with and without bugs, and against short histories in Jepsen's form.
+
+use std::collections::BTreeMap;
+
+use history::{History, NodeId, Outcome, Process};
+use rand::RngExt as _;
+
+use super::check::find;
+use super::op::Record;
+use super::*;
+use crate::messages::testing::{Call, run, script};
+use crate::messages::{Anomaly, Message, Offset};
+
+/// Logs whose offsets have gaps, and whose polls are short or stale. Its bug strikes now and then.
+#[derive(Default)]
+struct Broker {
+    bug: Option<Anomaly>,
+    logs: BTreeMap<String, Vec<Record>>,
+    /// The position of each consumer in a log, as a number of records.
+    positions: BTreeMap<(Process, String), usize>,
+    last_offset: i64,
+}
+
+impl Broker {
+    fn append(&mut self, key: &str, message: &Message) -> Offset {
+        self.last_offset += 3;
+        self.logs.entry(key.to_owned()).or_default().push((self.last_offset.into(), message.clone()));
+        self.last_offset.into()
+    }
+
+    fn serve(&mut self, call: Call<'_>, op: &Op) -> Outcome<Ret> {
+        let bug = self.bug.filter(|_| call.rng.random_ratio(1, 8));
+        let log = self.logs.entry(call.key.to_owned()).or_default();
+        let position = self.positions.entry((call.process, call.key.to_owned())).or_default();
+        Outcome::Ok(match op {
+            Op::Send(_) if bug == Some(Anomaly::Lost) => Ret::Sent(None),
+            Op::Send(message) => {
+                let offset = self.append(call.key, message);
+                match bug {
+                    Some(Anomaly::Phantom) => {
+                        _ = self.append(call.key, &Message::Number(-self.last_offset));
+                    }
+                    Some(Anomaly::RefusedButDelivered) => return Outcome::Fail("full".to_owned()),
+                    Some(Anomaly::OffsetConflict) => self.last_offset -= 3,
+                    Some(Anomaly::StoredTwice) => _ = self.append(call.key, message),
+                    Some(Anomaly::SendOrder) => self.last_offset -= 1000,
+                    _ => {}
+                }
+                Ret::Sent(Some(offset))
+            }
+            Op::Assign(from) => {
+                *position = log.iter().position(|(offset, _)| Some(*offset) >= *from).unwrap_or(log.len());
+                Ret::Done
+            }
+            Op::Poll => {
+                match bug {
+                    Some(Anomaly::Skip) if *position + 3 < log.len() => *position += 1,
+                    Some(Anomaly::Rewind) => *position = position.saturating_sub(1),
+                    _ => {}
+                }
+                let mut records: Vec<Record> =
+                    log.iter().skip(*position).take(call.rng.random_range(0..9)).cloned().collect();
+                *position += records.len();
+                if self.bug == Some(Anomaly::Divergence) && call.node == NodeId(2) {
+                    records.retain(|record| Some(record) != log.first());
+                }
+                Ret::Polled(records.into())
+            }
+            _ => unreachable!("clients do not send it"),
+        })
+    }
+}
+
+fn history(bug: Option<Anomaly>, seed: u64, ops: u64) -> History<Op, Ret> {
+    let mut broker = Broker { bug, ..Broker::default() };
+    run(&Topic, seed, ops, |call, op| broker.serve(call, op))
+}
+
+/// Without the one that every run has.
+fn anomalies(history: &History<Op, Ret>) -> Vec<Anomaly> {
+    let mut found = find(&history.attempts).anomalies();
+    found.retain(|anomaly| *anomaly != Anomaly::UnknownButDelivered);
+    found
+}
+
+#[test]
+fn correct_broker_raises_no_alarm() {
+    for seed in 0..10_000 {
+        let history = history(None, seed, 40);
+        assert_eq!(anomalies(&history), [], "seed {seed}");
+        let unfinished = anomalies(&history.before(seed % history.lines));
+        assert!(unfinished.iter().all(|anomaly| *anomaly == Anomaly::Unseen), "seed {seed}: {unfinished:?}");
+    }
+}
+
+#[test]
+fn each_bug_is_found_as_its_anomaly() {
+    use Anomaly::{
+        Divergence, Lost, OffsetConflict, Phantom, RefusedButDelivered, Rewind, SendOrder, Skip, StoredTwice,
+    };
+    for bug in
+        [Lost, Phantom, RefusedButDelivered, OffsetConflict, StoredTwice, Skip, Rewind, SendOrder, Divergence]
+    {
+        let found = anomalies(&history(Some(bug), 1, 400));
+        assert!(found.contains(&bug), "{bug}: {found:?}");
+    }
+}
+
+fn of_script(ops: &[&str]) -> Vec<Anomaly> {
+    anomalies(&script(ops).unwrap())
+}
+
+#[test]
+fn consumer_that_begins_later_proves_no_loss() {
+    let sends = [r#"0 send 1 -> ok 1 "offset":5"#, r#"0 send 2 -> ok 2 "offset":9"#];
+    let read_from = |assign: &str| of_script(&[sends[0], sends[1], assign, "1 poll null -> ok [[9,2]]"]);
+    assert_eq!(read_from(r#"1 assign {"from":6} -> ok null"#), [Anomaly::Unseen]);
+    assert_eq!(read_from(r#"1 assign {"from":5} -> ok null"#), [Anomaly::Lost, Anomaly::Skip]);
+    assert_eq!(read_from(r#"1 assign {"from":10} -> ok null"#), [Anomaly::Rewind, Anomaly::Unseen]);
+}
+
+#[test]
+fn jepsens_consumers_keep_only_the_positions_of_their_keys() {
+    let send = r#"0 send [["send",7,1],["send",7,2]] -> ok [["send",7,[0,1]],["send",7,[1,2]]]"#;
+    let poll = r#"1 poll [["poll"]] -> ok [["poll",{"7":[[0,1],[1,2]]}]]"#;
+    let twice_with = |select: &str| of_script(&[send, poll, select, poll]);
+    assert_eq!(twice_with("1 assign [7,8] -> ok [7,8]"), [Anomaly::Rewind]);
+    assert_eq!(twice_with("1 assign [8] -> ok [8]"), []);
+    assert_eq!(twice_with("1 subscribe [7] -> ok [7]"), [Anomaly::Rebalanced]);
+}
+
+#[test]
+fn transactions_and_changed_steps_are_refused() {
+    let error = |op: &str| script::<Op>(&[op]).unwrap_err();
+    assert!(error(r#"0 txn [["poll"]] -> ok [["poll",{}]]"#).contains("transactions are not supported"));
+    assert!(error(r#"0 send [["send",7,1],["poll"]] -> info null"#).contains("steps of one kind"));
+    assert!(
+        error(r#"0 send [["send",7,1]] -> ok [["send",7,[0,2]]]"#)
+            .contains("repeats those of its invocation")
+    );
+}
