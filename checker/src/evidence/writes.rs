@@ -24,7 +24,11 @@ impl Writes {
     }
 
     /// The same, with what the checker has found out about the writes.
-    pub fn with_fates<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool, fates: Option<&Fates>) -> Writes {
+    pub fn with_fates<O: Operation>(
+        history: &History<O, O::Ret>,
+        is_invalid: bool,
+        fates: Option<&Fates>,
+    ) -> Writes {
         let loss = Loss::assessed(history, is_invalid, fates);
         let is_exact = loss.is_exact() && loss.acknowledged > 0;
         let outage = Outage::longest(history).map(|outage| Duration::from_nanos(outage.duration()));

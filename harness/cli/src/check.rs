@@ -111,7 +111,9 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     }
     // A history without a compare-and-set is detected as one that may have some.
     let name = if model == Model::CasRegister { Model::Register.name() } else { model.name() };
-    let has_flags = |workload: &&'static Entry| !args.flags().is_empty() || !source.as_recorded(workload).flags().is_empty();
+    let has_flags = |workload: &&'static Entry| {
+        !args.flags().is_empty() || !source.as_recorded(workload).flags().is_empty()
+    };
     if let Some(workload) = registry::find(name).filter(has_flags) {
         return context.check_as(workload, source);
     }
@@ -264,7 +266,9 @@ impl Context<'_> {
             }
             let mut found = at_once(checker, args, load(checker.name(), args, source, knows)?, run, budget)?;
             if args.online {
-                found.notes.push("--online had no effect: such a history can only be checked as a whole".to_owned());
+                found
+                    .notes
+                    .push("--online had no effect: such a history can only be checked as a whole".to_owned());
             }
             Ok(found)
         })

@@ -204,7 +204,8 @@ impl Source {
     /// This workload with the flags of the run that has recorded the history.
     pub fn as_recorded(&self, workload: &'static Entry) -> Choice {
         let names = self.run.as_ref().map_or(&[][..], |run| &run.workload_flags);
-        let flags = workload.flags().iter().filter_map(|flag| names.iter().find_map(|name| flag.recorded(name)));
+        let flags =
+            workload.flags().iter().filter_map(|flag| names.iter().find_map(|name| flag.recorded(name)));
         Choice::new(workload).with_flags(flags)
     }
 

@@ -63,7 +63,9 @@ impl Expected {
             return Ok(Expected::Guarantee(flag));
         }
         let others = guarantees().map(Flag::name).join(", ");
-        text.parse().map(Expected::Level).map_err(|why| format!("{why}; or one of these guarantees: {others}"))
+        text.parse()
+            .map(Expected::Level)
+            .map_err(|why| format!("{why}; or one of these guarantees: {others}"))
     }
 
     pub(crate) fn level(self) -> Option<Isolation> {

@@ -195,7 +195,8 @@ fn write_page<O: Operation>(
     let said = run.map(|run| run.summary.clone()).unwrap_or_default();
     let (verdict, reason) = (verdict.to_owned(), reason.map(str::to_owned));
     let summary = RunSummary { verdict, reason, remarks, ..said };
-    let text = html::run_page_with_fates(&path.display().to_string(), history, &found.verdict, &summary, fates);
+    let text =
+        html::run_page_with_fates(&path.display().to_string(), history, &found.verdict, &summary, fates);
     let text = text + overwrite::PAGE;
     std::fs::write(page, text)
         .map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", page.display())))

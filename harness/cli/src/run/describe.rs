@@ -90,7 +90,10 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
         String::new()
     };
     let guarantees = settings.workload.flags().iter().filter(|flag| flag.form() == Form::Guarantee);
-    let expected = itertools::join(plan.expect.map(Isolation::name).into_iter().chain(guarantees.map(|flag| flag.name())), " and ");
+    let expected = itertools::join(
+        plan.expect.map(Isolation::name).into_iter().chain(guarantees.map(|flag| flag.name())),
+        " and ",
+    );
     let expected = if expected.is_empty() { expected } else { format!(", checked for {expected}") };
     let Settings { layout, overrides, .. } = settings;
     let roles = if layout.roles().as_slice().len() > 1 {

@@ -75,7 +75,11 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
 
     let entry = common.registered_workload()?;
     let guarantees = args.expect.iter().filter_map(|expected| expected.guarantee());
-    let flags = default_flags.into_iter().filter(|flag| entry.takes(*flag)).chain(args.workload_flags.0).chain(guarantees);
+    let flags = default_flags
+        .into_iter()
+        .filter(|flag| entry.takes(*flag))
+        .chain(args.workload_flags.0)
+        .chain(guarantees);
     let workload = Choice::new(entry).with_flags(flags.unique_by(|flag| flag.name()));
     overrides.workload = Some(workload.clone());
     let plan = Plan {
@@ -175,9 +179,13 @@ fn apply_defaults(args: &mut RunArgs, argv: &[String], layout: &Layout) -> Resul
             "workload" => args.common.workload = default.common.workload,
             "expect" if default.expect.iter().any(|expected| expected.level().is_some()) => {
                 let system = &args.common.system;
-                return Err(Refusal::wrong(format_args!("{system}: `defaults`: for a level, use `isolation`")));
+                return Err(Refusal::wrong(format_args!(
+                    "{system}: `defaults`: for a level, use `isolation`"
+                )));
             }
-            "expect" => of_workloads.extend(default.expect.iter().filter_map(|expected| expected.guarantee())),
+            "expect" => {
+                of_workloads.extend(default.expect.iter().filter_map(|expected| expected.guarantee()))
+            }
             _ => of_workloads.extend(default.workload_flags.0),
         }
     }

@@ -275,7 +275,8 @@ fn take_in(
             return Err(strange(&"the `value` is missing; it must be null if there is none"));
         }
         Kind::Ok => {
-            let details = [("offset", line.offset), ("redelivered", line.redelivered), ("confirmed", line.confirmed)];
+            let details =
+                [("offset", line.offset), ("redelivered", line.redelivered), ("confirmed", line.confirmed)];
             let details = details.into_iter().filter_map(|(name, value)| Some((name, value?)));
             let result = history::with_details(line.result, details).map_err(|why| strange(&why))?;
             let answered = Answered { value: line.value.unwrap_or_default(), result };

@@ -306,7 +306,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let mut is_excused = may_lose_from.is_some();
         let mut all_fates = None;
         let checks = checkers.map(|checker| {
-            let Assessment { mut verdict, remarks, caveat, fates, .. } = checker.assess(&history, &Budget::default());
+            let Assessment { mut verdict, remarks, caveat, fates, .. } =
+                checker.assess(&history, &Budget::default());
             unproven = unproven.take().or(caveat.map(|caveat| caveat.to_string()));
             all_fates = all_fates.take().or(fates);
             if let (Verdict::Invalid { .. }, Some(from)) = (&verdict, may_lose_from) {

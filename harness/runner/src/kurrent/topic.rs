@@ -57,7 +57,10 @@ impl Client {
                     Ok(Ok(events)) => {
                         let events = events?;
                         self.positions.extend(events.last().map(|last| (stream.clone(), last.revision + 1)));
-                        Heard::Answer((events.iter().map(|event| json!([event.revision, event.event])).collect(), None))
+                        Heard::Answer((
+                            events.iter().map(|event| json!([event.revision, event.event])).collect(),
+                            None,
+                        ))
                     }
                     Ok(Err(status)) => Heard::Refusal(told(&status)),
                     Err(_elapsed) => Heard::Refusal(late()),

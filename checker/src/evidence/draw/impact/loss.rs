@@ -46,7 +46,11 @@ enum Fate {
 
 impl Loss {
     /// What the checker has found, or else what the fields of the ops show.
-    pub(crate) fn assessed<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool, fates: Option<&Fates>) -> Loss {
+    pub(crate) fn assessed<O: Operation>(
+        history: &History<O, O::Ret>,
+        is_invalid: bool,
+        fates: Option<&Fates>,
+    ) -> Loss {
         let Some(Fates { acknowledged, kept, lost }) = fates else { return Loss::of(history, is_invalid) };
         let mut moments = lost.clone();
         moments.sort_unstable();

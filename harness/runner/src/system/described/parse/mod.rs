@@ -49,7 +49,8 @@ const FILE_KEYS: [&str; 20] = [
 ];
 
 /// The flags of `harness run` for which a file can give a default, beside those of workloads.
-const FLAGS: [&str; 7] = ["concurrency", "expect", "isolation", "link-delay", "rate", "stay-open", "workload"];
+const FLAGS: [&str; 7] =
+    ["concurrency", "expect", "isolation", "link-delay", "rate", "stay-open", "workload"];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
