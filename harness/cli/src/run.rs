@@ -40,6 +40,10 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>) -> Result<Exit, Refusal> {
     if let Some(server) = crate::partial_build::server(&plan) {
         return Err(crate::partial_build::build_and_continue(server));
     }
+    #[cfg(not(feature = "full"))]
+    if plan.mounts_disks(&settings.overrides) {
+        return Err(crate::partial_build::build_and_continue("a faulty disk"));
+    }
     // Before the first thread.
     if let Some(note) = plan.enter_network_with(&settings.overrides).map_err(|error| refusal(&error))? {
         let _ = writeln!(std::io::stderr(), "note: {note}");

@@ -72,13 +72,11 @@ pub(crate) fn select(
     max_states: usize,
     seed: u64,
 ) -> Selection {
-    match all(recording, checker, max_states) {
-        Some(states) => Selection { states, is_complete: true },
-        None => {
-            let states = sample(recording, checker, max_states, &mut ChaCha8Rng::seed_from_u64(seed));
-            Selection { states, is_complete: false }
-        }
+    if let Some(states) = all(recording, checker, max_states) {
+        return Selection { states, is_complete: true };
     }
+    let states = sample(recording, checker, max_states, &mut ChaCha8Rng::seed_from_u64(seed));
+    Selection { states, is_complete: false }
 }
 
 /// Collects states without duplicates. Of several ways to the same state, it keeps the one that loses the fewest ops.

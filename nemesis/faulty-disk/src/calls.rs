@@ -13,6 +13,9 @@ use crate::state::State;
 /// The longest name, in bytes.
 pub(crate) const MAX_NAME: usize = 255;
 
+/// The entries of a folder.
+pub(crate) type Listing = Vec<(OsString, Inode, Kind)>;
+
 pub(crate) fn create(
     state: &mut State,
     name: Option<Name>,
@@ -40,7 +43,7 @@ pub(crate) fn has_entries(state: &State, name: &Name) -> bool {
 }
 
 /// The entries of a folder, with `.` and `..`.
-pub(crate) fn list(state: &State, folder: Inode) -> Vec<(OsString, Inode, Kind)> {
+pub(crate) fn list(state: &State, folder: Inode) -> Listing {
     let parent = state.files.node(folder).name.as_ref().map_or(Inode::ROOT, |(parent, _)| *parent);
     let mut listing = vec![(".".into(), folder, Kind::Folder), ("..".into(), parent, Kind::Folder)];
     for (name, inode) in state.files.entries(folder) {

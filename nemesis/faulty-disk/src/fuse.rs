@@ -5,7 +5,7 @@
 //! the files while it exists.
 
 use std::collections::BTreeMap;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
@@ -21,7 +21,7 @@ use fuser::{
 use nix::errno::Errno;
 use nix::libc;
 
-use crate::calls::{self, MAX_NAME};
+use crate::calls::{self, Listing, MAX_NAME};
 use crate::folder::permissions;
 use crate::model::content::PAGE;
 use crate::model::{Inode, Kind, Name, Op};
@@ -47,7 +47,7 @@ struct Mount {
     id: MountId,
     owner: (u32, u32),
     /// The entries of each open folder when it was first read, so that offsets stay valid while entries are removed.
-    listings: Mutex<BTreeMap<u64, Vec<(OsString, Inode, Kind)>>>,
+    listings: Mutex<BTreeMap<u64, Listing>>,
 }
 
 /// Locks the state for a request, or fails the request if the disk no longer belongs to this mount.
@@ -125,7 +125,7 @@ impl Mount {
         });
     }
 
-    fn listings(&self) -> MutexGuard<'_, BTreeMap<u64, Vec<(OsString, Inode, Kind)>>> {
+    fn listings(&self) -> MutexGuard<'_, BTreeMap<u64, Listing>> {
         self.listings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -17,11 +17,13 @@
 //!
 //! Left out: extended attributes, several owners, and the alignment that `O_DIRECT` requires.
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+#![cfg_attr(not(feature = "fuse"), allow(dead_code, reason = "only a mount uses most of the crate"))]
 
 mod bit_flip;
 mod calls;
 mod disk;
 mod folder;
+#[cfg(feature = "fuse")]
 mod fuse;
 pub mod model;
 mod mount;
@@ -36,6 +38,19 @@ pub use bit_flip::Flip;
 pub use disk::{Counts, Disk, Guard, Settings};
 pub use mount::{HELPER, check_machine, helper};
 pub use trap::{Call, Trap};
+
+#[cfg(not(feature = "fuse"))]
+mod fuse {
+    use std::io;
+    use std::os::fd::OwnedFd;
+    use std::sync::Arc;
+
+    use crate::state::{MountId, Shared};
+
+    pub(crate) fn serve(_: Arc<Shared>, _: MountId, _: (u32, u32), _: OwnedFd) -> io::Result<()> {
+        Err(io::Error::other("this program was built without the feature `fuse` of `faulty-disk`"))
+    }
+}
 
 /// For `map_err`: says what could not be done.
 fn cannot<E: Into<io::Error>>(what: &str) -> impl FnOnce(E) -> io::Error {

@@ -184,7 +184,7 @@ fn apply_defaults(args: &mut RunArgs, argv: &[String], layout: &Layout) -> Resul
                 )));
             }
             "expect" => {
-                of_workloads.extend(default.expect.iter().filter_map(|expected| expected.guarantee()))
+                of_workloads.extend(default.expect.iter().filter_map(|expected| expected.guarantee()));
             }
             _ => of_workloads.extend(default.workload_flags.0),
         }

@@ -1,4 +1,4 @@
-//! `harness crash`: the states that a power failure leaves of small programs, of SQLite and of Redis.
+//! `harness crash`: the states that a power failure leaves of small programs, of `SQLite` and of Redis.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -62,18 +62,12 @@ impl Moments {
     pub(super) fn update(&mut self, nemesis: &mut Nemesis, cluster: &Cluster) -> io::Result<Vec<String>> {
         let mut earlier = std::mem::take(&mut self.watches);
         for (step, moment, nodes) in nemesis.awaited_moments() {
-            let watch = match earlier.remove(&step).filter(|watch| watch.nodes == nodes) {
-                Some(watch) => watch,
-                None => {
-                    if moment.max_wait.is_none() {
-                        self.missed.insert(
-                            step,
-                            format!("step {} waited for {moment}, which did not come", step + 1),
-                        );
-                    }
-                    Watch::begin(moment, nodes, cluster)?
-                }
-            };
+            let known = earlier.remove(&step).filter(|watch| watch.nodes == nodes);
+            if known.is_none() && moment.max_wait.is_none() {
+                self.missed
+                    .insert(step, format!("step {} waited for {moment}, which did not come", step + 1));
+            }
+            let watch = known.map_or_else(|| Watch::begin(moment, nodes, cluster), Ok)?;
             self.watches.insert(step, watch);
         }
 

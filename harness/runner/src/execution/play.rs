@@ -206,7 +206,9 @@ impl Player {
     fn watch(&mut self, moments: &mut Moments) -> Result<(), Error> {
         let come = moments.update(&mut self.nemesis, &self.cluster);
         let come = come.map_err(|source| Error::Machine { what: "reading the output of a node", source })?;
-        come.iter().for_each(|line| self.report(line));
+        for line in come {
+            self.report(&line);
+        }
         Ok(())
     }
 

@@ -30,7 +30,7 @@ pub(crate) fn run<W: Workload>(
     workload: &W,
     seed: u64,
     ops: u64,
-    mut broker: impl FnMut(Call<'_>, &W::Op) -> Outcome<W::Ret>,
+    mut broker: impl FnMut(&mut Call<'_>, &W::Op) -> Outcome<W::Ret>,
 ) -> History<W::Op, W::Ret> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut clients = ClientSlots::new(4, vec![NodeId(1), NodeId(2)], workload.generator(seed));
@@ -82,13 +82,13 @@ pub(crate) fn run<W: Workload>(
         let Kind::Invoke(op) = &invocation.kind else { unreachable!("it is an invocation") };
         let mishap = if is_healed { u32::MAX } else { rng.random_range(0..30) };
         let key = invocation.key.as_ref().map_or("", history::Key::as_str);
-        let call =
+        let mut call =
             Call { now, process: invocation.process, node: invocation.node.unwrap(), key, rng: &mut rng };
         let outcome = match mishap {
             0 => Outcome::Fail("refused".to_owned()),
             1 => Outcome::Info("the request was lost".to_owned()),
-            2 => Outcome::Info(format!("the answer was lost: {:?}", broker(call, op))),
-            _ => broker(call, op),
+            2 => Outcome::Info(format!("the answer was lost: {:?}", broker(&mut call, op))),
+            _ => broker(&mut call, op),
         };
         flights.push(Flight {
             invocation,

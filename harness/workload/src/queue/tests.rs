@@ -42,7 +42,7 @@ impl Broker {
         self.last_offset.into()
     }
 
-    fn serve(&mut self, call: Call<'_>, op: &Op) -> Outcome<Ret> {
+    fn serve(&mut self, call: &mut Call<'_>, op: &Op) -> Outcome<Ret> {
         let bug = self.bug.filter(|_| call.rng.random_ratio(1, 4));
         Outcome::Ok(match op {
             Op::Enqueue(message) => {

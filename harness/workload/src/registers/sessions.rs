@@ -350,7 +350,7 @@ mod tests {
             assert_eq!(verdict.word() == "valid", brute_force(&history.attempts, sessions), "{history:#?}");
             match verdict {
                 Verdict::Invalid { witness } => {
-                    cycles += usize::from(witness.sentence.starts_with("no order"))
+                    cycles += usize::from(witness.sentence.starts_with("no order"));
                 }
                 _ => valid += 1,
             }

@@ -28,7 +28,7 @@ impl Broker {
         self.last_offset.into()
     }
 
-    fn serve(&mut self, call: Call<'_>, op: &Op) -> Outcome<Ret> {
+    fn serve(&mut self, call: &mut Call<'_>, op: &Op) -> Outcome<Ret> {
         let bug = self.bug.filter(|_| call.rng.random_ratio(1, 8));
         let log = self.logs.entry(call.key.to_owned()).or_default();
         let position = self.positions.entry((call.process, call.key.to_owned())).or_default();

@@ -240,7 +240,7 @@ impl FileSystem {
                 match self.rules.names {
                     NameModel::Journal => self.commit_journal(),
                     NameModel::Posix if self.node(*inode).kind == Kind::Folder => {
-                        self.names.commit_folder(*inode)
+                        self.names.commit_folder(*inode);
                     }
                     NameModel::Posix => {}
                 }

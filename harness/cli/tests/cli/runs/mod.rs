@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 mod bench_cache;
+mod brokers;
 mod cache;
 mod cleanup;
 mod detections;

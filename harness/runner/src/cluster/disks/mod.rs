@@ -18,6 +18,7 @@ pub(crate) use self::recovery::FailedRecovery;
 use super::Cluster;
 use crate::overrides::Overrides;
 use crate::plan::Plan;
+use crate::system::find_with;
 use crate::system::interface::System;
 
 /// The faults that the file system of the harness can cause.
@@ -33,6 +34,14 @@ pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrid
         Some("--schedule: the field `on`".to_owned())
     } else {
         overrides.mounts_disks.then(|| "--disk faulty".to_owned())
+    }
+}
+
+impl Plan {
+    /// Whether the nodes of this run get faulty disks.
+    pub fn mounts_disks(&self, overrides: &Overrides) -> bool {
+        find_with(&self.system, overrides)
+            .is_ok_and(|system| needs_mounts(self, &*system, overrides).is_some())
     }
 }
 
