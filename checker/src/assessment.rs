@@ -47,7 +47,7 @@ impl Witness {
         ops.dedup_by_key(|op| op.invoked);
         let answered = ops.iter().filter(|op| op.standing != Standing::Open).filter_map(|op| op.completed);
         let prefix_ends = answered.chain(ops.iter().map(|op| op.invoked)).max().unwrap_or_default();
-        let (shortest, minimal, since, others, states) = (true, true, None, 0, Vec::new());
+        let (shortest, minimal, since, others, states) = (false, true, None, 0, Vec::new());
         Witness { sentence, key, by, prefix_ends, shortest, ops, minimal, since, others, states }
     }
 }

@@ -262,12 +262,13 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.rules.check_index(raw.index, self.records.may_skip_indexes())?;
         let given = raw.written.map(|time| self.times.in_nanoseconds(time)).transpose();
         let given = given.map_err(Flaw::Malformed)?;
+        let is_exact = self.records.has_exact_times() && !O::TIMES_MAY_DECREASE;
         raw.time = match (raw.written, given) {
             (_, Some(time)) if self.any_order => time,
             (_, None) if self.any_order => {
                 return Err(Flaw::Malformed("it has no time, so it cannot be ordered".to_owned()));
             }
-            (Some(Written::Whole(_)), Some(time)) if self.records.has_exact_times() => time,
+            (Some(Written::Whole(_)), Some(time)) if is_exact => time,
             // Without a time, the order of the lines is all that is known.
             (_, given) => given.unwrap_or(raw.index).max(self.rules.time()),
         };

@@ -26,6 +26,10 @@ pub trait Operation: Sized + Clone {
     /// Whether the [details](crate::DETAILS) of an `ok` line belong to its `result`.
     const HAS_DETAILS: bool = false;
 
+    /// Whether a line of JSON may have an earlier time than the line before it, as when several threads write one
+    /// file. Times that contradict the order of two ops are refused in any case.
+    const TIMES_MAY_DECREASE: bool = false;
+
     /// The fields of this op.
     fn ask(&self) -> Asked;
 

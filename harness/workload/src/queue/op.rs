@@ -50,6 +50,7 @@ impl Operation for Op {
     type Ret = Ret;
 
     const HAS_DETAILS: bool = true;
+    const TIMES_MAY_DECREASE: bool = true;
 
     fn ask(&self) -> Asked {
         let value = match self {

@@ -66,6 +66,7 @@ impl Operation for Op {
     type Ret = Ret;
 
     const HAS_DETAILS: bool = true;
+    const TIMES_MAY_DECREASE: bool = true;
 
     fn ask(&self) -> Asked {
         let value = match self {
@@ -81,7 +82,10 @@ impl Operation for Op {
     fn read_ask(Asked { f, value }: &Asked) -> Result<Op, Unreadable> {
         let wrong = |expected| bad("value", f, expected, value);
         match (f.as_str(), value) {
-            ("txn", _) => Err(wrong("part of another workload: Kafka's transactions are not supported")),
+            ("txn", _) => Err(Unreadable::UnknownF {
+                f: f.clone(),
+                known: "send, poll, assign and subscribe; Kafka's transactions are not supported",
+            }),
             ("send" | "poll", Value::Array(steps)) => {
                 let steps: Option<Box<[Step]>> = steps.iter().map(|step| Step::read(f, step)).collect();
                 steps

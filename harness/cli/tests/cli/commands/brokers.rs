@@ -59,6 +59,17 @@ fn loss_depends_on_the_time_of_redelivery() {
 }
 
 #[test]
+fn threads_may_share_a_file_but_joined_files_are_refused() {
+    let line = |time: u64, process: u8, kind: &str| {
+        format!(r#"{{"time":{time},"process":{process},"type":"{kind}","f":"enqueue","value":{process}}}"#) + "\n"
+    };
+    let shared = [line(20, 0, "invoke"), line(10, 1, "invoke"), line(40, 0, "ok"), line(30, 1, "ok")];
+    assert_checks(shared.concat().as_bytes(), "", 2, "unseen");
+    let joined = [line(30, 0, "invoke"), line(40, 0, "ok"), line(10, 1, "invoke"), line(20, 1, "ok")];
+    assert_checks(joined.concat().as_bytes(), "", 254, "--together");
+}
+
+#[test]
 fn transactions_of_kafka_are_refused_by_name() {
     let history = edn(&[(0, "txn", "[[:send 1 7] [:poll]]", "[[:send 1 [0 7]] [:poll {}]]")]);
     assert_checks(&history, "", 254, "Kafka's transactions are not supported");
