@@ -66,7 +66,7 @@ pub(super) fn facts<O: Operation>(history: &History<O, O::Ret>, verdict: &Verdic
             let _ = write!(facts, " Up to index {ends} the history{of_key} cannot be explained");
             facts.push_str(if witness.shortest { "; up to the line before, it can." } else { "." });
             let _ = write!(facts, " Checked by {}, since {}.{torn}", witness.by.engine, witness.by.since);
-            facts.push_str(" This is one example: the check does not count further violations.");
+            facts.push_str(" This is one example; there may be more violations.");
             facts.trim_start().to_owned()
         }
     }

@@ -29,11 +29,11 @@ async def connect() -> Any:
 
 
 class Session:
-    def __init__(self, connection: Any) -> None:
+    def __init__(self, connection: Any, positions: dict[str, int]) -> None:
         self.connection = connection
         self.streams = connection.jetstream(timeout=TIMEOUT)
         self.deliveries: dict[Any, Any] = {}
-        self.positions: dict[str, int] = {}
+        self.positions = positions
 
     async def enqueue(self, _: None, message: Any) -> Outcome:
         return await self.send("jobs", message)
@@ -96,13 +96,15 @@ class Session:
 
 async def serve() -> None:
     session = None
+    # The positions in logs outlive a connection.
+    positions: dict[str, int] = {}
     # The library must go on answering the server's pings while no op comes.
     while line := await asyncio.to_thread(sys.stdin.readline):
         op = json.loads(line)
         is_sent = False
         try:
             if session is None or session.connection.is_closed:
-                session = Session(await connect())
+                session = Session(await connect(), positions)
             is_sent = True
             outcome = {"type": "ok", **await getattr(session, op["f"])(op.get("key"), op["value"])}
         except (Error, OSError, asyncio.TimeoutError) as error:

@@ -64,8 +64,8 @@ if os.environ["HARNESS_WORKLOAD"] != "queue":
     sys.exit("this client supports only the workload queue")
 if sys.argv[1:] == ["setup"]:
     members = int(os.environ["HARNESS_NODES"])
-    Session().channel.queue_declare(
-        QUEUE, durable=True, arguments={"x-queue-type": "quorum", "x-quorum-initial-group-size": members}
-    )
+    # By default, RabbitMQ 4 drops a message after 20 deliveries, which would look like a loss.
+    arguments = {"x-queue-type": "quorum", "x-quorum-initial-group-size": members, "x-delivery-limit": 1_000_000}
+    Session().channel.queue_declare(QUEUE, durable=True, arguments=arguments)
 else:
     serve()

@@ -24,6 +24,8 @@ pub(crate) enum Anomaly {
     UnflaggedRepeat,
     Overtaken,
     Unseen,
+    /// A node has not returned a log up to its end.
+    Unread,
     Repeated,
     OvertakenByRedelivery,
     /// A skip or rewind between two polls of a member of a consumer group.
@@ -81,7 +83,7 @@ impl Findings {
                 of_jepsen.map_or_else(|| anomaly.to_string(), |other| format!("{anomaly} (Jepsen: {other})"));
             let meaning = match ruling {
                 Ruling::Invalid => "not allowed".to_owned(),
-                Ruling::Unknown => "perhaps lost".to_owned(),
+                Ruling::Unknown => "undecided".to_owned(),
                 Ruling::Allowed => "allowed".to_owned(),
                 Ruling::AllowedWithout(guarantee) => format!("allowed without --expect {guarantee}"),
             };
@@ -89,11 +91,16 @@ impl Findings {
 
             match (ruling, &assessment.verdict) {
                 (Ruling::Invalid, Verdict::Valid { .. }) => {
-                    let by =
-                        By { engine: anomaly.to_string().into(), since: "every message is sent once".into() };
+                    let by = By {
+                        engine: "the rules for messages".into(),
+                        since: "every message is sent once".into(),
+                    };
                     let ops: Vec<_> = ops.iter().map(|op| &attempts[*op]).collect();
                     let witness = Witness::of_rule(by, format!("{anomaly}: {sentence}"), &ops);
                     assessment.verdict = Verdict::Invalid { witness: Box::new(witness) };
+                }
+                (Ruling::Unknown, _) if anomaly == Anomaly::Unread => {
+                    assessment.caveat.get_or_insert(Caveat::Unchecked(sentence));
                 }
                 (Ruling::Unknown, _) => {
                     let messages = if count == 1 { "message is" } else { "messages are" };

@@ -154,7 +154,7 @@ impl<'a, O: Operation> Ledger<'a, O> {
                     findings.add(Anomaly::OffsetConflict, || {
                         let other = self.entries[holder].message;
                         let sentence = format!(
-                            "offset {offset} holds {other} for {}, and {message} for {}",
+                            "offset {offset} holds the message {other} for {}, and {message} for {}",
                             of(seen_by),
                             of(op)
                         );
@@ -165,13 +165,17 @@ impl<'a, O: Operation> Ledger<'a, O> {
         }
     }
 
-    /// Counts the acknowledged messages, and returns those that were never delivered, each with its send.
-    pub(crate) fn undelivered(&self, findings: &mut Findings) -> Vec<(&Entry<'a>, usize)> {
+    /// Counts the acknowledged messages, and returns those that are not kept, each with its send.
+    pub(crate) fn undelivered(
+        &self,
+        is_kept: impl Fn(&Entry<'a>) -> bool,
+        findings: &mut Findings,
+    ) -> Vec<(&Entry<'a>, usize)> {
         let mut undelivered = Vec::new();
         for entry in &self.entries {
             let Some(send) = entry.send.filter(|send| self.attempts[*send].ret().is_some()) else { continue };
             findings.fates.acknowledged += 1;
-            if entry.delivery.is_some() {
+            if is_kept(entry) {
                 findings.fates.kept += 1;
             } else {
                 undelivered.push((entry, send));
@@ -193,8 +197,9 @@ impl<'a, O: Operation> Ledger<'a, O> {
         let anomaly = if proof.is_some() { Anomaly::Lost } else { Anomaly::Unseen };
         findings.fates.lost.extend(sender.completed.filter(|_| proof.is_some()));
         findings.add(anomaly, || {
+            let fate = if entry.delivery.is_some() { "has vanished" } else { "was never delivered" };
             let sentence = format!(
-                "{} of {} was acknowledged, but the message was never delivered{}",
+                "{} of {} was acknowledged, but the message {fate}{}",
                 named(sender),
                 entry.message,
                 why()

@@ -1,10 +1,9 @@
 //! The checker of queues.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use checker::{Assessment, Budget, Checker, Verdict};
-use history::{Attempt, History, Key, Outcome};
+use history::{Attempt, History, Key};
 
 use super::drain::Drain;
 use super::op::{Op, Ret};
@@ -56,8 +55,15 @@ impl Queue {
         let mut findings = Findings::default();
         for ops in queues.into_values() {
             let ledger = Ledger::new(attempts);
-            let analysis = Analysis { attempts, ledger, seen: Vec::new(), findings: &mut findings };
-            analysis.run(ops, self.empty_for());
+            let analysis = Analysis {
+                queue: self,
+                attempts,
+                ledger,
+                seen: Vec::new(),
+                deliveries: 0,
+                findings: &mut findings,
+            };
+            analysis.run(ops);
         }
         findings
     }
@@ -65,24 +71,39 @@ impl Queue {
 
 /// The analysis of one queue. Ops are named by their positions in the history.
 struct Analysis<'a, 'f> {
+    queue: &'a Queue,
     attempts: &'a Attempts,
     ledger: Ledger<'a, Op>,
     /// For each entry of the ledger.
     seen: Vec<Seen>,
+    deliveries: usize,
     findings: &'f mut Findings,
 }
 
 /// What consumers have done with a message.
 #[derive(Clone, Copy, Default)]
 struct Seen {
+    /// How many deliveries ended before its first one. This orders those of one drain, too.
+    rank: usize,
+    /// The delivery that began first.
+    earliest: Option<usize>,
     /// A delivery that claimed to be the first one.
     unflagged: Option<usize>,
     /// The first confirmed ack.
     ack: Option<usize>,
 }
 
+/// A message that was delivered, with the op that sent it and two of those that returned it.
+struct Delivered<'a> {
+    message: &'a Message,
+    send: usize,
+    ended_first: usize,
+    began_first: usize,
+    rank: usize,
+}
+
 impl<'a> Analysis<'a, '_> {
-    fn run(mut self, mut ops: Vec<usize>, must_be_empty_for: Duration) {
+    fn run(mut self, mut ops: Vec<usize>) {
         let attempts = self.attempts;
         for &op in &ops {
             if let Op::Enqueue(message) = &attempts[op].op {
@@ -108,8 +129,8 @@ impl<'a> Analysis<'a, '_> {
                 _ => {}
             }
         }
-        self.find_overtaken();
-        self.find_missing(&ops, must_be_empty_for);
+        self.find_overtaken(&ops);
+        self.find_missing(&ops);
     }
 
     fn seen(&mut self, entry: usize) -> &mut Seen {
@@ -128,7 +149,14 @@ impl<'a> Analysis<'a, '_> {
         let entry = self.ledger.position(message);
         let first = self.ledger.entries[entry].delivery;
         self.ledger.delivered(message, op, offset, self.findings);
-        let Seen { unflagged, ack } = *self.seen(entry);
+        let rank = self.deliveries;
+        self.deliveries += 1;
+        let seen = self.seen(entry);
+        if first.is_none() {
+            seen.rank = rank;
+        }
+        seen.earliest = Some(seen.earliest.map_or(op, |earliest| earliest.min(op)));
+        let Seen { unflagged, ack, .. } = *seen;
         let both = |other: usize| {
             format!("{} and {} both returned {message}", named(&attempts[other]), named(&attempts[op]))
         };
@@ -142,92 +170,104 @@ impl<'a> Analysis<'a, '_> {
                 (format!("{dequeue} returned {message}, although {confirmed} had been confirmed before it began"), vec![ack, op])
             });
         }
-        match unflagged {
-            _ if redelivered != Some(false) => {}
-            None => self.seen(entry).unflagged = Some(op),
-            Some(other) => self.findings.add(Anomaly::UnflaggedRepeat, || {
-                (format!("{}, and neither was marked as redelivered", both(other)), vec![other, op])
-            }),
+
+        // A missing flag says nothing, unless the user expects flags.
+        let lacks_flag = redelivered.is_none() && self.queue.flags_repeats && attempts[op].op != Op::Drain;
+        if redelivered == Some(false) || lacks_flag {
+            let earlier = first.filter(|first| is_before(&attempts[*first], &attempts[op]));
+            if let Some(other) = unflagged.or(earlier) {
+                self.findings.add(Anomaly::UnflaggedRepeat, || {
+                    (
+                        format!("{}, and the second was not marked as redelivered", both(other)),
+                        vec![other, op],
+                    )
+                });
+            }
+            self.seen(entry).unflagged.get_or_insert(op);
         }
     }
 
     /// Finds each message `a` for which a message `b` was enqueued after it, but delivered before it. Of all messages that
     /// were enqueued after `a`, only the one that was delivered first needs to be compared.
-    fn find_overtaken(&mut self) {
+    fn find_overtaken(&mut self, ops: &[usize]) {
         let attempts = self.attempts;
-        let entries = self.ledger.entries.iter();
-        let mut delivered: Vec<_> =
-            entries.filter_map(|entry| Some((entry.send?, entry.delivery?, entry.message))).collect();
-        delivered.sort_unstable_by_key(|(send, ..)| *send);
+        let entries = self.ledger.entries.iter().zip(&self.seen);
+        let mut delivered: Vec<_> = entries
+            .filter_map(|(entry, seen)| {
+                let (send, ended_first, began_first) = (entry.send?, entry.delivery?, seen.earliest?);
+                Some(Delivered { message: entry.message, send, ended_first, began_first, rank: seen.rank })
+            })
+            .collect();
+        delivered.sort_unstable_by_key(|one| one.send);
 
         // For each position, the position of the first delivery among the messages from there on.
         let mut earliest: Vec<usize> = (0..delivered.len()).collect();
         for at in (1..delivered.len()).rev() {
-            let ended = |at: usize| acknowledged(&attempts[delivered[at].1]);
-            if ended(earliest[at]) < ended(at - 1) {
+            if delivered[earliest[at]].rank < delivered[at - 1].rank {
                 earliest[at - 1] = earliest[at];
             }
         }
 
         // A timeout may have taken a message unseen. If the broker has no flag, that explains a late delivery, too.
-        let first_timeout = attempts
-            .iter()
-            .filter(|attempt| may_have_taken(attempt))
-            .map(|attempt| attempt.invoked.index)
-            .min();
-        for &(send, delivery, message) in &delivered {
+        let timeouts = ops.iter().map(|op| &attempts[*op]).filter(|attempt| may_have_taken(attempt));
+        let first_timeout = timeouts.map(|attempt| attempt.invoked.index).min();
+        for one in &delivered {
             let later =
-                delivered.partition_point(|(other, ..)| !is_before(&attempts[send], &attempts[*other]));
-            let Some(&(other_send, other_delivery, other)) = earliest.get(later).map(|at| &delivered[*at])
-            else {
-                continue;
-            };
-            if !is_before(&attempts[other_delivery], &attempts[delivery]) {
+                delivered.partition_point(|other| !is_before(&attempts[one.send], &attempts[other.send]));
+            let Some(other) = earliest.get(later).map(|at| &delivered[*at]) else { continue };
+            let (first, second) = (&attempts[other.ended_first], &attempts[one.began_first]);
+            let is_in_same_drain = other.ended_first == one.began_first && other.rank < one.rank;
+            if !is_before(first, second) && !is_in_same_drain {
                 continue;
             }
-            let flag = if let Some(Ret::Delivered { redelivered, .. }) = attempts[delivery].ret() {
-                *redelivered
-            } else {
-                None
-            };
-            let follows_timeout =
-                first_timeout.is_some() && first_timeout < acknowledged(&attempts[other_delivery]);
+            let flag =
+                if let Some(Ret::Delivered { redelivered, .. }) = second.ret() { *redelivered } else { None };
+            let follows_timeout = first_timeout.is_some() && first_timeout < acknowledged(first);
             let anomaly = if flag.unwrap_or(follows_timeout) {
                 Anomaly::OvertakenByRedelivery
             } else {
                 Anomaly::Overtaken
             };
             self.findings.add(anomaly, || {
-                let (first, second) = (named(&attempts[other_delivery]), named(&attempts[delivery]));
-                let sentence = format!("{message} was enqueued before {other}, but {first} returned {other} before {second} returned {message}");
-                (sentence, vec![send, other_send, other_delivery, delivery])
+                let (early, late, first, second) = (one.message, other.message, named(first), named(second));
+                let sentence = format!("{early} was enqueued before {late}, but {first} returned {late} before {second} returned {early}");
+                (sentence, vec![one.send, other.send, other.ended_first, one.began_first])
             });
         }
     }
 
     /// `ops` are in the order in which they ended.
-    fn find_missing(&mut self, ops: &[usize], must_be_empty_for: Duration) {
-        let attempts = self.attempts;
+    fn find_missing(&mut self, ops: &[usize]) {
+        let (attempts, must_be_empty_for) = (self.attempts, self.queue.empty_for());
         let of_queue = || ops.iter().map(|op| (*op, &attempts[*op]));
         let mut drain = Drain::default();
         for (_, attempt) in of_queue() {
             if let Some(end) = attempt.completed {
-                drain.observe(attempt.node, end.time, &attempt.op, &attempt.outcome);
+                drain.observe(attempt.node, attempt.invoked.time..end.time, &attempt.op, &attempt.outcome);
             }
         }
         let empty_for = drain.empty_for().unwrap_or_default();
         let last_empty =
             of_queue().rfind(|(_, attempt)| attempt.ret() == Some(&Ret::Empty)).map(|(op, _)| op);
         let last_empty = last_empty.filter(|_| empty_for >= must_be_empty_for);
-        let last_drain = of_queue()
-            .filter(|(_, attempt)| matches!(attempt.ret(), Some(Ret::Drained(_))))
-            .map(|(op, _)| op)
-            .max();
+        let drains = of_queue().filter(|(_, attempt)| matches!(attempt.ret(), Some(Ret::Drained(_))));
+        let last_drain = drains.map(|(op, _)| op).max();
 
-        // Without acks, a dequeue removes its message, even if its answer is lost.
-        let undelivered = self.ledger.undelivered(self.findings);
+        // A dequeue without an answer removes its message if there are no acks. Otherwise it hides the message until that
+        // is delivered again, which may be too late for the last drain.
+        let undelivered = self.ledger.undelivered(|entry| entry.delivery.is_some(), self.findings);
         let has_acks = of_queue().any(|(_, attempt)| matches!(attempt.op, Op::Ack(_)));
-        let unanswered = of_queue().filter(|(_, attempt)| !has_acks && may_have_taken(attempt));
+        let drained_at =
+            last_drain.filter(|_| last_empty.is_none()).map(|drain| attempts[drain].invoked.time);
+        let is_too_late = |ended: u64| {
+            drained_at.is_some_and(|drained_at| {
+                u128::from(drained_at.saturating_sub(ended)) < must_be_empty_for.as_nanos()
+            })
+        };
+        let unanswered = of_queue().filter(|(_, attempt)| {
+            may_have_taken(attempt)
+                && (!has_acks || attempt.completed.is_none_or(|end| is_too_late(end.time)))
+        });
         let may_be_taken = unanswered
             .map(|(_, attempt)| if attempt.op == Op::Drain { undelivered.len() } else { 1 })
             .sum::<usize>();
@@ -244,7 +284,7 @@ impl<'a> Analysis<'a, '_> {
                     "; a dequeue or drain whose answer is missing may have taken it".to_owned()
                 }
                 (None, _) => format!(
-                    "; the history ends with {seconds:.1} s of empty answers, and a loss needs {} s from each node that serves",
+                    "; the history ends with {seconds:.1} s of empty answers, but only {} s of them, or a `drain` op, prove a loss",
                     must_be_empty_for.as_secs()
                 ),
             };
@@ -254,5 +294,5 @@ impl<'a> Analysis<'a, '_> {
 }
 
 fn may_have_taken(attempt: &Attempt<Op, Ret>) -> bool {
-    matches!((&attempt.op, &attempt.outcome), (Op::Dequeue(_) | Op::Drain, Outcome::Info(_)))
+    attempt.op.may_have_taken(&attempt.outcome)
 }

@@ -1,10 +1,11 @@
 //! Whether a queue is proven to be empty. The generator drains until it is, and the checker calls nothing lost before.
 //!
 //! A dequeue that timed out may have taken a message, which is then invisible until the broker delivers it again. So each
-//! node that serves dequeues must answer "empty" for longer than that takes. A timeout is not "empty": the node's time
-//! begins anew. A node whose last dequeue was not answered, such as a replica, does not count.
+//! node that serves dequeues must answer "empty" for longer than that takes. A timeout at any node is not "empty": the
+//! time begins anew for all. A node whose last dequeue was not answered, such as a replica, does not count.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use history::{NodeId, Outcome};
@@ -21,14 +22,22 @@ pub(super) struct Drain {
 struct Node {
     /// Whether its last dequeue was answered.
     serves: bool,
-    /// The times of its first and its last empty answer in a row.
+    /// When the first of its empty dequeues in a row ended, and when the last one began.
     empty: Option<(u64, u64)>,
 }
 
 impl Drain {
-    /// Takes the end of an op, at this time in nanoseconds. Ops come in the order in which they ended.
-    pub(super) fn observe(&mut self, node: Option<NodeId>, time: u64, op: &Op, outcome: &Outcome<Ret>) {
-        if matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. } | Ret::Drained(_))) {
+    /// Takes an op that has lasted for these nanoseconds. Ops come in the order in which they ended.
+    pub(super) fn observe(
+        &mut self,
+        node: Option<NodeId>,
+        lasted: Range<u64>,
+        op: &Op,
+        outcome: &Outcome<Ret>,
+    ) {
+        let has_messages =
+            matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. } | Ret::Drained(_)));
+        if has_messages || op.may_have_taken(outcome) {
             self.nodes.values_mut().for_each(|node| node.empty = None);
         }
         if !matches!(op, Op::Dequeue(_)) {
@@ -36,10 +45,9 @@ impl Drain {
         }
         let node = self.nodes.entry(node).or_default();
         node.serves = matches!(outcome, Outcome::Ok(_));
-        match outcome {
-            Outcome::Ok(Ret::Empty) => node.empty.get_or_insert((time, time)).1 = time,
-            Outcome::Info(_) => node.empty = None,
-            _ => {}
+        if matches!(outcome, Outcome::Ok(Ret::Empty)) {
+            let (_, last) = node.empty.get_or_insert((lasted.end, lasted.start));
+            *last = lasted.start.max(*last);
         }
     }
 

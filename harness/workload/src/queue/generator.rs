@@ -27,7 +27,8 @@ pub(super) struct Clients {
     backlog: u64,
     /// The message that each consumer has to acknowledge next.
     unacked: BTreeMap<Process, Message>,
-    open: BTreeMap<Process, Op>,
+    /// The open op of each process, and when it began.
+    open: BTreeMap<Process, (Op, u64)>,
     /// Present during the drain.
     drain: Option<Drain>,
     must_be_empty_for: Duration,
@@ -50,11 +51,6 @@ impl Clients {
         }
     }
 
-    fn invoke(&mut self, process: Process, op: Op) -> Next<Op> {
-        self.open.insert(process, op.clone());
-        Next::Invoke { process, key: None, op }
-    }
-
     fn is_drained(&self) -> bool {
         self.drain.as_ref().and_then(Drain::empty_for) >= Some(self.must_be_empty_for)
     }
@@ -66,10 +62,14 @@ impl Clients {
         }
         let ready_at = |process: &Process| self.paused_until.get(process).copied().unwrap_or(0);
         match now.free.iter().min_by_key(|process| ready_at(process)) {
-            Some(process) if ready_at(process) <= now.time => self.invoke(*process, Op::Dequeue(None)),
+            Some(process) if ready_at(process) <= now.time => invoke(*process, Op::Dequeue(None)),
             waiting => Next::Wait { until: waiting.map(ready_at) },
         }
     }
+}
+
+fn invoke(process: Process, op: Op) -> Next<Op> {
+    Next::Invoke { process, key: None, op }
 }
 
 impl Generator for Clients {
@@ -80,7 +80,7 @@ impl Generator for Clients {
         if let Some((process, message)) =
             now.free.iter().find_map(|process| self.unacked.remove_entry(process))
         {
-            return self.invoke(process, Op::Ack(message));
+            return invoke(process, Op::Ack(message));
         }
         if self.drain.is_some() {
             return self.continue_drain(now);
@@ -88,15 +88,18 @@ impl Generator for Clients {
         let Some(&process) = now.free.choose(&mut self.rng) else { return Next::Wait { until: None } };
         let thirds = if self.backlog < MAX_BACKLOG { 2 } else { 1 };
         if !self.rng.random_ratio(thirds, 3) {
-            return self.invoke(process, Op::Dequeue(None));
+            return invoke(process, Op::Dequeue(None));
         }
         self.last_message += 1;
-        self.invoke(process, Op::Enqueue(Message::Number(self.last_message)))
+        invoke(process, Op::Enqueue(Message::Number(self.last_message)))
     }
 
     fn observe(&mut self, seen: &Observation<Op, Ret>) {
         let outcome = match &seen.kind {
-            Kind::Invoke(_) => return,
+            Kind::Invoke(op) => {
+                self.open.insert(seen.process, (op.clone(), seen.time));
+                return;
+            }
             Kind::Ok(ret) => Outcome::Ok(ret.clone()),
             Kind::Fail(why) => Outcome::Fail(why.clone()),
             Kind::Info(why) => Outcome::Info(why.clone()),
@@ -113,8 +116,8 @@ impl Generator for Clients {
             }
             _ => {}
         }
-        if let (Some(op), Some(drain)) = (self.open.remove(&seen.process), &mut self.drain) {
-            drain.observe(seen.node, seen.time, &op, &outcome);
+        if let (Some((op, began)), Some(drain)) = (self.open.remove(&seen.process), &mut self.drain) {
+            drain.observe(seen.node, began..seen.time, &op, &outcome);
         }
     }
 

@@ -37,7 +37,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 
 pub(crate) fn definition() -> Definition<Queue> {
     let description = "enqueues, dequeues and acks of unique messages; \
-            checked: each acknowledged message is delivered, and none after its ack";
+            checked: each acknowledged message is delivered, and none after a confirmed ack";
     Definition::new("queue", description, Queue::chosen)
         .with_flags(&[FIFO, EXACTLY_ONCE, FLAGGED_REPEATS, REDELIVERY])
         .for_programs()

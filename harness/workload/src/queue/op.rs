@@ -1,6 +1,6 @@
 //! The ops of a queue.
 
-use history::{Answered, Asked, Operation, Unreadable};
+use history::{Answered, Asked, Operation, Outcome, Unreadable};
 use serde_json::Value;
 
 use crate::messages::{Details, Message, Offset, bad, check_repeated, message_of};
@@ -36,6 +36,11 @@ pub(crate) enum Ret {
 }
 
 impl Op {
+    /// Whether it may have taken messages without showing them.
+    pub(super) fn may_have_taken(&self, outcome: &Outcome<Ret>) -> bool {
+        matches!((self, outcome), (Op::Dequeue(_) | Op::Drain, Outcome::Info(_)))
+    }
+
     fn name(&self) -> &'static str {
         match self {
             Op::Enqueue(_) => "enqueue",

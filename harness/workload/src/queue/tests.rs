@@ -96,7 +96,7 @@ fn history(bug: Option<Anomaly>, seed: u64, ops: u64) -> History<Op, Ret> {
 fn verdict(queue: Queue, history: &History<Op, Ret>) -> String {
     let assessment = queue.assess(history, &Budget::default());
     match (assessment.verdict, assessment.caveat) {
-        (Verdict::Invalid { witness }, _) => witness.by.engine.into_owned(),
+        (Verdict::Invalid { witness }, _) => witness.sentence.split(':').next().unwrap().to_owned(),
         (_, Some(Caveat::Unfit(_))) => "unfit".to_owned(),
         (_, Some(_)) => "unknown".to_owned(),
         (_, None) => "valid".to_owned(),
@@ -179,7 +179,32 @@ fn loss_needs_proof() {
         "unknown",
         "a timeout is not empty"
     );
+    assert_eq!(after(&[acked, TIMEOUT, "1 drain null -> ok []"]), "unknown", "it may come again");
     assert_eq!(after(&["0 enqueue 1 -> ok 1"]), "unfit");
+}
+
+#[test]
+fn timeout_at_one_node_restarts_the_drain_at_all() {
+    let mut drain = drain::Drain::default();
+    let (empty, timeout) = (Outcome::Ok(Ret::Empty), Outcome::Info(String::new()));
+    for (node, lasted, outcome) in
+        [(1, 0..1, &empty), (2, 2..3, &timeout), (1, 4..5, &empty), (1, 7..90, &empty)]
+    {
+        drain.observe(Some(history::NodeId(node)), lasted, &Op::Dequeue(None), outcome);
+    }
+    assert_eq!(drain.empty_for(), Some(Duration::from_nanos(7 - 5)));
+}
+
+#[test]
+fn expected_guarantees_also_hold_in_drains_and_without_flags() {
+    let after = |ops: &[&str]| {
+        verdict(STRICT, &script(&[&["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2"], ops].concat()).unwrap())
+    };
+    assert_eq!(after(&["1 drain null -> ok [1,2]"]), "valid");
+    assert_eq!(after(&["1 drain null -> ok [2,1]"]), "overtaken");
+    let (plain, flagged) = ("1 dequeue null -> ok 1", r#"1 dequeue null -> ok 1 "redelivered":true"#);
+    assert_eq!(after(&[plain, flagged, "1 drain null -> ok [2]"]), "valid");
+    assert_eq!(after(&[flagged, plain, "1 drain null -> ok [2]"]), "unflagged-repeat");
 }
 
 #[test]

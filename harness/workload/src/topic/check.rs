@@ -1,14 +1,15 @@
 //! The checker of topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::{Assessment, Budget, Checker, Verdict};
-use history::{Attempt, History};
+use history::{Attempt, History, Operation as _};
+use rustc_hash::FxHashSet;
 
 use super::Topic;
 use super::logs::{Log, Pass, Start, logs_of};
 use super::op::{Op, Record, Ret};
-use crate::messages::{Anomaly, Findings, Ledger, Offset, Ruling, acknowledged, is_before, named};
+use crate::messages::{Anomaly, Findings, Ledger, Message, Offset, Ruling, acknowledged, is_before, named};
 
 type Attempts = [Attempt<Op, Ret>];
 
@@ -39,7 +40,7 @@ fn rule(anomaly: Anomaly) -> (Ruling, Option<&'static str>) {
         Anomaly::Skip => (Ruling::Invalid, Some("poll-skip, int-poll-skip")),
         Anomaly::Rewind => (Ruling::Invalid, Some("nonmonotonic-poll, int-nonmonotonic-poll")),
         Anomaly::SendOrder => (Ruling::Invalid, Some("nonmonotonic-send, int-nonmonotonic-send")),
-        Anomaly::Unseen => (Ruling::Unknown, None),
+        Anomaly::Unseen | Anomaly::Unread => (Ruling::Unknown, None),
         Anomaly::Rebalanced => (Ruling::Allowed, Some("poll-skip, nonmonotonic-poll")),
         Anomaly::UnknownButDelivered => (Ruling::Allowed, None),
         _ => (Ruling::Invalid, None),
@@ -48,6 +49,7 @@ fn rule(anomaly: Anomaly) -> (Ruling, Option<&'static str>) {
 
 pub(super) fn find(attempts: &Attempts) -> Findings {
     let mut findings = Findings::default();
+    let has_unanswered_poll = attempts.iter().any(|attempt| attempt.op.is_read() && attempt.ret().is_none());
     for log in logs_of(attempts).values() {
         let mut ledger = Ledger::new(attempts);
         for &(op, message, offset) in &log.sends {
@@ -69,7 +71,8 @@ pub(super) fn find(attempts: &Attempts) -> Findings {
         }
         analysis.find_sends_out_of_order(&mut findings);
         analysis.find_divergence(&mut findings);
-        analysis.find_missing(&mut findings);
+        analysis.find_unread(&mut findings);
+        analysis.find_missing(has_unanswered_poll, &mut findings);
     }
     findings
 }
@@ -168,16 +171,48 @@ impl Analysis<'_, '_> {
         }
     }
 
-    /// Compares the reads from the start up to the marker: the last message that was acknowledged.
+    /// The last message that was acknowledged, with its send.
+    fn marker(&self) -> Option<(usize, &Message)> {
+        let (op, marker, _) = self.log.sends.iter().rfind(|(op, ..)| self.attempts[*op].ret().is_some())?;
+        Some((*op, marker))
+    }
+
+    /// The reads from the start that began after the marker was sent, each with the poll that has reached the marker.
+    fn final_reads(&self) -> Vec<(&Pass<'_>, Option<usize>)> {
+        let Some((send, marker)) = self.marker() else { return Vec::new() };
+        let is_final = |pass: &&Pass<'_>| matches!(pass.start, Start::Assigned(op, None) if is_before(&self.attempts[send], &self.attempts[op]));
+        let reaches =
+            |pass: &Pass<'_>| pass.records().find(|(_, record)| record.1 == *marker).map(|(op, _)| op);
+        self.log.passes.iter().filter(is_final).map(|pass| (pass, reaches(pass))).collect()
+    }
+
+    /// Finds each node that answers final reads, and never reaches the marker.
+    fn find_unread(&self, findings: &mut Findings) {
+        let (mut last_polls, mut complete) = (BTreeMap::new(), BTreeSet::new());
+        for (pass, reached) in self.final_reads() {
+            last_polls.extend(pass.polls.last().map(|(op, _)| (self.attempts[*op].node, *op)));
+            complete.extend(reached.map(|op| self.attempts[op].node));
+        }
+        for (_, op) in last_polls.into_iter().filter(|(node, _)| !complete.contains(node)) {
+            findings.add(Anomaly::Unread, || {
+                (
+                    format!(
+                        "the read from the start that ends with {} has not reached the last message",
+                        self.named(op)
+                    ),
+                    vec![op],
+                )
+            });
+        }
+    }
+
+    /// Compares the reads from the start up to the marker.
     fn find_divergence(&self, findings: &mut Findings) {
-        let Some((_, marker, _)) = self.log.sends.iter().rfind(|(op, ..)| self.attempts[*op].ret().is_some())
-        else {
-            return;
-        };
+        let Some((_, marker)) = self.marker() else { return };
         let mut first: Option<(usize, Vec<&Record>)> = None;
         for pass in self.log.passes.iter().filter(|pass| matches!(pass.start, Start::Assigned(_, None))) {
             let Some((last, (op, _))) =
-                pass.records().enumerate().find(|(_, (_, record))| record.1 == **marker)
+                pass.records().enumerate().find(|(_, (_, record))| record.1 == *marker)
             else {
                 continue;
             };
@@ -198,8 +233,23 @@ impl Analysis<'_, '_> {
     }
 
     /// A message is lost if a consumer has read past its offset, or from the start up to a message that was sent later.
-    fn find_missing(&self, findings: &mut Findings) {
-        let undelivered = self.ledger.undelivered(findings);
+    /// So is one that was polled, and that all complete final reads lack.
+    fn find_missing(&self, has_unanswered_poll: bool, findings: &mut Findings) {
+        let complete: Vec<_> =
+            self.final_reads().into_iter().filter_map(|(pass, op)| Some((pass, op?))).collect();
+        let at_end: FxHashSet<&Message> =
+            complete.iter().flat_map(|(pass, _)| pass.records()).map(|(_, record)| &record.1).collect();
+        let final_poll = complete.first().map(|(_, op)| *op);
+        let marker = self.marker().filter(|_| final_poll.is_some());
+        let has_vanished = |message: &Message| {
+            let sends = self.ledger.send_of(message).zip(marker);
+            let is_early = sends
+                .is_some_and(|(send, (marker, _))| is_before(&self.attempts[send], &self.attempts[marker]));
+            is_early && !at_end.contains(message)
+        };
+        let undelivered = self
+            .ledger
+            .undelivered(|entry| entry.delivery.is_some() && !has_vanished(entry.message), findings);
         if undelivered.is_empty() {
             return;
         }
@@ -207,7 +257,8 @@ impl Analysis<'_, '_> {
         // For each offset at which a pass began: the greatest offset that it, or one that began earlier, has read.
         let mut reached: BTreeMap<Option<Offset>, (Offset, usize)> = BTreeMap::new();
         let mut latest_send = None;
-        for pass in &self.log.passes {
+        // A poll without an answer may have moved the position of a whole group.
+        for pass in self.log.passes.iter().filter(|pass| !(pass.is_in_group && has_unanswered_poll)) {
             for (op, (offset, message)) in pass.records() {
                 let furthest = reached.entry(pass.first_offset()).or_insert((*offset, op));
                 *furthest = (*furthest).max((*offset, op));
@@ -223,6 +274,11 @@ impl Analysis<'_, '_> {
         }
 
         for (entry, send) in undelivered {
+            if let Some(op) = final_poll.filter(|_| entry.delivery.is_some()) {
+                let why = || format!(" from the read that ends with {}", self.named(op));
+                self.ledger.missing((entry, send), Some(op), why, findings);
+                continue;
+            }
             let offset = entry.offset.map(|(offset, _)| offset);
             let furthest =
                 offset.and_then(|_| reached.range(..=offset).next_back()).map(|(_, furthest)| *furthest);

@@ -42,6 +42,8 @@ struct End {
     reading: BTreeMap<Process, (usize, u64)>,
     /// The logs that have been read up to their markers, each with the number of the node.
     complete: BTreeSet<(usize, u64)>,
+    /// The same for those that a node has begun to read, or has timed out on. Only a node that refuses is excused.
+    begun: BTreeSet<(usize, u64)>,
     last_progress: Option<u64>,
 }
 
@@ -60,11 +62,16 @@ impl End {
         })
     }
 
-    fn unread_logs(&self) -> usize {
-        (0..LOGS).filter(|log| !self.complete.iter().any(|(read, _)| read == log)).count()
+    /// How many reads are not complete. Each log needs at least one.
+    fn missing(&self) -> usize {
+        let unread = (0..LOGS).filter(|log| !self.complete.iter().any(|(read, _)| read == log));
+        unread.count().max(self.begun.difference(&self.complete).count())
     }
 
     fn observe(&mut self, seen: &Observation<Op, Ret>, log: usize, op: Op) {
+        if !matches!(op, Op::Send(_)) && matches!(seen.kind, Kind::Ok(Ret::Polled(_)) | Kind::Info(_)) {
+            self.begun.insert((log, self.node_of(seen.process)));
+        }
         match (&seen.kind, op) {
             (Kind::Ok(_), Op::Send(marker)) => {
                 self.markers[log] = Some(marker);
@@ -141,7 +148,7 @@ impl Clients {
         }
 
         // A node that refuses reads is left out, since its clients back off.
-        let is_over = self.open.is_empty() && end.reading.is_empty() && end.unread_logs() == 0;
+        let is_over = self.open.is_empty() && end.reading.is_empty() && end.missing() == 0;
         if is_over { Next::Done } else { Next::Wait { until: Some(wake) } }
     }
 }
@@ -193,6 +200,6 @@ impl Generator for Clients {
     }
 
     fn given_up(&self) -> usize {
-        self.end.as_ref().map_or(0, |end| end.unread_logs().max(end.reading.len()))
+        self.end.as_ref().map_or(0, |end| end.missing().max(end.reading.len()))
     }
 }

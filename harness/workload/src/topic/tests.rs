@@ -89,7 +89,10 @@ fn correct_broker_raises_no_alarm() {
         let history = history(None, seed, 40);
         assert_eq!(anomalies(&history), [], "seed {seed}");
         let unfinished = anomalies(&history.before(seed % history.lines));
-        assert!(unfinished.iter().all(|anomaly| *anomaly == Anomaly::Unseen), "seed {seed}: {unfinished:?}");
+        assert!(
+            unfinished.iter().all(|anomaly| matches!(anomaly, Anomaly::Unseen | Anomaly::Unread)),
+            "seed {seed}: {unfinished:?}"
+        );
     }
 }
 
@@ -117,6 +120,38 @@ fn consumer_that_begins_later_proves_no_loss() {
     assert_eq!(read_from(r#"1 assign {"from":6} -> ok null"#), [Anomaly::Unseen]);
     assert_eq!(read_from(r#"1 assign {"from":5} -> ok null"#), [Anomaly::Lost, Anomaly::Skip]);
     assert_eq!(read_from(r#"1 assign {"from":10} -> ok null"#), [Anomaly::Rewind, Anomaly::Unseen]);
+}
+
+#[test]
+fn final_read_must_have_every_message() {
+    let polled = [
+        r#"0 send 1 -> ok 1 "offset":5"#,
+        r#"0 send 2 -> ok 2 "offset":9"#,
+        "0 poll null -> ok [[5,1],[9,2]]",
+    ];
+    let read =
+        |poll: &str| of_script(&[&polled[..], &[r#"1 assign {"from":null} -> ok null"#, poll]].concat());
+    assert_eq!(read("1 poll null -> ok [[5,1],[9,2]]"), []);
+    assert_eq!(read("1 poll null -> ok [[9,2]]"), [Anomaly::Lost, Anomaly::Skip]);
+    assert_eq!(read("1 poll null -> ok []"), [Anomaly::Unread]);
+}
+
+#[test]
+fn unanswered_poll_of_a_group_explains_a_gap() {
+    let send = r#"0 send [["send",7,1],["send",7,2]] -> ok [["send",7,[0,1]],["send",7,[1,2]]]"#;
+    let rest = ["2 subscribe [7] -> ok [7]", r#"2 poll [["poll"]] -> ok [["poll",{"7":[[1,2]]}]]"#];
+    assert_eq!(of_script(&[send, rest[0], rest[1]]), [Anomaly::Lost]);
+    assert_eq!(of_script(&[send, r#"1 poll [["poll"]] -> info null"#, rest[0], rest[1]]), [Anomaly::Unseen]);
+}
+
+#[test]
+#[should_panic(expected = "seed 1")]
+fn node_that_only_times_out_leaves_final_reads_missing() {
+    let mut broker = Broker::default();
+    run(&Topic, 1, 40, |call, op| match op {
+        Op::Poll if call.node == NodeId(2) => Outcome::Info("no such stream".to_owned()),
+        _ => broker.serve(call, op),
+    });
 }
 
 #[test]

@@ -11,7 +11,12 @@ fn check(history: &[u8], flags: &str) -> (i32, String) {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("history"), history).unwrap();
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    let output = harness.args(["check", "history"]).args(flags.split_whitespace()).current_dir(&folder).output().unwrap();
+    let output = harness
+        .args(["check", "history"])
+        .args(flags.split_whitespace())
+        .current_dir(&folder)
+        .output()
+        .unwrap();
     let page = fs::read(folder.path().join("page.html")).unwrap_or_default();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr, page].concat()).unwrap())
 }
@@ -20,8 +25,9 @@ fn check(history: &[u8], flags: &str) -> (i32, String) {
 fn edn(ops: &[(u8, &str, &str, &str)]) -> Vec<u8> {
     let lines = ops.iter().zip(0_u64..).flat_map(|((process, f, asked, answered), second)| {
         let time = second * 1_000_000_000;
-        [("invoke", asked), ("ok", answered)]
-            .map(|(kind, value)| format!("{{:time {time} :process {process} :type :{kind} :f :{f} :value {value}}}\n"))
+        [("invoke", asked), ("ok", answered)].map(|(kind, value)| {
+            format!("{{:time {time} :process {process} :type :{kind} :f :{f} :value {value}}}\n")
+        })
     });
     lines.collect::<String>().into()
 }
@@ -61,7 +67,8 @@ fn loss_depends_on_the_time_of_redelivery() {
 #[test]
 fn threads_may_share_a_file_but_joined_files_are_refused() {
     let line = |time: u64, process: u8, kind: &str| {
-        format!(r#"{{"time":{time},"process":{process},"type":"{kind}","f":"enqueue","value":{process}}}"#) + "\n"
+        format!(r#"{{"time":{time},"process":{process},"type":"{kind}","f":"enqueue","value":{process}}}"#)
+            + "\n"
     };
     let shared = [line(20, 0, "invoke"), line(10, 1, "invoke"), line(40, 0, "ok"), line(30, 1, "ok")];
     assert_checks(shared.concat().as_bytes(), "", 2, "unseen");
@@ -77,16 +84,25 @@ fn transactions_of_kafka_are_refused_by_name() {
 
 #[test]
 fn sessions_allow_stale_reads_but_not_going_back() {
-    let mut ops = vec![(0, "write", "1", "1"), (0, "write", "2", "2"), (1, "read", "nil", "1"), (1, "read", "nil", "2")];
+    let mut ops = vec![
+        (0, "write", "1", "1"),
+        (0, "write", "2", "2"),
+        (1, "read", "nil", "1"),
+        (1, "read", "nil", "2"),
+    ];
     assert_checks(&edn(&ops), "", 1, "verdict: invalid");
     assert_checks(&edn(&ops), "--expect monotonic-reads", 0, "not linearizability");
     assert_checks(&edn(&ops), "--expect read-your-writes", 2, "nothing to check");
     ops.push((1, "read", "nil", "1"));
-    assert_checks(&edn(&ops), "--expect monotonic-reads,read-your-writes", 1, "monotonic-reads: process 1's read");
+    assert_checks(
+        &edn(&ops),
+        "--expect monotonic-reads,read-your-writes",
+        1,
+        "monotonic-reads: process 1's read",
+    );
 }
 
 #[test]
-#[expect(clippy::print_stdout, reason = "a test that does not run says why")]
 fn recorded_brokers_have_their_verdicts() {
     if !Path::new(RECORDED).exists() {
         return println!("not run: there is no {RECORDED}");
