@@ -179,6 +179,11 @@ pub trait Checker<Op, Ret>: Send + Sync {
         false
     }
 
+    /// Whether [`watch`](Checker::watch) can find a violation before the last line.
+    fn can_fail_early(&self) -> bool {
+        !self.needs_whole_history()
+    }
+
     /// Checks a history while it is being written. Ends at the first answer that cannot be explained, or when
     /// there are no more lines. Calls `checked` with the index of each line once it is checked; the calls lag
     /// behind the lines, and those of different keys come out of order. The time of the budget is that of the

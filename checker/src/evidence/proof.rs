@@ -189,6 +189,9 @@ fn overlaps<O: Operation>(attempt: &Attempt<O, O::Ret>, window: &Window) -> bool
 /// The name of the nemesis line that lists the nodes of each role, in a cluster that has several.
 pub const ROLES: &str = "roles";
 
+/// The name of the nemesis lines with the results of a user's invariants.
+pub const INVARIANTS: &str = "invariants";
+
 fn roles(nemesis: &[NemesisOp]) -> Option<Vec<Nodes>> {
     let line = nemesis.iter().find(|line| line.f == ROLES)?;
     line.value.as_object()?.values().map(|nodes| serde_json::from_value(nodes.clone()).ok()).collect()

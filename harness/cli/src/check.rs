@@ -97,6 +97,9 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     };
     let initial = Initial(args.initial.as_deref());
     let context = Context { args, budget };
+    if let Some(command) = &args.model_program {
+        return context.check_with_program(command, source);
+    }
     let held = |ret| if let register::Ret::Value(value) = ret { Some(value) } else { None };
     let no_levels = || Refusal::wrong("--isolation: only transactions have an isolation level");
     if args.expect.iter().any(|expected| expected.level().is_some()) {
@@ -280,6 +283,18 @@ impl Context<'_> {
         let choice = Choice::new(workload).with_flags(flags);
         choice.check().map_err(Refusal::wrong)?;
         workload.visit(AsWorkload { choice, context: self, source })
+    }
+
+    /// Checks with the model that a shell command starts.
+    fn check_with_program(&self, command: &str, source: Source) -> Result<Checked, Refusal> {
+        if let Some(flag) = self.args.flags().first() {
+            return Err(Refusal::wrong(format_args!("{flag} does not apply to --model-program")));
+        }
+        source.require_real_time("checked with --model-program")?;
+        let errors = tempfile::NamedTempFile::new().map_err(Refusal::broken)?;
+        let model = runner::model_of(command, errors.path());
+        let model = model.map_err(|error| Refusal::wrong(format_args!("--model-program: {error}")))?;
+        self.check(&model, source, |_| true)
     }
 
     /// Like `check`, but the file may have no real time, and a valid history may never be unpacked.

@@ -29,7 +29,7 @@ struct ListedSystem {
 impl ListedSystem {
     fn named(name: String) -> ListedSystem {
         let system = runner::system::find(&name).expect("it is in the catalogue");
-        let workload = system.protocol().workloads()[0];
+        let workload = system.protocol().workloads().first().copied().unwrap_or(Plan::default().workload);
         let plan = Plan { system: name.clone(), nodes: system.usual_nodes(), workload, ..Plan::default() };
         let missing = system.check(&plan).err().map(|error| error.to_string());
         let missing = missing.map(|why| why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned());
@@ -61,7 +61,10 @@ fn sections(systems: &[ListedSystem]) -> Vec<Section> {
     let row = |name: &str, description: &str| (name.to_owned(), description.to_owned());
     let workloads = registry::workloads().iter().map(|entry| row(entry.name(), entry.description()));
     let protocols = registry::clients().iter().map(|entry| row(entry.name(), entry.description()));
-    let protocols = protocols.chain([row("command", "any other, through a client program")]);
+    let protocols = protocols.chain([
+        row("http", "a service, with the requests that its system file defines"),
+        row("command", "any other, through a client program"),
+    ]);
     let networks = registry::places().iter().map(|entry| row(entry.name(), entry.description()));
     let faults = Kind::ALL
         .map(|kind| (kind.to_string(), format!("{}: {}", commands(kind, systems), kind.description())));

@@ -22,6 +22,7 @@
 //! without a verdict.
 #![forbid(unsafe_code)]
 
+mod application;
 pub mod cluster;
 pub mod command;
 pub mod error;
@@ -46,6 +47,7 @@ pub use execution::{drive, execute, play, recorder, time_for_all};
 pub use report::{again, folder, latency, progress};
 
 pub use again::Commands;
+pub use application::{ModelError, model_of};
 pub use cluster::leaders::LeaderChange;
 pub use error::Error;
 #[cfg(feature = "bench")]

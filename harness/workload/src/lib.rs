@@ -17,6 +17,7 @@
 //! backs off, and which process replaces it.
 #![forbid(unsafe_code)]
 
+pub mod application;
 mod async_sets;
 mod banks;
 mod cached_reads;

@@ -37,7 +37,9 @@ pub(super) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
         error: Option<&'a str>,
     }
     let mut bands: Vec<Band<'_>> = Vec::new();
-    for op in nemesis.iter().filter(|op| op.f != crate::proof::ROLES) {
+    for op in
+        nemesis.iter().filter(|op| ![crate::proof::ROLES, crate::proof::INVARIANTS].contains(&op.f.as_str()))
+    {
         let (f, heals) = match op.f.strip_prefix("heal-") {
             Some(f) => (f, true),
             None => (op.f.as_str(), false),

@@ -32,6 +32,11 @@ pub(crate) struct CheckArgs {
     #[arg(long = "model", value_name = "MODEL", value_parser = super::registered::models(), default_value = "auto")]
     pub(crate) model_name: String,
 
+    /// Check linearizability against your own model: a shell command that starts its program
+    /// [see: docs/testing/applications.md]
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["model_name", "isolation", "expect", "initial"])]
+    pub(crate) model_program: Option<String>,
+
     /// Isolation level to check transactions against: read-uncommitted, read-committed, repeatable-read,
     /// snapshot-isolation, strong-session-snapshot-isolation, strong-snapshot-isolation, serializable,
     /// strong-session-serializable or strict-serializable [default: serializable]

@@ -1,6 +1,7 @@
 //! Commands of a system file that ask about the whole cluster: whether its nodes agree, and which version they run.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 use nemesis_net::Launch;
@@ -37,19 +38,24 @@ impl Cluster {
             return Err(format!("it did not end within {limit:?}"));
         };
         let status = status.map_err(|error| error.to_string())?;
-        let output = read(&launch.stdout);
         if status.success() {
-            return Ok(output);
+            return Ok(String::from_utf8_lossy(&fs::read(&launch.stdout).unwrap_or_default()).into_owned());
         }
-        match output.lines().rfind(|line| !line.trim().is_empty()) {
+        match last_line(&launch.stdout) {
             Some(last) => Err(format!("{}: {last}", describe(status))),
             None => Err(describe(status)),
         }
     }
 }
 
-fn read(path: &Path) -> String {
-    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+/// The last line of a program's output that is not empty, or its last MiB.
+pub(crate) fn last_line(path: &Path) -> Option<String> {
+    let mut file = File::open(path).ok()?;
+    let length = file.metadata().ok()?.len();
+    file.seek(SeekFrom::Start(length.saturating_sub(1 << 20))).ok()?;
+    let mut end = Vec::new();
+    file.read_to_end(&mut end).ok()?;
+    String::from_utf8_lossy(&end).lines().rfind(|line| !line.trim().is_empty()).map(str::to_owned)
 }
 
 /// The first word that looks like a version, such as `3.8.0` in `Zookeeper version: 3.8.0, built on …`.

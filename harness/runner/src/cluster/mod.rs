@@ -6,7 +6,7 @@ mod clocks;
 pub(crate) mod disks;
 pub(crate) mod faketime;
 pub(crate) mod foreign_clock;
-mod inquiries;
+pub(crate) mod inquiries;
 pub(crate) mod leaders;
 pub(crate) mod membership;
 mod mending;
@@ -35,6 +35,7 @@ use nemesis_net::process::describe;
 use nemesis_net::{Launch, LaunchError, Process};
 use tokio::runtime::Handle;
 
+use crate::application::Invariant;
 use crate::cluster::clocks::{Clocks, Folders};
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
@@ -66,6 +67,8 @@ pub struct Cluster {
     agree: Option<Launch>,
     version: Option<Launch>,
     programs: Programs,
+    /// Those of a system file, until the run takes them.
+    pub(crate) invariants: Vec<Invariant>,
     pub(crate) runtime: Handle,
     /// Dropped before the members: a process that waits for its disk cannot end.
     pub(crate) mounted: MountedDisks,

@@ -65,7 +65,7 @@ impl Cluster {
             MountedDisks::new(needs_mounts(plan, &*system, overrides).map(|_| overrides.disks), plan.seed);
         let (place, map) =
             places::open(places::Opening { system: &*system, layout: &layout, plan, folder }).await?;
-        let Commands { stages, agree, version } = system.commands(&map, plan)?;
+        let Commands { stages, agree, version, invariants } = system.commands(&map, plan)?;
         let keeps_clocks = plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir();
         let member = |node: NodeId| {
             let endpoints = map.nodes[&node].clone();
@@ -93,6 +93,7 @@ impl Cluster {
             agree: agree.map(|launch| with_output(launch, folder.file("agree"))),
             version: version.map(|launch| with_output(launch, folder.file("version"))),
             programs: Programs::default(),
+            invariants,
             runtime,
             place,
             cut_from_clients: [].into(),

@@ -9,7 +9,6 @@
 //! database, so it ends the run with an error.
 
 use std::fs::File;
-use std::io::{Read as _, Seek as _, SeekFrom};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
@@ -30,9 +29,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
-use workload::PATIENCE;
 use workload::registry::{Entry, Via};
+use workload::{Name, PATIENCE, application};
 
+use crate::cluster::inquiries::last_line;
 use crate::cluster::programs::Programs;
 use crate::plan::Reads;
 use crate::probe::Listening;
@@ -51,6 +51,8 @@ pub struct Command {
     launchers: Launchers,
     program: Arc<Program>,
     primary: NodeId,
+    /// Whether the system file defines the ops. Then its program knows no others.
+    pub(crate) has_own_ops: bool,
 }
 
 /// The data that all clients share.
@@ -72,7 +74,7 @@ impl Command {
         start_timeout: Duration,
     ) -> Command {
         let program = Program { programs, start_timeout, answered: AtomicBool::new(false) };
-        Command { line: command, launchers, program: Arc::new(program), primary }
+        Command { line: command, launchers, program: Arc::new(program), primary, has_own_ops: false }
     }
 }
 
@@ -88,7 +90,11 @@ impl Protocol for Command {
     }
 
     fn serves(&self, workload: &Entry) -> bool {
-        workload.offers(Via::Program)
+        if self.has_own_ops { workload.name() == application::NAME } else { workload.offers(Via::Program) }
+    }
+
+    fn workloads(&self) -> &'static [Name] {
+        if self.has_own_ops { &[] } else { &Name::STORED }
     }
 
     fn reads_locally(&self) -> bool {
@@ -320,10 +326,9 @@ impl Running {
         let ending = tokio::task::spawn_blocking(stop).await.expect("stopping a program does not panic");
         let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));
         let stderr = launch.stderr.clone();
-        let said = tokio::task::spawn_blocking(move || end_of(&stderr).unwrap_or_default()).await;
-        let said = said.expect("reading a file does not panic");
-        match String::from_utf8_lossy(&said).lines().rfind(|line| !line.trim().is_empty()) {
-            Some(last) => format!("it exited ({how}); last line of its output: {last}"),
+        let said = tokio::task::spawn_blocking(move || last_line(&stderr)).await;
+        match said.expect("reading a file does not panic") {
+            Some(last) => format!("it exited ({how}); last line of its output: {last:.1000}"),
             None => format!("it exited ({how})"),
         }
     }
@@ -345,16 +350,6 @@ fn limit_output(path: &Path) {
         // Without this, the disk is full sooner; the run itself does not need it.
         drop(File::options().write(true).open(path).and_then(|file| file.set_len(0)));
     }
-}
-
-/// The last 8 KiB of a file.
-fn end_of(path: &Path) -> std::io::Result<Vec<u8>> {
-    let mut file = File::open(path)?;
-    let length = file.metadata()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(8 << 10)))?;
-    let mut end = Vec::new();
-    file.read_to_end(&mut end)?;
-    Ok(end)
 }
 
 #[cfg(test)]

@@ -40,6 +40,8 @@ pub(super) struct Ending {
     pub(super) disk_failure: Option<String>,
     /// Whether the run was cancelled while clients and faults were active.
     pub(super) interrupted: bool,
+    /// Whether some final reads have no answer.
+    pub(super) misses_final_reads: bool,
     /// The line of the history at which the final reads began, if all nodes had the same data then.
     pub(super) agreed_from: Option<u64>,
     /// How long clients and faults were active.

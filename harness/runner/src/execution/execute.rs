@@ -9,6 +9,7 @@
 //! clients continue for half a second         only a later write shows that the system works again
 //! wait until the nodes agree                 with a deadline: replicas need a moment
 //! read every key once more                   some workloads: kill all nodes, start them, read again
+//! evaluate the invariants of an application
 //! clean up ─ stop all nodes ─ check the history
 //! ```
 //!
@@ -47,6 +48,7 @@ use workload::registry::Choice;
 
 use self::observer::{Observer, several_leaders};
 use crate::again::{Commands, flags_with};
+use crate::application::Evaluation;
 use crate::cluster::Cluster;
 use crate::drive::{Drive, End};
 use crate::error::Error;
@@ -104,8 +106,8 @@ async fn start(
     cancel: CancellationToken,
 ) -> Result<Results, Error> {
     let system = plan.check_with(&overrides)?;
-    let workload = overrides.workload_of(&plan);
     let mut layout = plan.layout(&*system)?;
+    let workload = overrides.workload_of(&plan).with_ops(Arc::clone(&layout.ops));
     layout.timeouts = overrides.timeouts.or(layout.timeouts);
     let folder = Folder::create_for(&plan, &*system, workload.entry(), SystemTime::now())?;
     let report = Report {
@@ -120,6 +122,7 @@ async fn start(
         workload,
         online: OnlineCheck::new(cancel.child_token()),
         ending: Ending::default(),
+        invariants: Evaluation::default(),
         system,
         layout,
         overrides,
@@ -152,6 +155,7 @@ struct Run {
     online: OnlineCheck,
     report: Report,
     ending: Ending,
+    invariants: Evaluation,
 }
 
 impl Run {
@@ -166,6 +170,8 @@ impl Run {
             () = self.cancel.cancelled() => None,
         };
         if let Some(cluster) = &mut cluster {
+            let invariants = std::mem::take(&mut cluster.invariants);
+            self.invariants = Evaluation::new(invariants, &self.layout.ops, timeouts.for_setup());
             record.nodes = table(cluster);
             record.write(&self.plan, &self.folder)?;
             if let Some(Err(error)) = self.cancel.run_until_cancelled(self.prepare(cluster)).await {
@@ -251,7 +257,7 @@ impl Run {
         }
         match protocol.obstacle(&nodes, &self.plan).await {
             Some(obstacle) => Err(Error::Plan(obstacle)),
-            None => Ok(()),
+            None => self.invariants.try_queries().await,
         }
     }
 
@@ -291,12 +297,15 @@ impl Run {
         }
 
         let observer = Observer::start(&cluster, recorder, &self.cancel).await;
+        self.invariants.watch(recorder);
         let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
+        self.invariants.stop().await?;
         self.report.leaders = observer.changes.changes();
         drop(observer);
         self.report.failings.ended.extend(cluster.unexpected_exits());
         self.report.failings.stuck.extend(cluster.doubts());
         self.report.notes.extend(cluster.losses());
+        self.report.notes.extend(cluster.mounted.note_on_syncs());
         self.ending.explanations.splice(..0, std::mem::take(&mut cluster.mounted.losses));
         self.ending.disk_failure = cluster.mounted.failure();
         let left = self.stop(&mut cluster).await.err();

@@ -270,7 +270,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     }
 
     fn check_online(&mut self, online: &mut OnlineCheck) {
-        for checker in self.checkers().into_iter().filter(|checker| !checker.needs_whole_history()) {
+        for checker in self.checkers().into_iter().filter(|checker| checker.can_fail_early()) {
             let (sender, lines) = sync_channel(WAITING);
             self.online.push(sender);
             online.add(Box::new(move || {

@@ -7,6 +7,7 @@
 //! Some transactions stay open until many others have committed: databases forget what they know of old transactions, and
 //! may forget too early.
 
+mod application;
 mod copies;
 mod dialect;
 mod lists;
@@ -37,11 +38,13 @@ use tokio::time::{Instant, timeout_at};
 use workload::registry::{Entry, Via};
 use workload::{Isolation, ListAppend, Name, Workload as _};
 
+use self::application::Statements;
+pub(crate) use self::application::{Query, Row, for_statements};
 use self::dialect::Dialect;
 use self::postgres::Connection;
 use self::probe::Probe;
-pub(crate) use self::session::Login;
 use self::session::{Failure, Session};
+pub(crate) use self::session::{GivenLogin, Login};
 use self::setup::{Server, within};
 use self::shared::Shared;
 use self::transaction::{Stop, Transaction};
@@ -78,6 +81,17 @@ impl Sql {
         Sql { dialect, login, shared: Arc::default(), server: Mutex::default() }
     }
 
+    fn client_of(&self, endpoints: &Endpoints) -> Client {
+        Client {
+            dialect: self.dialect,
+            address: endpoints.client,
+            login: self.login.clone(),
+            shared: Arc::clone(&self.shared),
+            session: None,
+            statements: None,
+        }
+    }
+
     fn probe_of(&self, node: NodeId, address: SocketAddr) -> Probe {
         Probe { node, dialect: self.dialect, address, login: self.login.clone() }
     }
@@ -109,13 +123,7 @@ pub(crate) const MYSQL: ClientEntry = ClientEntry {
 
 impl Protocol for Sql {
     fn client(&self, _: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
-        Box::new(Client {
-            dialect: self.dialect,
-            address: endpoints.client,
-            login: self.login.clone(),
-            shared: Arc::clone(&self.shared),
-            session: None,
-        })
+        Box::new(self.client_of(endpoints))
     }
 
     fn serves(&self, workload: &Entry) -> bool {
@@ -224,6 +232,8 @@ struct Client {
     login: Login,
     shared: Arc<Shared>,
     session: Option<Box<dyn Session>>,
+    /// Present if the system file defines the ops.
+    statements: Option<Statements>,
 }
 
 impl protocol::Client for Client {
@@ -234,7 +244,6 @@ impl protocol::Client for Client {
 
 impl Client {
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
-        let terms = pending.sql().expect("a plan with another workload is refused");
         let limit = pending.timeout();
         let deadline = Instant::now() + limit;
         let mut session = match self.session.take() {
@@ -253,8 +262,16 @@ impl Client {
         };
         let (key, asked) = pending.asked();
         let key = key.map(ToString::to_string).unwrap_or_default();
-        let mut transaction = Transaction::new(&mut *session, self.dialect, terms.isolation, deadline, limit);
-        match ops::carry_out(&mut transaction, &terms, &key, &asked, &self.shared).await {
+        let terms = pending.sql();
+        let level = terms.map_or(Isolation::Serializable, |terms| terms.isolation);
+        let mut transaction = Transaction::new(&mut *session, self.dialect, level, deadline, limit);
+        let outcome = if let Some(statements) = &self.statements {
+            application::carry_out(&mut transaction, &statements[&asked.f], asked).await.map_err(Stop::from)
+        } else {
+            let terms = terms.expect("a plan with another workload is refused");
+            ops::carry_out(&mut transaction, &terms, &key, &asked, &self.shared).await
+        };
+        match outcome {
             Ok(answered) => {
                 self.shared.committed();
                 self.session = Some(session);

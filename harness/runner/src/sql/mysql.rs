@@ -14,13 +14,16 @@ impl Session for Conn {
         async move {
             let mut results = self.query_iter(sql).await?;
             let mut rows: Vec<Row> = Vec::new();
+            let mut columns = Vec::new();
             while !results.is_empty() {
+                columns = results.columns_ref().iter().map(|column| column.name_str().into_owned()).collect();
                 rows = results.collect().await?;
             }
             // The error of a statement other than the first shows only here.
             results.drop_result().await?;
             let rows = rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect();
             Ok(Answer {
+                columns,
                 rows,
                 changed: self.affected_rows(),
                 generated_id: self.last_insert_id(),

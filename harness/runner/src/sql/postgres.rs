@@ -107,6 +107,9 @@ impl Connection {
                 Err(error) => return Err(refused.map_or_else(|| error.into(), closed_after)),
             };
             match message {
+                Message::RowDescription(body) => {
+                    answer.columns = body.fields().map(|field| Ok(field.name().to_owned())).collect()?;
+                }
                 Message::DataRow(row) => answer.rows.push(texts(&row)?),
                 Message::CommandComplete(body) => {
                     let tag = body.tag()?;

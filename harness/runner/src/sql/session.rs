@@ -18,9 +18,30 @@ pub(crate) struct Login {
     pub(crate) database: String,
 }
 
+/// The parts of a login that a system file gives.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GivenLogin {
+    pub(crate) user: Option<String>,
+    pub(crate) password: Option<String>,
+    pub(crate) database: Option<String>,
+}
+
+impl GivenLogin {
+    /// These parts, and the others of `usual`.
+    pub(crate) fn over(&self, usual: Login) -> Login {
+        Login {
+            user: self.user.clone().unwrap_or(usual.user),
+            password: self.password.clone().unwrap_or(usual.password),
+            database: self.database.clone().unwrap_or(usual.database),
+        }
+    }
+}
+
 /// The answer to a request. At most one of its statements reads or changes rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Answer {
+    /// The names of the columns.
+    pub(super) columns: Vec<String>,
     /// The rows as text.
     pub(super) rows: Vec<Vec<Option<String>>>,
     /// How many rows were changed.

@@ -43,7 +43,17 @@ fn client(dialect: Dialect, answers: impl Into<Script>) -> (Client, Arc<Mutex<Ve
     let session = Scripted { answers: answers.into(), statements: Arc::clone(&statements) };
     let address = ([127, 0, 0, 1], 9).into();
     let login = POSTGRES.default_login().unwrap();
-    (Client { dialect, address, login, shared: Arc::default(), session: Some(Box::new(session)) }, statements)
+    (
+        Client {
+            statements: None,
+            dialect,
+            address,
+            login,
+            shared: Arc::default(),
+            session: Some(Box::new(session)),
+        },
+        statements,
+    )
 }
 
 #[tokio::test]

@@ -59,6 +59,12 @@ impl<'a> Transaction<'a> {
         self.send(&self.dialect.begin(self.level)).await.map(drop)
     }
 
+    /// Begins at the level that the server is configured for.
+    pub(super) async fn begin_at_default_level(&mut self) -> Result<(), Failure> {
+        self.is_open = true;
+        self.send("START TRANSACTION").await.map(drop)
+    }
+
     /// Runs a statement. If it changes something, a transaction must be open.
     pub(super) async fn run(&mut self, sql: &str) -> Result<Answer, Failure> {
         if self.is_open {

@@ -53,10 +53,20 @@ pub struct SystemFile {
 /// The protocol of a system file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Speaks {
-    /// The name of a [built-in client](crate::registry::clients).
+    /// The name of a [built-in client](crate::registry::clients), or `http`.
     Known(&'static str),
     /// That of a client program, which is started for each client.
     Command(Vec<String>),
+}
+
+impl Speaks {
+    /// The name of its client in the registry. Only such a client can ask nodes for their leader and version.
+    pub(crate) fn built_in(&self) -> Option<&'static str> {
+        match self {
+            Speaks::Known(name) => crate::registry::client(name).map(|_| *name),
+            Speaks::Command(_) => None,
+        }
+    }
 }
 
 /// How to check that a node serves.

@@ -1,6 +1,7 @@
 //! What a run must know about the cluster of a system: its roles, its time limits, and the steps that start it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use nemesis::{NodeId, Nodes, Roles, ids};
@@ -8,9 +9,11 @@ use nemesis_net::Launch;
 use nix::sys::signal::Signal;
 use serde::Serialize;
 use workload::PATIENCE;
+use workload::application::Ops;
 
 use super::addresses::Ports;
 use super::interface::System;
+use crate::application::Invariant;
 
 /// How long a cluster may take to start, unless its system or the user says otherwise.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -98,6 +101,8 @@ pub struct Layout {
     pub(crate) defaults: BTreeMap<String, String>,
     /// What is probably a mistake in the system file.
     pub(crate) warnings: Vec<String>,
+    /// The ops that it defines.
+    pub(crate) ops: Arc<Ops>,
 }
 
 impl Layout {
@@ -116,6 +121,7 @@ impl Layout {
             timeouts: Timeouts { start: Some(system.start_time()), ..Timeouts::default() },
             defaults: BTreeMap::new(),
             warnings: Vec::new(),
+            ops: Arc::default(),
         }
     }
 
@@ -169,6 +175,8 @@ pub struct Commands {
     pub(crate) agree: Option<Launch>,
     /// Prints the version of the system.
     pub(crate) version: Option<Launch>,
+    /// Those of an application.
+    pub(crate) invariants: Vec<Invariant>,
 }
 
 /// Nodes that start together.

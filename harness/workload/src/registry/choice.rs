@@ -1,28 +1,41 @@
 //! A workload with the flags that a user has given.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::definition::Entry;
 use super::flag::{Flag, Form};
+use crate::application::Ops;
 
 /// The workload of a run.
 #[derive(Clone, Debug)]
 pub struct Choice {
     entry: &'static Entry,
     flags: Vec<Flag>,
+    ops: Arc<Ops>,
 }
 
 impl Choice {
     /// This workload without flags.
     pub fn new(entry: &'static Entry) -> Choice {
-        Choice { entry, flags: Vec::new() }
+        Choice { entry, flags: Vec::new(), ops: Arc::default() }
     }
 
     /// The same with these flags, which [may not belong to it](Choice::check).
     #[must_use]
     pub fn with_flags(self, flags: impl IntoIterator<Item = Flag>) -> Choice {
         Choice { flags: flags.into_iter().collect(), ..self }
+    }
+
+    /// The same with the ops that a system file defines.
+    #[must_use]
+    pub fn with_ops(self, ops: Arc<Ops>) -> Choice {
+        Choice { ops, ..self }
+    }
+
+    pub(crate) fn ops(&self) -> &Arc<Ops> {
+        &self.ops
     }
 
     /// The workload.

@@ -121,6 +121,12 @@ impl<W: Workload> Definition<W> {
         self
     }
 
+    /// Its ops have any name, so no name shows that a history belongs to it.
+    pub(crate) fn with_any_ops(mut self) -> Self {
+        self.entry.has_op = |_| false;
+        self
+    }
+
     pub(crate) fn for_programs(mut self) -> Self {
         self.entry.forms.push(Via::Program);
         self

@@ -12,6 +12,7 @@ use std::{env, fs};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+mod applications;
 mod bench_cache;
 mod brokers;
 mod cache;

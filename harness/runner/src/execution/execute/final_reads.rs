@@ -61,7 +61,31 @@ impl Run {
         if self.report.failings.disagreement.is_none() {
             self.report.failings.disagreement = protocol.disagreement(&cluster.addresses()).await;
         }
-        Ok(())
+        self.evaluate_invariants(recorder).await
+    }
+
+    /// An invariant may rely on every op of its application, above all on the final ones.
+    async fn evaluate_invariants(&mut self, recorder: &Recorder) -> Result<(), Error> {
+        let tally = recorder.tally();
+        for (f, op) in self.layout.ops.iter().filter(|(f, _)| !tally.by_f.contains_key(*f)) {
+            let mut sources =
+                op.earlier().map(|(_, source, path)| format!("`{source}` with `{}`", path.join(".")));
+            let why = sources.next().map_or_else(String::new, |first| {
+                format!(
+                    "; it needs an answer to {}",
+                    itertools::join([first].into_iter().chain(sources), " and ")
+                )
+            });
+            self.ending.doubts.push(format!("the op `{f}` was never invoked{why}"));
+        }
+        if self.ending.interrupted || self.ending.misses_final_reads {
+            return Ok(());
+        }
+        let history = self.folder.file("history.jsonl");
+        match self.cancel.run_until_cancelled(self.invariants.conclude(recorder, &history)).await {
+            Some(concluded) => concluded,
+            None => Ok(()),
+        }
     }
 
     /// Gives the healed cluster time to recover, and records the beginning and the result.
@@ -87,6 +111,7 @@ impl Run {
         };
         recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
         if !missing.is_empty() {
+            self.ending.explanations.extend(cluster.unfinished_recoveries(&missing));
             let nodes = itertools::join(&missing, " ");
             self.report
                 .failings
@@ -145,7 +170,9 @@ impl Run {
     /// The final reads.
     async fn read_all(&mut self, drive: &mut Drive<'_>) -> Result<(), Error> {
         drive.conclude();
-        match drive.run(Instant::now() + FINAL_READS, &self.cancel).await? {
+        let end = drive.run(Instant::now() + FINAL_READS, &self.cancel).await?;
+        self.ending.misses_final_reads |= end != End::Done || drive.given_up() > 0;
+        match end {
             End::Done => match drive.given_up() {
                 0 => {}
                 some => self.ending.doubts.push(format!("{some} of the final reads were never answered")),

@@ -6,7 +6,8 @@ use super::description::{Check, CommandLine, RoleSpec, Runs};
 use super::installed::SearchPath;
 use super::placeholders::{names, node_number};
 use super::roster::{Role, Roster};
-use super::{Described, borrowed};
+use super::{Described, borrowed, invariants};
+use crate::application::{InvariantSpec, Rule};
 use crate::cluster::{faketime, foreign_clock};
 use crate::error::Error;
 use crate::plan::Plan;
@@ -43,6 +44,13 @@ fn references(system: &Described, roster: &Roster) -> Result<(), String> {
     let client_nodes = &roster.roles[roster.client_role].nodes;
     if !client_nodes.contains(&primary) {
         return Err(format!("the primary is {primary}, but there are only {} nodes", client_nodes.len()));
+    }
+
+    for InvariantSpec { name, rule } in &system.file.application.invariants {
+        if let Rule::Query { on, .. } = rule {
+            let database = invariants::database(&system.file, roster, on.as_deref());
+            database.map_err(|why| format!("the invariant \"{name}\": {why}"))?;
+        }
     }
 
     let count: usize = roster.roles.iter().map(|role| role.nodes.len()).sum();
@@ -89,7 +97,9 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Stri
     let of_roles = roster.roles.iter().flat_map(|role| {
         commands_of(&role.spec).into_iter().filter(|(key, _)| *key != "start" || !role.replaces_start())
     });
-    for (key, command) in of_roles.chain(of_file) {
+    let of_invariants =
+        system.file.application.invariants.iter().filter_map(|invariant| invariant.rule.command());
+    for (key, command) in of_roles.chain(of_file).chain(of_invariants) {
         path.find_program(command).map_err(|why| format!("`{key}`: {why}"))?;
     }
     for role in roster.roles.iter().filter(|role| role.program.is_none()) {

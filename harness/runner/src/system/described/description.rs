@@ -10,9 +10,10 @@ use nix::sys::signal::Signal;
 use super::node_limits::NodeLimits;
 use super::parse;
 use super::templates::Template;
+use crate::application::Application;
 use crate::error::Error;
 use crate::plan::NetworkKind;
-use crate::sql::Login;
+use crate::sql::{GivenLogin, Login};
 use crate::system::catalogue::Entry;
 use crate::system::file::Speaks;
 use crate::system::layout::Timeouts;
@@ -24,7 +25,11 @@ pub(crate) struct Description {
     /// What it is, in one line.
     pub(crate) about: String,
     pub(crate) protocol: Speaks,
+    /// The login of clients, if their protocol has one.
     pub(crate) login: Option<Login>,
+    /// The queries of invariants log in with this, too.
+    pub(crate) given_login: GivenLogin,
+    pub(crate) application: Application,
     /// None if the system runs in either network.
     pub(crate) network: Option<NetworkKind>,
     /// Why the system cannot have these faults.

@@ -53,6 +53,7 @@ impl Launcher {
         values.set("clients", plan.concurrency());
         values.set("data", endpoints.data().display());
         values.set("config", config_folder(endpoints).display());
+        values.set("history", run_folder(map).join("history.jsonl").display());
         values.set("workload", workload);
         values.set("program", role.program(&search_path).unwrap_or_default().display());
         values.set("first", first_endpoints(role, map).client.ip());

@@ -13,6 +13,7 @@ mod commands;
 mod data_folder;
 mod description;
 mod installed;
+mod invariants;
 mod launcher;
 mod node_limits;
 mod parse;
@@ -37,6 +38,7 @@ use self::claims::Claims;
 pub(crate) use self::description::{Check, CommandLine, Description, Files, Runs};
 use self::launcher::Launcher;
 pub(crate) use self::launcher::Launchers;
+pub(crate) use self::placeholders::Placeholders;
 use self::probe::{FileProbe, LeaderQuestion};
 use self::question::Question;
 use self::roster::{Role, Roster, Settings};
@@ -44,6 +46,7 @@ use super::addresses::{ClusterMap, Endpoints, Links, Ports, url};
 use super::file::Speaks;
 use super::interface::System;
 use super::layout::{Commands, Layout, LeaderSource, ports_of};
+use crate::application::http::{self, Http};
 use crate::cluster::disks::DISK_FAULTS;
 use crate::cluster::programs::Programs;
 use crate::command::Command;
@@ -53,6 +56,7 @@ use crate::plan::{NetworkKind, Plan};
 use crate::probe::Listening;
 use crate::protocol::{Probe, Protocol};
 use crate::registry::{self, ClientEntry};
+use crate::sql;
 
 /// A system that a file describes.
 pub(super) struct Described {
@@ -114,18 +118,24 @@ impl Described {
 
         let programs = Programs::default();
         let launchers = Launchers::default();
+        let login = file.login.clone().unwrap_or_default();
+        let has_own_ops = !file.application.ops.is_empty();
         let protocol: Box<dyn Protocol> = match &file.protocol {
-            Speaks::Known(name) => (client(name).create)(file.login.clone().unwrap_or_default()),
+            Speaks::Known(http::NAME) => {
+                Box::new(Http { requests: Arc::clone(&file.application.requests), primary: file.primary })
+            }
+            Speaks::Known(name) if has_own_ops => {
+                let statements = Arc::clone(&file.application.statements);
+                sql::for_statements(name, login, statements).expect("the file was checked")
+            }
+            Speaks::Known(name) => (client(name).create)(login),
             Speaks::Command(words) => {
                 let client = CommandLine { words: words.clone(), files: file.files.clone() };
                 let start_timeout = overrides.timeouts.or(file.timeouts).for_client();
-                Box::new(Command::new(
-                    client,
-                    launchers.clone(),
-                    programs.clone(),
-                    file.primary,
-                    start_timeout,
-                ))
+                let mut command =
+                    Command::new(client, launchers.clone(), programs.clone(), file.primary, start_timeout);
+                command.has_own_ops = has_own_ops;
+                Box::new(command)
             }
         };
         let current = Mutex::new(Current::of(roster, None));
@@ -171,7 +181,7 @@ impl Described {
 
     /// Whether the nodes of this role tell which of them leads.
     fn observes_leader(&self, role: &Role, is_client_role: bool) -> bool {
-        let speaks_protocol = is_client_role && matches!(self.file.protocol, Speaks::Known(_));
+        let speaks_protocol = is_client_role && self.file.protocol.built_in().is_some();
         role.spec.leader.is_some() || role.system.is_some() || role.spec.protocol.is_some() || speaks_protocol
     }
 
@@ -195,7 +205,7 @@ impl Described {
         endpoints: &Endpoints,
     ) -> Arc<dyn Probe> {
         let is_client_role = role.nodes == roster.roles[roster.client_role].nodes;
-        let speaks_known = matches!(self.file.protocol, Speaks::Known(_));
+        let speaks_known = self.file.protocol.built_in().is_some();
         match (&role.system, role.spec.protocol.map(|name| client(name).protocol())) {
             (Some(system), _) => system.probe(node, endpoints),
             // The protocol of the file has its login.
@@ -313,7 +323,7 @@ impl System for Described {
     }
 
     fn reports_own_version(&self) -> bool {
-        !matches!(self.file.protocol, Speaks::Command(_))
+        self.file.protocol.built_in().is_some()
     }
 
     fn check(&self, plan: &Plan) -> Result<(), Error> {
@@ -367,6 +377,7 @@ impl System for Described {
             stop_signals,
             timeouts: roster.timeouts,
             defaults: self.file.defaults.clone(),
+            ops: Arc::clone(&self.file.application.ops),
             warnings: self
                 .file
                 .warnings
@@ -389,11 +400,13 @@ impl System for Described {
         let agree_role = roster.agree_role.as_ref().and_then(|name| roster.index_of(name));
         let agree = roster.agree.as_ref().map(|agree| about(agree_role.unwrap_or(roster.client_role), agree));
         let version = self.file.version.as_ref().map(|version| about(roster.default_role(), version));
+        let of_clients = &launchers[&roster.roles[roster.client_role].first()];
+        let invariants = invariants::of_cluster(&self.file, &roster, map, of_clients);
 
         self.launchers.replace(launchers);
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) =
             Current::of(roster, Some(map.token.clone()));
-        Ok(Commands { stages, agree, version })
+        Ok(Commands { stages, agree, version, invariants })
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {

@@ -16,13 +16,14 @@ const ADVERTISED: [&str; 4] =
     ["advertised-address", "advertised-host", "advertised-port", ADVERTISED_SECOND_PORT];
 pub(super) const ADVERTISED_SECOND_PORT: &str = "advertised-second-port";
 /// The other placeholders of a node, beside `{n1}`, `{n2}` and so on.
-const OF_NODE: [&str; 14] = [
+const OF_NODE: [&str; 15] = [
     "addresses",
     "clients",
     "cluster",
     "config",
     "data",
     "first",
+    "history",
     "members",
     "nodes",
     "peer-address",
@@ -55,7 +56,7 @@ impl Placeholders {
         values
     }
 
-    pub(super) fn set(&mut self, name: &str, value: impl std::fmt::Display) {
+    pub(crate) fn set(&mut self, name: &str, value: impl std::fmt::Display) {
         self.0.insert(name.to_owned(), value.to_string());
     }
 

@@ -16,7 +16,7 @@ use super::installed::SearchPath;
 use crate::cluster::disks::DISK_FAULTS;
 use crate::overrides::Overrides;
 use crate::plan::MOST_NODES;
-use crate::system::file::Speaks;
+use crate::sql::Login;
 use crate::system::interface::System;
 use crate::system::layout::Timeouts;
 use crate::system::programs::is_program;
@@ -59,6 +59,8 @@ pub(super) struct Role {
     pub(super) system: Option<Arc<dyn System>>,
     /// Replaces the program of its nodes.
     pub(super) program: Option<PathBuf>,
+    /// The SQL login of the file that it was taken from.
+    pub(super) login: Option<Login>,
 }
 
 impl Role {
@@ -224,7 +226,8 @@ impl Roster {
         }
         self.timeouts = self.timeouts.or(inner.timeouts);
 
-        let Role { spec, aliases, .. } = &mut inner.roles[inner.client_role];
+        let Role { spec, aliases, login, .. } = &mut inner.roles[inner.client_role];
+        login.clone_from(&file.login);
         let inner_name = std::mem::replace(&mut spec.name, outer.name);
         if !spec.is_implicit && inner_name != spec.name {
             aliases.push(inner_name);
@@ -239,9 +242,7 @@ impl Roster {
         spec.ready = outer.ready.or(spec.ready.take());
         spec.leader = outer.leader.or(spec.leader.take());
         spec.set.extend(outer.set);
-        if let Speaks::Known(protocol) = file.protocol {
-            spec.protocol = Some(protocol);
-        }
+        spec.protocol = file.protocol.built_in().or(spec.protocol);
         if outer.setup.is_some() && spec.setup.is_some() {
             return Err(format!(
                 "{} has a `setup` of its own; use `prepare` of a later role instead",
@@ -259,7 +260,14 @@ impl Roster {
 
     fn push(&mut self, spec: RoleSpec, system: Option<Arc<dyn System>>) -> Result<(), String> {
         self.check_unused(&spec.name)?;
-        self.roles.push(Role { spec, aliases: Vec::new(), nodes: Nodes::new(), system, program: None });
+        self.roles.push(Role {
+            spec,
+            aliases: Vec::new(),
+            nodes: Nodes::new(),
+            system,
+            program: None,
+            login: None,
+        });
         Ok(())
     }
 

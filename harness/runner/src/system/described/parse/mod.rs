@@ -1,5 +1,7 @@
 //! Reads a system file. Settings that cannot work are refused here, with their line.
 
+mod invariants;
+mod ops;
 mod order;
 mod reader;
 mod role;
@@ -14,18 +16,20 @@ use serde::Deserialize;
 use toml::Spanned;
 use workload::registry::{Flag, Form};
 
+use self::invariants::InvariantEntry;
 use self::reader::{Keys, Names, NeedEntry, Reader, Scalar};
 use self::role::{Context, NODE_KEYS, ROLE_KEYS, RoleEntry, SYSTEM_KEYS};
 use super::description::{Description, Destination, Files, OptionSpec, RoleSpec};
 use super::placeholders::Known;
+use crate::application::http;
 use crate::plan::{MOST_NODES, NetworkKind};
 use crate::registry::{self, ClientEntry, PlaceEntry};
-use crate::sql::Login;
+use crate::sql::GivenLogin;
 use crate::system::file::Speaks;
 use crate::system::layout::Timeouts;
 
 /// The keys that describe the whole system.
-const FILE_KEYS: [&str; 20] = [
+const FILE_KEYS: [&str; 22] = [
     "about",
     "agree",
     "client",
@@ -33,9 +37,11 @@ const FILE_KEYS: [&str; 20] = [
     "database",
     "defaults",
     "forgets",
+    "invariant",
     "name",
     "needs",
     "network",
+    "op",
     "options",
     "password",
     "path",
@@ -83,6 +89,8 @@ struct Document {
     options: BTreeMap<Spanned<String>, OptionEntry>,
     #[serde(default)]
     role: BTreeMap<Spanned<String>, RoleEntry>,
+    #[serde(default)]
+    invariant: Vec<InvariantEntry>,
 }
 
 #[derive(Deserialize)]
@@ -123,7 +131,18 @@ pub(super) fn description(text: &str, files: &Files) -> Result<Description, Stri
     reader.known = Known::new(role_names, options.keys().cloned().collect());
 
     let protocol = reader.protocol(&document.protocol, document.client)?;
-    let login = reader.login(&protocol, [document.user, document.password, document.database])?;
+    let usual_login = protocol.built_in().and_then(registry::client).and_then(ClientEntry::default_login);
+    let logs_in = usual_login.is_some() || document.invariant.iter().any(|entry| entry.sql.is_some());
+    let given_login = reader.login(logs_in, [document.user, document.password, document.database])?;
+    let login = usual_login.map(|usual| given_login.over(usual));
+
+    let mut application = reader.ops(&protocol, document.protocol.span())?;
+    application.invariants = reader.invariants(document.invariant, &application.ops)?;
+    let mut defaults = reader.defaults(document.defaults)?;
+    if !application.ops.is_empty() {
+        defaults.insert("workload".to_owned(), workload::application::NAME.to_owned());
+    }
+
     let network = reader.network(document.network.as_ref(), !document.role.is_empty())?;
     let context = Context {
         network,
@@ -139,6 +158,8 @@ pub(super) fn description(text: &str, files: &Files) -> Result<Description, Stri
         about: document.about.unwrap_or_else(|| "a system described by a file".to_owned()),
         protocol,
         login,
+        given_login,
+        application,
         network,
         unsupported: reader.unsupported(document.unsupported)?,
         connect_to: reader.destinations(document.connect_to.as_ref(), &roles)?,
@@ -147,7 +168,7 @@ pub(super) fn description(text: &str, files: &Files) -> Result<Description, Stri
         forgets: document.forgets,
         options,
         timeouts: reader.timeouts(&document.timeouts)?,
-        defaults: reader.defaults(document.defaults)?,
+        defaults,
         agree: reader.optional_command(document.agree)?,
         version: reader.optional_command(document.version)?,
         needs: reader.needs(document.needs)?,
@@ -362,7 +383,8 @@ impl Reader<'_> {
         name: &Spanned<String>,
         client: Option<Spanned<Vec<String>>>,
     ) -> Result<Speaks, String> {
-        let known = registry::client(name.get_ref()).map(ClientEntry::name);
+        let mut clients = registry::clients().iter().map(ClientEntry::name).chain([http::NAME]);
+        let known = clients.clone().find(|known| known == name.get_ref());
         match (name.get_ref().as_str(), known, client) {
             ("command", _, Some(client)) => Ok(Speaks::Command(self.command(client)?.words)),
             ("command", _, None) => {
@@ -375,35 +397,21 @@ impl Reader<'_> {
                 Err(self.error(client.span(), why))
             }
             (other, None, _) => {
-                let known = registry::clients().iter().map(ClientEntry::name).join(", ");
+                let known = clients.join(", ");
                 Err(self.error(name.span(), format!("unknown protocol `{other}` (known: command, {known})")))
             }
         }
     }
 
     /// The user, the password and the database.
-    fn login(&self, protocol: &Speaks, given: [Option<Spanned<String>>; 3]) -> Result<Option<Login>, String> {
-        let usual = if let Speaks::Known(name) = protocol {
-            registry::client(name).and_then(ClientEntry::default_login)
-        } else {
-            None
-        };
-        let Some(mut login) = usual else {
-            return match given.into_iter().flatten().next() {
-                Some(one) => {
-                    Err(self
-                        .error(one.span(), "login settings are only for the protocols postgres and mysql"))
-                }
-                None => Ok(None),
-            };
-        };
-        let fields = [&mut login.user, &mut login.password, &mut login.database];
-        for (field, given) in fields.into_iter().zip(given) {
-            if let Some(given) = given {
-                *field = given.into_inner();
-            }
+    fn login(&self, is_used: bool, given: [Option<Spanned<String>>; 3]) -> Result<GivenLogin, String> {
+        if let Some(one) = given.iter().flatten().next().filter(|_| !is_used) {
+            return Err(
+                self.error(one.span(), "login settings are only for the protocols postgres and mysql")
+            );
         }
-        Ok(Some(login))
+        let [user, password, database] = given.map(|part| part.map(Spanned::into_inner));
+        Ok(GivenLogin { user, password, database })
     }
 
     /// None for `any`.

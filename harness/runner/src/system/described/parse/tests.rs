@@ -150,3 +150,35 @@ fn key_below_environment_gets_a_warning() {
     );
     assert_eq!(warnings("environment = { user = 'me' }"), [""; 0]);
 }
+
+#[test]
+fn mistakes_in_ops_and_invariants_are_refused() {
+    let file =
+        |protocol: &str, rest: &str| parse(&format!("protocol = '{protocol}'\nstart = ['app']\n{rest}"));
+    let get = |rest: &str| file("http", &format!("[op.a]\nrequest = 'GET /'\n{rest}"));
+    assert!(get("").unwrap().application.ops["a"].only_reads);
+    for (result, words) in [
+        (file("http", ""), "line 1: the protocol `http` needs at least one table"),
+        (file("redis", "[op.a]"), "needs the protocol http, postgres, mysql or command"),
+        (file("http", "[op.a]\nrequest = '/a'"), "line 4: `request` must be a method and a path"),
+        (file("http", "[op.a]\nrequest = 'GET /{id}'"), "line 4: unknown argument `id`"),
+        (
+            file("postgres", "[op.a]\narguments.id = 'unique'\nsql = \"SELECT '{id}'\""),
+            "must not be within quotes",
+        ),
+        (get("wieght = 1"), "line 5: unknown key `wieght`; did you mean `weight`?"),
+        (get("body = { n = ['{m}'] }"), "unknown argument `m`"),
+        (get("ok = [200]\nfail = [200]"), "line 6: the status 200 is listed twice"),
+        (get("arguments.n = { min = 2, max = 1 }"), "`min` is greater than `max`"),
+        (get("arguments.n = { min = 2 }"), "expected \"unique\", { min"),
+        (get("arguments.n.earlier = 'b.id'"), "unknown op `b`"),
+        (get("arguments.n.earlier = 'a.id'"), "would never run"),
+        (get("final = true"), "at least one op needs a `weight`"),
+        (get("[[invariant]]\nname = 'x'"), "line 6: an invariant needs exactly one of"),
+        (get("[[invariant]]\nname = 'x'\ncommand = ['c']\nevery = '1s'"), "only for an invariant with `sql`"),
+        (file("redis", "[[invariant]]\nname = 'x'\ncommand = ['c']"), "needs ops of your own"),
+    ] {
+        let error = result.unwrap_err();
+        assert!(error.contains(words), "{error}");
+    }
+}

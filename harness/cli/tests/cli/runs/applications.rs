@@ -1,0 +1,166 @@
+//! Runs with the ops and invariants of a system file.
+
+use std::fs;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::{EXAMPLES, Run, check_again, folder, has_namespaces, has_postgres, run};
+
+/// A counter over HTTP. With the argument `on`, it forgets every fifth addition.
+const SERVER: &str = r#"
+import json, sys
+from http.server import BaseHTTPRequestHandler, HTTPServer
+total = added = 0
+class Handler(BaseHTTPRequestHandler):
+    def respond(self, status):
+        self.send_response_only(status)
+        self.end_headers()
+        self.wfile.write(json.dumps({"total": total}).encode())
+    def do_GET(self):
+        self.respond(200)
+    def do_POST(self):
+        global total, added
+        n = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["n"]
+        added += n < 3
+        if n < 3 and not (sys.argv[3] == "on" and added % 5 == 0):
+            total += n
+        self.respond(200 if n < 3 else 409)
+HTTPServer((sys.argv[1], int(sys.argv[2])), Handler).serve_forever()
+"#;
+
+const SYSTEM: &str = r#"
+protocol = "http"
+nodes = 1
+start = ["python3", "server.py", "{host}", "{port}", "{forgets}"]
+timeouts = { op = "60s" }
+defaults = { rate = 100 }
+options.forgets.default = "off"
+op.add = { request = "POST /total", arguments.n = { min = 1, max = 3 }, fail = [409] }
+op.total = { request = "GET /total", final = true }
+[[invariant]]
+name = "it adds up"
+"#;
+
+const MODEL: &str = r#"
+import json, sys
+print('{"state": 0}', flush=True)
+for step in map(json.loads, sys.stdin):
+    state = step["state"] + step["value"].get("n", 0)
+    is_possible = step.get("result", {"total": state}) == {"total": state}
+    print(json.dumps({"state": state} if is_possible else {"impossible": True}), flush=True)
+"#;
+
+/// A folder with the counter, whose invariant has this rule.
+fn counter(rule: &str) -> TempDir {
+    folder(&[("server.py", SERVER), ("model.py", MODEL), ("system.toml", &format!("{SYSTEM}{rule}"))])
+}
+
+fn briefly(folder: &TempDir, flags: &str) -> Run {
+    run(folder, &format!("--system system.toml --time-limit 2 {flags}"))
+}
+
+fn shown_ops(run: &Run) -> &[serde_json::Value] {
+    run.report["checks"][0]["witness"]["ops"].as_array().unwrap()
+}
+
+#[test]
+fn model_finds_the_lost_addition_of_a_service() {
+    let folder = counter(r#"model = ["python3", "model.py"]"#);
+    let run = briefly(&folder, "");
+    run.assert_verdict("valid");
+    assert!(run.report["figures"]["by_f"]["add"]["fail"].as_u64() > Some(0), "{run}");
+    assert!(check_again(&folder, 0).contains("\"it adds up\" holds"));
+
+    let run = briefly(&folder, "--set forgets=on");
+    run.assert_verdict("invalid");
+    assert!(run.reason().starts_with("\"it adds up\": ") && !shown_ops(&run).is_empty(), "{run}");
+    check_again(&folder, 1);
+}
+
+#[test]
+fn only_the_last_line_of_a_program_decides() {
+    for (script, verdict, words) in [
+        (r#"test -s "$HARNESS_HISTORY" && echo '{"verdict":"valid"}'"#, "valid", ""),
+        (r#"echo '{"verdict":"invalid","reason":"no","ops":[0]}'; exit 1"#, "invalid", "\"it adds up\": no"),
+        (r#"echo '{"verdict":"valid"}'; echo oops >&2; exit 1"#, "unknown", "(exit 1): oops"),
+        ("true", "unknown", "must print a last line"),
+    ] {
+        let run = briefly(&counter(&format!("command = ['sh', '-c', {script:?}]")), "");
+        run.assert_verdict(verdict);
+        assert!(run.report["reason"].as_str().unwrap_or_default().contains(words), "{run}");
+    }
+}
+
+#[test]
+fn application_without_invariants_is_unknown() {
+    let system = SYSTEM.split("[[invariant]]").next().unwrap();
+    let run = briefly(&folder(&[("server.py", SERVER), ("system.toml", system)]), "");
+    run.assert_verdict("unknown");
+    assert_eq!(run.reason(), "no invariant was evaluated");
+}
+
+const DATABASE: &str = r#"
+protocol = "postgres"
+timeouts = { op = "60s" }
+defaults = { rate = 100 }
+[role.db]
+system = "postgres"
+setup = ["psql", "-h", "{host}", "-U", "postgres", "-c", "CREATE TABLE notes (id int, text text)"]
+[op.note]
+arguments = { id = "unique", text.one-of = ["it's \\ {id}'); --"] }
+sql = "INSERT INTO notes VALUES ({id}, {text})"
+[[invariant]]
+name = "texts arrive"
+sql = "SELECT * FROM notes WHERE text <> $$it's \\ {id}'); --$$;"
+[[invariant]]
+name = "the other"
+every = "100ms"
+"#;
+
+#[test]
+fn queries_name_their_ops_and_cannot_write() {
+    if !has_namespaces() || !has_postgres() {
+        return;
+    }
+    let with = |sql: &str, flags: &str| {
+        let folder = folder(&[("system.toml", &format!("{DATABASE}sql = {sql:?}"))]);
+        run(&folder, &format!("--system system.toml {flags}"))
+    };
+    with("SELECT id FROM notes WHERE id < 0 -- never", "--time-limit 3").assert_verdict("valid");
+
+    let run = with("SELECT id FROM notes WHERE id = 3", "--time-limit 600 --fail-fast");
+    run.assert_verdict("invalid");
+    assert_eq!(run.reason(), "\"the other\": at n1, its query returned (id 3)");
+    assert!(matches!(shown_ops(&run), [op] if op["value"]["id"] == 3), "{run}");
+
+    let run = with("SELECT id FROM notes FOR UPDATE", "");
+    assert!(run.code == Some(254) && format!("{run}").contains("read-only transaction"), "{run}");
+}
+
+#[test]
+fn model_program_checks_a_recorded_history() {
+    let folder = folder(&[]);
+    let check = |read: &str, model: &str| {
+        let line = |kind: &str, f: &str, value: &str| {
+            format!("{{\"process\":0,\"type\":\"{kind}\",\"f\":\"{f}\",\"key\":\"k\",\"value\":{value}}}\n")
+        };
+        let put = line("invoke", "put", "\"a\"") + &line("ok", "put", "\"a\"");
+        fs::write(
+            folder.path().join("h.jsonl"),
+            put + &line("invoke", "get", "null") + &line("ok", "get", read),
+        )
+        .unwrap();
+        let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+        harness
+            .args(["check", "h.jsonl", "--model-program", model])
+            .current_dir(&folder)
+            .output()
+            .unwrap()
+            .status
+            .code()
+    };
+    let map = format!("python3 '{EXAMPLES}/map-model.py'");
+    assert_eq!([check("\"a\"", &map), check("\"b\"", &map)], [Some(0), Some(1)]);
+    assert_eq!([check("\"b\"", r#"echo '{"state":0}'"#), check("\"b\"", "true")], [Some(2), Some(254)]);
+}

@@ -1,0 +1,94 @@
+//! Runs the program of a user's model.
+
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::path::Path;
+use std::process::{ChildStdin, ChildStdout};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
+
+use nemesis_net::process::describe;
+use nemesis_net::{Launch, Process, Supervisor};
+use workload::application::{Steps, UserModel};
+
+use crate::cluster::inquiries::last_line;
+
+/// How long the program may take to start, and for each step.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest answer, in bytes.
+const MAX_LINE: u64 = 16 << 20;
+
+/// Why a model's program gave no first state.
+#[derive(Debug, thiserror::Error)]
+#[error("the model did not start: {0}")]
+pub struct ModelError(String);
+
+/// The model that a shell command starts. Its standard error goes to the file `errors`.
+pub fn model_of(command: &str, errors: &Path) -> Result<UserModel, ModelError> {
+    let arguments = vec!["-c".into(), command.into()];
+    start(&Launch { program: "sh".into(), arguments, stderr: errors.to_owned(), ..Launch::default() })
+}
+
+/// Starts a model's program. It ends when the checker is dropped.
+pub(super) fn start(launch: &Launch) -> Result<UserModel, ModelError> {
+    let started = Supervisor::start().and_then(|supervisor| supervisor.converse(launch.clone()));
+    let (process, input, output) = started.map_err(|error| ModelError(error.to_string()))?;
+
+    // A pipe has no timeout, so a thread waits in our place.
+    let (requests, to_send) = sync_channel(1);
+    let (received, answers) = sync_channel(1);
+    std::thread::spawn(move || converse(input, output, &to_send, &received));
+    UserModel::new(Box::new(Program { process, launch: launch.clone(), requests, answers }))
+        .map_err(ModelError)
+}
+
+/// Reads a line and writes one, in turns, until either side ends.
+fn converse(
+    mut input: ChildStdin,
+    output: ChildStdout,
+    to_send: &Receiver<String>,
+    received: &SyncSender<String>,
+) -> io::Result<()> {
+    let mut output = BufReader::new(output);
+    loop {
+        let mut line = Vec::new();
+        if (&mut output).take(MAX_LINE).read_until(b'\n', &mut line)? == 0 {
+            return Ok(());
+        }
+        let is_wanted = received.send(String::from_utf8_lossy(&line).trim_end().to_owned()).is_ok();
+        match is_wanted.then(|| to_send.recv()) {
+            Some(Ok(request)) => input.write_all((request + "\n").as_bytes())?,
+            _ => return Ok(()),
+        }
+    }
+}
+
+struct Program {
+    process: Process,
+    launch: Launch,
+    requests: SyncSender<String>,
+    answers: Receiver<String>,
+}
+
+impl Program {
+    fn how_it_ended(&mut self) -> String {
+        let ending = self.process.stop(TIMEOUT);
+        let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));
+        let last = last_line(&self.launch.stderr).map_or_else(String::new, |line| format!(": {line}"));
+        format!("it ended ({how}){last}")
+    }
+}
+
+impl Steps for Program {
+    fn receive(&mut self) -> Result<String, String> {
+        self.answers.recv_timeout(TIMEOUT).map_err(|error| match error {
+            RecvTimeoutError::Timeout => {
+                format!("it printed nothing within {TIMEOUT:?}; it must flush each line")
+            }
+            RecvTimeoutError::Disconnected => self.how_it_ended(),
+        })
+    }
+
+    fn send(&mut self, line: String) -> Result<(), String> {
+        self.requests.send(line).map_err(|_| self.how_it_ended())
+    }
+}

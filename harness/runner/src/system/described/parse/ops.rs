@@ -1,0 +1,215 @@
+//! Reads the tables `[op.NAME]`: the ops of an application, and how each is sent.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use http::{HeaderName, Method, Uri};
+use itertools::Itertools as _;
+use serde::Deserialize;
+use serde_json::Value;
+use toml::Spanned;
+use workload::application::{Argument, OpSpec, Ops};
+
+use super::reader::{Keys, Names, Reader};
+use crate::application::Application;
+use crate::application::http::{NAME as HTTP, Request};
+use crate::system::described::placeholders::{Known, names};
+use crate::system::file::Speaks;
+
+const KEYS: [&str; 4] = ["arguments", "final", "only-reads", "weight"];
+const HTTP_KEYS: [&str; 5] = ["body", "fail", "headers", "ok", "request"];
+
+#[derive(Deserialize)]
+struct Tables<T> {
+    #[serde(default = "BTreeMap::new")]
+    op: BTreeMap<Spanned<String>, T>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct OpEntry {
+    weight: Option<u32>,
+    #[serde(default, rename = "final")]
+    is_final: bool,
+    only_reads: Option<bool>,
+    #[serde(default)]
+    arguments: BTreeMap<Spanned<String>, ArgumentEntry>,
+    request: Option<Spanned<String>>,
+    #[serde(default)]
+    headers: BTreeMap<Spanned<String>, String>,
+    body: Option<Spanned<Value>>,
+    ok: Option<Vec<Spanned<u16>>>,
+    #[serde(default)]
+    fail: Vec<Spanned<u16>>,
+    sql: Option<Spanned<Names>>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, deny_unknown_fields, rename_all_fields = "kebab-case")]
+#[serde(
+    expecting = "expected \"unique\", { min = 1, max = 9 }, { one-of = [\"a\", \"b\"] } or { earlier = \"OP.FIELD\" }"
+)]
+enum ArgumentEntry {
+    Word(String),
+    Range { min: i64, max: i64 },
+    OneOf { one_of: Vec<Value> },
+    Earlier { earlier: String },
+}
+
+impl Reader<'_> {
+    /// The ops of the file, without its invariants. `span` is the place of its protocol.
+    pub(super) fn ops(&self, protocol: &Speaks, span: Range<usize>) -> Result<Application, String> {
+        let Tables { op: keys } = self.toml::<Tables<Keys>>()?;
+        let own_keys: &[&str] = match protocol {
+            Speaks::Known(HTTP) if keys.is_empty() => {
+                return Err(self.error(span, "the protocol `http` needs at least one table [op.NAME]"));
+            }
+            _ if keys.is_empty() => return Ok(Application::default()),
+            Speaks::Known(HTTP) => &HTTP_KEYS,
+            Speaks::Known("postgres" | "mysql") => &["sql"],
+            Speaks::Command(_) => &[],
+            Speaks::Known(_) => {
+                return Err(self.error(span, "[op.NAME] needs the protocol http, postgres, mysql or command"));
+            }
+        };
+        for key in keys.values().flat_map(Keys::keys) {
+            self.check_name("key", key.get_ref(), key.span(), &[&KEYS, own_keys].concat())?;
+        }
+
+        let Tables { op: entries } = self.toml::<Tables<OpEntry>>()?;
+        let known = entries.keys().map(|name| name.get_ref().as_str()).collect_vec();
+        let (mut ops, mut requests, mut statements) = (Ops::new(), BTreeMap::new(), BTreeMap::new());
+        for (name, entry) in &entries {
+            Known::check_spelling(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
+            let mut spec = self.op(entry, &known)?;
+            if own_keys == HTTP_KEYS {
+                let request = self.request(entry, name.span())?;
+                spec.only_reads = entry.only_reads.unwrap_or(request.method.is_safe());
+                requests.insert(name.get_ref().clone(), request);
+            } else if !own_keys.is_empty() {
+                statements.insert(name.get_ref().clone(), self.statements(entry, name.span())?);
+            }
+            ops.insert(name.get_ref().clone(), spec);
+        }
+        if let Some(name) = entries.keys().find(|name| !can_run(&ops, name.get_ref(), ops.len())) {
+            let why = "this op would never run: it needs a weight or `final`, and earlier ops that can run before it";
+            return Err(self.error(name.span(), why));
+        }
+        if ops.values().all(|op| op.weight == 0) {
+            return Err(self.error(span, "at least one op needs a `weight` above 0"));
+        }
+        let (ops, requests, statements) = (Arc::new(ops), Arc::new(requests), Arc::new(statements));
+        Ok(Application { ops, requests, statements, invariants: Vec::new() })
+    }
+
+    fn op(&self, entry: &OpEntry, ops: &[&str]) -> Result<OpSpec, String> {
+        let mut spec = OpSpec::default();
+        spec.weight = entry.weight.unwrap_or((!entry.is_final).into());
+        spec.is_final = entry.is_final;
+        spec.only_reads = entry.only_reads.unwrap_or(entry.is_final);
+        for (name, argument) in &entry.arguments {
+            Known::check_spelling(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
+            spec.arguments.insert(name.get_ref().clone(), self.argument(argument, name.span(), ops)?);
+        }
+        Ok(spec)
+    }
+
+    fn argument(&self, entry: &ArgumentEntry, span: Range<usize>, ops: &[&str]) -> Result<Argument, String> {
+        let why = match entry {
+            ArgumentEntry::Word(word) if word == "unique" => return Ok(Argument::Unique),
+            ArgumentEntry::Word(word) => {
+                format!("expected \"unique\"; for a constant, write {{ one-of = [{word:?}] }}")
+            }
+            ArgumentEntry::Range { min, max } if min <= max => return Ok(Argument::Range(*min..=*max)),
+            ArgumentEntry::Range { .. } => "`min` is greater than `max`".to_owned(),
+            ArgumentEntry::OneOf { one_of } if one_of.is_empty() => "`one-of` needs a value".to_owned(),
+            ArgumentEntry::OneOf { one_of } => return Ok(Argument::OneOf(one_of.clone())),
+            ArgumentEntry::Earlier { earlier } => {
+                let mut path = earlier.split('.').map(str::to_owned);
+                let op = path.next().unwrap_or_default();
+                self.check_name("op", &op, span, ops)?;
+                return Ok(Argument::Earlier { op, path: path.collect() });
+            }
+        };
+        Err(self.error(span, why))
+    }
+
+    fn request(&self, entry: &OpEntry, span: Range<usize>) -> Result<Request, String> {
+        const EXAMPLE: &str = "a method and a path, such as \"POST /bookings\"";
+        let Some(line) = &entry.request else {
+            return Err(self.error(span, format!("missing field `request`: {EXAMPLE}")));
+        };
+        let (method, path) = line.get_ref().split_once(' ').unwrap_or_default();
+        let is_path = path.starts_with('/') && path.replace(['{', '}'], "").parse::<Uri>().is_ok();
+        let Some(method) = method.to_uppercase().parse::<Method>().ok().filter(|_| is_path) else {
+            return Err(self.error(line.span(), format!("`request` must be {EXAMPLE}")));
+        };
+        self.check_arguments(entry, path, line.span())?;
+
+        let mut headers = Vec::new();
+        for (name, text) in &entry.headers {
+            self.check_arguments(entry, text, name.span())?;
+            let parsed =
+                name.get_ref().parse::<HeaderName>().map_err(|error| self.error(name.span(), error))?;
+            headers.push((parsed, text.clone()));
+        }
+
+        let body = match &entry.body {
+            Some(body) => {
+                self.check_arguments(entry, &body.get_ref().to_string(), body.span())?;
+                Some(body.get_ref().clone())
+            }
+            None if [Method::POST, Method::PUT, Method::PATCH].contains(&method) => {
+                let arguments = entry.arguments.keys().map(Spanned::get_ref);
+                Some(arguments.map(|name| (name.clone(), format!("{{{name}}}"))).collect())
+            }
+            None => None,
+        };
+
+        let mut statuses = entry.ok.iter().flatten().chain(&entry.fail);
+        if let Some(status) = statuses.clone().find(|status| !(200..600).contains(status.get_ref())) {
+            return Err(self.error(status.span(), "a status must be between 200 and 599"));
+        }
+        if let Some(status) = statuses.by_ref().duplicates().next() {
+            return Err(self.error(status.span(), format!("the status {} is listed twice", status.get_ref())));
+        }
+        let numbers =
+            |statuses: &Vec<Spanned<u16>>| statuses.iter().map(|status| *status.get_ref()).collect();
+        // 202 only says that the request was queued.
+        let ok = entry.ok.as_ref().map_or_else(|| vec![200, 201, 204], numbers);
+        Ok(Request { method, path: path.to_owned(), headers, body, ok, fail: numbers(&entry.fail) })
+    }
+
+    fn statements(&self, entry: &OpEntry, span: Range<usize>) -> Result<Vec<String>, String> {
+        let Some(sql) = entry.sql.as_ref().filter(|sql| !sql.get_ref().as_slice().is_empty()) else {
+            return Err(self.error(span, "missing field `sql`: a statement, or a list of them"));
+        };
+        for statement in sql.get_ref().as_slice() {
+            // Every other part is within quotes.
+            for (part, index) in statement.split('\'').zip(0_usize..) {
+                if index % 2 == 0 {
+                    self.check_arguments(entry, part, sql.span())?;
+                } else if let Some(name) = names(part).find(|name| entry.arguments.contains_key(*name)) {
+                    let why = format!("`{{{name}}}` must not be within quotes: the harness quotes its value");
+                    return Err(self.error(sql.span(), why));
+                }
+            }
+        }
+        Ok(sql.get_ref().as_slice().to_vec())
+    }
+
+    /// Refuses a placeholder that is no argument of the op.
+    fn check_arguments(&self, entry: &OpEntry, text: &str, span: Range<usize>) -> Result<(), String> {
+        let known = entry.arguments.keys().map(|name| name.get_ref().as_str()).collect_vec();
+        names(text).try_for_each(|name| self.check_name("argument", name, span.clone(), &known))
+    }
+}
+
+/// Whether clients can ever invoke this op. A chain of earlier ops that is longer than `depth` is a cycle.
+fn can_run(ops: &Ops, name: &str, depth: usize) -> bool {
+    let op = &ops[name];
+    let mut sources = op.earlier().map(|(_, source, _)| source).unique();
+    let has_answers = |source: &str| ops[source].weight > 0 && can_run(ops, source, depth - 1);
+    depth > 0 && (op.weight > 0 || op.is_final) && sources.all(has_answers)
+}

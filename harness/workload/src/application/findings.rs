@@ -1,0 +1,154 @@
+//! The results of a user's invariants, as lines of a history, and the verdict that follows from them.
+//!
+//! A violation during the run has a line at once. One last line has the results of all other invariants, so a history
+//! that was cut short cannot be *valid*.
+
+use checker::proof::INVARIANTS;
+use checker::{Assessment, Budget, By, Caveat, Checker, Verdict, Witness};
+use history::{Attempt, History, Line, NemesisOp, Pairing};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::call::{Call, text_of};
+
+/// How many ops the evidence shows.
+const MAX_SHOWN: usize = 24;
+
+/// Whether an invariant holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Ruling {
+    /// It holds.
+    Valid,
+    /// It is violated.
+    Invalid,
+    /// It could not be evaluated.
+    Unknown,
+}
+
+/// The result of one invariant.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// The name that the user gave it.
+    pub name: String,
+    /// Whether it holds.
+    pub verdict: Ruling,
+    /// What is wrong, or how it was evaluated.
+    pub reason: String,
+    /// The ops that show a violation, each by the index of one of its lines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ops: Vec<u64>,
+    /// So do all earlier ops with one of these arguments, each a name and a value.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub arguments: Vec<(String, String)>,
+}
+
+impl Finding {
+    /// A result that names no ops.
+    pub fn new(name: &str, verdict: Ruling, reason: String) -> Finding {
+        Finding { name: name.to_owned(), verdict, reason, ops: Vec::new(), arguments: Vec::new() }
+    }
+
+    /// Whether it names this op. `line` is its own index in the history.
+    fn names(&self, attempt: &Attempt<Call, Value>, line: u64) -> bool {
+        let lines = [Some(attempt.invoked), attempt.completed];
+        let has_argument = |(name, text): &(String, String)| {
+            attempt.op.argument(name).is_some_and(|value| text_of(value) == *text)
+        };
+        let is_listed = lines.iter().flatten().any(|at| self.ops.contains(&at.index));
+        is_listed || (attempt.invoked.index < line && self.arguments.iter().any(has_argument))
+    }
+
+    fn witness(&self, history: &History<Call, Value>, line: u64) -> Witness {
+        let mut ops: Vec<_> = history.attempts.iter().filter(|attempt| self.names(attempt, line)).collect();
+        // Ops that failed explain the least.
+        ops.sort_by_key(|attempt| matches!(attempt.outcome, history::Outcome::Fail(_)));
+        ops.truncate(MAX_SHOWN);
+        let by = By { engine: "invariant".into(), since: "the system file defines it".into() };
+        let witness = Witness::of_rule(by, format!("\"{}\": {}", self.name, self.reason), &ops);
+        Witness { prefix_ends: if ops.is_empty() { line } else { witness.prefix_ends }, ..witness }
+    }
+}
+
+/// The findings on a line; none if it is another line, and an error if it is damaged.
+fn findings_on(line: &NemesisOp) -> Result<Vec<Finding>, serde_json::Error> {
+    if line.f == INVARIANTS { Vec::deserialize(&line.value) } else { Ok(Vec::new()) }
+}
+
+/// The checker that reads the findings.
+pub(super) struct Recorded;
+
+impl Checker<Call, Value> for Recorded {
+    fn name(&self) -> &'static str {
+        super::NAME
+    }
+
+    fn check(&self, history: &History<Call, Value>, budget: &Budget) -> Verdict {
+        self.assess(history, budget).verdict
+    }
+
+    fn assess(&self, history: &History<Call, Value>, _: &Budget) -> Assessment {
+        let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
+        let mut doubts = Vec::new();
+        for line in &history.nemesis {
+            let findings = findings_on(line).unwrap_or_else(|error| {
+                doubts.push(format!("the invariants at index {} cannot be read: {error}", line.index));
+                Vec::new()
+            });
+            for finding in findings {
+                let Finding { name, reason, .. } = &finding;
+                let state = match finding.verdict {
+                    Ruling::Valid => "holds",
+                    Ruling::Invalid => "is violated",
+                    Ruling::Unknown => "is undecided",
+                };
+                let remark = format!("\"{name}\" {state}: {reason}");
+                match (finding.verdict, &assessment.verdict) {
+                    (Ruling::Invalid, Verdict::Valid { .. }) => {
+                        let witness = Box::new(finding.witness(history, line.index));
+                        assessment.verdict = Verdict::Invalid { witness };
+                    }
+                    (Ruling::Unknown, _) => doubts.push(remark.clone()),
+                    _ => {}
+                }
+                assessment.remarks.push(remark);
+            }
+        }
+        if assessment.remarks.is_empty() && doubts.is_empty() {
+            doubts.push("no invariant was evaluated".to_owned());
+        }
+        assessment.caveat = (!doubts.is_empty()).then(|| Caveat::Unchecked(doubts.join("; ")));
+        assessment
+    }
+
+    /// Ends at the first violation that is recorded.
+    fn watch(
+        &self,
+        lines: &mut dyn Iterator<Item = Line<Call, Value>>,
+        budget: &Budget,
+        _: &mut dyn FnMut(u64),
+    ) -> Verdict {
+        let mut pairing = Pairing::default();
+        for line in lines {
+            let findings = match &line {
+                Line::Nemesis(op) => findings_on(op).unwrap_or_default(),
+                Line::Client(_) => Vec::new(),
+            };
+            pairing.push(line);
+            if findings.iter().any(|finding| finding.verdict == Ruling::Invalid) {
+                break;
+            }
+        }
+        self.check(&pairing.finish(), budget)
+    }
+
+    fn needs_whole_history(&self) -> bool {
+        true
+    }
+
+    fn can_fail_early(&self) -> bool {
+        true
+    }
+}

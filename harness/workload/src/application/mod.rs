@@ -1,0 +1,49 @@
+//! A user's own application: the system file names its ops and its invariants.
+//!
+//! The [`Ops`] say what clients invoke. The runner evaluates the invariants, since they are queries and programs, and
+//! records each [`Finding`] in the history. The checker reads only those lines, so a history keeps its verdict and its
+//! evidence after the cluster is gone. A [`UserModel`] gets the search for linearizability.
+
+mod call;
+mod findings;
+mod generator;
+mod model;
+mod ops;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use checker::Checker;
+use serde_json::Value;
+
+pub use self::call::{Call, text_of};
+pub use self::findings::{Finding, Ruling};
+pub use self::model::{Steps, UserModel};
+pub use self::ops::{Argument, OpSpec, Ops};
+use crate::generator::{Generator, Workload};
+use crate::registry::{Choice, Definition};
+
+/// The name of the workload.
+pub const NAME: &str = "application";
+
+pub(crate) fn definition() -> Definition<Application> {
+    let description = "the ops that a system file defines; checked: the invariants in that file";
+    Definition::new(NAME, description, |choice: &Choice| Application(Arc::clone(choice.ops()))).with_any_ops()
+}
+
+/// The workload.
+pub(crate) struct Application(Arc<Ops>);
+
+impl Workload for Application {
+    type Op = Call;
+    type Ret = Value;
+
+    fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Call, Ret = Value>> {
+        Box::new(generator::Clients::new(Arc::clone(&self.0), seed))
+    }
+
+    fn checkers(&self) -> Vec<Box<dyn Checker<Call, Value>>> {
+        vec![Box::new(findings::Recorded)]
+    }
+}

@@ -1,0 +1,146 @@
+//! Checks linearizability against a model that a program of the user implements.
+//!
+//! The program gives the first state and decides single steps; the search, and the reduction of a contradiction to a few
+//! ops, are those of the built-in models. A search tries the same step many times, so each answer is remembered.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use checker::{Assessment, Budget, Caveat, Checker, Interval, Linearizable, Model, Verdict};
+use history::History;
+use rustc_hash::FxHashMap;
+use serde_json::Value;
+
+use super::call::Call;
+
+/// Remembered steps are dropped when their texts have this many bytes.
+const MAX_REMEMBERED: usize = 128 << 20;
+
+/// A state as JSON, with the fields of objects sorted.
+type State = Arc<str>;
+
+/// The lines to and from a model's program. Errors are sentences.
+pub trait Steps: Send {
+    /// Reads a line of JSON.
+    fn receive(&mut self) -> Result<String, String>;
+
+    /// Sends a line of JSON.
+    fn send(&mut self, line: String) -> Result<(), String>;
+}
+
+/// A checker with the model of a user.
+pub struct UserModel(Linearizable<Program>);
+
+impl UserModel {
+    /// Reads the first state from the program.
+    pub fn new(mut steps: Box<dyn Steps>) -> Result<UserModel, String> {
+        let first = state_in(&steps.receive()?)?.ok_or("its first line must give the first state")?;
+        let memory = Memory { steps, known: FxHashMap::default(), bytes: 0, failure: None };
+        Ok(UserModel(Linearizable::new("user's model", Program { first, memory: Mutex::new(memory) })))
+    }
+}
+
+impl Checker<Call, Value> for UserModel {
+    fn name(&self) -> &'static str {
+        self.0.name()
+    }
+
+    fn check(&self, history: &History<Call, Value>, budget: &Budget) -> Verdict {
+        self.assess(history, budget).verdict
+    }
+
+    fn assess(&self, history: &History<Call, Value>, budget: &Budget) -> Assessment {
+        let verdict = self.0.check(history, budget);
+        let Some(why) = self.0.model().memory().failure.clone() else {
+            return Assessment::new(verdict, Vec::new());
+        };
+        let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
+        assessment.caveat = Some(Caveat::Unchecked(format!("the model has failed: {why}")));
+        assessment
+    }
+
+    fn needs_whole_history(&self) -> bool {
+        true
+    }
+}
+
+struct Program {
+    first: State,
+    memory: Mutex<Memory>,
+}
+
+struct Memory {
+    steps: Box<dyn Steps>,
+    /// The state after each step that was asked; none if the step is impossible.
+    known: FxHashMap<String, Option<State>>,
+    bytes: usize,
+    failure: Option<String>,
+}
+
+impl Program {
+    fn memory(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Memory {
+    fn step(&mut self, line: String) -> Result<Option<State>, String> {
+        if let Some(next) = self.known.get(&line) {
+            return Ok(next.clone());
+        }
+        self.steps.send(line.clone())?;
+        let answer = self.steps.receive().and_then(|answer| state_in(&answer));
+        let next = answer.map_err(|why| format!("when sent {line:.200}, {why}"))?;
+
+        self.bytes += line.len() + next.as_ref().map_or(0, |state| state.len());
+        if self.bytes > MAX_REMEMBERED {
+            self.known.clear();
+            self.bytes = 0;
+        }
+        self.known.insert(line, next.clone());
+        Ok(next)
+    }
+}
+
+/// The state in an answer; none if it says that the step is impossible.
+fn state_in(line: &str) -> Result<Option<State>, String> {
+    let mut answer: Value = serde_json::from_str(line).unwrap_or_default();
+    answer.sort_all_objects();
+    match (answer.get("state"), &answer["impossible"]) {
+        (Some(state), Value::Null) => Ok(Some(state.to_string().into())),
+        (None, Value::Bool(true)) => Ok(None),
+        _ => Err(format!(r#"it printed `{line:.200}` instead of {{"state":…}} or {{"impossible":true}}"#)),
+    }
+}
+
+impl Model for Program {
+    type Op = Call;
+    type State = State;
+
+    fn init(&self) -> State {
+        Arc::clone(&self.first)
+    }
+
+    fn advance(&self, state: &mut State, call: &Call, ret: Option<&Value>, _: Interval) -> Option<bool> {
+        let mut memory = self.memory();
+        // After a failure every step is possible, which ends the search soonest. Its verdict is not used.
+        if memory.failure.is_some() {
+            return Some(true);
+        }
+        let (f, value) = (Value::from(call.f.as_str()), &call.value);
+        let result = ret.map_or_else(String::new, |result| format!(r#","result":{result}"#));
+        match memory.step(format!(r#"{{"state":{state},"f":{f},"value":{value}{result}}}"#)) {
+            Ok(Some(next)) => *state = next,
+            Ok(None) => return Some(false),
+            Err(why) => memory.failure = Some(why),
+        }
+        Some(true)
+    }
+
+    fn heap(&self, state: &State) -> usize {
+        state.len()
+    }
+
+    fn show(&self, state: &State) -> String {
+        format!("{state:.200}")
+    }
+}

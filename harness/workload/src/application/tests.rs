@@ -1,0 +1,126 @@
+//! The generator against a small service, and a user's model against the built-in one.
+
+use std::collections::BTreeSet;
+
+use checker::{Budget, Verdict, kv};
+use history::{Answered, Asked, Attempt, History, Operation, Outcome};
+use rand::RngExt as _;
+use serde_json::json;
+
+use super::*;
+use crate::messages::testing::run;
+
+fn op(weight: u32, arguments: &[(&str, Argument)]) -> OpSpec {
+    let arguments = arguments.iter().map(|(name, argument)| ((*name).to_owned(), argument.clone())).collect();
+    OpSpec { weight, is_final: weight == 0, only_reads: false, arguments }
+}
+
+fn earlier(path: &str) -> Argument {
+    Argument::Earlier { op: "book".to_owned(), path: path.split('.').map(str::to_owned).collect() }
+}
+
+#[test]
+fn arguments_are_unique_in_range_or_from_one_earlier_answer() {
+    let ops = Ops::from([
+        ("book".to_owned(), op(3, &[("id", Argument::Unique), ("seat", Argument::Range(1..=2))])),
+        ("cancel".to_owned(), op(1, &[("id", earlier("id")), ("code", earlier("codes.1"))])),
+        ("list".to_owned(), op(0, &[])),
+    ]);
+    let history = run(&Application(Arc::new(ops)), 1, 400, |_, call| {
+        let id = call.value["id"].as_u64().unwrap_or(0);
+        Outcome::Ok(json!({ "codes": [0, 10 * id] }))
+    });
+    let named = |f: &'static str| history.attempts.iter().filter(move |attempt| attempt.op.f == f);
+    let distinct =
+        |name: &str| named("book").map(|book| book.op.value[name].to_string()).collect::<BTreeSet<_>>();
+    assert_eq!(distinct("id").len(), named("book").count());
+    assert_eq!(distinct("seat"), ["1".to_owned(), "2".to_owned()].into());
+
+    assert!((60..140).contains(&named("cancel").count()));
+    for cancel in named("cancel") {
+        let book = named("book").find(|book| book.op.value["id"] == cancel.op.value["id"]).unwrap();
+        assert_eq!(book.ret().unwrap()["codes"][1], cancel.op.value["code"]);
+    }
+    assert_eq!((named("list").count(), history.attempts.last().unwrap().op.f.as_str()), (1, "list"));
+}
+
+/// A model's program that is a function.
+struct Function(fn(&Value) -> Value, Value);
+
+impl Steps for Function {
+    fn receive(&mut self) -> Result<String, String> {
+        Ok(self.1.to_string())
+    }
+
+    fn send(&mut self, line: String) -> Result<(), String> {
+        self.1 = self.0(&serde_json::from_str(&line).unwrap());
+        Ok(())
+    }
+}
+
+fn string_step(step: &Value) -> Value {
+    let (state, text) = (text_of(&step["state"]), text_of(&step["value"]["text"]));
+    match step["f"].as_str().unwrap() {
+        "put" => json!({ "state": text }),
+        "append" => json!({ "state": state + &text }),
+        _ if step.get("result").is_none_or(|result| *result == state) => json!({ "state": state }),
+        _ => json!({ "impossible": true }),
+    }
+}
+
+/// A history of one string, which now and then loses a write.
+fn string_history(seed: u64) -> History<Call, Value> {
+    let text = [("text", Argument::OneOf(vec![json!("a"), json!("b"), json!("c")]))];
+    let ops = [("put", op(1, &text)), ("append", op(1, &text)), ("get", op(2, &[]))];
+    let ops = ops.into_iter().map(|(f, op)| (f.to_owned(), op)).collect();
+    let mut state = json!("");
+    run(&Application(Arc::new(ops)), seed, 30, |call, op| {
+        if op.f == "get" {
+            return Outcome::Ok(state.clone());
+        }
+        if !call.rng.random_ratio(1, 6) {
+            state = string_step(&json!({ "state": state, "f": op.f, "value": op.value }))["state"].take();
+        }
+        Outcome::Ok(Value::Null)
+    })
+}
+
+fn as_built_in(history: &History<Call, Value>) -> History<kv::Op, <kv::Op as Operation>::Ret> {
+    let convert = |attempt: &Attempt<Call, Value>| {
+        let value = attempt.op.value["text"].clone();
+        let op = kv::Op::read_ask(&Asked { f: attempt.op.f.clone(), value: value.clone() }).unwrap();
+        let answered = |ret: &Value| Answered {
+            value: if ret.is_null() { value.clone() } else { ret.clone() },
+            result: None,
+        };
+        let outcome = attempt.outcome.map(|ret| op.read_answer(&answered(ret)).unwrap());
+        let Attempt { process, node, invoked, completed, .. } = *attempt;
+        Attempt { process, node, key: None, op, invoked, completed, outcome }
+    };
+    let attempts = history.attempts.iter().map(convert).collect();
+    History { attempts, nemesis: Vec::new(), lines: history.lines, torn: None }
+}
+
+#[test]
+fn users_model_agrees_with_the_built_in_one() {
+    let model = UserModel::new(Box::new(Function(string_step, json!({ "state": "" })))).unwrap();
+    let mut invalid = 0;
+    for seed in 0..1000 {
+        let history = string_history(seed);
+        let verdict = model.check(&history, &Budget::default());
+        assert_eq!(
+            verdict.word(),
+            kv::kv().check(&as_built_in(&history), &Budget::default()).word(),
+            "seed {seed}"
+        );
+        invalid += u32::from(matches!(verdict, Verdict::Invalid { .. }));
+    }
+    assert!((200..800).contains(&invalid), "{invalid}");
+}
+
+#[test]
+fn broken_model_decides_nothing() {
+    let model = UserModel::new(Box::new(Function(|_| json!(false), json!({ "state": "" })))).unwrap();
+    let assessment = model.assess(&string_history(1), &Budget::default());
+    assert!(assessment.caveat.unwrap().to_string().contains("it printed `false` instead of"));
+}
