@@ -90,14 +90,17 @@ impl<'a> Checker<'a> {
         if let Some(known) = self.answers().get(&fingerprint) {
             return Ok(known.clone());
         }
+        if self.is_stopped() {
+            return Ok(Answer::Skipped);
+        }
         let answer = self.check_again(image, printed)?;
         self.answers().insert(fingerprint, answer.clone());
         Ok(answer)
     }
 
-    /// Runs the command, even if the answer is known.
+    /// Runs the command, even if the answer is known or other checks gave none.
     pub(crate) fn check_again(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
-        if self.is_stopped() {
+        if self.is_interrupted() {
             return Ok(Answer::Skipped);
         }
         // Each check has new files, since recovery changes them.

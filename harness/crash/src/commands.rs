@@ -5,6 +5,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
@@ -13,10 +14,11 @@ use nemesis_net::{Launch, Process, Supervisor};
 use terminal::exit::Refusal;
 use terminal::signals::stop_on_signal;
 
+use crate::orphans::Orphans;
 use crate::scratch::Scratch;
 
 /// The most bytes that a command may print.
-const MAX_OUTPUT: u64 = 64 << 20;
+pub(crate) const MAX_OUTPUT: u64 = 64 << 20;
 /// How much of the end of an output is kept for messages.
 const TAIL_BYTES: u64 = 4096;
 const TAIL_LINES: usize = 20;
@@ -29,6 +31,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) struct Commands {
     supervisor: Supervisor,
     scratch: Scratch,
+    orphans: Mutex<Orphans>,
     interrupt: &'static AtomicBool,
 }
 
@@ -46,7 +49,20 @@ pub(crate) enum Ending {
 pub(crate) struct Running<'a> {
     process: Process,
     outputs: [PathBuf; 2],
+    /// Dropped after the process, whose end can leave orphans.
+    turn: Turn<'a>,
+}
+
+/// The time in which a command may have orphans.
+struct Turn<'a> {
+    number: u64,
     commands: &'a Commands,
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.commands.orphans().end_command(self.number);
+    }
 }
 
 impl Commands {
@@ -55,7 +71,12 @@ impl Commands {
             interrupt: stop_on_signal(),
             supervisor: Supervisor::start().map_err(Refusal::broken)?,
             scratch: Scratch::create().map_err(cannot("create a temporary folder"))?,
+            orphans: Mutex::new(Orphans::adopt().map_err(cannot("adopt the daemons of commands"))?),
         })
+    }
+
+    fn orphans(&self) -> MutexGuard<'_, Orphans> {
+        self.orphans.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A path in the temporary folder.
@@ -69,8 +90,9 @@ impl Commands {
 
     pub(crate) fn spawn(&self, launch: Launch) -> Result<Running<'_>, Refusal> {
         let outputs = [launch.stdout.clone(), launch.stderr.clone()];
+        let turn = Turn { number: self.orphans().begin_command(), commands: self };
         let process = self.supervisor.spawn(launch).map_err(Refusal::broken)?;
-        Ok(Running { process, outputs, commands: self })
+        Ok(Running { process, outputs, turn })
     }
 
     /// Runs a shell command. All that it prints goes to `log`.
@@ -87,6 +109,11 @@ impl Commands {
 }
 
 impl Running<'_> {
+    /// Whether processes of a command that has exited were still running then. No other command may be running.
+    pub(crate) fn was_outlived(&self) -> bool {
+        self.turn.commands.orphans().reap()
+    }
+
     /// Unless the command has exited, it is still running afterwards.
     pub(crate) fn wait(
         &mut self,
@@ -101,14 +128,17 @@ impl Running<'_> {
             if let Some(status) = self.process.ended().map_err(cannot("wait for a command"))? {
                 return Ok(Ending::Exited(status));
             }
-            if self.commands.is_interrupted() || should_stop() {
+            if self.turn.commands.is_interrupted() || should_stop() {
                 return Ok(Ending::Stopped);
             }
             if began.elapsed() >= timeout {
                 return Ok(Ending::TimedOut(timeout));
             }
-            if began.elapsed() >= MAX_POLL_INTERVAL && self.outputs.iter().any(is_too_long) {
-                return Ok(Ending::TooMuchOutput);
+            if began.elapsed() >= MAX_POLL_INTERVAL {
+                self.turn.commands.orphans().reap();
+                if self.outputs.iter().any(is_too_long) {
+                    return Ok(Ending::TooMuchOutput);
+                }
             }
         }
     }
@@ -135,8 +165,13 @@ pub(crate) fn tail(path: &Path) -> String {
         file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
-    let bytes = read().unwrap_or_default();
-    let text = String::from_utf8_lossy(&bytes);
+    last_lines(&read().unwrap_or_default())
+}
+
+/// The last lines of an output.
+pub(crate) fn last_lines(output: &[u8]) -> String {
+    let start = output.len().saturating_sub(usize::try_from(TAIL_BYTES).unwrap_or(usize::MAX));
+    let text = String::from_utf8_lossy(&output[start..]);
     let lines: Vec<&str> = text.trim_end().lines().collect();
     lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
 }

@@ -16,6 +16,7 @@ mod args;
 mod check;
 mod commands;
 mod explore;
+mod orphans;
 mod record;
 mod recording;
 mod remedy;
@@ -155,9 +156,13 @@ fn examine_failure(
 
     // Checks that run at the same time can disturb each other, so the example must also fail alone.
     let Example { outcome, moment, .. } = &finding.example;
-    finding.is_certain = !matches!(checker.check_again(&outcome.image, moment.printed)?, Answer::Passed);
-    if finding.is_certain {
-        finding.remedy = remedy::find(&finding.example, recording, explorer, max_states)?;
+    match checker.check_again(&outcome.image, moment.printed)? {
+        Answer::Failed(complaint) if complaint.is_undecided => finding.example.complaint = complaint,
+        Answer::Failed(_) => {
+            finding.is_certain = true;
+            finding.remedy = remedy::find(&finding.example, recording, explorer, max_states)?;
+        }
+        Answer::Passed | Answer::Skipped => {}
     }
     Ok(finding)
 }

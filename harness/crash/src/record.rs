@@ -2,18 +2,23 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
+use std::io::{self, Read as _};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use faulty_disk::Disk;
 use faulty_disk::model::{FileSystem, Op};
 use nemesis_net::Launch;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
 use terminal::exit::Refusal;
 
 use crate::args::{DATA, Settings};
-use crate::commands::{Commands, Ending, cannot, tail};
+use crate::commands::{Commands, Ending, MAX_OUTPUT, cannot, last_lines, tail};
 use crate::recording::{Recording, Step};
 
 /// The memory for a recording, in bytes.
@@ -21,6 +26,8 @@ const MAX_RECORDED: usize = 512 << 20;
 /// What is charged for each op beside its data, and for each new file, which takes a page in a replay.
 const OP_COST: usize = 512;
 const FILE_COST: usize = 4096;
+/// The bytes that the program can print between two reads of its output.
+const PIPE_SIZE: i32 = 1 << 20;
 
 /// One run of the program.
 pub(crate) struct Recorded {
@@ -31,6 +38,8 @@ pub(crate) struct Recorded {
     pub(crate) errors: String,
     /// Why the recording ends before the program did, if so.
     pub(crate) cut: Option<String>,
+    /// Whether some of its processes were still running when it exited.
+    pub(crate) was_outlived: bool,
     /// Why the recording proves nothing, if so.
     pub(crate) flaw: Option<String>,
 }
@@ -46,14 +55,15 @@ impl Recorded {
 struct Recorder {
     steps: Vec<Step>,
     bytes: usize,
+    /// A pipe, since a program could overwrite its earlier output in a file, as `> /dev/stdout` does.
     stdout: File,
-    /// The length of the output when the recording was closed.
-    closed_at: Option<usize>,
+    output: Vec<u8>,
+    is_closed: bool,
 }
 
 impl Recorder {
-    fn add(&mut self, files: &FileSystem, op: &Op) {
-        if self.closed_at.is_some() {
+    fn add(&mut self, files: &FileSystem, op: &Op, time: Duration) {
+        if self.is_closed {
             return;
         }
         self.bytes += match op {
@@ -65,12 +75,12 @@ impl Recorder {
             self.close();
             return;
         }
-        let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.read_output();
         self.steps.push(Step {
             op: op.clone(),
             description: files.describe(op),
             time,
-            printed: self.printed(),
+            printed: self.output.len(),
         });
     }
 
@@ -78,17 +88,33 @@ impl Recorder {
         self.bytes > MAX_RECORDED
     }
 
-    /// Never less than before, even if the program truncates its output.
-    fn printed(&self) -> usize {
-        let now = self.stdout.metadata().ok().and_then(|file| usize::try_from(file.len()).ok());
-        now.unwrap_or(0).max(self.steps.last().map_or(0, |step| step.printed))
+    fn has_too_much_output(&self) -> bool {
+        self.output.len() as u64 > MAX_OUTPUT
     }
 
-    /// Ignores all later ops and output, and returns the length of the output.
-    fn close(&mut self) -> usize {
-        let printed = self.printed();
-        *self.closed_at.get_or_insert(printed)
+    /// Takes what the program has printed so far.
+    fn read_output(&mut self) {
+        if !self.is_closed {
+            let room = (MAX_OUTPUT + 1).saturating_sub(self.output.len() as u64);
+            // This ends with an error when the pipe is empty, but keeps what it has read.
+            let _ = (&self.stdout).take(room).read_to_end(&mut self.output);
+        }
     }
+
+    /// Ignores all later ops and output.
+    fn close(&mut self) {
+        self.read_output();
+        self.is_closed = true;
+    }
+}
+
+/// Creates a named pipe, and opens it for reads that do not block.
+fn open_pipe(path: &Path) -> io::Result<File> {
+    mkfifo(path, Mode::S_IRUSR | Mode::S_IWUSR)?;
+    let pipe = File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
+    // With the default size, a program that prints much is only slower.
+    let _ = fcntl(&pipe, FcntlArg::F_SETPIPE_SZ(PIPE_SIZE));
+    Ok(pipe)
 }
 
 /// A panic in the recorder is reported as a failure of the disk.
@@ -108,17 +134,27 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
     let disk =
         Disk::open(&data, &commands.path("disk"), disk_settings).map_err(cannot("load the data folder"))?;
 
-    let file = File::create(&stdout).map_err(cannot("create a file for the output"))?;
-    let recorder =
-        Arc::new(Mutex::new(Recorder { steps: Vec::new(), bytes: 0, stdout: file, closed_at: None }));
+    let pipe = open_pipe(&stdout).map_err(cannot("create a pipe for the output"))?;
+    let recorder = Arc::new(Mutex::new(Recorder {
+        steps: Vec::new(),
+        bytes: 0,
+        stdout: pipe,
+        output: Vec::new(),
+        is_closed: false,
+    }));
     let observer = Arc::clone(&recorder);
-    let start = disk.observe(move |files, op| lock(&observer).add(files, op));
+    let start = disk.observe(move |files, op, time| lock(&observer).add(files, op, time));
 
     // The recording is closed before the program is killed, so nothing that the kill causes counts.
-    let launch = Launch { stdout: stdout.clone(), stderr: stderr.clone(), ..on_disk(settings, &disk, &data) };
+    let launch = Launch { stdout, stderr: stderr.clone(), ..on_disk(settings, &disk, &data) };
     let mut program = commands.spawn(launch)?;
-    let ending = program.wait(settings.time_limit, || lock(&recorder).is_full())?;
-    let printed = lock(&recorder).close();
+    let ending = program.wait(settings.time_limit, || {
+        let mut recorder = lock(&recorder);
+        recorder.read_output();
+        recorder.is_full() || recorder.has_too_much_output()
+    })?;
+    lock(&recorder).close();
+    let was_outlived = matches!(ending, Ending::Exited(_)) && program.was_outlived();
     let overflow = disk.has_overflowed().then(|| format!("{DATA} has outgrown the disk in memory"));
     let flaw = disk.failure().map(|why| format!("the file system of the harness failed: {why}")).or(overflow);
     drop(program);
@@ -127,10 +163,19 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
     let mut recorder = lock(&recorder);
     let cut = match ending {
         _ if recorder.is_full() => Some(format!("its ops take more than {} MiB", MAX_RECORDED >> 20)),
+        _ if recorder.has_too_much_output() => Some(Ending::TooMuchOutput.to_string()),
         Ending::Exited(status) if status.success() || flaw.is_some() => None,
         Ending::Exited(_) => {
-            let said = if errors.is_empty() { tail(&stdout) } else { errors };
-            let why = format!("the program failed without any power failure ({ending})\n{said}");
+            let said = if errors.is_empty() { last_lines(&recorder.output) } else { errors };
+            let is_shell_command =
+                said.starts_with("cannot start ") && settings.program[0].as_bytes().contains(&b' ');
+            let why = if is_shell_command {
+                format!(
+                    "the program is not run by a shell: pass each argument as its own word, or use `-- sh -c COMMAND`\n{said}"
+                )
+            } else {
+                format!("the program failed without any power failure ({ending})\n{said}")
+            };
             return Err(Refusal::wrong(why.trim_end()));
         }
         Ending::TimedOut(_) => Some(format!("{ending}; see --time-limit")),
@@ -139,10 +184,9 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
 
     // A state that refers to this folder by its absolute path must not find the files of the setup there.
     let _ = fs::remove_dir_all(&data);
-    let mut output = fs::read(&stdout).map_err(cannot("read the output of the program"))?;
-    output.resize(printed, b'\n');
-    let recording = Recording { start, steps: std::mem::take(&mut recorder.steps), printed };
-    Ok(Recorded { recording, output, errors, cut, flaw })
+    let output = std::mem::take(&mut recorder.output);
+    let recording = Recording { start, steps: std::mem::take(&mut recorder.steps), printed: output.len() };
+    Ok(Recorded { recording, output, errors, cut, was_outlived, flaw })
 }
 
 fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), Refusal> {
@@ -166,6 +210,8 @@ fn on_disk(settings: &Settings, disk: &Disk, data: &Path) -> Launch {
         program: "/proc/self/exe".into(),
         name: Some(faulty_disk::HELPER.into()),
         arguments,
+        // Buffered acknowledgements arrive too late, which hides lost writes.
+        environment: vec![("PYTHONUNBUFFERED".into(), Some("1".into()))],
         ..Launch::default()
     }
 }

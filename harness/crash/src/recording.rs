@@ -46,13 +46,19 @@ impl Recording {
     /// The moments that are worth a power failure, as the numbers of ops before them.
     ///
     /// Most ops only add to the states that a power failure can leave, since they can be lost. So it is enough to look
-    /// at the end, and just before each op that is durable at once. The program has also acknowledged most by then.
+    /// at the end, and just before each op that can be durable at once. The program has also acknowledged most by then.
     pub(crate) fn critical_moments(&self) -> Vec<usize> {
         let is_durable = |ops: &usize| {
             let op = &self.steps[*ops].op;
             op.is_sync() || matches!(op, Op::SetMode(..))
         };
-        (0..self.steps.len()).filter(is_durable).chain([self.steps.len()]).collect()
+        (self.uncertain_ops()..self.steps.len()).filter(is_durable).chain([self.steps.len()]).collect()
+    }
+
+    /// How many of the first ops may be in another order than the program saw: a sync that was recorded late belongs
+    /// somewhere among them. A power failure there could lose what the program had synced.
+    pub(crate) fn uncertain_ops(&self) -> usize {
+        self.steps.iter().rposition(|step| step.op == Op::LateSyncAll).map_or(0, |last| last + 1)
     }
 
     /// The length of the output after this many ops, just before the next one.

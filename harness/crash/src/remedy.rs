@@ -2,12 +2,13 @@
 //!
 //! The candidate is a sync after the first lost op. It is inserted into the recording, also after all similar ops, as a
 //! change to the program's code would do. Then the states of the new recording are checked. If one still fails alike,
-//! its first lost op gives the next candidate. A sync is suggested only when no such failure is left.
+//! its first lost op gives the next candidate. A sync is suggested only when no such failure is left, and only
+//! if the failure returns without it.
 
 use faulty_disk::model::{Inode, Op};
 use terminal::exit::Refusal;
 
-use crate::explore::{Example, Explorer};
+use crate::explore::{Example, Explored, Explorer};
 use crate::recording::{Recording, Step, position};
 use crate::shrink::shrink;
 
@@ -22,6 +23,8 @@ pub(crate) enum Remedy {
     Syncs {
         syncs: Vec<AddedSync>,
         is_complete: bool,
+        /// Whether a failure of another kind remains with them.
+        leaves_failures: bool,
     },
     /// No sync, since the failure needs no loss.
     NothingLost,
@@ -49,6 +52,7 @@ struct Site {
 }
 
 /// A sync after the ops of a site.
+#[derive(Clone)]
 struct Candidate {
     site: Site,
     /// The position of the lost op that has led to it.
@@ -70,6 +74,7 @@ pub(crate) fn find(
     let kind = &example.complaint.kind;
     let mut cause = position(*first_lost);
     let sites = Sites::of(recording);
+    let explore = |changed: &Recording| explorer.explore(changed, max_states.min(MAX_STATES), Some(kind));
     let mut candidates: Vec<Candidate> = Vec::new();
     for _ in 0..MAX_ROUNDS {
         // If the site has a sync already, the order of its consecutive ops may matter.
@@ -81,11 +86,16 @@ pub(crate) fn find(
         }
 
         let (changed, origins) = with_syncs(recording, &sites, &candidates);
-        let explored = explorer.explore(&changed, max_states.min(MAX_STATES), Some(kind))?;
+        let explored = explore(&changed)?;
         if explorer.checker.is_stopped() {
             return Ok(Remedy::NotSearched);
         }
         let Some(group) = explored.groups.iter().find(|group| group.complaint.kind == *kind) else {
+            let explored = drop_needless(&mut candidates, explored, |fewer| {
+                let explored = explore(&with_syncs(recording, &sites, fewer).0)?;
+                let fails = explored.groups.iter().any(|group| group.complaint.kind == *kind);
+                Ok((!fails && !explorer.checker.is_stopped()).then_some(explored))
+            })?;
             candidates.sort_by_key(|candidate| candidate.cause);
             let syncs: Vec<AddedSync> =
                 candidates.iter().filter_map(|candidate| candidate.describe(recording, &sites)).collect();
@@ -93,7 +103,11 @@ pub(crate) fn find(
             if syncs.is_empty() {
                 break;
             }
-            return Ok(Remedy::Syncs { syncs, is_complete: explored.is_complete });
+            return Ok(Remedy::Syncs {
+                syncs,
+                is_complete: explored.is_complete,
+                leaves_failures: explored.failed > 0,
+            });
         };
 
         let remaining = shrink(Example::of(group, &changed), &changed, explorer.checker)?;
@@ -101,6 +115,23 @@ pub(crate) fn find(
         cause = origins[position(*first_lost)];
     }
     Ok(Remedy::NotFound)
+}
+
+/// Removes the candidates that later ones have made needless, and returns the result for the rest. `verify` returns none
+/// if the failure is back.
+fn drop_needless(
+    candidates: &mut Vec<Candidate>,
+    mut explored: Explored,
+    verify: impl Fn(&[Candidate]) -> Result<Option<Explored>, Refusal>,
+) -> Result<Explored, Refusal> {
+    for index in (0..candidates.len() - 1).rev() {
+        let mut fewer = candidates.clone();
+        fewer.remove(index);
+        if let Some(verified) = verify(&fewer)? {
+            (*candidates, explored) = (fewer, verified);
+        }
+    }
+    Ok(explored)
 }
 
 /// The recording with these syncs, and for each of its ops the position in the original.
@@ -149,6 +180,7 @@ impl Sites {
         let site = |step: &Step| {
             let (action, path, synced) = match &step.op {
                 Op::Write(file, ..) | Op::Resize(file, _) => ("write", end.path(*file), *file),
+                Op::SetMode(file, _) => ("chmod", end.path(*file), *file),
                 Op::Create { name: Some(name), .. } | Op::Link(_, name) => {
                     ("create", end.path_of(name), name.0)
                 }

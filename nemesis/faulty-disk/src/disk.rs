@@ -23,7 +23,7 @@ pub struct Settings {
     pub rules: Rules,
     /// How long a sync takes. Without a delay, hardly anything is ever unsynced.
     pub sync_delay: Duration,
-    /// The most bytes that its files can hold; pages of zeros do not count. Then it is full.
+    /// The most bytes that its files can hold; pages of zeros do not count, and each file takes 1 KiB more. Then it is full.
     pub capacity: u64,
     /// Whether old data becomes durable without a sync.
     pub writes_back: bool,
@@ -48,6 +48,8 @@ pub struct Counts {
     pub mounts: u64,
     /// The bytes that they have written.
     pub written: u64,
+    /// The syncs that they have requested.
+    pub syncs: u64,
     /// The syncs that a fault has delayed.
     pub slowed: u64,
     /// The calls that were refused while a fault made it full.
@@ -113,9 +115,9 @@ impl Disk {
         self.shared.lock().has_overflowed
     }
 
-    /// Shows each op from now on to `observer`, with the state before it. The disk waits meanwhile. Returns the state
-    /// to which these ops apply.
-    pub fn observe(&self, observer: impl FnMut(&FileSystem, &Op) + Send + 'static) -> FileSystem {
+    /// Shows each op from now on to `observer`, with the state before it and its time. The disk waits meanwhile. Returns
+    /// the state to which these ops apply.
+    pub fn observe(&self, observer: impl FnMut(&FileSystem, &Op, Duration) + Send + 'static) -> FileSystem {
         let mut state = self.shared.lock();
         state.observer = Some(Box::new(observer));
         state.files.clone()

@@ -86,6 +86,11 @@ impl Image {
             }
             saved.insert(*inode, path);
         }
+
+        // Filling a folder has changed its time.
+        for folder in self.entries.iter().filter(|entry| entry.kind == Kind::Folder) {
+            File::open(top.join(&folder.path))?.set_modified(UNIX_EPOCH + folder.modified)?;
+        }
         Ok(())
     }
 }

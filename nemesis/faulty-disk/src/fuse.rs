@@ -104,7 +104,13 @@ impl Mount {
         match calls::create(&mut state, name, Kind::File, permissions(mode), &[]) {
             Ok(inode) => {
                 let attributes = self.introduce(&mut state, inode);
-                reply.created(&CACHE_TIME, &attributes, Generation(0), FileHandle(0), OPEN_FLAGS);
+                reply.created(
+                    &CACHE_TIME,
+                    &attributes,
+                    Generation(0),
+                    FileHandle(state.open(inode)),
+                    OPEN_FLAGS,
+                );
             }
             Err(error) => reply.error(errno(error)),
         }
@@ -115,10 +121,14 @@ impl Mount {
         answer(reply, calls::remove(&mut state, name));
     }
 
-    fn sync(&self, inode: INodeNo, reply: ReplyEmpty) {
+    fn sync(&self, inode: INodeNo, handle: FileHandle, reply: ReplyEmpty) {
         self.shared.change(|state| {
             if state.is_connected(self.id) {
-                state.request_sync(Op::Sync(Inode(inode.0)), Box::new(|result| answer(reply, result)));
+                state.request_sync(
+                    Op::Sync(Inode(inode.0)),
+                    Some(handle.0),
+                    Box::new(|result| answer(reply, result)),
+                );
             } else {
                 reply.error(fuser::Errno::EIO);
             }
@@ -180,18 +190,21 @@ impl Filesystem for Mount {
     ) {
         let mut state = state_or_fail!(self, reply);
         let inode = Inode(inode.0);
-        if let Some(len) = size.filter(|len| *len != state.files.node(inode).content().len()) {
+        let new_len = size.filter(|len| *len != state.files.node(inode).content().len());
+        if let Some(len) = new_len {
             state.apply(&Op::Resize(inode, len));
         }
         if let Some(mode) = mode {
             state.apply(&Op::SetMode(inode, permissions(mode)));
         }
-        if let Some(modified) = modified {
-            let time = match modified {
-                TimeOrNow::SpecificTime(time) => time.duration_since(UNIX_EPOCH).unwrap_or_default(),
-                TimeOrNow::Now => state.now(),
-            };
-            state.files.set_modified(inode, time);
+        let time = match modified {
+            Some(TimeOrNow::SpecificTime(time)) => Some(time.duration_since(UNIX_EPOCH).unwrap_or_default()),
+            // A truncation has set the time already.
+            Some(TimeOrNow::Now) if new_len.is_none() => Some(state.now()),
+            _ => None,
+        };
+        if let Some(time) = time {
+            state.apply(&Op::SetTime(inode, time));
         }
         reply.attr(&CACHE_TIME, &self.attributes(&state, inode));
     }
@@ -314,8 +327,23 @@ impl Filesystem for Mount {
         state.apply_and_answer(&op, |result| answer(reply, result));
     }
 
-    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
-        reply.opened(FileHandle(0), OPEN_FLAGS);
+    fn open(&self, _: &Request, inode: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
+        let mut state = state_or_fail!(self, reply);
+        reply.opened(FileHandle(state.open(Inode(inode.0))), OPEN_FLAGS);
+    }
+
+    fn release(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        handle: FileHandle,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        _: bool,
+        reply: ReplyEmpty,
+    ) {
+        self.shared.lock().close(handle.0);
+        reply.ok();
     }
 
     fn read(
@@ -372,19 +400,17 @@ impl Filesystem for Mount {
         answer(reply, calls::allocate(&mut state, Inode(inode.0), offset..offset + len, mode));
     }
 
-    fn fsync(&self, _: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.sync(inode, reply);
+    fn fsync(&self, _: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+        self.sync(inode, handle, reply);
     }
 
-    fn fsyncdir(&self, _: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.sync(inode, reply);
+    fn fsyncdir(&self, _: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+        self.sync(inode, handle, reply);
     }
 
-    fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let mut listings = self.listings();
-        let handle = listings.last_key_value().map_or(0, |(last, _)| last + 1);
-        listings.insert(handle, Vec::new());
-        reply.opened(FileHandle(handle), FopenFlags::empty());
+    fn opendir(&self, _: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        let mut state = state_or_fail!(self, reply);
+        reply.opened(FileHandle(state.open(Inode(inode.0))), FopenFlags::empty());
     }
 
     fn readdir(
@@ -413,13 +439,15 @@ impl Filesystem for Mount {
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
         self.listings().remove(&handle.0);
+        self.shared.lock().close(handle.0);
         reply.ok();
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
         let state = state_or_fail!(self, reply);
         let blocks = state.settings.capacity / PAGE;
-        let free = if state.faults.is_full { 0 } else { blocks.saturating_sub(state.files.stored() / PAGE) };
+        let free =
+            if state.faults.is_full { 0 } else { blocks.saturating_sub(state.files.used().div_ceil(PAGE)) };
         let max_name = u32::try_from(MAX_NAME).expect("names are short");
         reply.statfs(blocks, free, free, blocks, free, BLOCK, max_name, BLOCK);
     }

@@ -28,6 +28,9 @@ pub const HELPER: &str = "faulty-disk-mount";
 /// The name under which it only tries to mount.
 const TRIAL: &str = "faulty-disk-trial";
 
+/// What the table of mounts shows in place of a device.
+pub(crate) const SOURCE: &str = "faulty-disk";
+
 const DEVICE: &str = "/dev/fuse";
 
 /// The exit code if the program cannot be started: that of wrong arguments in this workspace.
@@ -132,14 +135,8 @@ fn mount_over(folder: &Path) -> io::Result<(File, OwnedFd)> {
     let options = format!(
         "fd={descriptor},rootmode=40000,user_id={user},group_id={group},allow_other,default_permissions"
     );
-    mount(
-        Some("faulty-disk"),
-        folder,
-        Some("fuse"),
-        MsFlags::MS_NOSUID | MsFlags::MS_NODEV,
-        Some(options.as_str()),
-    )
-    .map_err(cannot("mount a FUSE file system"))?;
+    mount(Some(SOURCE), folder, Some("fuse"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options.as_str()))
+        .map_err(cannot("mount a FUSE file system"))?;
 
     let syncs = sys::report_global_syncs().map_err(cannot("install a seccomp filter"))?;
     Ok((device, syncs))

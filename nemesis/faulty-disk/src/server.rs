@@ -15,7 +15,9 @@ use nix::errno::Errno;
 use nix::sys::socket::{Shutdown, shutdown};
 
 use crate::model::Op;
+use crate::mount::SOURCE;
 use crate::state::{MountId, Shared};
+use crate::sys::ReportedCall;
 use crate::{cannot, fuse, sys};
 
 /// The size of a helper's message: its user and its group.
@@ -95,17 +97,39 @@ fn serve_global_syncs(shared: &Shared, mount: MountId, listener: OwnedFd) -> io:
     while let Some(call) =
         sys::next_reported_call(listener.as_fd()).map_err(cannot("receive a call of `sync`"))?
     {
+        let ReportedCall::Waiting { id, file } = call else {
+            // The program takes the sync for done, so no fault may hold it.
+            let mut state = shared.lock();
+            if state.is_connected(mount) {
+                state.apply(&Op::LateSyncAll);
+            }
+            continue;
+        };
+        // In doubt the disk is meant, which can only hide a bug.
+        if file.and_then(|(thread, descriptor)| is_on_disk(thread, descriptor)) == Some(false) {
+            sys::pass_reported_call(listener.as_fd(), id);
+            continue;
+        }
         let listener = Arc::clone(&listener);
-        let reply = move |result| sys::answer_reported_call(listener.as_fd(), call, result);
+        let reply = move |result| sys::answer_reported_call(listener.as_fd(), id, result);
         shared.change(|state| {
             if state.is_connected(mount) {
-                state.request_sync(Op::SyncAll, Box::new(reply));
+                state.request_sync(Op::SyncAll, None, Box::new(reply));
             } else {
                 reply(Err(Errno::EIO));
             }
         });
     }
     Ok(())
+}
+
+/// Whether an open file of a thread is on a faulty disk; none if the kernel does not tell. `stat` would call the disk.
+fn is_on_disk(thread: u32, descriptor: u64) -> Option<bool> {
+    let about = fs::read_to_string(format!("/proc/{thread}/fdinfo/{descriptor}")).ok()?;
+    let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
+    let mounts = fs::read_to_string(format!("/proc/{thread}/mountinfo")).ok()?;
+    let mount = mounts.lines().find(|line| line.split(' ').next() == Some(id));
+    Some(mount.is_some_and(|line| line.contains(&format!(" - fuse {SOURCE} "))))
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {

@@ -22,8 +22,8 @@ const HOUSEKEEPING_BYTES: u64 = 16 << 20;
 /// Answers a call of a program.
 pub(crate) type Reply = Box<dyn FnOnce(Result<(), Errno>) + Send>;
 
-/// Sees each op before it is applied.
-pub(crate) type Observer = Box<dyn FnMut(&FileSystem, &Op) + Send>;
+/// Sees each op and its time before it is applied.
+pub(crate) type Observer = Box<dyn FnMut(&FileSystem, &Op, Duration) + Send>;
 
 /// The state behind its lock.
 pub(crate) struct Shared {
@@ -35,6 +35,15 @@ pub(crate) struct Shared {
 /// Identifies a mount. Only the latest one can use the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MountId(u64);
+
+/// Identifies an open file or folder. Numbers are not reused.
+pub(crate) type Handle = u64;
+
+struct OpenFile {
+    inode: Inode,
+    /// Rule 7: whether a sync through another handle has failed, and this one has yet to report that.
+    has_error: bool,
+}
 
 pub(crate) struct State {
     pub(crate) files: FileSystem,
@@ -54,6 +63,8 @@ pub(crate) struct State {
     pub(crate) has_overflowed: bool,
     pub(crate) is_closed: bool,
     mount: Option<MountId>,
+    open_files: BTreeMap<Handle, OpenFile>,
+    last_handle: Handle,
     waiting: Vec<Waiting>,
     written_since_housekeeping: u64,
     /// One moment by both clocks, so that the time of the model never jumps.
@@ -78,6 +89,8 @@ struct Waiting {
     since: Instant,
     /// None if the call has been carried out, and only its answer is held back.
     sync: Option<Op>,
+    /// The open file through which a sync was requested.
+    handle: Option<Handle>,
     reply: Reply,
 }
 
@@ -98,6 +111,8 @@ impl Shared {
             has_overflowed: false,
             is_closed: false,
             mount: None,
+            open_files: BTreeMap::new(),
+            last_handle: 0,
             waiting: Vec::new(),
             written_since_housekeeping: 0,
             epoch: (Instant::now(), wall),
@@ -157,11 +172,22 @@ impl State {
     pub(crate) fn disconnect(&mut self) {
         self.mount = None;
         self.lookups.clear();
+        self.open_files.clear();
         self.fail_waiting_calls();
     }
 
     pub(crate) fn is_connected(&self, mount: MountId) -> bool {
         self.mount == Some(mount)
+    }
+
+    pub(crate) fn open(&mut self, inode: Inode) -> Handle {
+        self.last_handle += 1;
+        self.open_files.insert(self.last_handle, OpenFile { inode, has_error: false });
+        self.last_handle
+    }
+
+    pub(crate) fn close(&mut self, handle: Handle) {
+        self.open_files.remove(&handle);
     }
 
     fn fail_waiting_calls(&mut self) {
@@ -171,11 +197,11 @@ impl State {
     }
 
     pub(crate) fn apply(&mut self, op: &Op) {
+        let now = self.now();
         if let Some(observer) = &mut self.observer {
-            observer(&self.files, op);
+            observer(&self.files, op, now);
         }
         self.flips.retain(|flip| !flip.is_overwritten_by(op));
-        let now = self.now();
         self.files.apply(op, now);
 
         if let Op::Write(_, _, data) = op {
@@ -196,7 +222,12 @@ impl State {
         let is_trapped = self.traps.spring(&self.files, op);
         self.apply(op);
         if is_trapped {
-            self.waiting.push(Waiting { since: Instant::now(), sync: None, reply: Box::new(reply) });
+            self.waiting.push(Waiting {
+                since: Instant::now(),
+                sync: None,
+                handle: None,
+                reply: Box::new(reply),
+            });
             self.answer_due_calls();
         } else {
             reply(Ok(()));
@@ -204,10 +235,11 @@ impl State {
     }
 
     /// Queues a sync. It is called within [`Shared::change`].
-    pub(crate) fn request_sync(&mut self, op: Op, reply: Reply) {
+    pub(crate) fn request_sync(&mut self, op: Op, handle: Option<Handle>, reply: Reply) {
+        self.counts.syncs += 1;
         self.traps.spring(&self.files, &op);
         self.counts.slowed += u64::from(self.faults.is_stuck || !self.faults.extra_delay.is_zero());
-        self.waiting.push(Waiting { since: Instant::now(), sync: Some(op), reply });
+        self.waiting.push(Waiting { since: Instant::now(), sync: Some(op), handle, reply });
     }
 
     /// Rule 8: refuses a call that needs space if there is none. `bytes` is the memory that it may add.
@@ -216,8 +248,10 @@ impl State {
             self.counts.refused += 1;
             return Err(Errno::ENOSPC);
         }
-        let exceeds = |state: &State| state.files.stored() + bytes > state.settings.capacity;
+        let exceeds = |state: &State| state.files.used() + bytes > state.settings.capacity;
         if exceeds(self) {
+            // A deleted file keeps its space until its removal is durable.
+            self.files.commit_names();
             self.keep_house();
         }
         if exceeds(self) {
@@ -250,13 +284,13 @@ impl State {
             self.settings.sync_delay + self.faults.extra_delay
         };
         while self.waiting.first()?.since.elapsed() >= delay {
-            let Waiting { sync, reply, .. } = self.waiting.remove(0);
-            reply(sync.map_or(Ok(()), |op| self.carry_out_sync(&op)));
+            let Waiting { sync, handle, reply, .. } = self.waiting.remove(0);
+            reply(sync.map_or(Ok(()), |op| self.carry_out_sync(&op, handle)));
         }
         Some(self.waiting.first()?.since + delay)
     }
 
-    fn carry_out_sync(&mut self, op: &Op) -> Result<(), Errno> {
+    fn carry_out_sync(&mut self, op: &Op, handle: Option<Handle>) -> Result<(), Errno> {
         // `sync` cannot report an error.
         if let Op::Sync(inode) = op
             && std::mem::take(&mut self.faults.fails_next_sync)
@@ -264,9 +298,14 @@ impl State {
             self.counts.failed_syncs += 1;
             self.counts.dropped += self.files.unsynced_bytes(*inode);
             self.apply(&Op::FailedSync(*inode));
+            for (other, file) in self.open_files.iter_mut().filter(|(_, file)| file.inode == *inode) {
+                file.has_error = Some(*other) != handle;
+            }
             return Err(Errno::EIO);
         }
         self.apply(op);
-        Ok(())
+        let file = handle.and_then(|handle| self.open_files.get_mut(&handle));
+        let has_error = file.is_some_and(|file| std::mem::take(&mut file.has_error));
+        if has_error { Err(Errno::EIO) } else { Ok(()) }
     }
 }

@@ -2,9 +2,10 @@
 #![expect(unsafe_code, reason = "this file holds all of the crate's")]
 
 use std::io::{self, IoSliceMut};
-use std::mem;
 use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
+use std::sync::LazyLock;
+use std::{fs, mem};
 
 use nix::errno::Errno;
 use nix::libc;
@@ -68,32 +69,71 @@ pub(crate) fn report_global_syncs() -> io::Result<OwnedFd> {
     let filter = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
     // Without the second flag, some kernels slow the program down with mitigations.
     let flags = libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
-    // SAFETY: `filter` and the steps that it points to are valid during the call.
-    let listener =
-        unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const filter) };
-    let listener = Errno::result(listener)? as RawFd;
+    let install = |flags: libc::c_ulong| {
+        // SAFETY: `filter` and the steps that it points to are valid during the call.
+        Errno::result(unsafe {
+            libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const filter)
+        })
+    };
+    // No signal ends a real `sync`. Since Linux 5.19, this flag gives the same to a call that has been received.
+    let listener = match install(flags | libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV) {
+        Err(Errno::EINVAL) => install(flags),
+        installed => installed,
+    }? as RawFd;
     // SAFETY: the call has returned a new descriptor.
     Ok(unsafe { OwnedFd::from_raw_fd(listener) })
 }
 
-/// Waits for the next reported call, and returns its id. None if all processes with the filter have ended.
-pub(crate) fn next_reported_call(listener: BorrowedFd<'_>) -> Result<Option<u64>, Errno> {
+/// A call of `sync` or `syncfs`.
+pub(crate) enum ReportedCall {
+    Waiting {
+        id: u64,
+        /// For `syncfs`, the calling thread and its descriptor.
+        file: Option<(u32, u64)>,
+    },
+    /// A signal has ended it before it was received.
+    Interrupted,
+}
+
+/// Waits for the next reported call. None if all processes with the filter have ended.
+pub(crate) fn next_reported_call(listener: BorrowedFd<'_>) -> Result<Option<ReportedCall>, Errno> {
     loop {
-        let mut polled = [PollFd::new(listener, PollFlags::POLLIN)];
-        match poll(&mut polled, PollTimeout::NONE) {
-            Err(Errno::EINTR) => continue,
-            other => other?,
-        };
-        if !polled[0].revents().is_some_and(|events| events.contains(PollFlags::POLLIN)) {
+        // `poll` overlooks most interrupted calls, so it is used only where nothing else would end the wait.
+        if !*RECEIVE_NOTICES_END && !events(listener, PollTimeout::NONE)?.contains(PollFlags::POLLIN) {
             return Ok(None);
         }
         // SAFETY: zeros are a valid `seccomp_notif`, and the kernel requires them.
         let mut call: libc::seccomp_notif = unsafe { mem::zeroed() };
         // SAFETY: `call` is valid during the call, and has the type that this request writes.
         match unsafe { ioctl::receive(listener.as_raw_fd(), &raw mut call) } {
-            // A signal has interrupted the caller, or this thread.
-            Err(Errno::ENOENT | Errno::EINTR) => {}
-            received => return received.map(|_| Some(call.id)),
+            Ok(_) => {
+                let is_syncfs = libc::c_long::from(call.data.nr) == libc::SYS_syncfs;
+                let file = is_syncfs.then_some((call.pid, call.data.args[0]));
+                return Ok(Some(ReportedCall::Waiting { id: call.id, file }));
+            }
+            Err(Errno::ENOENT) => {
+                let has_ended = events(listener, PollTimeout::ZERO)?.contains(PollFlags::POLLHUP);
+                return Ok((!has_ended).then_some(ReportedCall::Interrupted));
+            }
+            Err(Errno::EINTR) => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Since Linux 6.11, the request to receive a call returns when the last process with the filter has ended.
+static RECEIVE_NOTICES_END: LazyLock<bool> = LazyLock::new(|| {
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
+    numbers.ge([6, 11])
+});
+
+fn events(listener: BorrowedFd<'_>, timeout: PollTimeout) -> Result<PollFlags, Errno> {
+    let mut polled = [PollFd::new(listener, PollFlags::POLLIN)];
+    loop {
+        match poll(&mut polled, timeout) {
+            Err(Errno::EINTR) => {}
+            result => return result.map(|_| polled[0].revents().unwrap_or(PollFlags::empty())),
         }
     }
 }
@@ -101,7 +141,17 @@ pub(crate) fn next_reported_call(listener: BorrowedFd<'_>) -> Result<Option<u64>
 /// Lets a reported call return. Its process may have ended meanwhile.
 pub(crate) fn answer_reported_call(listener: BorrowedFd<'_>, id: u64, result: Result<(), Errno>) {
     let error = result.err().map_or(0, |error| -(error as i32));
-    let mut answer = libc::seccomp_notif_resp { id, val: 0, error, flags: 0 };
+    send(listener, libc::seccomp_notif_resp { id, val: 0, error, flags: 0 });
+}
+
+/// Lets the kernel carry out a reported call.
+#[expect(clippy::cast_possible_truncation, reason = "the constant is small")]
+pub(crate) fn pass_reported_call(listener: BorrowedFd<'_>, id: u64) {
+    let flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;
+    send(listener, libc::seccomp_notif_resp { id, val: 0, error: 0, flags });
+}
+
+fn send(listener: BorrowedFd<'_>, mut answer: libc::seccomp_notif_resp) {
     // SAFETY: `answer` is valid during the call, and has the type that this request reads.
     let _ = unsafe { ioctl::send(listener.as_raw_fd(), &raw mut answer) };
 }

@@ -240,6 +240,11 @@ impl Nemesis {
         })
     }
 
+    /// The kind of fault of a step with an [awaited moment](Nemesis::awaited_moments).
+    pub fn kind_of_step(&self, step: usize) -> crate::Kind {
+        self.steps[step].step.aim.kind()
+    }
+
     /// Tells it that an [awaited moment](Nemesis::awaited_moments) has come.
     pub fn moment_has_come(&mut self, step: usize) {
         let due = self.due.iter_mut().find(|due| due.index == step);

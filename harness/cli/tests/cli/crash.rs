@@ -232,6 +232,93 @@ fn remedy_has_all_syncs_that_one_kind_needs() {
 }
 
 #[test]
+fn remedy_has_no_needless_sync() {
+    let report = report("invalid", &[], FILE_SURVIVES, WRITE);
+    assert_eq!(of_failures(&report, "missing_syncs"), json!([[{ "sync": "sync file", "after_op": 2 }]]));
+    assert_contains(&report["failures"][0]["remedy"], "(prevents this failure in all states)");
+}
+
+#[test]
+fn output_cannot_be_overwritten() {
+    let script = "for i in 1 2; do echo $i > {data}/$i; sync {data}/$i; echo $i > /dev/stdout; done";
+    let place = Place::new();
+    place.report("valid", &[], "for i in $(cat {output}); do test -s {data}/$i || exit 1; done", script);
+    assert_eq!(fs::read_to_string(place.path("runs/latest/stdout")).unwrap(), "1\n2\n");
+}
+
+#[test]
+fn buffered_output_is_avoided_or_noted() {
+    let script = "(echo new > {data}/file; echo a; echo b; sync {data}/file) | tac";
+    assert_contains(
+        &report("valid", &[], FILE_SURVIVES, script)["notes"],
+        "all output came after the last op",
+    );
+    if !is_missing("python3") {
+        let script =
+            r#"python3 -c "import os; open('{data}/file', 'w').write('new'); print('saved'); os.sync()""#;
+        report("invalid", &[], FILE_SURVIVES, script);
+    }
+}
+
+#[test]
+fn states_have_the_times_that_the_program_saw() {
+    let script = "cd {data}; mkdir d; echo x > d/a; touch -d @1000 b; sync .; stat -c '%n %y' d d/a b";
+    let check = "! test -s {output} || { cd {data}; stat -c '%n %y' d d/a b | cmp - {output}; }";
+    report("valid", &[], check, script);
+}
+
+#[test]
+fn interrupted_global_sync_causes_no_false_alarm() {
+    // Older kernels do not report every interrupted call.
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    if release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).lt([6, 11])
+        || is_missing("python3")
+    {
+        return;
+    }
+    let script = r#"python3 -c "
+import os, signal, time
+file = os.open('{data}/file', os.O_WRONLY | os.O_CREAT)
+signal.signal(signal.SIGALRM, lambda *_: None)
+signal.setitimer(signal.ITIMER_REAL, 0.0002, 0.0002)
+for number in range(100, 130): os.pwrite(file, b'%d' % number, 0); os.sync(); print(number)
+signal.setitimer(signal.ITIMER_REAL, 0)
+os.sync()
+time.sleep(1)""#;
+    report("valid", &[], "! test -s {output} || test $(cat {data}/file) -ge $(tail -n 1 {output})", script);
+}
+
+#[test]
+fn daemons_end_with_their_command() {
+    let place = Place::new();
+    let daemon = "echo $(setsid sh -c 'echo $$; exec sleep 600 > /dev/null' &) >> pids";
+    let report = place.report("valid", &[], &format!("{daemon} # {{data}}"), &format!("{WRITE}; {daemon}"));
+    assert_contains(&report["notes"], "the program's other processes");
+    let pids = fs::read_to_string(place.path("pids")).unwrap();
+    assert!(
+        pids.lines().count() > 2 && pids.lines().all(|pid| has_ended(&Path::new("/proc").join(pid))),
+        "{pids}"
+    );
+}
+
+#[test]
+fn failure_is_not_confirmed_by_a_check_without_answer() {
+    let check = format!("if {IS_EMPTY}; then mkdir once || yes; exit 1; fi");
+    assert_contains(&report("unknown", &[], &check, WRITE)["reason"], "the check gave no answer");
+}
+
+#[test]
+fn shell_command_as_the_program_gets_a_hint() {
+    let place = Place::new();
+    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    harness
+        .args(["crash", "--check", "test -d {data}", "--", "touch {data}/file"])
+        .current_dir(place.path(""));
+    let output = harness.output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("not run by a shell"), "{output:?}");
+}
+
+#[test]
 fn sample_says_so_and_shrinks_to_one_sector() {
     let setup = "yes old | head -c 32768 > {data}/file";
     let script = "yes new | dd of={data}/file bs=32768 count=1 iflag=fullblock conv=notrunc; echo saved";

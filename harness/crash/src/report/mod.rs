@@ -129,7 +129,11 @@ impl Report {
             sector: settings.rules.sector.bytes(),
             ops: steps.len(),
             syncs: steps.iter().filter(|step| step.op.is_sync()).count(),
-            states: States { checked, failed, complete: is_complete },
+            states: States {
+                checked,
+                failed,
+                complete: is_complete && recorded.recording.uncertain_ops() == 0,
+            },
             checks: checker.runs(),
             failures: (1..).zip(&findings.kinds).map(failure).collect(),
             notes: notes(recorded, findings, checker),
@@ -288,6 +292,20 @@ fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Vec
         let ops = recorded.recording.steps.len();
         notes.push(format!("not tested: what the program does after op {ops} ({cut})"));
     }
+    if recorded.was_outlived {
+        notes.push(
+            "not tested: what the program's other processes do after it has exited; they were killed then"
+                .to_owned(),
+        );
+    }
+    let recording = &recorded.recording;
+    if recording.uncertain_ops() > 0 {
+        notes.push(format!(
+            "not tested: power failures before op {}, since a signal interrupted a call of `sync` or `syncfs`",
+            recording.uncertain_ops()
+        ));
+    }
+    let is_silent_until_end = recording.steps.last().is_some_and(|last| last.printed == 0);
     if !checker.reads_output() {
         notes.push(format!(
             "not tested: whether acknowledged writes survive, since the check has no {OUTPUT}"
@@ -295,6 +313,10 @@ fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Vec
     } else if recorded.output.is_empty() {
         notes.push(
             "not tested: whether acknowledged writes survive, since the program printed nothing".to_owned(),
+        );
+    } else if is_silent_until_end && recorded.output.trim_ascii().contains(&b'\n') {
+        notes.push(
+            "not tested: whether writes are acknowledged too early, since all output came after the last op; flush each line".to_owned(),
         );
     }
     notes
@@ -309,10 +331,11 @@ fn describe_remedy(remedy: &Remedy) -> Option<String> {
         format!("{} after op {}{similar}", sync.description, sync.after + 1)
     };
     match remedy {
-        Remedy::Syncs { syncs, is_complete } => {
+        Remedy::Syncs { syncs, is_complete, leaves_failures } => {
             let syncs: Vec<String> = syncs.iter().map(describe_sync).collect();
             let states = if *is_complete { "all states" } else { "a sample of states" };
-            Some(format!("{} (verified on {states})", syncs.join(", and ")))
+            let rest = if *leaves_failures { "; another failure remains" } else { "" };
+            Some(format!("{} (prevents this failure in {states}{rest})", syncs.join(", and ")))
         }
         Remedy::NothingLost => {
             Some("no sync helps, since a kill at this moment leaves the same files; make the change atomic".to_owned())

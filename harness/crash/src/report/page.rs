@@ -130,7 +130,7 @@ fn table(rows: &[Row]) -> String {
             Row::Op { description, .. } => ("kept", description.clone(), ""),
             Row::Gap(ops) => ("gap", format!("… {}", count(*ops, "op")), ""),
             Row::Printed(line) => ("printed", line.clone(), "printed"),
-            Row::MissingSync(sync) => ("missing", sync.clone(), "missing"),
+            Row::MissingSync(sync) => ("missing", sync.clone(), "add this sync"),
             Row::PowerFailure(None) => ("power", "The power fails".to_owned(), ""),
             Row::PowerFailure(Some(next)) => ("power", format!("The power fails before {next}"), ""),
         };

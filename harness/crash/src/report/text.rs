@@ -63,7 +63,7 @@ fn add_failure(out: &mut Lines, number: usize, failure: &Failure) {
             }
             Row::Gap(ops) => ("", String::new(), format!("… {}", count(*ops, "op"))),
             Row::Printed(line) => ("", String::new(), format!("prints: {line}")),
-            Row::MissingSync(sync) => ("missing", String::new(), sync.clone()),
+            Row::MissingSync(sync) => ("add", String::new(), sync.clone()),
             Row::PowerFailure(None) => ("", String::new(), "the power fails".to_owned()),
             Row::PowerFailure(Some(next)) => ("", String::new(), format!("the power fails before {next}")),
         };

@@ -3,7 +3,7 @@
 //! At a call on a file, the node's disk holds it until the fault has begun. A line of output is only noticed, a few
 //! milliseconds later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
@@ -27,6 +27,9 @@ pub(super) struct Moments {
     watches: BTreeMap<usize, Watch>,
     /// The listed steps whose moment has not come, since they last began to wait.
     missed: BTreeMap<usize, String>,
+    /// The listed steps that have waited, and the steps whose moment has come at least once.
+    waited: BTreeSet<usize>,
+    come: BTreeSet<usize>,
 }
 
 struct Watch {
@@ -52,6 +55,18 @@ impl Moments {
         self.watches.is_empty()
     }
 
+    /// The steps whose moment has never come.
+    pub(super) fn never_come(&self) -> impl Iterator<Item = usize> {
+        self.waited.difference(&self.come).copied()
+    }
+
+    /// If the nemesis has just given up a step that was waiting, takes the line about its moment.
+    pub(super) fn take_given_up(&mut self, nemesis: &Nemesis) -> Option<String> {
+        let is_awaited = |step: usize| nemesis.awaited_moments().any(|(awaited, ..)| awaited == step);
+        let step = self.watches.keys().find(|step| !is_awaited(**step))?;
+        self.missed.remove(step)
+    }
+
     /// Releases all nodes, and returns a line for each moment that has not come.
     pub(super) fn missed(self) -> impl Iterator<Item = String> {
         self.missed.into_values()
@@ -64,6 +79,7 @@ impl Moments {
         for (step, moment, nodes) in nemesis.awaited_moments() {
             let known = earlier.remove(&step).filter(|watch| watch.nodes == nodes);
             if known.is_none() && moment.max_wait.is_none() {
+                self.waited.insert(step);
                 self.missed
                     .insert(step, format!("step {} waited for {moment}, which did not come", step + 1));
             }
@@ -76,6 +92,7 @@ impl Moments {
             if let Some(line) = watch.poll()? {
                 watch.has_come = true;
                 self.missed.remove(step);
+                self.come.insert(*step);
                 nemesis.moment_has_come(*step);
                 lines.push(line);
             }

@@ -90,6 +90,8 @@ pub struct Played {
     pub(crate) failovers: Failovers,
     /// A line for each moment that a step has waited for in vain.
     pub(crate) missed_moments: Vec<String>,
+    /// The faults of the steps whose moment has never come.
+    without_moment: Vec<Kind>,
 }
 
 /// Whether the heal of a fault waits until no fault but wrong clocks is active. A new member needs a quorum of the
@@ -167,6 +169,7 @@ impl Player {
                     played.failovers.after_heal(self, stop, runtime, &fault);
                 }
                 Action::Skip(aim, why) => {
+                    let why = moments.take_given_up(&self.nemesis).unwrap_or_else(|| why.to_string());
                     let line = format!("{aim}: not injected, {why}");
                     self.report(&line);
                     played.skipped.push((aim.kind(), line));
@@ -184,6 +187,7 @@ impl Player {
         if cancel.is_cancelled() {
             return Ok(played);
         }
+        played.without_moment = moments.never_come().map(|step| self.nemesis.kind_of_step(step)).collect();
         played.missed_moments.extend(moments.missed());
         let late = self.nemesis.waiting();
         let late = late.map(|step| {
@@ -263,12 +267,17 @@ impl Player {
         self.recorder.fault_ended();
         let evidence = fault.heal(&mut self.cluster).map_err(|source| failed(fault, name, source))?;
         let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
-        let effect = match self.cluster.breakdown() {
+        let mut effect = match self.cluster.breakdown() {
             Some(why) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
                 Effect::NotObserved(format!("its effect is unknown: {why}"))
             }
             _ => effect_of(fault, &active.evidence, &evidence, met),
         };
+        if let (Fault::Power { .. }, Effect::Observed(because)) = (fault, &mut effect)
+            && let Some(files) = self.cluster.mounted.take_damaged_files(&fault.nodes())
+        {
+            *because = format!("{because}; {files}");
+        }
         let bite = Standing::from(effect);
         self.report(&format!("healed: {fault}"));
         played.faults.push(FaultReport {
@@ -350,11 +359,14 @@ pub fn vacuous(asked: &[Kind], played: &Played) -> Option<String> {
     })
 }
 
-/// The requested kinds of fault that never had an effect: a valid verdict says nothing about them.
+/// The requested kinds of fault that never had an effect, or not at a requested moment: a valid verdict says nothing
+/// about them.
 pub fn untested(asked: &[Kind], played: &Played) -> Vec<Untested> {
     let why = |kind: Kind| {
         let mut injected = played.faults.iter().filter(|fault| fault.fault.kind() == kind).peekable();
-        if injected.peek().is_some() {
+        if played.without_moment.contains(&kind) {
+            Some("was not injected by a step whose moment never came")
+        } else if injected.peek().is_some() {
             let took_effect = injected.any(|fault| fault.took_effect);
             (!took_effect).then_some("had no effect")
         } else if played.skipped.iter().any(|(skipped, _)| *skipped == kind) {

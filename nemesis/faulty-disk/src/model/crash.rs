@@ -3,6 +3,8 @@
 //! A power failure makes one independent choice for each unsynced sector, for the length of each file, and for the
 //! names. A choice has the versions that its subject had since the last sync, and a *pick* of `n` keeps the first `n` of
 //! them. So all zeros lose everything, and a greater pick never loses more.
+//!
+//! A journal holds names, permissions and truncations in one order. So its pick limits the picks of the lengths.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +12,7 @@ use std::ops::Range;
 
 use rand::{Rng, RngExt as _};
 
-use super::file::Version;
+use super::file::{File, Version};
 use super::{FileSystem, Image, Inode, NameModel};
 
 /// How many ranges of a file a description lists.
@@ -25,7 +27,7 @@ pub struct Crash<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Subject {
-    /// In the model `journal`: how many changes of names survive.
+    /// In the model `journal`: how many changes of names, permissions and truncations survive.
     Journal,
     /// In the model `posix`: whether the change of names with this number survives.
     Change(u64),
@@ -55,7 +57,7 @@ pub struct Outcome {
     pub image: Image,
     /// The numbers of the ops that were lost, wholly or in part.
     pub lost_ops: BTreeSet<u64>,
-    /// The creations, links, removals and renames that were undone, in words.
+    /// The creations, links, removals, renames and changes of permissions that were undone, in words.
     pub lost_names: Vec<String>,
     /// The files that are left, but not with their latest content.
     pub lost_data: Vec<LostData>,
@@ -77,12 +79,18 @@ pub struct LostData {
 
 impl<'a> Crash<'a> {
     pub(super) fn of(before: &'a FileSystem) -> Crash<'a> {
+        let dirty = &before.dirty & &before.names.reachable([]);
         let changes = before.names.pending.iter().map(|change| Version { op: change.op, end: 0 });
         let mut choices: Vec<(Subject, Vec<Version>)> = match before.rules.names {
-            NameModel::Journal => vec![(Subject::Journal, changes.collect())],
+            NameModel::Journal => {
+                let resizes = dirty.iter().flat_map(|inode| before.node(*inode).file.resizes());
+                let mut journal: Vec<Version> = changes.chain(resizes).collect();
+                journal.sort_unstable();
+                vec![(Subject::Journal, journal)]
+            }
             NameModel::Posix => changes.map(|version| (Subject::Change(version.op), vec![version])).collect(),
         };
-        for &inode in before.dirty.intersection(&before.names.reachable([])) {
+        for inode in dirty {
             let file = &before.node(inode).file;
             choices.push((Subject::Length(inode), file.lengths()));
             let sectors = file.sectors(before.rules.sector.bytes()).into_iter();
@@ -150,13 +158,21 @@ impl<'a> Crash<'a> {
         let mut lost_ops: BTreeSet<u64> = lost_changes.iter().map(|change| change.op).collect();
         let lost_names = lost_changes.iter().map(|change| change.description.clone()).collect();
 
+        let first_lost = match self.choices.first() {
+            Some((Subject::Journal, journal)) => journal.get(picks[0]).map_or(u64::MAX, |lost| lost.op),
+            _ => u64::MAX,
+        };
         let mut lost_data = BTreeMap::new();
-        let image = before.image_of(&tree, |inode| {
+        let mut image = before.image_of(&tree, |inode| {
             let file = &before.node(inode).file;
             if file.is_clean() {
                 return file.current.clone();
             }
-            let length = kept.get(&Subject::Length(inode)).copied();
+            let picked = kept.get(&Subject::Length(inode)).copied();
+            let length = match before.rules.names {
+                NameModel::Journal => length_in_journal(file, picked, first_lost),
+                NameModel::Posix => picked,
+            };
             let of_sector = |sector| last_op(Subject::Sector(inode, sector));
             let left = file.after_crash(length, before.rules.sector.bytes(), of_sector, &mut lost_ops);
             if left != file.current {
@@ -168,8 +184,23 @@ impl<'a> Crash<'a> {
             }
             left
         });
+
+        // Of several lost permissions of a file, the earliest one decides.
+        let modes: BTreeMap<Inode, u16> =
+            lost_changes.iter().rev().filter_map(|change| change.former_mode).collect();
+        for entry in &mut image.entries {
+            entry.mode = modes.get(&entry.inode).copied().unwrap_or(entry.mode);
+        }
         Outcome { image, lost_ops, lost_names, lost_data: lost_data.into_values().collect() }
     }
+}
+
+/// The length nearest to the picked one that a journal allows if it ends before the op `first_lost`. Earlier truncations
+/// are in it, and no later length is. None stands for the durable length.
+fn length_in_journal(file: &File, picked: Option<Version>, first_lost: u64) -> Option<Version> {
+    let earliest = file.resizes().take_while(|resize| resize.op < first_lost).last();
+    let latest = file.lengths().into_iter().rfind(|length| length.op < first_lost);
+    picked.clamp(earliest, latest)
 }
 
 impl LostData {

@@ -172,6 +172,14 @@ impl File {
         lengths
     }
 
+    /// The ops that have set the length since the last sync.
+    pub(super) fn resizes(&self) -> impl Iterator<Item = Version> {
+        self.edits.iter().filter_map(|(op, edit)| match edit {
+            Edit::Resize(len) => Some(Version { op: *op, end: *len }),
+            Edit::Write { .. } => None,
+        })
+    }
+
     /// Rule 3: the versions of each sector since the last sync, by the number of the sector.
     pub(super) fn sectors(&self, sector: u64) -> BTreeMap<u64, Vec<Version>> {
         let mut sectors: BTreeMap<u64, Vec<Version>> = BTreeMap::new();

@@ -35,6 +35,9 @@ const MAX_AGE_OF_NAMES: Duration = Duration::from_secs(5);
 /// Rule 9: the memory for unsynced changes, in bytes. Linux also starts to write when too many pages are dirty.
 const MAX_UNSYNCED: u64 = 64 << 20;
 
+/// The space that a file or folder takes beside its data, in bytes: about its memory in this model.
+const INODE_SIZE: u64 = 1024;
+
 /// The longest chain of folders that a description follows.
 const MAX_DEPTH: usize = 256;
 
@@ -203,6 +206,11 @@ impl FileSystem {
         self.stored
     }
 
+    /// The same, with the space for the inodes below the top.
+    pub(crate) fn used(&self) -> u64 {
+        self.stored() + (self.nodes.len() as u64 - 1) * INODE_SIZE
+    }
+
     /// Applies an op at this time, and returns its number.
     pub fn apply(&mut self, op: &Op, now: Duration) -> u64 {
         self.ops += 1;
@@ -234,7 +242,16 @@ impl FileSystem {
                 self.resized.insert(*inode);
                 self.set_modified(*inode, now);
             }
-            Op::SetMode(inode, mode) => self.node_mut(*inode).mode = *mode,
+            Op::SetMode(inode, mode) => {
+                let former = std::mem::replace(&mut self.node_mut(*inode).mode, *mode);
+                if self.rules.names == NameModel::Journal && former != *mode {
+                    let (description, former_mode) = (self.describe(op), Some((*inode, former)));
+                    let change =
+                        Change { op: number, time: now, description, former_mode, ..Change::default() };
+                    self.names.pending.push(change);
+                }
+            }
+            Op::SetTime(inode, time) => self.set_modified(*inode, *time),
             Op::Sync(inode) => {
                 self.sync_file(*inode);
                 match self.rules.names {
@@ -249,7 +266,7 @@ impl FileSystem {
                 self.change_file(*inode, |file| file.fail_sync(number, now));
                 self.resized.insert(*inode);
             }
-            Op::SyncAll => {
+            Op::SyncAll | Op::LateSyncAll => {
                 for inode in self.dirty.clone() {
                     self.sync_file(inode);
                 }
@@ -261,6 +278,18 @@ impl FileSystem {
 
     fn change_names(&mut self, op: &Op, time: Duration, slots: &[(&Name, Option<Inode>)]) {
         let description = self.describe(op);
+        let mut destination = Vec::new();
+        if slots.iter().any(|(name, _)| name.0 != slots[0].0.0) {
+            for (name, _) in slots.iter().filter(|(_, to)| to.is_some()) {
+                destination.extend(self.upwards(name).skip(1).cloned());
+            }
+        }
+        let replaced = match op {
+            Op::Remove(name) | Op::Rename(_, name) => self.find(name),
+            _ => None,
+        };
+        let removed_folder = replaced.filter(|inode| self.node(*inode).kind == Kind::Folder);
+
         for &(name, to) in slots {
             self.set_modified(name.0, time);
             if let Some(former) = self.names.current.set(name, to) {
@@ -273,7 +302,9 @@ impl FileSystem {
             }
         }
         let slots = slots.iter().map(|&(name, to)| (name.clone(), to)).collect();
-        self.names.pending.push(Change { op: self.ops, time, description, slots });
+        let change =
+            Change { op: self.ops, time, description, slots, removed_folder, destination, former_mode: None };
+        self.names.pending.push(change);
     }
 
     fn change_file(&mut self, inode: Inode, change: impl FnOnce(&mut File)) {
@@ -298,7 +329,15 @@ impl FileSystem {
         }
     }
 
-    pub(crate) fn set_modified(&mut self, inode: Inode, time: Duration) {
+    /// Makes all names durable, as the kernel does after some time, or when it needs the space of deleted files.
+    pub(crate) fn commit_names(&mut self) {
+        match self.rules.names {
+            NameModel::Journal => self.commit_journal(),
+            NameModel::Posix => self.names.commit_all(),
+        }
+    }
+
+    fn set_modified(&mut self, inode: Inode, time: Duration) {
         self.node_mut(inode).modified = time;
     }
 
@@ -317,10 +356,7 @@ impl FileSystem {
     /// Rule 9: makes durable what the kernel would have written by now without being asked.
     pub fn write_back(&mut self, now: Duration) {
         if self.names.pending.first().is_some_and(|oldest| oldest.time + MAX_AGE_OF_NAMES <= now) {
-            match self.rules.names {
-                NameModel::Journal => self.commit_journal(),
-                NameModel::Posix => self.names.commit_all(),
-            }
+            self.commit_names();
         }
 
         // As in Linux, a file is written as a whole, and the one that has been dirty for longest comes first.
@@ -331,6 +367,10 @@ impl FileSystem {
         for (since, bytes, inode) in files {
             if since.is_some_and(|since| now < since + MAX_AGE_OF_DATA) && unsynced <= MAX_UNSYNCED {
                 break;
+            }
+            // A new length reaches the disk through the journal, after all that precedes it there.
+            if self.rules.names == NameModel::Journal && !self.node(inode).file.lengths().is_empty() {
+                self.commit_journal();
             }
             self.sync_file(inode);
             unsynced -= bytes;
@@ -390,10 +430,14 @@ impl FileSystem {
 
     /// The path of a name, relative to the top.
     pub fn path_of(&self, name: &Name) -> String {
-        let upwards = std::iter::successors(Some(name), |(folder, _)| self.nodes.get(folder)?.name.as_ref());
-        let mut parts: Vec<_> = upwards.take(MAX_DEPTH).map(|(_, name)| name.to_string_lossy()).collect();
+        let mut parts: Vec<_> = self.upwards(name).map(|(_, name)| name.to_string_lossy()).collect();
         parts.reverse();
         parts.join("/")
+    }
+
+    /// A name, and the names of the folders above it.
+    fn upwards<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = &'a Name> {
+        std::iter::successors(Some(name), |(folder, _)| self.nodes.get(folder)?.name.as_ref()).take(MAX_DEPTH)
     }
 
     /// An op in words, such as `rename db.new to db`. Call it before the op is applied.
@@ -413,13 +457,14 @@ impl FileSystem {
             }
             Op::Resize(inode, len) => format!("truncate {} to {len} bytes", self.path(*inode)),
             Op::SetMode(inode, mode) => format!("chmod {mode:o} {}", self.path(*inode)),
+            Op::SetTime(inode, _) => format!("set the time of {}", self.path(*inode)),
             Op::Sync(Inode::ROOT) => "sync the data folder".to_owned(),
             Op::Sync(inode) if self.node(*inode).kind == Kind::Folder => {
                 format!("sync the folder {}", self.path(*inode))
             }
             Op::Sync(inode) => format!("sync {}", self.path(*inode)),
             Op::FailedSync(inode) => format!("fail to sync {}", self.path(*inode)),
-            Op::SyncAll => "sync the whole file system".to_owned(),
+            Op::SyncAll | Op::LateSyncAll => "sync the whole file system".to_owned(),
         }
     }
 }

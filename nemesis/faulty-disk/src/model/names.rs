@@ -36,18 +36,29 @@ impl Tree {
     }
 }
 
-/// A creation, link, removal or rename. All of its names change, or none.
-#[derive(Clone, Debug)]
+/// A creation, link, removal or rename. All of its names change, or none. In a journal, it can also be a `chmod`.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Change {
     pub(super) op: u64,
     pub(super) time: Duration,
     pub(super) description: String,
     pub(super) slots: Vec<(Name, Option<Inode>)>,
+    /// The folder that it removes or replaces, which earlier changes have emptied.
+    pub(super) removed_folder: Option<Inode>,
+    /// If it moves a file to another folder, the names that lead there. Without them, the file would vanish.
+    pub(super) destination: Vec<Name>,
+    /// For a `chmod`, the permissions before it.
+    pub(super) former_mode: Option<(Inode, u16)>,
 }
 
 impl Change {
     fn names(&self) -> impl Iterator<Item = &Name> {
         self.slots.iter().map(|(name, _)| name)
+    }
+
+    /// It builds on the earlier changes of these names.
+    fn needed_names(&self) -> impl Iterator<Item = &Name> {
+        self.names().chain(&self.destination)
     }
 }
 
@@ -67,13 +78,15 @@ impl Names {
         }
     }
 
-    /// Makes the changes in one folder durable, and the earlier ones on the same names that they build on.
+    /// Makes the changes in one folder durable, and the earlier ones that they build on.
     pub(super) fn commit_folder(&mut self, folder: Inode) {
         let mut needed = BTreeSet::new();
+        let mut folders = BTreeSet::from([folder]);
         let mut committed = BTreeSet::new();
         for change in self.pending.iter().rev() {
-            if change.names().any(|name| name.0 == folder || needed.contains(name)) {
-                needed.extend(change.names());
+            if change.names().any(|name| folders.contains(&name.0) || needed.contains(name)) {
+                needed.extend(change.needed_names());
+                folders.extend(change.removed_folder);
                 committed.insert(change.op);
             }
         }
@@ -82,17 +95,21 @@ impl Names {
         }
     }
 
-    /// The names after a power failure, and the changes that are lost. A change is also lost if an earlier one on the
-    /// same name is.
+    /// The names after a power failure, and the changes that are lost. A change is also lost if it builds on a lost
+    /// one.
     pub(super) fn after_crash(&self, survives: impl Fn(u64) -> bool) -> (Tree, Vec<&Change>) {
         let mut tree = self.durable.clone();
         let mut lost = Vec::new();
         let mut lost_names = BTreeSet::new();
+        let mut folders_with_losses = BTreeSet::new();
         for change in &self.pending {
-            if survives(change.op) && !change.names().any(|name| lost_names.contains(name)) {
+            let builds_on_loss = change.needed_names().any(|name| lost_names.contains(name))
+                || change.removed_folder.is_some_and(|folder| folders_with_losses.contains(&folder));
+            if survives(change.op) && !builds_on_loss {
                 tree.apply(change);
             } else {
                 lost_names.extend(change.names());
+                folders_with_losses.extend(change.names().map(|(folder, _)| *folder));
                 lost.push(change);
             }
         }

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The identity of a file or folder. Numbers are not reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -58,19 +59,24 @@ pub enum Op {
     Write(Inode, u64, Arc<[u8]>),
     /// Sets the length of a file.
     Resize(Inode, u64),
-    /// Sets permissions. They are durable at once.
+    /// Sets permissions. In the model `posix`, they are durable at once.
     SetMode(Inode, u16),
+    /// Sets the time of the last modification, since the Unix epoch. It is durable at once.
+    SetTime(Inode, Duration),
     /// `fsync`, `fdatasync` or `msync` of a file or folder.
     Sync(Inode),
     /// The same call, if it fails.
     FailedSync(Inode),
     /// `sync` or `syncfs`.
     SyncAll,
+    /// The same call, if a signal ended it before it reached the disk. Its program takes it for done, and may have made
+    /// other calls since then.
+    LateSyncAll,
 }
 
 impl Op {
     /// Whether it makes earlier ops durable.
     pub fn is_sync(&self) -> bool {
-        matches!(self, Op::Sync(_) | Op::SyncAll)
+        matches!(self, Op::Sync(_) | Op::SyncAll | Op::LateSyncAll)
     }
 }

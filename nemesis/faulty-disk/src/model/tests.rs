@@ -197,6 +197,75 @@ fn posix_commits_names_only_with_their_folder() {
 }
 
 #[test]
+fn journal_keeps_names_and_lengths_in_one_order() {
+    let states = |first_renames: bool, change: fn(Inode) -> Op| {
+        let mut disk = Scenario::journal();
+        disk.existing("a", b"");
+        let log = disk.existing("log", b"x");
+        let mut ops = [change(log), Op::Rename(at_top("a"), at_top("b"))];
+        ops.rotate_left(usize::from(first_renames));
+        for op in &ops {
+            disk.apply(op);
+        }
+        disk.states()
+    };
+    let truncate = |log| Op::Resize(log, 0);
+    assert_eq!(states(true, truncate), ["a= log=x", "b= log=", "b= log=x"]);
+    assert_eq!(states(false, truncate), ["a= log=", "a= log=x", "b= log="]);
+    let append = |log| Op::Write(log, 1, [b'y'].into());
+    assert_eq!(states(true, append), ["a= log=x", "b= log=x", "b= log=x0", "b= log=xy"]);
+}
+
+#[test]
+fn journal_keeps_permissions_in_order() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("a", b"");
+    disk.apply(&Op::Rename(at_top("a"), at_top("b")));
+    disk.apply(&Op::SetMode(file, 0o600));
+    disk.apply(&Op::SetMode(file, 0o400));
+    let show =
+        |left: &Outcome| format!("{} {:o}", left.image.entries[0].path.display(), left.image.entries[0].mode);
+    assert_eq!(disk.outcomes().iter().map(show).collect::<Vec<_>>(), ["a 700", "b 700", "b 600", "b 400"]);
+}
+
+#[test]
+fn write_back_of_a_truncation_commits_earlier_names() {
+    let mut disk = Scenario::journal();
+    disk.existing("a", b"");
+    let log = disk.existing("log", b"x");
+    disk.write(log, 0, b"y");
+    disk.now = Duration::from_secs(34);
+    disk.apply(&Op::Rename(at_top("a"), at_top("b")));
+    disk.apply(&Op::Resize(log, 0));
+    disk.files.write_back(Duration::from_secs(35));
+    assert_eq!(disk.states(), ["b= log="]);
+}
+
+#[test]
+fn posix_removes_a_folder_only_after_its_entries() {
+    let mut disk = Scenario::new(Sector::Page, NameModel::Posix);
+    let [from, to] = ["d", "e"].map(|name| disk.create_at(at_top(name), Kind::Folder));
+    disk.create_at((from, "f".into()), Kind::File);
+    disk.apply(&Op::SyncAll);
+    disk.apply(&Op::Rename((from, "f".into()), (to, "f".into())));
+    disk.apply(&Op::Remove(at_top("d")));
+    assert_eq!(disk.states(), ["d= e= d/f=", "d= e= e/f=", "e= e/f="]);
+    disk.apply(&Op::Sync(Inode::ROOT));
+    assert_eq!(disk.states(), ["e= e/f="]);
+}
+
+#[test]
+fn posix_moves_a_file_only_into_a_folder_that_exists() {
+    let mut disk = Scenario::new(Sector::Page, NameModel::Posix);
+    disk.existing("f", b"");
+    let folder = disk.create_at(at_top("d"), Kind::Folder);
+    disk.apply(&Op::Rename(at_top("f"), (folder, "f".into())));
+    assert_eq!(disk.states(), ["d= d/f=", "d= f=", "f="]);
+    disk.apply(&Op::Sync(folder));
+    assert_eq!(disk.states(), ["d= d/f="]);
+}
+
+#[test]
 fn failed_sync_drops_pages_until_they_are_written_again() {
     let mut disk = Scenario::journal();
     let file = disk.existing("f", &pages("ab"));

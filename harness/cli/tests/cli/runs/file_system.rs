@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use faulty_disk::model::{Image, Op, Pattern};
 use faulty_disk::{Call, Disk, HELPER, Settings};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use super::cleanup::becomes_true;
@@ -141,7 +143,7 @@ fn stores_of_a_killed_program_arrive_as_unsynced_writes() {
 fn writes_are_not_merged_but_may_be_split() {
     let Some(machine) = Machine::new() else { return };
     let (sender, sizes) = std::sync::mpsc::channel();
-    machine.disk.observe(move |_, op| {
+    machine.disk.observe(move |_, op, _| {
         if let Op::Write(_, _, data) = op {
             sender.send(data.len()).unwrap();
         }
@@ -214,7 +216,7 @@ os.posix_fallocate(f, 0, 1 << 30)
 try:
     for written in range(1000): os.write(f, b'x' * 4096)
 except OSError as error: print(written, errno.errorcode[error.errno])";
-    assert_eq!(machine.run(script), "256 ENOSPC");
+    assert_eq!(machine.run(script), "255 ENOSPC");
     assert!(machine.disk.has_overflowed());
 }
 
@@ -237,6 +239,62 @@ fn retry_of_a_failed_sync_succeeds_but_saves_nothing() {
     machine.disk.set_failing(true);
     let script = "os.write(f, b'new')\ntry: os.fsync(f); sys.exit(1)\nexcept OSError: os.fsync(f)";
     assert_eq!(machine.left_after(script), "old");
+}
+
+#[test]
+fn failed_sync_is_reported_once_to_each_open_file() {
+    let Some(machine) = Machine::new() else { return };
+    machine.disk.set_failing(true);
+    let script = "
+a, b, other = (os.open(name, os.O_RDWR | os.O_CREAT) for name in 'ffg')
+def sync(f):
+    try: os.fsync(f); return 'ok'
+    except OSError as error: return errno.errorcode[error.errno]
+os.write(b, b'x')
+print(sync(a), sync(other), sync(os.open('f', os.O_RDWR)), sync(b), sync(a), sync(b))";
+    assert_eq!(machine.run(script), "EIO ok ok EIO ok ok");
+}
+
+#[test]
+fn syncfs_of_another_file_system_leaves_data_unsynced() {
+    let Some(machine) = Machine::new() else { return };
+    let script = "os.write(f, b'new'); assert ctypes.CDLL(None).syncfs(os.open('/proc', os.O_RDONLY)) == 0";
+    assert_eq!(machine.left_after(script), "old");
+}
+
+#[test]
+fn signal_does_not_cancel_a_global_sync() {
+    let Some(machine) = Machine::new() else { return };
+    machine.run("open('f', 'w').write('old'); os.sync()");
+    machine.disk.set_stuck(true);
+    let script = "
+import signal
+signal.signal(signal.SIGUSR1, lambda *_: None)
+os.write(os.open('f', os.O_WRONLY), b'new')
+print(ctypes.CDLL(None).syncfs(os.open('.', os.O_RDONLY)))";
+    let program = machine.start(script, &[]);
+    assert!(becomes_true(|| machine.disk.counts().slowed == 1));
+    kill(Pid::from_raw(program.id().try_into().unwrap()), Signal::SIGUSR1).unwrap();
+    machine.disk.set_stuck(false);
+    assert_eq!(program.wait_with_output().unwrap().stdout, b"0\n");
+    assert_eq!(machine.cut_power().read("f").unwrap(), b"new");
+}
+
+#[test]
+fn empty_files_take_space() {
+    let Some(machine) = Machine::with(|settings| settings.capacity = 1 << 20) else { return };
+    let script = "
+try:
+    for name in range(2000): open(str(name), 'w').close()
+except OSError as error: print(errno.errorcode[error.errno])";
+    assert_eq!(machine.run(script), "ENOSPC");
+}
+
+#[test]
+fn deleted_files_free_their_space() {
+    let Some(machine) = Machine::with(|settings| settings.capacity = 1 << 20) else { return };
+    machine.run("for _ in range(50): open('f', 'w').write('x' * 100_000); os.remove('f')");
+    assert!(!machine.disk.has_overflowed());
 }
 
 #[test]

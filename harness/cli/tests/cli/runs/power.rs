@@ -106,6 +106,48 @@ fn step_begins_at_a_line_or_says_that_none_came() {
     let run = run(&folder, WRAPPED);
     assert_eq!(run.faults().len(), 1, "{run}");
     assert!(run.report["skipped"].to_string().contains("step 2 waited for line 2 with `tock`"), "{run}");
+    assert!(!run.report["skipped"].to_string().contains("its time was over"), "{run}");
+    assert!(run.report["untested"].to_string().contains("moment never came"), "{run}");
+}
+
+#[test]
+fn node_that_hangs_after_power_is_shown_with_its_output() {
+    if !has_fuse() {
+        return;
+    }
+    let hangs = r#"if ! mkdir "$HARNESS_DATA/lock"; then echo waiting for the lock >&2; sleep 600; fi"#;
+    let folder = wrapped(hangs, &POWER_FAILS.replace("after = 50", "at = '0s'"));
+    let system = folder.path().join("system.toml");
+    fs::write(&system, fs::read_to_string(&system).unwrap() + "timeouts = { start = '10s' }\n").unwrap();
+    let run = run(&folder, &WRAPPED.replace("limit 8", "limit 2"));
+    run.assert_verdict("unknown");
+    assert!(run.report["notes"].to_string().contains("output of n1: waiting for the lock"), "{run}");
+}
+
+#[test]
+fn power_names_its_files_and_a_node_that_never_syncs() {
+    if !has_fuse() {
+        return;
+    }
+    let logs = r#"(while sleep 0.05; do echo tick; done >> "$HARNESS_DATA/debug.log") & HARNESS_DATA=."#;
+    let step = format!("on = {{ write = 'debug.log' }}\n{POWER_FAILS}");
+    let run = run(&wrapped(logs, &step), WRAPPED);
+    assert!(run.report["faults"][0]["because"].to_string().contains("`debug.log` on n1"), "{run}");
+    assert!(run.report["notes"].to_string().contains("n1 never synced"), "{run}");
+}
+
+#[test]
+fn file_that_is_hidden_from_its_node_is_unknown() {
+    if !has_fuse() {
+        return;
+    }
+    let folder = wrapped("true", POWER_FAILS);
+    fs::write(folder.path().join("setup.sh"), r#"echo x > "$HARNESS_DATA/settings""#).unwrap();
+    let system = folder.path().join("system.toml");
+    fs::write(&system, fs::read_to_string(&system).unwrap() + "setup = ['sh', 'setup.sh']\n").unwrap();
+    let run = run(&folder, "--system system.toml --disk faulty --nemesis none --rate 100 --time-limit 1");
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("`settings` in the data folder of n1 was changed"), "{run}");
 }
 
 #[test]

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use faulty_disk::{Counts, Disk, Flip, Guard, HELPER, Settings};
+use itertools::Itertools as _;
 use nemesis::{DiskCounts, NodeId, Nodes, Pace, Rot, Trouble};
 use nemesis_net::Launch;
 use rand::SeedableRng as _;
@@ -20,6 +21,12 @@ use crate::system::addresses::Endpoints;
 
 /// The random stream of disks, apart from those of the schedule.
 const STREAM: u64 = 1 << 50;
+
+/// How many files and names the report lists for each power failure.
+pub(super) const MAX_LISTED: usize = 3;
+
+/// The length and the time of each file below a folder, and the path of each folder.
+type Listing = BTreeMap<PathBuf, Option<(u64, SystemTime)>>;
 
 /// The disks of a cluster. It has none unless the run needs them.
 pub(crate) struct MountedDisks {
@@ -34,12 +41,16 @@ pub(crate) struct MountedDisks {
 pub(crate) struct NodeDisk {
     pub(crate) disk: Disk,
     data: PathBuf,
+    /// The plain folder when the disk took it over. The node does not see later changes.
+    taken_over: Listing,
     /// What it had done when each active trouble began, and when the node's process started.
     before: Vec<(Trouble, Counts)>,
     at_start: Counts,
     /// The last flipped bit.
     flip: Option<Flip>,
     pub(super) power_failures: u32,
+    /// The files that lost bytes in the last of them, until that is reported. The greatest loss comes first.
+    pub(super) damaged_files: Vec<String>,
     /// How the node has fared since its last power failure.
     pub(super) recovery: Option<Recovery>,
 }
@@ -59,7 +70,17 @@ impl MountedDisks {
         let (before, at_start) = Default::default();
         self.nodes.insert(
             node,
-            NodeDisk { disk, data, before, at_start, flip: None, power_failures: 0, recovery: None },
+            NodeDisk {
+                disk,
+                taken_over: list(&data)?,
+                data,
+                damaged_files: Vec::new(),
+                before,
+                at_start,
+                flip: None,
+                power_failures: 0,
+                recovery: None,
+            },
         );
         Ok(())
     }
@@ -110,11 +131,41 @@ impl MountedDisks {
         flipped
     }
 
-    /// Why a file system has stopped working. Then nothing that its node did is a finding.
+    /// Names the files of these nodes that lost bytes in their last power failure.
+    pub(crate) fn take_damaged_files(&mut self, nodes: &Nodes) -> Option<String> {
+        let mut files = Vec::new();
+        for (node, own) in self.nodes.iter_mut().filter(|(node, _)| nodes.contains(node)) {
+            files.extend(own.damaged_files.drain(..).map(|path| format!("`{path}` on {node}")));
+        }
+        let more = files.len().saturating_sub(MAX_LISTED);
+        let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+        let listed = files.iter().take(MAX_LISTED).join(", ");
+        (!files.is_empty()).then(|| format!("files that lost bytes: {listed}{more}"))
+    }
+
+    /// Names the nodes that lost power but never synced. Their real data may be elsewhere, where nothing is lost.
+    pub(crate) fn note_on_syncs(&self) -> Option<String> {
+        let unsynced =
+            self.nodes.iter().filter(|(_, own)| own.power_failures > 0 && own.disk.counts().syncs == 0);
+        let nodes = unsynced.map(|(node, _)| node).join(" ");
+        (!nodes.is_empty()).then(|| {
+            format!("{nodes} never synced anything in {{data}}; a power failure loses no data outside of that folder")
+        })
+    }
+
+    /// Why a file system has stopped working, or has hidden files from its node. Then nothing that the node did is a
+    /// finding.
     pub(crate) fn failure(&self) -> Option<String> {
         self.nodes.iter().find_map(|(node, own)| {
-            let why = own.disk.failure()?;
-            Some(format!("the file system that the harness gave to {node} failed: {why}"))
+            if let Some(why) = own.disk.failure() {
+                return Some(format!("the file system that the harness gave to {node} failed: {why}"));
+            }
+            let path = own.hidden_change()?;
+            Some(format!(
+                "`{}` in the data folder of {node} was changed outside of its faulty disk, so {node} did not see that; \
+                 only `prepare` and `start` can write there",
+                path.display()
+            ))
         })
     }
 
@@ -138,6 +189,13 @@ impl MountedDisks {
 }
 
 impl NodeDisk {
+    /// A path in the plain folder that another program has created, changed or removed.
+    fn hidden_change(&self) -> Option<PathBuf> {
+        let Ok(now) = list(&self.data) else { return Some(".".into()) };
+        let mut paths = now.keys().chain(self.taken_over.keys());
+        paths.find(|path| now.get(*path) != self.taken_over.get(*path)).cloned()
+    }
+
     pub(super) fn begin(&mut self, trouble: Trouble) {
         self.before.push((trouble, self.disk.counts()));
         self.set(trouble, true);
@@ -200,6 +258,24 @@ impl NodeDisk {
         self.disk.erase();
         (self.flip, self.recovery) = (None, None);
     }
+}
+
+fn list(top: &Path) -> io::Result<Listing> {
+    let mut listing = Listing::new();
+    let mut folders = vec![PathBuf::new()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(top.join(&folder))? {
+            let entry = entry?;
+            let (path, about) = (folder.join(entry.file_name()), entry.metadata()?);
+            if about.is_dir() {
+                folders.push(path.clone());
+                listing.insert(path, None);
+            } else {
+                listing.insert(path, Some((about.len(), about.modified()?)));
+            }
+        }
+    }
+    Ok(listing)
 }
 
 fn rot(flip: &Flip) -> Rot {

@@ -12,6 +12,7 @@ use itertools::Itertools as _;
 use nemesis::{Loss, NodeId, Nodes, ProcessExit, Target as _};
 use rand::seq::IndexedRandom as _;
 
+use super::mounted::MAX_LISTED;
 use super::recovery::Recovery;
 use crate::cluster::Cluster;
 use crate::folder::AFTER_POWER;
@@ -26,9 +27,6 @@ const PATTERNS: [(Pattern, u32); 4] =
 
 /// The states after the first power failure of a node and after this many of its last ones are kept.
 const LAST_STATES_KEPT: u32 = 2;
-
-/// How many files and names the report lists for each power failure.
-const MAX_LISTED: usize = 3;
 
 impl Cluster {
     pub(in crate::cluster) fn fail_power(
@@ -56,6 +54,7 @@ impl Cluster {
         let drawn =
             PATTERNS.choose_weighted(&mut rng, |(_, weight)| *weight).expect("the weights are positive");
         let outcome = own.disk.cut_power(if number == 1 { Pattern::Everything } else { drawn.0 }, &mut rng);
+        own.damaged_files = greatest_first(&outcome).map(|lost| lost.path.clone()).collect();
         self.mounted.rng = rng;
 
         let folder = self.member(node)?.endpoints.folder.join(AFTER_POWER);
@@ -75,11 +74,14 @@ impl Cluster {
     }
 }
 
+fn greatest_first(outcome: &Outcome) -> impl Iterator<Item = &LostData> {
+    outcome.lost_data.iter().sorted_by_key(|lost| std::cmp::Reverse(lost.bytes()))
+}
+
 /// Each loss, with the greatest loss of data first.
 fn in_words(outcome: &Outcome) -> Vec<String> {
-    let data = outcome.lost_data.iter().sorted_by_key(|lost| std::cmp::Reverse(lost.bytes()));
     let names = outcome.lost_names.iter().map(|change| format!("`{change}`"));
-    data.map(ToString::to_string).chain(names).collect()
+    greatest_first(outcome).map(ToString::to_string).chain(names).collect()
 }
 
 /// Writes the files that a power failure has left, and the list of its losses.

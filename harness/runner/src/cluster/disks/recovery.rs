@@ -3,6 +3,7 @@
 //! A node may end after an error of its disk, and may refuse to start with a flipped bit. It is then started again, with
 //! the bit restored, so that the run can go on. But it must start after a power failure. A first attempt may fail for
 //! another reason, such as a peer that is still down, so only a second one in the healed cluster decides.
+//! A node that keeps running without serving may only be slow, so its output is shown, but it is no finding.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -109,9 +110,27 @@ impl Cluster {
             describe(status),
             self.last_words(node)
         );
+        Some(FailedRecovery { sentence, output: self.end_of_output(node) })
+    }
+
+    /// The end of the output of each of these nodes that has not served since a power failure.
+    pub(crate) fn unfinished_recoveries(&mut self, nodes: &[NodeId]) -> Vec<String> {
+        let ended: Nodes = self.ended().into_iter().map(|(node, _)| node).collect();
+        let mut lines = Vec::new();
+        for node in
+            nodes.iter().filter(|node| !ended.contains(node) && self.failed_attempts(**node).is_some())
+        {
+            lines.push(format!(
+                "{node} is running, but has not served since a power failure: its recovery hangs or is slow"
+            ));
+            lines.extend(self.end_of_output(*node));
+        }
+        lines
+    }
+
+    fn end_of_output(&self, node: NodeId) -> Vec<String> {
         let output = excerpt(self.members[&node].log());
         let earlier = output.lines().count().saturating_sub(LAST_LINES);
-        let output = output.lines().skip(earlier).map(|line| format!("output of {node}: {line}")).collect();
-        Some(FailedRecovery { sentence, output })
+        output.lines().skip(earlier).map(|line| format!("output of {node}: {line}")).collect()
     }
 }

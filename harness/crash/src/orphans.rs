@@ -1,0 +1,87 @@
+//! Ends the processes that commands leave behind, such as daemons.
+//!
+//! A daemon leaves the group of its command and outlives its parent, so nothing tells which command it belongs to. This
+//! process adopts all orphans. An orphan belongs to a command that had started when the orphan was first seen, so it is
+//! killed when all of those have ended.
+//!
+//! Not covered: if the harness is killed, daemons keep running.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::{fs, io, process};
+
+use nix::sys::prctl::set_child_subreaper;
+use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::unistd::Pid;
+
+pub(crate) struct Orphans {
+    /// The children that the harness has started for itself.
+    helpers: Vec<Pid>,
+    /// Commands are numbered from 1.
+    last_command: u64,
+    running: BTreeSet<u64>,
+    /// Each orphan, and the last command that it may belong to. Its id stays valid until it is reaped here.
+    seen: BTreeMap<Pid, u64>,
+}
+
+impl Orphans {
+    /// Adopts orphans from now on. The main thread must start no further processes.
+    pub(crate) fn adopt() -> io::Result<Orphans> {
+        set_child_subreaper(true)?;
+        Ok(Orphans { helpers: children(), last_command: 0, running: BTreeSet::new(), seen: BTreeMap::new() })
+    }
+
+    /// Returns the number of a command that is about to start.
+    pub(crate) fn begin_command(&mut self) -> u64 {
+        self.last_command += 1;
+        self.running.insert(self.last_command);
+        self.last_command
+    }
+
+    /// Kills the orphans that cannot belong to another running command.
+    pub(crate) fn end_command(&mut self, number: u64) {
+        self.running.remove(&number);
+        let oldest = self.running.first().copied().unwrap_or(u64::MAX);
+        // The children of a killed orphan are the next orphans.
+        loop {
+            self.look();
+            let left: Vec<(Pid, u64)> = self.seen.extract_if(.., |_, last| *last < oldest).collect();
+            if left.is_empty() {
+                return;
+            }
+            for (pid, _) in left {
+                if kill(pid, Signal::SIGKILL).is_ok() {
+                    let _ = waitpid(pid, None);
+                } else {
+                    // It belongs to another user.
+                    self.helpers.push(pid);
+                }
+            }
+        }
+    }
+
+    /// Reaps the orphans that have ended, since a command may wait until its daemon is gone. Returns whether any is still
+    /// running, or was killed.
+    pub(crate) fn reap(&mut self) -> bool {
+        self.look();
+        let mut was_killed = false;
+        self.seen.retain(|pid, _| {
+            let status = waitpid(*pid, Some(WaitPidFlag::WNOHANG));
+            was_killed |= matches!(status, Ok(WaitStatus::Signaled(_, Signal::SIGKILL, _)));
+            status == Ok(WaitStatus::StillAlive)
+        });
+        was_killed || !self.seen.is_empty()
+    }
+
+    fn look(&mut self) {
+        for pid in children().into_iter().filter(|pid| !self.helpers.contains(pid)) {
+            self.seen.entry(pid).or_insert(self.last_command);
+        }
+    }
+}
+
+/// The children of the main thread, to which the kernel gives orphans. Commands are children of another thread.
+fn children() -> Vec<Pid> {
+    let list = fs::read_to_string(format!("/proc/self/task/{}/children", process::id())).unwrap_or_default();
+    list.split_whitespace().filter_map(|pid| pid.parse().ok()).map(Pid::from_raw).collect()
+}
