@@ -1,4 +1,7 @@
-"""A client of one NATS node, for the workloads queue, topic and register. With the argument `setup`, it creates the stream."""
+"""A client of one NATS node, for the workloads queue, topic and register.
+
+With the argument `setup`, it creates the stream.
+"""
 
 import asyncio
 import json

@@ -11,6 +11,7 @@ with socket.create_connection((os.environ["HARNESS_HOST"], 8222), timeout=2) as 
     body = connection.makefile().read().partition("\n\n")[2]
 
 node = os.environ["HARNESS_NODE"]
-streams = [stream for account in json.loads(body).get("account_details", []) for stream in account.get("stream_detail", [])]
+accounts = json.loads(body).get("account_details", [])
+streams = [stream for account in accounts for stream in account.get("stream_detail", [])]
 is_alone = os.environ["HARNESS_NODES"] == "1"
 sys.exit(not (is_alone or any(stream.get("cluster", {}).get("leader") == node for stream in streams)))

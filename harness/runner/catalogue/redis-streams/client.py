@@ -1,6 +1,7 @@
 """A client of one Redis node, for the workloads queue and topic.
 
-With the argument `setup`, it creates the consumer group. With `agree`, it exits with 0 if exactly one node is a primary.
+With the argument `setup`, it creates the consumer group.
+With `agree`, it exits with 0 if exactly one node is a primary.
 """
 
 import json

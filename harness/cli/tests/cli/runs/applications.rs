@@ -1,11 +1,12 @@
 //! Runs with the ops and invariants of a system file.
 
-use std::fs;
+use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 use tempfile::TempDir;
 
-use super::{EXAMPLES, Run, check_again, folder, has_namespaces, has_postgres, run};
+use super::{EXAMPLES, Run, check_again, folder, has_fuse, has_namespaces, has_postgres, run, share_machine};
 
 /// A counter over HTTP. With the argument `on`, it forgets every fifth addition.
 const SERVER: &str = r#"
@@ -163,4 +164,18 @@ fn model_program_checks_a_recorded_history() {
     let map = format!("python3 '{EXAMPLES}/map-model.py'");
     assert_eq!([check("\"a\"", &map), check("\"b\"", &map)], [Some(0), Some(1)]);
     assert_eq!([check("\"b\"", r#"echo '{"state":0}'"#), check("\"b\"", "true")], [Some(2), Some(254)]);
+}
+
+#[test]
+fn python_package_passes_its_tests() {
+    let _machine = share_machine();
+    let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../python");
+    let programs = Path::new(env!("CARGO_BIN_EXE_harness")).parent().unwrap();
+    let mut python = Command::new("python3");
+    python.arg(package.join("tests/test_package.py"));
+    python.env("PYTHONPATH", &package).env("PYTHONDONTWRITEBYTECODE", "1");
+    python.env("PATH", format!("{}:{}", programs.display(), env::var("PATH").unwrap()));
+    python.envs(has_fuse().then_some(("HAS_FUSE", "1")));
+    let output = python.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

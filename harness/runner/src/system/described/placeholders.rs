@@ -114,6 +114,11 @@ impl Known {
         if built_in().contains(&name) || node_number(name).is_some() {
             return Err(format!("`{name}` is a placeholder already; choose another name"));
         }
+        if ["bug", "disk"].contains(&name) {
+            return Err(format!(
+                "`--set` cannot change an option named `{name}`, which is a flag; choose another name"
+            ));
+        }
         Known::check_spelling(name)
     }
 

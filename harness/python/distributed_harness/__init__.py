@@ -1,0 +1,34 @@
+"""Runs the harness from Python, and helps to write the programs that it calls.
+
+`docs/testing/python.md` is the guide. This package only starts the program `harness`; it checks nothing itself.
+"""
+
+import os
+import sys
+
+from .commands import Harness, HarnessError, Result, Verdict, check, crash, run
+from .history import Op, read_history
+from .programs import Failed, Impossible, Violation, check_invariant, serve_client, serve_model
+
+__all__ = [
+    "Failed",
+    "Harness",
+    "HarnessError",
+    "Impossible",
+    "Op",
+    "Result",
+    "Verdict",
+    "Violation",
+    "check",
+    "check_invariant",
+    "crash",
+    "read_history",
+    "run",
+    "serve_client",
+    "serve_model",
+]
+
+
+def server() -> None:
+    """The scripts `raft-node`, `cache-server` and `event-store` call this, since a wheel cannot have links."""
+    os.execv(os.path.join(os.path.dirname(os.path.realpath(sys.argv[0])), "harness"), sys.argv)

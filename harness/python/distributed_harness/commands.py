@@ -1,0 +1,139 @@
+"""`harness run`, `harness check` and `harness crash` as functions."""
+
+import json
+import os
+import shutil
+import subprocess
+import sysconfig
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Literal
+
+Verdict = Literal["valid", "invalid", "unknown"]
+PathLike = str | os.PathLike[str]
+
+VERDICTS: dict[int, Verdict] = {0: "valid", 1: "invalid", 2: "unknown"}
+
+
+class HarnessError(Exception):
+    """The harness gave no verdict: an argument is wrong, or the system did not start."""
+
+
+@dataclass(frozen=True)
+class Result:
+    """A verdict, and where to find its evidence."""
+
+    verdict: Verdict
+    #: Why the verdict is not `valid`.
+    reason: str | None
+    #: The report for a browser, if there is one.
+    page: Path | None
+    #: The command that repeats a run.
+    repeat: str | None
+    #: All that `--json` prints about it.
+    report: dict[str, Any] = field(repr=False)
+
+    def assert_valid(self) -> None:
+        """Fails for `unknown`, too: such a run has shown nothing."""
+        __tracebackhide__ = True
+        self._expect(self.verdict == "valid", "valid")
+
+    def assert_invalid(self, because: str = "") -> None:
+        """Shows that a test can fail. `because` is a part of the reason, such as the name of an invariant."""
+        __tracebackhide__ = True
+        holds = self.verdict == "invalid" and because in (self.reason or "")
+        self._expect(holds, f"invalid because of {because!r}" if because else "invalid")
+
+    def _expect(self, holds: bool, expected: str) -> None:
+        __tracebackhide__ = True
+        if not holds:
+            facts = {"reason": self.reason, "page": self.page, "repeat": self.repeat}
+            lines = [f"{name}: {fact}" for name, fact in facts.items() if fact]
+            raise AssertionError("\n".join([f"expected {expected}, but the verdict is {self.verdict}", *lines]))
+
+
+@dataclass(frozen=True)
+class Harness:
+    """The program. Each keyword argument of its methods is a flag: `time_limit=20` is `--time-limit 20`.
+
+    `True` gives a flag without a value, `False` and `None` leave it out, a list is joined by commas, and a
+    dictionary repeats the flag for each `NAME=VALUE`.
+    """
+
+    #: By default, the program of this Python environment, or else the one in `PATH`.
+    program: PathLike | None = None
+    #: The folder for the folders of runs.
+    out: PathLike | None = None
+
+    def run(self, system: PathLike, **flags: object) -> Result:
+        """Tests a system of `harness list`, or that of a system file."""
+        if "seeds" in flags or "check" in flags:
+            raise TypeError("a result is about one whole run: use `seed` in place of `seeds`, and omit `check`")
+        return _result_in_folder(*self._call("run", {"system": system, "out": self.out, **flags}, []))
+
+    def check(self, history: PathLike, **flags: object) -> Result:
+        """Checks a history file, or the folder of a run. `html=PATH` also writes a page."""
+        verdict, report = self._call("check", flags, [history])
+        [file] = report["files"]
+        page = Path(str(flags["html"])).absolute() if flags.get("html") else None
+        # The reason comes from the checker, from the run, or from a limit of the search.
+        reasons = [file.get("witness", {}).get("sentence"), file.get("run", {}).get("reason"), file.get("reason")]
+        return Result(verdict, next(filter(None, reasons), file.get("why")), page, None, file)
+
+    def crash(self, program: Sequence[PathLike], *, check: str, **flags: object) -> Result:
+        """Runs the shell command `check` on each state that a power failure during `program` can leave."""
+        if isinstance(program, str):
+            raise TypeError('`program` is a list of words, such as ["./save.py", "{data}"]')
+        return _result_in_folder(*self._call("crash", {"check": check, "out": self.out, **flags}, program))
+
+    def _call(
+        self, command: str, flags: Mapping[str, object], rest: Sequence[PathLike]
+    ) -> tuple[Verdict, dict[str, Any]]:
+        words = [self.program or _installed_program(), command, "--json", *_words_of(flags)]
+        with subprocess.Popen([*words, "--", *rest], stdout=subprocess.PIPE, text=True) as process:
+            try:
+                output, _ = process.communicate()
+            except BaseException:
+                # After SIGTERM, the harness heals its faults and stops its nodes.
+                process.terminate()
+                process.communicate()
+                raise
+        try:
+            report = json.loads(output)
+        except ValueError:
+            report = {}
+        if process.returncode not in VERDICTS or "verdict" not in report:
+            raise HarnessError(report.get("error") or f"the harness ended with the code {process.returncode}")
+        return VERDICTS[process.returncode], report
+
+
+def _result_in_folder(verdict: Verdict, report: dict[str, Any]) -> Result:
+    page = Path(report["folder"], "report.html").absolute()
+    return Result(verdict, report.get("reason"), page, report.get("commands", {}).get("repeat"), report)
+
+
+def _installed_program() -> str:
+    # An environment that is not activated is not in PATH.
+    program = shutil.which("harness", path=sysconfig.get_path("scripts")) or shutil.which("harness")
+    if program is None:
+        raise HarnessError("the program `harness` is neither in this Python environment nor in PATH")
+    return program
+
+
+def _words_of(flags: Mapping[str, object]) -> Iterator[str]:
+    for name, value in flags.items():
+        flag = "--" + name.replace("_", "-")
+        if value is True:
+            yield flag
+        elif isinstance(value, Mapping):
+            yield from (f"{flag}={key}={setting}" for key, setting in value.items())
+        elif isinstance(value, list | tuple):
+            yield f"{flag}={','.join(map(str, value))}"
+        elif value is not False and value is not None:
+            yield f"{flag}={value}"
+
+
+run = Harness().run
+check = Harness().check
+crash = Harness().crash

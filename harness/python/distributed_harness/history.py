@@ -1,0 +1,61 @@
+"""Reads the history of a run."""
+
+import json
+import os
+from dataclasses import dataclass, replace
+from typing import Any, Literal
+
+
+@dataclass(frozen=True)
+class Op:
+    """An op with its outcome."""
+
+    #: Its name.
+    f: str
+    #: Its arguments.
+    value: Any
+    key: Any
+    process: int
+    node: str | None
+    #: The index of the line that invokes it.
+    invoked: int
+    #: The index of the line that ends it, if there is one.
+    completed: int | None = None
+    #: An `ok` op has happened, a `fail` op has not, and an `info` op may have, even after its end.
+    type: Literal["ok", "fail", "info"] = "info"
+    #: The answer to an `ok` op.
+    result: Any = None
+    error: Any = None
+
+    def is_before(self, other: "Op") -> bool:
+        """Whether it had succeeded when the other one began."""
+        return self.type == "ok" and self.completed is not None and self.completed < other.invoked
+
+
+def read_history(path: str | os.PathLike[str]) -> list[Op]:
+    """The ops of a `history.jsonl`, in the order of their invocations. `harness convert` writes other formats so."""
+    ops: list[Op] = []
+    open_ops: dict[int, int] = {}
+    with open(path, encoding="utf-8-sig") as file:
+        for number, text in enumerate(filter(str.strip, file)):
+            try:
+                _add(json.loads(text), number, ops, open_ops)
+            except (ValueError, KeyError, TypeError) as error:
+                raise ValueError(f"{path}: record {number + 1} does not continue a history: {error!r}") from error
+    return ops
+
+
+def _add(line: dict[str, Any], number: int, ops: list[Op], open_ops: dict[int, int]) -> None:
+    """`open_ops` has the position in `ops` for each process with an open op."""
+    process, index, value = line["process"], line.get("index", number), line.get("value")
+    if process == "nemesis":
+        return
+    if line["type"] == "invoke":
+        open_ops[process] = len(ops)
+        ops.append(Op(line["f"], value, line.get("key"), process, line.get("node"), index))
+        return
+    position = open_ops.pop(process)
+    op = ops[position]
+    # A read has its answer in place of its argument.
+    result = line.get("result", None if value == op.value else value) if line["type"] == "ok" else None
+    ops[position] = replace(op, completed=index, type=line["type"], result=result, error=line.get("error"))

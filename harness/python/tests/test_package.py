@@ -1,0 +1,97 @@
+"""The package with the real program, which must be in PATH. A test of the crate `harness` runs this file."""
+
+import os
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from distributed_harness import Harness, HarnessError, read_history
+
+ROOT = Path(__file__).resolve().parents[3]
+
+SYSTEM = """
+protocol = "command"
+nodes = 1
+start = ["python3", "-m", "http.server", "--bind", "{host}", "{port}"]
+client = ["python3", "program.py", "client"]
+timeouts = { op = "60s" }
+defaults = { concurrency = 1, rate = 100 }
+options.step.default = 1
+op.take-ticket.arguments.size = { min = 1, max = 2 }
+invariant = [
+    { name = "tickets differ", command = ["python3", "program.py", "invariant"] },
+    { name = "tickets count up", model = ["python3", "program.py", "model"] },
+]
+"""
+
+PROGRAM = """
+import os, sys
+from distributed_harness import *
+
+class Client:
+    last = 0
+    def take_ticket(self, size):
+        print("this is no answer")
+        if size == 2:
+            raise Failed("too large")
+        self.last += int(os.environ["HARNESS_STEP"])
+        return self.last
+
+def tickets_differ(ops):
+    first, second, *_ = [op for op in ops if op.type == "ok"]
+    assert first.is_before(second)
+    if first.result == second.result:
+        raise Violation("the same ticket", first, second)
+
+match sys.argv[1]:
+    case "client": serve_client(Client())
+    case "invariant": check_invariant(tickets_differ)
+    case "model": serve_model(0, lambda state, f, value: (state + 1, state + 1))
+"""
+
+
+class PackageTest(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+        self.harness = Harness(out=self.folder / "runs")
+
+    def test_client_invariant_and_model_decide_a_run(self):
+        (self.folder / "system.toml").write_text(SYSTEM)
+        (self.folder / "program.py").write_text(PROGRAM)
+
+        def run(step):
+            return self.harness.run(self.folder / "system.toml", time_limit=2, set={"step": step}, fail_fast=False)
+
+        result = run(1)
+        result.assert_valid()
+        ops = read_history(result.page.with_name("history.jsonl"))
+        self.assertEqual({(op.type, op.error) for op in ops}, {("ok", None), ("fail", "too large")})
+
+        run(2).assert_invalid("tickets count up")
+        with self.assertRaisesRegex(AssertionError, r"(?s)invalid\nreason: .*the same ticket\npage: .*\nrepeat: "):
+            run(0).assert_valid()
+
+    def test_check_gives_the_reason(self):
+        result = self.harness.check(ROOT / "histories/corpus/bad/stale-read.jsonl", html=self.folder / "page.html")
+        result.assert_invalid("read")
+        self.assertTrue(result.page.exists())
+
+    def test_wrong_input_has_no_verdict(self):
+        with self.assertRaisesRegex(HarnessError, "unknown system `nope`"):
+            self.harness.run("nope")
+        with self.assertRaisesRegex(HarnessError, "--time-limt"):
+            self.harness.run("raft", time_limt=1)
+
+    @unittest.skipUnless(os.environ.get("HAS_FUSE"), "needs /dev/fuse")
+    def test_crash_finds_the_missing_sync(self):
+        examples = ROOT / "docs/examples/power-failure"
+        program = [sys.executable, examples / "save.py", "{data}", "no-sync"]
+        result = self.harness.crash(program, check=f"python3 '{examples}/check.py' {{data}} {{output}}")
+        result.assert_invalid()
+        self.assertTrue(result.reason and result.page.exists())
+
+
+unittest.main()
