@@ -292,7 +292,7 @@ impl Context<'_> {
         }
         source.require_real_time("checked with --model-program")?;
         let errors = tempfile::NamedTempFile::new().map_err(Refusal::broken)?;
-        let model = runner::model_of(command, errors.path());
+        let model = runner::model_of(command, errors.path(), self.budget.time);
         let model = model.map_err(|error| Refusal::wrong(format_args!("--model-program: {error}")))?;
         self.check(&model, source, |_| true)
     }

@@ -14,6 +14,9 @@ use terminal::source::{Model, workloads_without_model};
 
 use crate::args::ListArgs;
 
+/// This fault consists of restarts, so it is no [`Kind`].
+const UPGRADE: &str = "run: restarts one node after the other with the program of --upgrade-to";
+
 /// A heading, and names with a description each.
 type Section = (&'static str, Vec<(String, String)>);
 
@@ -76,7 +79,7 @@ fn sections(systems: &[ListedSystem]) -> Vec<Section> {
         ("workloads", workloads.collect()),
         ("protocols", protocols.collect()),
         ("networks", networks.collect()),
-        ("faults", faults.into()),
+        ("faults", faults.into_iter().chain([row("upgrade", UPGRADE)]).collect()),
         ("models", models.collect()),
         ("bugs", bugs()),
         ("suites", SUITES.map(|(name, text)| (name.to_owned(), text.to_owned())).into()),

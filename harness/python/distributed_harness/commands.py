@@ -42,7 +42,9 @@ class Result:
     def assert_invalid(self, because: str = "") -> None:
         """Shows that a test can fail. `because` is a part of the reason, such as the name of an invariant."""
         __tracebackhide__ = True
-        holds = self.verdict == "invalid" and because in (self.reason or "")
+        remarks = [remark for check in self.report.get("checks", []) for remark in check.get("remarks", [])]
+        reasons = [self.reason or "", *(remark for remark in remarks if '" is violated: ' in remark)]
+        holds = self.verdict == "invalid" and any(because in reason for reason in reasons)
         self._expect(holds, f"invalid because of {because!r}" if because else "invalid")
 
     def _expect(self, holds: bool, expected: str) -> None:
@@ -91,7 +93,10 @@ class Harness:
         self, command: str, flags: Mapping[str, object], rest: Sequence[PathLike]
     ) -> tuple[Verdict, dict[str, Any]]:
         words = [self.program or _installed_program(), command, "--json", *_words_of(flags)]
-        with subprocess.Popen([*words, "--", *rest], stdout=subprocess.PIPE, text=True) as process:
+        words += ["--", *rest] if rest else []
+        # `python3` in a system file should be this Python, even if its environment is not activated.
+        environment = {**os.environ, "PATH": _search_path()}
+        with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, env=environment) as process:
             try:
                 output, _ = process.communicate()
             except BaseException:
@@ -113,9 +118,12 @@ def _result_in_folder(verdict: Verdict, report: dict[str, Any]) -> Result:
     return Result(verdict, report.get("reason"), page, report.get("commands", {}).get("repeat"), report)
 
 
+def _search_path() -> str:
+    return os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
+
+
 def _installed_program() -> str:
-    # An environment that is not activated is not in PATH.
-    program = shutil.which("harness", path=sysconfig.get_path("scripts")) or shutil.which("harness")
+    program = shutil.which("harness", path=_search_path())
     if program is None:
         raise HarnessError("the program `harness` is neither in this Python environment nor in PATH")
     return program

@@ -50,14 +50,17 @@ def serve_client(client: object) -> None:
     _answer_each_line(carry_out)
 
 
-def check_invariant(invariant: Callable[[list[Op]], None]) -> None:
+def check_invariant(invariant: Callable[[list[Op]], object]) -> None:
     """Calls `invariant` with the ops of the run. It holds unless it raises `Violation`."""
     try:
-        invariant(read_history(os.environ["HARNESS_HISTORY"]))
+        returned = invariant(read_history(os.environ["HARNESS_HISTORY"]))
     except Violation as violation:
         _print({"verdict": "invalid", "reason": str(violation), "ops": [op.invoked for op in violation.ops]})
-    else:
-        _print({"verdict": "valid"})
+        return
+    # `False`, or a generator that has not run, must not pass for success.
+    if returned is not None:
+        raise TypeError(f"an invariant must raise Violation or return None, not {returned!r}")
+    _print({"verdict": "valid"})
 
 
 def serve_model(first: Any, step: Callable[[Any, str, Any], tuple[Any, Any]]) -> None:

@@ -5,8 +5,9 @@ import sys
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
-from distributed_harness import Harness, HarnessError, read_history
+from distributed_harness import Harness, HarnessError, check_invariant, read_history
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -67,17 +68,25 @@ class PackageTest(unittest.TestCase):
 
         result = run(1)
         result.assert_valid()
+        self.assertNotIn(" -- ", result.repeat)
         ops = read_history(result.page.with_name("history.jsonl"))
         self.assertEqual({(op.type, op.error) for op in ops}, {("ok", None), ("fail", "too large")})
 
         run(2).assert_invalid("tickets count up")
+        result = run(0)
+        result.assert_invalid("tickets count up")
         with self.assertRaisesRegex(AssertionError, r"(?s)invalid\nreason: .*the same ticket\npage: .*\nrepeat: "):
-            run(0).assert_valid()
+            result.assert_valid()
 
     def test_check_gives_the_reason(self):
         result = self.harness.check(ROOT / "histories/corpus/bad/stale-read.jsonl", html=self.folder / "page.html")
         result.assert_invalid("read")
         self.assertTrue(result.page.exists())
+
+    def test_invariant_cannot_hold_by_returning_false(self):
+        history = str(ROOT / "histories/corpus/bad/stale-read.jsonl")
+        with mock.patch.dict(os.environ, HARNESS_HISTORY=history), self.assertRaises(TypeError):
+            check_invariant(lambda ops: False)
 
     def test_wrong_input_has_no_verdict(self):
         with self.assertRaisesRegex(HarnessError, "unknown system `nope`"):

@@ -20,6 +20,9 @@ pub struct Overrides {
     pub role_nodes: BTreeMap<String, u16>,
     /// The program that the nodes of a role run.
     pub role_programs: BTreeMap<String, PathBuf>,
+    /// The program that the nodes of the clients' role run after their first `restart`. Random restarts then take these
+    /// nodes in turn.
+    pub upgrade_to: Option<PathBuf>,
     /// Time limits.
     pub timeouts: Timeouts,
     /// The roles that the faults of the plan are aimed at.

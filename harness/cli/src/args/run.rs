@@ -116,6 +116,11 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "[ROLE=]PATH")]
     pub(crate) bin: Vec<PathBuf>,
 
+    /// Executable for the fault `upgrade`, which restarts the nodes that clients use one after the other. Without
+    /// --schedule, it implies that fault
+    #[arg(long, value_name = "PATH", conflicts_with = "check")]
+    pub(crate) upgrade_to: Option<PathBuf>,
+
     /// How long the nodes may take to start, and to recover after the last fault [default: 30, or what the
     /// system says]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]

@@ -53,6 +53,7 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
     let level = level.map_err(|_| Refusal::wrong("--expect: only one isolation level can be checked"))?;
     let expect = level.or(args.isolation.filter(|_| !system.protocol().isolates()));
 
+    args.common.nemesis = with_upgrade(&args)?;
     let common = &args.common;
     let nodes = common.nodes(MOST_NODES)?;
     let (nemesis, left_out, of_kinds) = faults(&common.nemesis, &*system, &layout)?;
@@ -68,8 +69,9 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         if overrides.targets.moments().next().is_some() && !has_end {
             time_limit = time_limit.max(common.time_limit(None, LONGEST)?);
         }
-        let for_all =
-            runner::time_for_all(&*system, &nemesis, rhythm).saturating_mul(overrides.targets.rounds());
+        let upgrades = if overrides.upgrade_to.is_some() { nodes.into() } else { 0 };
+        let rounds = overrides.targets.rounds().max(upgrades);
+        let for_all = runner::time_for_all(&*system, &nemesis, rhythm).saturating_mul(rounds);
         time_limit = time_limit.max(for_all.min(LONGEST));
     }
 
@@ -124,6 +126,7 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
 fn overrides(args: &RunArgs) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     let mut overrides = Overrides::default();
     overrides.role_nodes = args.common.role_nodes();
+    overrides.upgrade_to.clone_from(&args.upgrade_to);
     overrides.keeps_fault_durations = args.interval.is_some();
     overrides.keeps_time_limit = args.common.is_limited();
 
@@ -190,6 +193,20 @@ fn apply_defaults(args: &mut RunArgs, argv: &[String], layout: &Layout) -> Resul
         }
     }
     Ok(of_workloads)
+}
+
+/// The value of `--nemesis`, with the restarts that an upgrade consists of.
+fn with_upgrade(args: &RunArgs) -> Result<String, Refusal> {
+    let mut names: Vec<&str> = args.common.nemesis.split(',').map(str::trim).collect();
+    if args.upgrade_to.is_none() && names.contains(&"upgrade") {
+        return Err(Refusal::wrong("--nemesis: the fault `upgrade` needs --upgrade-to PATH"));
+    }
+    if args.upgrade_to.is_none() || args.common.schedule.is_some() || names == ["all"] {
+        return Ok(args.common.nemesis.clone());
+    }
+    names.retain(|name| !["none", "upgrade", "restart"].contains(name));
+    names.push("restart");
+    Ok(names.join(","))
 }
 
 /// The faults of `--nemesis`, those of `all` that need more nodes, and their targets.

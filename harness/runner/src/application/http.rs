@@ -53,12 +53,20 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    fn with(&self, arguments: &Value, address: SocketAddr) -> http::Result<http::Request<Full<Bytes>>> {
+    fn with(&self, arguments: &Value, address: SocketAddr) -> Result<http::Request<Full<Bytes>>, AnyError> {
         let in_path = |value: &Value| utf8_percent_encode(&text_of(value), RESERVED).to_string();
-        let mut request = http::Request::builder()
-            .method(&self.method)
-            .uri(fill(&self.path, arguments, in_path))
-            .header(HOST, address.to_string());
+        let path = fill(&self.path, arguments, in_path);
+        // No encoding keeps a server from resolving these.
+        if path
+            .split('?')
+            .take(1)
+            .flat_map(|path| path.split('/'))
+            .any(|segment| matches!(segment, "." | ".."))
+        {
+            return Err(format!("{path} would lead to another path").into());
+        }
+        let mut request =
+            http::Request::builder().method(&self.method).uri(path).header(HOST, address.to_string());
         let mut body = Bytes::new();
         if let Some(template) = &self.body {
             request = request.header(CONTENT_TYPE, "application/json");
@@ -247,7 +255,8 @@ mod tests {
     }
 
     #[test]
-    fn argument_cannot_add_a_header() {
+    fn argument_cannot_add_a_header_or_leave_its_path() {
+        assert!(request(&[]).with(&json!({ "name": "..", "row": 1 }), ADDRESS).is_err());
         let arguments = json!({ "name": "a\r\nAdmin: 1", "row": 1 });
         assert!(request(&[("key", "{name}")]).with(&arguments, ADDRESS).is_err());
     }

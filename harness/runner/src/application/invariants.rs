@@ -8,13 +8,13 @@ use std::fs::File;
 use std::io::BufReader;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use checker::{Budget, Checker as _, Verdict, proof};
 use futures_util::future::join_all;
-use history::{Key, Reader};
+use history::{Key, Operation as _, Reader};
 use itertools::Itertools as _;
 use nemesis::NodeId;
 use nemesis_net::Launch;
@@ -23,14 +23,15 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use workload::application::{Argument, Call, Finding, Ops, Ruling, text_of};
 
-use super::model;
+use super::{Scope, model};
 use crate::cluster::inquiries::last_line;
 use crate::cluster::programs::Programs;
 use crate::error::Error;
 use crate::recorder::Recorder;
-use crate::sql::{Query, Row};
+use crate::sql::{Query, QueryError, Row};
 
 /// How long a query may take during the run. Then the next one uses a new connection.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,7 +50,7 @@ pub(crate) struct Invariant {
 pub(crate) enum Subject {
     Query { query: Query, nodes: BTreeMap<NodeId, SocketAddr>, every: Option<Duration> },
     Program(Launch),
-    Model { launch: Launch, key: Option<String> },
+    Model { launch: Launch, scope: Scope },
 }
 
 /// The invariants of a run under way.
@@ -68,6 +69,8 @@ struct Watched {
     unique: BTreeSet<String>,
     evaluations: AtomicU64,
     is_violated: AtomicBool,
+    /// The first error that no fault explains. It may come from the very rows that violate the invariant.
+    error: OnceLock<String>,
 }
 
 /// The last line of an invariant's program.
@@ -86,8 +89,8 @@ impl Evaluation {
         let unique = arguments.filter(|(_, argument)| matches!(argument, Argument::Unique));
         let unique: BTreeSet<String> = unique.map(|(name, _)| name.clone()).collect();
         let watched = |invariant| {
-            let (evaluations, is_violated) = Default::default();
-            Arc::new(Watched { invariant, unique: unique.clone(), evaluations, is_violated })
+            let (evaluations, is_violated, error) = Default::default();
+            Arc::new(Watched { invariant, unique: unique.clone(), evaluations, is_violated, error })
         };
         Evaluation {
             invariants: invariants.into_iter().map(watched).collect(),
@@ -144,10 +147,13 @@ impl Evaluation {
                 Subject::Program(launch) => {
                     run_program(name, launch, self.limit, recorder.next_index()).await
                 }
-                Subject::Model { launch, key } => {
-                    let (name, launch, key, history) =
-                        (name.clone(), launch.clone(), key.clone(), history.to_owned());
-                    let check = move || check_model(&name, &launch, key.as_deref(), &history);
+                Subject::Model { launch, scope } => {
+                    // A thread does not end when this future is dropped.
+                    let cancel = CancellationToken::new();
+                    let _cancels = cancel.clone().drop_guard();
+                    let (name, launch, scope, history) =
+                        (name.clone(), launch.clone(), scope.clone(), history.to_owned());
+                    let check = move || check_model(&name, &launch, &scope, &history, cancel);
                     tokio::task::spawn_blocking(check).await.expect("checkers do not panic")
                 }
             };
@@ -160,7 +166,7 @@ impl Evaluation {
     }
 }
 
-type Answers = Vec<(NodeId, Result<Vec<Row>, String>)>;
+type Answers = Vec<(NodeId, Result<Vec<Row>, QueryError>)>;
 
 async fn ask_all(query: &Query, nodes: &BTreeMap<NodeId, SocketAddr>, limit: Duration) -> Answers {
     join_all(nodes.iter().map(async |(node, address)| (*node, query.at(*address).rows(limit).await))).await
@@ -174,7 +180,14 @@ impl Watched {
         let mut session = query.at(nodes[&node]);
         while !self.is_violated.load(Ordering::Relaxed) {
             sleep(*every).await;
-            let Ok(rows) = session.rows(QUERY_TIMEOUT).await else { continue };
+            let rows = match session.rows(QUERY_TIMEOUT).await {
+                Ok(rows) => rows,
+                Err(QueryError::Unavailable(_)) => continue,
+                Err(QueryError::Refused(why)) => {
+                    self.error.get_or_init(|| format!("during the run, its query failed at {node}: {why}"));
+                    continue;
+                }
+            };
             self.evaluations.fetch_add(1, Ordering::Relaxed);
             if !rows.is_empty() && !self.is_violated.swap(true, Ordering::Relaxed) {
                 recorder.nemesis(proof::INVARIANTS, json!([self.violation(node, &rows)]))?;
@@ -209,6 +222,9 @@ impl Watched {
         if let Some((node, Err(why))) = answers.into_iter().find(|(_, rows)| rows.is_err()) {
             return Err(format!("at the end, its query failed at {node}: {why}"));
         }
+        if let Some(why) = self.error.get() {
+            return Err(why.clone());
+        }
         let reason = match self.evaluations.load(Ordering::Relaxed) {
             0 if was_watched => return Err("its query was never answered during the run".to_owned()),
             0 => "no row at the end".to_owned(),
@@ -241,28 +257,33 @@ async fn run_program(name: &str, launch: &Launch, limit: Duration, lines: u64) -
     if let Some(index) = answer.ops.iter().find(|index| **index >= lines) {
         return Err(format!("its program names the index {index}, which the history does not have"));
     }
-    let reason = answer.reason.unwrap_or_else(|| "its program says so".to_owned());
+    let reason = answer.reason.unwrap_or_else(|| "its program gave no details".to_owned());
     let mut finding = Finding::new(name, answer.verdict, reason);
     finding.ops = answer.ops;
     Ok(finding)
 }
 
-fn check_model(name: &str, launch: &Launch, key: Option<&str>, path: &Path) -> Result<Finding, String> {
+fn check_model(
+    name: &str,
+    launch: &Launch,
+    scope: &Scope,
+    path: &Path,
+    cancel: CancellationToken,
+) -> Result<Finding, String> {
     let file = File::open(path).map_err(|error| error.to_string())?;
     let mut history =
         Reader::<_, Call>::new(BufReader::new(file)).read_all().map_err(|error| error.to_string())?;
-    if let Some(key) = key {
-        history.attempts.retain_mut(|attempt| {
-            attempt.key = attempt.op.argument(key).map(|value| Key::new(text_of(value)));
-            attempt.key.is_some()
-        });
+    history.attempts.retain(|attempt| scope.ops.contains(&attempt.op.ask().f));
+    for attempt in &mut history.attempts {
+        let key = scope.key.as_ref().and_then(|key| attempt.op.argument(key));
+        attempt.key = key.map(|value| Key::new(text_of(value)));
     }
     let answered = history.attempts.iter().filter(|attempt| attempt.ret().is_some()).count();
     if answered == 0 {
         return Err("none of its ops succeeded".to_owned());
     }
 
-    let model = model::start(launch).map_err(|error| error.to_string())?;
+    let model = model::start(launch, Budget::default().time, cancel).map_err(|error| error.to_string())?;
     let assessment = model.assess(&history, &Budget::default());
     if let Some(caveat) = assessment.caveat {
         return Err(caveat.to_string());

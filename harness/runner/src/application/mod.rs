@@ -43,8 +43,16 @@ pub(crate) enum Rule {
     Query { sql: String, on: Option<String>, every: Option<Duration> },
     /// A program that reads the history.
     Program(CommandLine),
-    /// A program that decides single steps. Ops with different values of the argument `key` are independent.
-    Model { command: CommandLine, key: Option<String> },
+    /// A program that decides single steps.
+    Model { command: CommandLine, scope: Scope },
+}
+
+/// What a model checks.
+#[derive(Clone, Debug)]
+pub(crate) struct Scope {
+    pub(crate) ops: Vec<String>,
+    /// Ops with different values of this argument are independent.
+    pub(crate) key: Option<String>,
 }
 
 impl Rule {

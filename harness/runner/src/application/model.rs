@@ -4,16 +4,19 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nemesis_net::process::describe;
 use nemesis_net::{Launch, Process, Supervisor};
+use tokio_util::sync::CancellationToken;
 use workload::application::{Steps, UserModel};
 
 use crate::cluster::inquiries::last_line;
 
 /// How long the program may take to start, and for each step.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long after its time limit the search may still ask. If it ends by itself, it keeps what it has found.
+const GRACE: Duration = Duration::from_secs(2);
 /// The longest answer, in bytes.
 const MAX_LINE: u64 = 16 << 20;
 
@@ -22,14 +25,22 @@ const MAX_LINE: u64 = 16 << 20;
 #[error("the model did not start: {0}")]
 pub struct ModelError(String);
 
-/// The model that a shell command starts. Its standard error goes to the file `errors`.
-pub fn model_of(command: &str, errors: &Path) -> Result<UserModel, ModelError> {
+/// The model that a shell command starts. Its standard error goes to the file `errors`, and it fails after `limit`.
+pub fn model_of(command: &str, errors: &Path, limit: Duration) -> Result<UserModel, ModelError> {
     let arguments = vec!["-c".into(), command.into()];
-    start(&Launch { program: "sh".into(), arguments, stderr: errors.to_owned(), ..Launch::default() })
+    start(
+        &Launch { program: "sh".into(), arguments, stderr: errors.to_owned(), ..Launch::default() },
+        limit,
+        CancellationToken::new(),
+    )
 }
 
 /// Starts a model's program. It ends when the checker is dropped.
-pub(super) fn start(launch: &Launch) -> Result<UserModel, ModelError> {
+pub(super) fn start(
+    launch: &Launch,
+    limit: Duration,
+    cancel: CancellationToken,
+) -> Result<UserModel, ModelError> {
     let started = Supervisor::start().and_then(|supervisor| supervisor.converse(launch.clone()));
     let (process, input, output) = started.map_err(|error| ModelError(error.to_string()))?;
 
@@ -37,8 +48,16 @@ pub(super) fn start(launch: &Launch) -> Result<UserModel, ModelError> {
     let (requests, to_send) = sync_channel(1);
     let (received, answers) = sync_channel(1);
     std::thread::spawn(move || converse(input, output, &to_send, &received));
-    UserModel::new(Box::new(Program { process, launch: launch.clone(), requests, answers }))
-        .map_err(ModelError)
+    UserModel::new(Box::new(Program {
+        process,
+        launch: launch.clone(),
+        requests,
+        answers,
+        limit,
+        first_step: None,
+        cancel,
+    }))
+    .map_err(ModelError)
 }
 
 /// Reads a line and writes one, in turns, until either side ends.
@@ -67,6 +86,10 @@ struct Program {
     launch: Launch,
     requests: SyncSender<String>,
     answers: Receiver<String>,
+    /// The time for all steps.
+    limit: Duration,
+    first_step: Option<Instant>,
+    cancel: CancellationToken,
 }
 
 impl Program {
@@ -89,6 +112,13 @@ impl Steps for Program {
     }
 
     fn send(&mut self, line: String) -> Result<(), String> {
+        // The search looks at the time too rarely for steps that may take seconds.
+        if self.first_step.get_or_insert_with(Instant::now).elapsed() > self.limit + GRACE {
+            return Err("it is too slow for the time limit".to_owned());
+        }
+        if self.cancel.is_cancelled() {
+            return Err("the run was interrupted".to_owned());
+        }
         self.requests.send(line).map_err(|_| self.how_it_ended())
     }
 }

@@ -16,6 +16,7 @@ pub mod probe;
 pub(crate) mod programs;
 mod start;
 mod target;
+pub(crate) mod upgrade;
 #[cfg(feature = "bench")]
 pub(crate) mod usage;
 
@@ -43,6 +44,7 @@ use crate::cluster::foreign_clock::ForeignClock;
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::places::Place;
 use crate::cluster::programs::Programs;
+use crate::cluster::upgrade::Upgrade;
 use crate::probe::Probes;
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
@@ -87,6 +89,7 @@ pub struct Cluster {
     /// How many unsynced bytes were lost in kills; only for nodes whose disk counts them.
     lost: BTreeMap<NodeId, u64>,
     clocks: Clocks,
+    upgrade: Upgrade,
 }
 
 /// How a node was started.
@@ -184,7 +187,8 @@ impl Cluster {
     /// Other reasons why a history without a contradiction proves nothing, such as a member that could not
     /// join.
     pub fn doubts(&self) -> Vec<String> {
-        self.slots.doubts().iter().cloned().chain(self.breakdown()).chain(self.mounted.overflows()).collect()
+        let doubts = self.slots.doubts().iter().cloned().chain(self.breakdown());
+        doubts.chain(self.mounted.overflows()).chain(self.missed_upgrades()).collect()
     }
 
     /// Why the links are not disturbed any more, if so.

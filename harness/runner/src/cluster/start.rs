@@ -25,6 +25,7 @@ use crate::cluster::disks::needs_mounts;
 use crate::cluster::foreign_clock::{ForeignClock, patch_scope};
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::programs::{Programs, exit_status};
+use crate::cluster::upgrade::Upgrade;
 use crate::error::Error;
 use crate::folder::Folder;
 use crate::overrides::Overrides;
@@ -86,6 +87,8 @@ impl Cluster {
         let members = map.nodes.keys().copied().map(member).collect::<io::Result<_>>();
         let members: BTreeMap<NodeId, Member> = members.map_err(in_folder)?;
         let probes = Probes::new(&*system, members.iter().map(|(node, member)| (*node, &member.endpoints)));
+        let upgrade =
+            overrides.upgrade_to.as_ref().map(|to| Upgrade::new(&*system, plan, &map, &layout.clients, to));
         let runtime = Handle::current();
         let mut cluster = Cluster {
             system,
@@ -106,6 +109,7 @@ impl Cluster {
             disks: Disks::default(),
             lost: BTreeMap::new(),
             clocks: Clocks::default(),
+            upgrade: upgrade.unwrap_or_default(),
         };
         match cluster.come_up(stages, folder).await {
             Err(error) if cluster.system.is_user_defined() => Err(Error::OwnSystem(Box::new(error))),

@@ -81,6 +81,7 @@ impl Target for Cluster {
         for ((node, process), ending) in asked.into_iter().zip(endings) {
             let ending = ending?;
             let (pid, status, killed) = (process.pid(), describe(ending.status), ending.stopped());
+            self.upgrade(node);
             if ending.earlier && !self.may_end(node, ending.status) {
                 self.unexpected_exits.push(self.exit_report(node, &status));
             }

@@ -36,6 +36,8 @@ pub(super) struct Ending {
     pub(super) finding: Option<String>,
     /// Facts that matter only if the run is not valid.
     pub(super) explanations: Vec<String>,
+    /// A line for each node that was upgraded.
+    pub(super) upgrades: Vec<String>,
     /// Why a file system of the harness has failed.
     pub(super) disk_failure: Option<String>,
     /// Whether the run was cancelled while clients and faults were active.
@@ -57,8 +59,17 @@ pub(super) fn conclude(
     ending: Ending,
     checked: Checked,
 ) -> Result<Results, Error> {
-    let Ending { played, mut doubts, finding, mut explanations, disk_failure, interrupted, lasted, .. } =
-        ending;
+    let Ending {
+        played,
+        mut doubts,
+        finding,
+        mut explanations,
+        upgrades,
+        disk_failure,
+        interrupted,
+        lasted,
+        ..
+    } = ending;
     let (requested, tally) = (plan.faults(), recorder.tally());
     doubts.extend(report.failings.ended.iter().chain(&report.failings.stuck).cloned());
     // If the run ended early, faults may be missing or not over.
@@ -96,6 +107,7 @@ pub(super) fn conclude(
     if report.is_valid() {
         explanations.clear();
     }
+    explanations.extend(upgrades);
     report.notes.extend(explanations.iter().cloned());
     if report.verdict == "invalid" {
         report.notes.append(&mut doubts); // they did not decide, but may help to explain

@@ -57,7 +57,7 @@ use crate::execution::failover::{Failovers, Waiting};
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
 use crate::execution::run_record::{RunRecord, fingerprint, resolved, table};
-use crate::execution::schedule::{schedule_of, with_random_moments};
+use crate::execution::schedule::{schedule_of, with_random_moments, with_rolling_restarts};
 use crate::folder::Folder;
 use crate::overrides::Overrides;
 use crate::plan::Plan;
@@ -305,6 +305,7 @@ impl Run {
         self.report.failings.ended.extend(cluster.unexpected_exits());
         self.report.failings.stuck.extend(cluster.doubts());
         self.report.notes.extend(cluster.losses());
+        self.ending.upgrades = cluster.upgrades(&record.versions).await;
         self.report.notes.extend(cluster.mounted.note_on_syncs());
         self.ending.explanations.splice(..0, std::mem::take(&mut cluster.mounted.losses));
         self.ending.disk_failure = cluster.mounted.failure();
@@ -423,7 +424,10 @@ impl Run {
 
     fn nemesis(&self, limit: Time) -> Nemesis {
         let roles = self.layout.roles.clone();
-        let schedule = schedule_of(&self.plan, &*self.system, roles.default_role().nodes().len(), limit);
+        let mut schedule = schedule_of(&self.plan, &*self.system, roles.default_role().nodes().len(), limit);
+        if self.overrides.upgrade_to.is_some() && self.plan.schedule.is_none() {
+            schedule = with_rolling_restarts(schedule, &self.layout.clients);
+        }
         let targets = with_random_moments(self.overrides.targets.clone(), &schedule, &self.plan);
         Nemesis::with_roles(schedule, roles, &targets, self.plan.seed, limit)
     }

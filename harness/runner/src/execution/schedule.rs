@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use nemesis::{
-    Aim, End, Fault, Harm, Kind, Kinds, Moment, Rhythm, Schedule, Shift, Skew, Start, Step, Targets, Time,
-    Who, ids,
+    Aim, End, Fault, Harm, Kind, Kinds, Moment, Nodes, Rhythm, Schedule, Shift, Skew, Start, Step, Targets,
+    Time, Who, ids,
 };
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
@@ -44,6 +44,15 @@ pub(super) fn with_random_moments(mut targets: Targets, schedule: &Schedule, pla
         targets.set_moment(index, Moment::random(&mut rng));
     }
     targets
+}
+
+/// The same faults, but the restarts take these nodes in turn, one at a time.
+pub(super) fn with_rolling_restarts(mut schedule: Schedule, nodes: &Nodes) -> Schedule {
+    let restarts = schedule.steps.iter_mut().filter(|step| step.aim.kind() == Kind::Restart);
+    for (step, node) in restarts.zip(nodes.iter().cycle()) {
+        step.aim = Aim::Exactly(Fault::Restart { nodes: [*node].into() });
+    }
+    schedule
 }
 
 /// The same faults, but power first fails for all nodes: otherwise, replicas hide what one node has lost.

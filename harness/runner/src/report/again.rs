@@ -137,6 +137,9 @@ fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     for (role, program) in &overrides.role_programs {
         let _ = write!(more, " --bin {}", quote(&format!("{role}={}", absolute(program))));
     }
+    if let Some(program) = &overrides.upgrade_to {
+        let _ = write!(more, " --upgrade-to {}", quote(&absolute(program)));
+    }
     let Timeouts { start, setup, op, failover, .. } = overrides.timeouts;
     for (name, limit) in [("start", start), ("setup", setup), ("op", op), ("failover", failover)] {
         if let Some(limit) = limit {

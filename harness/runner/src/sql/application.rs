@@ -156,21 +156,49 @@ pub(crate) struct QuerySession<'a> {
 
 impl QuerySession<'_> {
     /// Runs it once.
-    pub(crate) async fn rows(&mut self, limit: Duration) -> Result<Vec<Row>, String> {
-        within(limit, self.run()).await.map_err(Failure::why)
+    pub(crate) async fn rows(&mut self, limit: Duration) -> Result<Vec<Row>, QueryError> {
+        match within(limit, self.run()).await {
+            Ok(Ok(rows)) => Ok(rows),
+            Ok(Err(failure)) if is_about_query(self.query.dialect, &failure) => {
+                Err(QueryError::Refused(failure.why()))
+            }
+            Ok(Err(failure)) | Err(failure) => Err(QueryError::Unavailable(failure.why())),
+        }
     }
 
-    async fn run(&mut self) -> Result<Vec<Row>, Failure> {
+    /// The inner error is that of the query itself.
+    async fn run(&mut self) -> Result<Result<Vec<Row>, Failure>, Failure> {
         let Query { dialect, login, sql } = self.query;
         let mut session = match self.session.take() {
             Some(session) => session,
             None => open(*dialect, self.address, login).await?,
         };
         session.run("START TRANSACTION READ ONLY").await?;
-        let answer = session.run(sql).await?;
-        session.run("ROLLBACK").await?;
-        self.session = Some(session);
-        Ok(rows_of(answer))
+        let answer = session.run(sql).await;
+        if answer.is_ok() && session.run("ROLLBACK").await.is_ok() {
+            self.session = Some(session);
+        }
+        Ok(answer.map(rows_of))
+    }
+}
+
+/// Why a query has no rows.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum QueryError {
+    /// A fault can explain it.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The query or the data is wrong.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Whether it is another error than one of connections, conflicts, resources or a shutdown.
+fn is_about_query(dialect: Dialect, failure: &Failure) -> bool {
+    let Failure::Refused { code, .. } = failure else { return false };
+    match dialect {
+        Dialect::Postgres => !["08", "40", "53", "57", "58"].iter().any(|class| code.starts_with(class)),
+        Dialect::MySql => !["1047", "1053", "1205", "1213", "1317", "1927"].contains(&code.as_str()),
     }
 }
 

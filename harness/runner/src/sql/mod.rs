@@ -39,7 +39,7 @@ use workload::registry::{Entry, Via};
 use workload::{Isolation, ListAppend, Name, Workload as _};
 
 use self::application::Statements;
-pub(crate) use self::application::{Query, Row, for_statements};
+pub(crate) use self::application::{Query, QueryError, Row, for_statements};
 use self::dialect::Dialect;
 use self::postgres::Connection;
 use self::probe::Probe;

@@ -9,7 +9,7 @@ use nemesis::Roles;
 use workload::Isolation;
 use workload::registry::{Choice, Entry};
 
-use crate::cluster::disks;
+use crate::cluster::{disks, upgrade};
 use crate::error::Error;
 use crate::overrides::Overrides;
 use crate::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
@@ -131,6 +131,10 @@ impl Plan {
         } else if let Err(why) = self.check_workload(&*system, &overrides.workload_of(self)) {
             why
         } else if let Some(why) = disks::obstacle(self, &*system, overrides) {
+            why
+        } else if let Some(why) =
+            overrides.upgrade_to.as_ref().and_then(|to| upgrade::obstacle(self, &*system, to))
+        {
             why
         } else if self.reads == Reads::Local && !system.protocol().reads_locally() {
             format!("--reads local: clients of {} do not support local reads", self.system)

@@ -135,6 +135,10 @@ fn queries_name_their_ops_and_cannot_write() {
     assert_eq!(run.reason(), "\"the other\": at n1, its query returned (id 3)");
     assert!(matches!(shown_ops(&run), [op] if op["value"]["id"] == 3), "{run}");
 
+    let run = with("SELECT FROM notes WHERE (SELECT id FROM notes) < 0", "--time-limit 3");
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("more than one row"), "{run}");
+
     let run = with("SELECT id FROM notes FOR UPDATE", "");
     assert!(run.code == Some(254) && format!("{run}").contains("read-only transaction"), "{run}");
 }

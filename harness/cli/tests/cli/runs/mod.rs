@@ -32,6 +32,7 @@ mod searches;
 mod sql;
 mod sql_deployments;
 mod system_files;
+mod upgrade;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples");
 

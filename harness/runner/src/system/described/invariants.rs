@@ -25,7 +25,9 @@ pub(super) fn of_cluster(
         };
         let subject = match rule {
             Rule::Program(command) => Subject::Program(launch(command)),
-            Rule::Model { command, key } => Subject::Model { launch: launch(command), key: key.clone() },
+            Rule::Model { command, scope } => {
+                Subject::Model { launch: launch(command), scope: scope.clone() }
+            }
             Rule::Query { sql, on, every } => {
                 let (role, protocol, login) =
                     database(file, roster, on.as_deref()).expect("the plan was checked");

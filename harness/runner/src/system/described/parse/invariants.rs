@@ -6,7 +6,7 @@ use toml::Spanned;
 use workload::application::Ops;
 
 use super::reader::Reader;
-use crate::application::{InvariantSpec, Rule};
+use crate::application::{InvariantSpec, Rule, Scope};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -18,6 +18,7 @@ pub(super) struct InvariantEntry {
     command: Option<Spanned<Vec<String>>>,
     model: Option<Spanned<Vec<String>>>,
     key: Option<Spanned<String>>,
+    ops: Option<Vec<Spanned<String>>>,
 }
 
 impl Reader<'_> {
@@ -33,7 +34,7 @@ impl Reader<'_> {
     }
 
     fn invariant(&self, entry: InvariantEntry, ops: &Ops) -> Result<InvariantSpec, String> {
-        let InvariantEntry { name, sql, on, every, command, model, key } = entry;
+        let InvariantEntry { name, sql, on, every, command, model, key, ops: chosen } = entry;
         let refuse = |why| Err(self.error(name.span(), why));
         if ops.is_empty() {
             return refuse("an invariant needs ops of your own: add a table [op.NAME]");
@@ -41,21 +42,41 @@ impl Reader<'_> {
         if sql.is_none() && (on.is_some() || every.is_some()) {
             return refuse("`on` and `every` are only for an invariant with `sql`");
         }
-        if let Some(key) = &key {
-            if model.is_none() {
-                return refuse("`key` is only for an invariant with `model`");
-            }
-            let arguments = ops.values().flat_map(|op| op.arguments.keys()).map(String::as_str);
-            self.check_name("argument", key.get_ref(), key.span(), &arguments.unique().collect_vec())?;
+        if model.is_none() && (key.is_some() || chosen.is_some()) {
+            return refuse("`key` and `ops` are only for an invariant with `model`");
         }
         let rule = match (sql, command, model) {
             (Some(sql), None, None) => Rule::Query { sql, on, every: self.timeout(every.as_ref())? },
             (None, Some(command), None) => Rule::Program(self.command(command)?),
             (None, None, Some(model)) => {
-                Rule::Model { command: self.command(model)?, key: key.map(Spanned::into_inner) }
+                Rule::Model { command: self.command(model)?, scope: self.scope(chosen, key, ops)? }
             }
             _ => return refuse("an invariant needs exactly one of `sql`, `command` and `model`"),
         };
         Ok(InvariantSpec { name: name.into_inner(), rule })
+    }
+
+    /// An op without the key could change what the model does not see, so it must be left out on purpose.
+    fn scope(
+        &self,
+        chosen: Option<Vec<Spanned<String>>>,
+        key: Option<Spanned<String>>,
+        ops: &Ops,
+    ) -> Result<Scope, String> {
+        let known = ops.keys().map(String::as_str).collect_vec();
+        for name in chosen.iter().flatten() {
+            self.check_name("op", name.get_ref(), name.span(), &known)?;
+        }
+        let all = || ops.keys().cloned().collect_vec();
+        let names = chosen.map_or_else(all, |names| names.into_iter().map(Spanned::into_inner).collect());
+        if let Some(key) = &key
+            && let Some(name) = names.iter().find(|name| !ops[*name].arguments.contains_key(key.get_ref()))
+        {
+            let why = format!(
+                "the op `{name}` has no argument `{key}`; add it, or list the model's other ops in `ops`"
+            );
+            return Err(self.error(key.span(), why));
+        }
+        Ok(Scope { ops: names, key: key.map(Spanned::into_inner) })
     }
 }

@@ -5,6 +5,7 @@ mod ops;
 mod order;
 mod reader;
 mod role;
+mod sql_text;
 #[cfg(test)]
 mod tests;
 

@@ -12,6 +12,7 @@ use toml::Spanned;
 use workload::application::{Argument, OpSpec, Ops};
 
 use super::reader::{Keys, Names, Reader};
+use super::sql_text::{self, Part};
 use crate::application::Application;
 use crate::application::http::{NAME as HTTP, Request};
 use crate::system::described::placeholders::{Known, names};
@@ -19,6 +20,9 @@ use crate::system::file::Speaks;
 
 const KEYS: [&str; 4] = ["arguments", "final", "only-reads", "weight"];
 const HTTP_KEYS: [&str; 5] = ["body", "fail", "headers", "ok", "request"];
+
+const ENDS_TRANSACTION: [&str; 4] = ["BEGIN", "COMMIT", "END", "START"];
+const COMMITS_IN_MYSQL: [&str; 6] = ["ALTER", "CREATE", "DROP", "LOCK", "RENAME", "TRUNCATE"];
 
 #[derive(Deserialize)]
 struct Tables<T> {
@@ -88,7 +92,8 @@ impl Reader<'_> {
                 spec.only_reads = entry.only_reads.unwrap_or(request.method.is_safe());
                 requests.insert(name.get_ref().clone(), request);
             } else if !own_keys.is_empty() {
-                statements.insert(name.get_ref().clone(), self.statements(entry, name.span())?);
+                let is_postgres = *protocol == Speaks::Known("postgres");
+                statements.insert(name.get_ref().clone(), self.statements(entry, name.span(), is_postgres)?);
             }
             ops.insert(name.get_ref().clone(), spec);
         }
@@ -181,28 +186,54 @@ impl Reader<'_> {
         Ok(Request { method, path: path.to_owned(), headers, body, ok, fail: numbers(&entry.fail) })
     }
 
-    fn statements(&self, entry: &OpEntry, span: Range<usize>) -> Result<Vec<String>, String> {
+    fn statements(
+        &self,
+        entry: &OpEntry,
+        span: Range<usize>,
+        is_postgres: bool,
+    ) -> Result<Vec<String>, String> {
         let Some(sql) = entry.sql.as_ref().filter(|sql| !sql.get_ref().as_slice().is_empty()) else {
             return Err(self.error(span, "missing field `sql`: a statement, or a list of them"));
         };
+        let refuse = |why: String| Err(self.error(sql.span(), why));
         for statement in sql.get_ref().as_slice() {
-            // Every other part is within quotes.
-            for (part, index) in statement.split('\'').zip(0_usize..) {
-                if index % 2 == 0 {
-                    self.check_arguments(entry, part, sql.span())?;
-                } else if let Some(name) = names(part).find(|name| entry.arguments.contains_key(*name)) {
-                    let why = format!("`{{{name}}}` must not be within quotes: the harness quotes its value");
-                    return Err(self.error(sql.span(), why));
+            let mut code = String::new();
+            for part in sql_text::parts(statement, is_postgres) {
+                match part {
+                    Part::Code(text) => code.extend([text, " "]),
+                    Part::Quoted(text) => {
+                        if let Some(name) = names(text).find(|name| entry.arguments.contains_key(*name)) {
+                            return refuse(format!(
+                                "`{{{name}}}` must not be within quotes or a comment: the harness quotes its value"
+                            ));
+                        }
+                    }
                 }
+            }
+            self.check_arguments(entry, &code, sql.span())?;
+            if code.trim_end_matches([';', ' ', '\n']).contains(';') {
+                return refuse("write several statements as a list".to_owned());
+            }
+            // After a commit, an error would be taken for an op that has not happened.
+            let verb = code.split(|letter: char| !letter.is_alphabetic()).find(|word| !word.is_empty());
+            let verb = verb.unwrap_or_default().to_uppercase();
+            if ENDS_TRANSACTION.contains(&&*verb) || (!is_postgres && COMMITS_IN_MYSQL.contains(&&*verb)) {
+                return refuse(format!(
+                    "`{verb}` is not allowed: the harness makes one transaction of an op"
+                ));
             }
         }
         Ok(sql.get_ref().as_slice().to_vec())
     }
 
-    /// Refuses a placeholder that is no argument of the op.
+    /// Refuses a placeholder that is no argument of the op, also one with capitals.
     fn check_arguments(&self, entry: &OpEntry, text: &str, span: Range<usize>) -> Result<(), String> {
         let known = entry.arguments.keys().map(|name| name.get_ref().as_str()).collect_vec();
-        names(text).try_for_each(|name| self.check_name("argument", name, span.clone(), &known))
+        let is_name = |name: &&str| {
+            !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter))
+        };
+        let in_braces = text.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+        in_braces.filter(is_name).try_for_each(|name| self.check_name("argument", name, span.clone(), &known))
     }
 }
 
