@@ -42,7 +42,9 @@ class Result:
     def assert_invalid(self, because: str = "") -> None:
         """Shows that a test can fail. `because` is a part of the reason, such as the name of an invariant."""
         __tracebackhide__ = True
-        remarks = [remark for check in self.report.get("checks", []) for remark in check.get("remarks", [])]
+        # Only a run has a list of checks. Its `reason` names just the first invariant that is violated.
+        checks = self.report.get("checks")
+        remarks = [remark for check in checks for remark in check.get("remarks", [])] if type(checks) is list else []
         reasons = [self.reason or "", *(remark for remark in remarks if '" is violated: ' in remark)]
         holds = self.verdict == "invalid" and any(because in reason for reason in reasons)
         self._expect(holds, f"invalid because of {because!r}" if because else "invalid")

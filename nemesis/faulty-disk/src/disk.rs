@@ -128,6 +128,8 @@ impl Disk {
         let mut state = self.shared.lock();
         state.apply(&Op::SyncAll);
         state.settled = state.now();
+        // A database that has just created its files leaves many versions of their pages behind.
+        crate::sys::release_free_memory();
     }
 
     /// Holds all syncs, while other calls go on.

@@ -155,3 +155,12 @@ fn send(listener: BorrowedFd<'_>, mut answer: libc::seccomp_notif_resp) {
     // SAFETY: `answer` is valid during the call, and has the type that this request reads.
     let _ = unsafe { ioctl::send(listener.as_raw_fd(), &raw mut answer) };
 }
+
+/// Returns freed memory to the kernel, which glibc does not do by itself for small blocks.
+pub(crate) fn release_free_memory() {
+    // SAFETY: The function takes no pointer, and may be called at any time.
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}

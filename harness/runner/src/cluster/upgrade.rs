@@ -10,6 +10,7 @@ use super::Cluster;
 use crate::plan::Plan;
 use crate::system::addresses::ClusterMap;
 use crate::system::interface::System;
+use crate::system::programs::{find_program_of, is_program};
 
 /// How far an upgrade has come.
 #[derive(Default)]
@@ -49,6 +50,10 @@ pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<St
     // The way to a wrong clock depends on the program.
     if faults.as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
         return Some(format!("--upgrade-to: {} cannot have wrong clocks during an upgrade", system.name()));
+    }
+    // Our own servers look for their program only when they start.
+    if system.is_bundled() && !is_program(&find_program_of(to)) {
+        return Some(format!("--upgrade-to {}: there is no such program", to.display()));
     }
     let error = system.check(plan).is_ok().then(|| system.check(&upgraded(plan, to)).err())??;
     Some(error.to_string().replace("--bin", "--upgrade-to"))

@@ -170,7 +170,9 @@ mod tests {
 
     #[test]
     fn every_known_op_is_recognized_and_suggested() {
-        for f in known_ops() {
+        // The registry recognizes the ops of the other workloads.
+        let has_model = |f: &&str| !workloads_without_model().any(|entry| entry.has_op(f));
+        for f in known_ops().into_iter().filter(has_model) {
             assert!(!ops(&[(f, Value::Null)]).is_err_and(|why| why.contains("unknown op")), "{f}");
         }
         for (wrong, right) in [("tx", "txn"), ("wach", "watch"), ("compcat", "compact"), ("loses", "losses")]

@@ -2,7 +2,8 @@
 //!
 //! A dequeue that timed out may have taken a message, which is then invisible until the broker delivers it again. So each
 //! node that serves dequeues must answer "empty" for longer than that takes. A timeout at any node is not "empty": the
-//! time begins anew for all. A node whose last dequeue was not answered, such as a replica, does not count.
+//! time begins anew for all. A node whose last dequeue was not answered, such as a replica, does not count. Its quick errors are no
+//! timeouts, even if a recorder calls their outcome unknown.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,6 +12,9 @@ use std::time::Duration;
 use history::{NodeId, Outcome};
 
 use super::op::{Op, Ret};
+
+/// An error within so many nanoseconds is no timeout.
+const QUICK: u64 = 250_000_000;
 
 /// The empty answers since the last message was enqueued or delivered.
 #[derive(Debug, Default)]
@@ -37,7 +41,9 @@ impl Drain {
     ) {
         let has_messages =
             matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. } | Ret::Drained(_)));
-        if has_messages || op.may_have_taken(outcome) {
+        let serves = self.nodes.get(&node).is_some_and(|node| node.serves);
+        let is_refusal = !serves && lasted.end.saturating_sub(lasted.start) < QUICK;
+        if has_messages || (op.may_have_taken(outcome) && !is_refusal) {
             self.nodes.values_mut().for_each(|node| node.empty = None);
         }
         if !matches!(op, Op::Dequeue(_)) {

@@ -185,14 +185,23 @@ fn loss_needs_proof() {
 
 #[test]
 fn timeout_at_one_node_restarts_the_drain_at_all() {
-    let mut drain = drain::Drain::default();
-    let (empty, timeout) = (Outcome::Ok(Ret::Empty), Outcome::Info(String::new()));
-    for (node, lasted, outcome) in
-        [(1, 0..1, &empty), (2, 2..3, &timeout), (1, 4..5, &empty), (1, 7..90, &empty)]
-    {
-        drain.observe(Some(history::NodeId(node)), lasted, &Op::Dequeue(None), outcome);
-    }
-    assert_eq!(drain.empty_for(), Some(Duration::from_nanos(7 - 5)));
+    let (empty, unknown) = (Outcome::Ok(Ret::Empty), Outcome::Info(String::new()));
+    let empty_for = |unknown_since: u64| {
+        let mut drain = drain::Drain::default();
+        let ops = [
+            (1, 0, 1, &empty),
+            (2, unknown_since, 1000, &unknown),
+            (1, 1004, 1005, &empty),
+            (1, 1007, 9000, &empty),
+        ];
+        for (node, began, ended, outcome) in ops {
+            let lasted = began * MILLISECOND..ended * MILLISECOND;
+            drain.observe(Some(history::NodeId(node)), lasted, &Op::Dequeue(None), outcome);
+        }
+        drain.empty_for().unwrap().as_millis()
+    };
+    assert_eq!(empty_for(2), 1007 - 1005);
+    assert_eq!(empty_for(999), 1007 - 1, "a replica refuses at once");
 }
 
 #[test]

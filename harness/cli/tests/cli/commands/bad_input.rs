@@ -15,7 +15,7 @@ fn unknown_names_are_refused_with_the_known_ones() {
     refused(&["run", "--system", "event-stor"], &["did you mean `event-store`?"]);
     refused(&["run", "--nemesis", "earthquake"], &["earthquake", "partition", "kill"]);
     refused(&["run", "--bug", "heisenbug"], &["heisenbug", "skip-read-quorum"]);
-    refused(&["check", "--model", "queue", "x"], &["queue", "cas-register"]);
+    refused(&["check", "--model", "stack", "x"], &["stack", "cas-register"]);
     refused(&["dance"], &["dance"]);
 }
 

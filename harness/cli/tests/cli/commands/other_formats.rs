@@ -78,9 +78,9 @@ fn syntax_error_is_reported_with_format_and_place() {
     fs::write(path, format!("{begun}\n")).unwrap();
     let (code, _, err) = output(&["check", path, "--model", "kv"]);
     assert!(code == 254 && err.contains("as jsonl for the model kv: line 1 cannot be understood"), "{err}");
-    fs::write(path, begun.replace("write", "enqueue")).unwrap();
+    fs::write(path, begun.replace("write", "push")).unwrap();
     let (code, _, err) = output(&["check", path]);
-    assert!(code == 254 && err.contains("has an unknown op `enqueue`"), "{err}");
+    assert!(code == 254 && err.contains("has an unknown op `push`"), "{err}");
 }
 
 #[test]

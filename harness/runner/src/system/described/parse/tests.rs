@@ -54,8 +54,8 @@ fn errors_name_the_line_and_the_nearest_match() {
         ),
         ("faults = [\"kil\"]", "line 4: "),
         (
-            "faults = [\"power\"]",
-            "line 4: the fault `power` is not available in a system file (available: partition, ",
+            "faults = [\"wipe\"]",
+            "line 4: the fault `wipe` is not available in a system file (available: partition, ",
         ),
         ("primary = \"m1\"", "line 4: nodes are named n1 to n15"),
         ("name = \"a/b\"", "line 4: a name may contain only"),
@@ -79,7 +79,7 @@ fn errors_name_the_line_and_the_nearest_match() {
         ("start = [\"x\"]\nprotocol = \"etcd\"\nclient = [\"y\"]", "line 3: `client` is only for"),
         (
             "start = [\"x\"]\nprotocol = \"oracle\"",
-            "line 2: unknown protocol `oracle` (known: command, etcd, redis, kurrent, postgres, mysql)",
+            "line 2: unknown protocol `oracle` (known: command, etcd, redis, kurrent, postgres, mysql, http)",
         ),
     ] {
         let error = parse(text).unwrap_err();
