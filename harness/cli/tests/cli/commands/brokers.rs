@@ -108,8 +108,8 @@ fn recorded_brokers_have_their_verdicts() {
         return println!("not run: there is no {RECORDED}");
     }
     for (name, code, words) in [
-        ("redis-7.0.15-lost.jsonl.gz", 1, "queue: lost: "),
-        ("nats-2.9.10-delivered-after-ack.jsonl.gz", 1, "queue: delivered-after-ack: "),
+        ("redis-7.0.15-lost.jsonl.gz", 1, "\nlost: process"),
+        ("nats-2.9.10-delivered-after-ack.jsonl.gz", 1, "\ndelivered-after-ack: process"),
         ("rabbitmq-4.2.5-clean.jsonl.gz", 0, "verdict: valid"),
         ("rabbitmq-not-drained.jsonl.gz", 2, "messages are unseen"),
         ("total-queue-lost.edn", 1, "lost: 1, not allowed"),
