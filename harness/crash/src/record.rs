@@ -95,9 +95,9 @@ impl Recorder {
     /// Takes what the program has printed so far.
     fn read_output(&mut self) {
         if !self.is_closed {
-            let room = (MAX_OUTPUT + 1).saturating_sub(self.output.len() as u64);
+            let remaining = (MAX_OUTPUT + 1).saturating_sub(self.output.len() as u64);
             // This ends with an error when the pipe is empty, but keeps what it has read.
-            let _ = (&self.stdout).take(room).read_to_end(&mut self.output);
+            let _ = (&self.stdout).take(remaining).read_to_end(&mut self.output);
         }
     }
 

@@ -26,7 +26,7 @@ impl Image {
     pub fn load(top: &Path, max_bytes: u64) -> io::Result<Image> {
         let mut entries = Vec::new();
         let mut inodes = BTreeMap::new();
-        let mut room = max_bytes;
+        let mut remaining = max_bytes;
         let mut folders = vec![PathBuf::new()];
         while let Some(folder) = folders.pop() {
             let mut names: Vec<_> = fs::read_dir(top.join(&folder))?.collect::<io::Result<_>>()?;
@@ -35,7 +35,7 @@ impl Image {
                 let (path, about) = (folder.join(found.file_name()), found.metadata()?);
                 let (kind, content) = match about.file_type() {
                     kind if kind.is_dir() => (Kind::Folder, Content::default()),
-                    kind if kind.is_file() => (Kind::File, read(&found.path(), &mut room)?),
+                    kind if kind.is_file() => (Kind::File, read(&found.path(), &mut remaining)?),
                     kind if kind.is_fifo() => (Kind::Fifo, Content::default()),
                     kind if kind.is_symlink() => {
                         (Kind::Symlink, Content::of(fs::read_link(found.path())?.as_os_str().as_bytes()))
@@ -100,18 +100,18 @@ pub(crate) fn permissions(mode: u32) -> u16 {
     (mode & 0o7777) as u16
 }
 
-/// Reads a file, and subtracts the memory that it takes from `room`.
-fn read(path: &Path, room: &mut u64) -> io::Result<Content> {
+/// Reads a file, and subtracts the memory that it takes from `remaining`.
+fn read(path: &Path, remaining: &mut u64) -> io::Result<Content> {
     let mut file = File::open(path)?;
     let mut content = Content::default();
     let mut chunk = Vec::new();
     while (&mut file).take(CHUNK).read_to_end(&mut chunk)? > 0 {
         content.write(content.len(), &chunk);
         chunk.clear();
-        if content.stored() > *room {
+        if content.stored() > *remaining {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "the files are larger than the disk"));
         }
     }
-    *room -= content.stored();
+    *remaining -= content.stored();
     Ok(content)
 }

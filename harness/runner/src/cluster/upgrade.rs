@@ -55,17 +55,17 @@ pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<St
     if system.is_bundled() && !is_program(&find_program_of(to)) {
         return Some(format!("--upgrade-to {}: there is no such program", to.display()));
     }
-    let error = system.check(plan).is_ok().then(|| system.check(&upgraded(plan, to)).err())??;
+    // An error that the old program has, too, is reported as usual.
+    system.check(plan).ok()?;
+    let error = system.check(&upgraded(plan, to)).err()?;
     Some(error.to_string().replace("--bin", "--upgrade-to"))
 }
 
 impl Cluster {
     /// From now on, this node starts with the new program, if there is one.
     pub(super) fn upgrade(&mut self, node: NodeId) {
-        let (Some(new), Some(member)) = (self.upgrade.pending.remove(&node), self.members.get_mut(&node))
-        else {
-            return;
-        };
+        let Some(new) = self.upgrade.pending.remove(&node) else { return };
+        let Some(member) = self.members.get_mut(&node) else { return };
         self.upgrade.done.insert(node, [&member.launch, &new].map(|launch| self.system.program(launch)));
         member.launch =
             Launch { stdout: member.launch.stdout.clone(), stderr: member.launch.stderr.clone(), ..new };

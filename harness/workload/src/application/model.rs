@@ -126,7 +126,8 @@ impl Model for Program {
         if memory.failure.is_some() {
             return Some(true);
         }
-        let (f, value) = (Value::from(call.f.as_str()), &call.value);
+        let f = Value::from(call.f.as_str());
+        let value = &call.value;
         let result = ret.map_or_else(String::new, |result| format!(r#","result":{result}"#));
         match memory.step(format!(r#"{{"state":{state},"f":{f},"value":{value}{result}}}"#)) {
             Ok(Some(next)) => *state = next,

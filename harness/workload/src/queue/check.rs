@@ -229,7 +229,9 @@ impl<'a> Analysis<'a, '_> {
                 Anomaly::Overtaken
             };
             self.findings.add(anomaly, || {
-                let (early, late, first, second) = (one.message, other.message, named(first), named(second));
+                let early = one.message;
+                let late = other.message;
+                let [first, second] = [first, second].map(named);
                 let sentence = format!("{early} was enqueued before {late}, but {first} returned {late} before {second} returned {early}");
                 (sentence, vec![one.send, other.send, other.ended_first, one.began_first])
             });
@@ -238,7 +240,8 @@ impl<'a> Analysis<'a, '_> {
 
     /// `ops` are in the order in which they ended.
     fn find_missing(&mut self, ops: &[usize]) {
-        let (attempts, must_be_empty_for) = (self.attempts, self.queue.empty_for());
+        let attempts = self.attempts;
+        let must_be_empty_for = self.queue.empty_for();
         let of_queue = || ops.iter().map(|op| (*op, &attempts[*op]));
         let mut drain = Drain::default();
         for (_, attempt) in of_queue() {

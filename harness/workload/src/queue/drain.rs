@@ -2,8 +2,8 @@
 //!
 //! A dequeue that timed out may have taken a message, which is then invisible until the broker delivers it again. So each
 //! node that serves dequeues must answer "empty" for longer than that takes. A timeout at any node is not "empty": the
-//! time begins anew for all. A node whose last dequeue was not answered, such as a replica, does not count. Its quick errors are no
-//! timeouts, even if a recorder calls their outcome unknown.
+//! time begins anew for all. A node whose last dequeue was not answered, such as a replica, does not count.
+//! Its quick errors are not timeouts, even if a recorder calls their outcome unknown.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

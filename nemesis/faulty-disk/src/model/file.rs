@@ -127,9 +127,9 @@ impl File {
             self.durable.resize(len);
             self.edits.retain_mut(|(_, earlier)| {
                 let Edit::Write { offset, data } = earlier else { return true };
-                let room = len.saturating_sub(*offset);
-                if room < data.len() as u64 {
-                    *data = data[..index(room)].into();
+                let kept = len.saturating_sub(*offset);
+                if kept < data.len() as u64 {
+                    *data = data[..index(kept)].into();
                 }
                 !data.is_empty()
             });

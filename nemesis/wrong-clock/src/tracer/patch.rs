@@ -41,7 +41,7 @@ pub(super) struct Patch {
     /// The address of the vDSO.
     base: u64,
     /// The position of the stubs in the vDSO.
-    room: u64,
+    stubs_offset: u64,
     /// The registers with which the program starts.
     start: user_regs_struct,
 }
@@ -55,14 +55,15 @@ impl Patch {
         let mut image = vec![0; usize::try_from(end - base).map_err(io::Error::other)?];
         memory.read_exact_at(&mut image, base).map_err(cannot("read the vDSO"))?;
         let vdso = Vdso::parse(&image).ok_or_else(|| io::Error::other("the vDSO is not for x86-64"))?;
-        let room =
-            vdso.room(stubs::SIZE).ok_or_else(|| io::Error::other("this kernel's vDSO has no room"))?;
+        let stubs_offset = vdso
+            .free_offset(stubs::SIZE)
+            .ok_or_else(|| io::Error::other("this kernel's vDSO has no free space"))?;
 
-        memory.write_all_at(&stubs::CODE, base + room).map_err(cannot("write to the vDSO"))?;
+        memory.write_all_at(&stubs::CODE, base + stubs_offset).map_err(cannot("write to the vDSO"))?;
         for (name, position) in CALLED {
             let symbol = vdso.symbols(name).next();
             let symbol = symbol.ok_or_else(|| io::Error::other(format!("the vDSO has no `{name}`")))?;
-            memory.write_all_at(&(base + symbol.value).to_ne_bytes(), base + room + position)?;
+            memory.write_all_at(&(base + symbol.value).to_ne_bytes(), base + stubs_offset + position)?;
         }
 
         // The kernel sets the result of `exec` only after this stop.
@@ -70,24 +71,26 @@ impl Patch {
         let path = [clock.as_os_str().as_bytes(), b"\0"].concat();
         let path_address = start.rsp - STUB_STACK - path.len() as u64;
         memory.write_all_at(&path, path_address).map_err(cannot("write to its stack"))?;
-        let at_stub = user_regs_struct { rip: base + room + stubs::MAP_CLOCK, rdi: path_address, ..start };
+        let at_stub =
+            user_regs_struct { rip: base + stubs_offset + stubs::MAP_CLOCK, rdi: path_address, ..start };
         ptrace::setregs(process, at_stub)?;
-        Ok(Patch { process, memory, vdso, base, room, start })
+        Ok(Patch { process, memory, vdso, base, stubs_offset, start })
     }
 
     /// Points the symbols at the stubs, once the process has trapped. When it continues, its program starts.
     pub(super) fn finish(self) -> io::Result<()> {
-        let Patch { process, memory, vdso, base, room, start } = self;
+        let Patch { process, memory, vdso, base, stubs_offset, start } = self;
         let mapped = ptrace::getregs(process)?.rax;
         ptrace::setregs(process, start)?;
         if let Ok(error @ 1..) = i32::try_from(mapped.wrapping_neg()) {
             return Err(cannot("map the file of the clock")(Errno::from_raw(error)));
         }
 
-        memory.write_all_at(&mapped.to_ne_bytes(), base + room + stubs::CLOCK_ADDRESS)?;
+        memory.write_all_at(&mapped.to_ne_bytes(), base + stubs_offset + stubs::CLOCK_ADDRESS)?;
         for (name, position) in REPLACED {
             for symbol in vdso.symbols(name) {
-                memory.write_all_at(&(room + position).to_ne_bytes(), base + symbol.value_position)?;
+                memory
+                    .write_all_at(&(stubs_offset + position).to_ne_bytes(), base + symbol.value_position)?;
             }
         }
         Ok(())

@@ -64,7 +64,7 @@ impl Vdso {
     }
 
     /// The position of this many unused bytes.
-    pub(super) fn room(&self, size: usize) -> Option<u64> {
+    pub(super) fn free_offset(&self, size: usize) -> Option<u64> {
         let position = self.size.checked_sub(size)?;
         (position >= self.used).then_some(position as u64)
     }
@@ -101,6 +101,6 @@ mod tests {
     #[test]
     fn room_is_only_behind_the_file() {
         let vdso = Vdso { symbols: Vec::new(), used: 4000, size: 4096 };
-        assert_eq!([96, 97, 5000].map(|size| vdso.room(size)), [Some(4000), None, None]);
+        assert_eq!([96, 97, 5000].map(|size| vdso.free_offset(size)), [Some(4000), None, None]);
     }
 }

@@ -83,7 +83,9 @@ impl Reader<'_> {
 
         let Tables { op: entries } = self.toml::<Tables<OpEntry>>()?;
         let known = entries.keys().map(|name| name.get_ref().as_str()).collect_vec();
-        let (mut ops, mut requests, mut statements) = (Ops::new(), BTreeMap::new(), BTreeMap::new());
+        let mut ops = Ops::new();
+        let mut requests = BTreeMap::new();
+        let mut statements = BTreeMap::new();
         for (name, entry) in &entries {
             Known::check_spelling(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
             let mut spec = self.op(entry, &known)?;
@@ -104,8 +106,12 @@ impl Reader<'_> {
         if ops.values().all(|op| op.weight == 0) {
             return Err(self.error(span, "at least one op needs a `weight` above 0"));
         }
-        let (ops, requests, statements) = (Arc::new(ops), Arc::new(requests), Arc::new(statements));
-        Ok(Application { ops, requests, statements, invariants: Vec::new() })
+        Ok(Application {
+            ops: Arc::new(ops),
+            requests: Arc::new(requests),
+            statements: Arc::new(statements),
+            invariants: Vec::new(),
+        })
     }
 
     fn op(&self, entry: &OpEntry, ops: &[&str]) -> Result<OpSpec, String> {
