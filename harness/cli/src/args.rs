@@ -91,7 +91,7 @@ pub(crate) enum Command {
     Completions(CompletionsArgs),
 }
 
-/// List all systems, workloads, faults, models, bugs and suites.
+/// List all systems, workloads, faults, models, bugs, examples and suites.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness list --json")]

@@ -1,8 +1,12 @@
-//! `harness init`: copies a system of the catalogue, so that the user can change it.
+//! `harness init`: copies a system of the catalogue or an example of the manual, so that the user can change it.
+
+mod examples;
 
 use std::fmt::Write as _;
-use std::fs;
-use std::path::PathBuf;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use runner::again::program;
@@ -11,48 +15,99 @@ use terminal::exit::{Exit, Refusal};
 use terminal::flags::{quote, unknown};
 use terminal::render;
 
-/// Copy the files of a system into a folder, as the start of your own system.
+use self::examples::{EXAMPLES, Example};
+
+/// Copy the files of a system or an example into a folder, as the start of your own.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness init patroni my-cluster")]
 pub(crate) struct InitArgs {
-    /// System to copy [see: harness list]; `example` is a small server and its client, in Python
-    #[arg(value_name = "SYSTEM", default_value = "example")]
-    system: String,
+    /// System or example to copy [see: harness list]; `example` is a small server and its client, in Python
+    #[arg(value_name = "NAME", default_value = "example")]
+    name: String,
 
-    /// Folder to create; it must not contain any file [default: the name of the system]
+    /// Folder to create; it must not contain any file [default: NAME]
     #[arg(value_name = "FOLDER")]
     folder: Option<PathBuf>,
 }
 
+/// What can be copied.
+enum Template {
+    System(&'static Entry),
+    Example(&'static Example),
+}
+
 /// Runs `harness init`.
 pub(crate) fn init(args: InitArgs) -> Result<Exit, Refusal> {
-    let entry = entry_named(&args.system)?;
-    let folder = args.folder.unwrap_or_else(|| entry.name().into());
+    let template = template_named(&args.name)?;
+    let folder = args.folder.unwrap_or_else(|| args.name.into());
     let refuse = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", folder.display()));
     if fs::read_dir(&folder).is_ok_and(|mut files| files.next().is_some()) {
         return Err(refuse(&"this folder is not empty; choose another one"));
     }
-    entry.unpack(&folder).map_err(|error| refuse(&error))?;
-
-    let mut text = format!("created {}: {}\n", folder.display(), itertools::join(entry.file_names(), " "));
-    let file = quote(&folder.join("system.toml").to_string_lossy());
-    let _ = writeln!(text, "try it:  {} run --system {file} --check", program());
-    let _ = writeln!(text, "test it: {} run --system {file} --nemesis kill", program());
-    render::text(&text)?;
+    let text = match template {
+        Template::System(entry) => copy_system(entry, &folder),
+        Template::Example(example) => copy_example(example, &folder),
+    };
+    render::text(&text.map_err(|error| refuse(&error))?)?;
     Ok(Exit::Valid)
 }
 
-fn entry_named(name: &str) -> Result<&'static Entry, Refusal> {
+/// The name and the description of each example that is not a system.
+pub(crate) fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
+    EXAMPLES.iter().map(|example| (example.name, example.about))
+}
+
+fn template_named(name: &str) -> Result<Template, Refusal> {
     if let Some(entry) = catalogue::find(name) {
-        return Ok(entry);
+        return Ok(Template::System(entry));
     }
-    let known: Vec<&str> = catalogue::entries().iter().map(Entry::name).collect();
+    if let Some(example) = EXAMPLES.iter().find(|example| example.name == name) {
+        return Ok(Template::Example(example));
+    }
+    let systems = catalogue::entries().iter().map(Entry::name);
+    let known: Vec<&str> = systems.chain(EXAMPLES.iter().map(|example| example.name)).collect();
     if catalogue::names().iter().any(|other| other == name) {
         let known = known.join(", ");
         return Err(Refusal::wrong(format_args!(
             "{name} is written in Rust and has no files to copy; these have: {known}"
         )));
     }
-    Err(unknown("init", "system", name, &known))
+    Err(unknown("init", "system or example", name, &known))
+}
+
+/// Writes the files of a system, and returns what to tell the user.
+fn copy_system(entry: &Entry, folder: &Path) -> io::Result<String> {
+    entry.unpack(folder)?;
+    let mut text = created(folder, entry.file_names());
+    let file = quote(&folder.join("system.toml").to_string_lossy());
+    let _ = writeln!(text, "try it:  {} run --system {file} --check", program());
+    let _ = writeln!(text, "test it: {} run --system {file} --nemesis kill", program());
+    Ok(text)
+}
+
+/// Writes the files of an example, and returns what to tell the user.
+fn copy_example(example: &Example, folder: &Path) -> io::Result<String> {
+    for (name, content) in example.files {
+        let path = folder.join(name);
+        fs::create_dir_all(path.parent().unwrap_or(folder))?;
+        let mode = if content.starts_with("#!") { 0o777 } else { 0o666 };
+        OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(path)?
+            .write_all(content.as_bytes())?;
+    }
+
+    let mut text = created(folder, example.files.iter().map(|(name, _)| *name));
+    let _ = writeln!(text, "try it:  cd {}", quote(&folder.to_string_lossy()));
+    for command in example.commands {
+        let _ = writeln!(text, "         {}", command.replace("{harness}", program()));
+    }
+    Ok(text)
+}
+
+fn created(folder: &Path, names: impl Iterator<Item = &'static str>) -> String {
+    format!("created {}: {}\n", folder.display(), itertools::join(names, " "))
 }

@@ -1,4 +1,4 @@
-//! `harness list`: prints the catalogue of systems, workloads, faults, models, bugs and suites.
+//! `harness list`: prints the catalogue of systems, workloads, faults, models, bugs, examples and suites.
 
 use std::fmt::Write as _;
 
@@ -82,6 +82,7 @@ fn sections(systems: &[ListedSystem]) -> Vec<Section> {
         ("faults", faults.into_iter().chain([row("upgrade", UPGRADE)]).collect()),
         ("models", models.collect()),
         ("bugs", bugs()),
+        ("examples", crate::init::examples().map(|(name, about)| row(name, about)).collect()),
         ("suites", SUITES.map(|(name, text)| (name.to_owned(), text.to_owned())).into()),
     ]
 }

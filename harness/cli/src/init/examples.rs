@@ -1,0 +1,92 @@
+//! The examples of the manual that are not systems of the catalogue.
+//!
+//! To add one, write its files in `docs/examples` and an entry here.
+
+/// Files that belong together, and what to do with them.
+pub(super) struct Example {
+    pub(super) name: &'static str,
+    pub(super) about: &'static str,
+    /// The path in the new folder, and the text. A file that begins with `#!` becomes executable.
+    pub(super) files: &'static [(&'static str, &'static str)],
+    /// Shell commands for the new folder, in which `{harness}` stands for this program.
+    pub(super) commands: &'static [&'static str],
+}
+
+/// Files of a folder of the repository. They keep their paths within that folder.
+macro_rules! files {
+    ($folder:literal: $($file:literal),+ $(,)?) => {
+        &[$(($file, include_str!(concat!("../../../../", $folder, "/", $file)))),+]
+    };
+}
+
+pub(super) static EXAMPLES: &[Example] = &[
+    Example {
+        name: "system-files",
+        about: "system files for a primary with a replica, for etcd and for MariaDB; a client in bash",
+        files: files!("docs/examples/own-system":
+            "replicated.toml", "etcd.toml", "mariadb.toml", "server.py", "client.py", "client.sh"),
+        commands: &["{harness} run --system replicated.toml --nemesis partition --time-limit 10"],
+    },
+    Example {
+        name: "schedules",
+        about: "schedules of faults",
+        files: files!("docs/examples":
+            "schedule.toml", "bad-packets.toml", "blackout.toml", "kill-all.toml", "mixed-faults.toml",
+            "power-at-sync.toml", "sleeper.toml"),
+        commands: &["{harness} run --schedule schedule.toml --time-limit 20"],
+    },
+    Example {
+        name: "power-failure",
+        about: "programs for `harness crash`: a file that is saved, SQLite and Redis",
+        files: files!("docs/examples/power-failure": "save.py", "check.py", "sqlite.sh", "redis.sh"),
+        commands: &["{harness} crash --check './check.py {data} {output}' -- ./save.py {data} no-sync"],
+    },
+    Example {
+        name: "record",
+        about: "a program that records the history of its own clients",
+        files: files!("docs/examples": "record.py"),
+        commands: &["./record.py > history.jsonl", "{harness} check history.jsonl"],
+    },
+    Example {
+        name: "histories",
+        about: "the short histories that the manual checks",
+        files: files!("histories/corpus":
+            "bad/stale-read.jsonl", "bad/cas-both-won.jsonl", "good/two-keys.jsonl",
+            "good/cas-unanswered-chain.jsonl", "foreign/nil-after-write.edn", "foreign/timed-out-write.log",
+            "transactions/write-skew.jsonl"),
+        commands: &["{harness} check bad/stale-read.jsonl"],
+    },
+    Example {
+        name: "map-model",
+        about: "a model in Python, and a history that violates it",
+        files: files!("docs/examples": "map-model.py", "map-history.jsonl"),
+        commands: &["{harness} check map-history.jsonl --model-program ./map-model.py"],
+    },
+    Example {
+        name: "postgres-write-skew",
+        about: "write skew in PostgreSQL at SERIALIZABLE, with psql alone",
+        files: files!("docs/examples": "postgres-write-skew.sh"),
+        commands: &["pg_virtualenv -t ./postgres-write-skew.sh"],
+    },
+    Example {
+        name: "slurm",
+        about: "a search on many machines, as a job array of Slurm",
+        files: files!("docs/examples": "slurm.sh"),
+        commands: &["sbatch slurm.sh"],
+    },
+    Example {
+        name: "kubernetes",
+        about: "a search on many machines, as a job of Kubernetes",
+        files: files!("docs/examples": "kubernetes.yaml", "Dockerfile"),
+        commands: &[
+            "docker build --file Dockerfile --tag YOUR-IMAGE FOLDER-OF-THE-UNPACKED-TARBALL",
+            "kubectl apply -f kubernetes.yaml    # after you have filled in the image and the volume claim",
+        ],
+    },
+    Example {
+        name: "github-actions",
+        about: "a workflow that tests a database for each pull request",
+        files: files!("docs/examples": "workflow.yml"),
+        commands: &["cp workflow.yml YOUR-REPOSITORY/.github/workflows/    # after you have filled in WHEEL"],
+    },
+];
