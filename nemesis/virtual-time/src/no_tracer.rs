@@ -1,0 +1,34 @@
+//! Takes the place of the tracer on other architectures, where no process can be started.
+
+use std::io;
+
+use crate::process::{Program, Record};
+use crate::scheduler::Time;
+
+pub(crate) enum Tracer {}
+
+impl Tracer {
+    pub(crate) fn start(_program: &Program, _seed: u64, _now: Time) -> io::Result<Tracer> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "virtual time needs an x86-64 processor"))
+    }
+
+    pub(crate) fn run(&mut self, _now: Time) -> io::Result<()> {
+        match *self {}
+    }
+
+    pub(crate) fn write(&mut self, _bytes: &[u8]) {
+        match *self {}
+    }
+
+    pub(crate) fn next_wakeup(&self) -> Option<Time> {
+        match *self {}
+    }
+
+    pub(crate) fn record(&self) -> &Record {
+        match *self {}
+    }
+
+    pub(crate) fn record_mut(&mut self) -> &mut Record {
+        match *self {}
+    }
+}

@@ -1,0 +1,152 @@
+//! A program in virtual time, as its caller sees it.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::marker::PhantomData;
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use std::time::Duration;
+use std::{env, fmt, io, mem};
+
+use crate::scheduler::Time;
+use crate::tracer::Tracer;
+
+/// What to start.
+#[derive(Clone, Debug)]
+pub struct Program {
+    pub(crate) path: PathBuf,
+    pub(crate) arguments: Vec<OsString>,
+    pub(crate) directory: PathBuf,
+}
+
+impl Program {
+    /// An executable or a script. A name without a slash is looked up in `PATH`.
+    pub fn new(path: impl Into<PathBuf>, arguments: impl IntoIterator<Item: Into<OsString>>) -> Program {
+        let arguments = arguments.into_iter().map(Into::into).collect();
+        Program { path: path.into(), arguments, directory: env::temp_dir() }
+    }
+
+    /// Sets the working directory. The default is the temporary directory.
+    #[must_use]
+    pub fn in_directory(self, directory: impl Into<PathBuf>) -> Program {
+        Program { directory: directory.into(), ..self }
+    }
+}
+
+/// One of the two outputs of a program.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(clippy::exhaustive_enums, reason = "there is no third")]
+pub enum Stream {
+    /// Standard output.
+    Stdout,
+    /// Standard error.
+    Stderr,
+}
+
+/// The bytes of one write.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Output {
+    /// Where they were written.
+    pub stream: Stream,
+    /// They need not be whole lines.
+    pub bytes: Vec<u8>,
+}
+
+/// Why a program no longer runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum End {
+    /// It exited, or a signal ended it.
+    Exited(ExitStatus),
+    /// It was killed because it computed for several seconds of CPU time without a system call that waits.
+    Computing,
+    /// It was killed because it waited in the system call of this number, which has no virtual form.
+    Blocked(u64),
+}
+
+impl fmt::Display for End {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            End::Exited(status) => write!(f, "ended with {status}"),
+            End::Computing => f.write_str("computes without ever waiting"),
+            End::Blocked(call) => write!(f, "waits in system call {call}, which has no virtual form"),
+        }
+    }
+}
+
+/// What the tracer has seen of a program.
+#[derive(Default)]
+pub(crate) struct Record {
+    pub(crate) output: Vec<Output>,
+    pub(crate) end: Option<End>,
+    pub(crate) leaks: BTreeMap<&'static str, u64>,
+    pub(crate) calls: u64,
+}
+
+/// A program and its descendants, which run only during [`Process::run`]. To pause them, do not call it.
+///
+/// Times count from an origin that the caller chooses. Processes with the same origin have the same wall clock.
+pub struct Process {
+    tracer: Tracer,
+    /// The kernel accepts requests only from the thread that began to trace.
+    same_thread: PhantomData<*const ()>,
+}
+
+impl Process {
+    /// Starts a program, and stops it before its first instruction. If it cannot be executed, it exits as in a shell.
+    pub fn start(program: &Program, seed: u64, now: Duration) -> io::Result<Process> {
+        Ok(Process { tracer: Tracer::start(program, seed, nanoseconds(now))?, same_thread: PhantomData })
+    }
+
+    /// Adds bytes to the standard input. They are kept until the program reads them.
+    pub fn write(&mut self, bytes: &[u8]) {
+        self.tracer.write(bytes);
+    }
+
+    /// Sets the clock, and runs the program until all its threads wait, or it has used up a millisecond.
+    pub fn run(&mut self, now: Duration) -> io::Result<()> {
+        self.tracer.run(nanoseconds(now))
+    }
+
+    /// When the program has to run next. None if it only waits for input, or has ended.
+    pub fn next_wakeup(&self) -> Option<Duration> {
+        self.tracer.next_wakeup().map(Duration::from_nanos)
+    }
+
+    /// What the program has written since the last call, in the order of its writes.
+    pub fn take_output(&mut self) -> Vec<Output> {
+        mem::take(&mut self.tracer.record_mut().output)
+    }
+
+    /// Why the program has ended, if it has.
+    pub fn end(&self) -> Option<End> {
+        self.tracer.record().end
+    }
+
+    /// What may have let real time or chance in, by name, and how often.
+    pub fn leaks(&self) -> &BTreeMap<&'static str, u64> {
+        &self.tracer.record().leaks
+    }
+
+    /// The number of system calls at which the program was stopped.
+    pub fn calls(&self) -> u64 {
+        self.tracer.record().calls
+    }
+}
+
+fn nanoseconds(time: Duration) -> Time {
+    Time::try_from(time.as_nanos()).unwrap_or(Time::MAX)
+}
+
+/// Tries whether programs can run in virtual time on this machine. The error is one sentence.
+pub fn check_machine() -> io::Result<()> {
+    let mut shell = Process::start(&Program::new("/bin/sh", ["-c", "echo"]), 0, Duration::ZERO)?;
+    while let Some(time) = shell.next_wakeup() {
+        shell.run(time)?;
+    }
+    match shell.end() {
+        Some(End::Exited(status)) if status.success() && !shell.take_output().is_empty() => Ok(()),
+        _ => Err(io::Error::other("a traced shell does not work on this machine")),
+    }
+}

@@ -1,0 +1,301 @@
+//! Decides which thread of a program runs, and what time it is. It is a pure function of the seed and of its inputs.
+//!
+//! A thread runs until it waits, or until it has made a random number of calls. Each call costs about a microsecond.
+//! Beyond that, time passes only when the caller [advances](Scheduler::advance_to) it.
+//!
+//! A thread that spins, on a clock or on an empty input, would need a million calls for each second. So it is put to
+//! sleep, for twice as long each time, until it gets input or waits by itself. A real kernel may do the same to any
+//! thread, so this adds no behaviour that a correct program could rule out.
+//!
+//! Threads are kept in the order of their creation. Their ids come from the kernel, and decide nothing.
+
+use std::ops::Range;
+
+use rand::{RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+/// Nanoseconds of virtual time.
+pub(crate) type Time = u64;
+/// The kernel's id of a thread.
+pub(crate) type ThreadId = i32;
+
+/// The time that starting takes. It varies, so that programs which seed a generator from the clock differ.
+const START_COST: Range<Time> = 0..500_000;
+const CALL_COST: Range<Time> = 500..1_500;
+/// How late a timeout fires. Linux allows itself 50 µs.
+const TIMER_SLACK: Range<Time> = 1_000..50_000;
+/// The number of calls after which another thread may run.
+const TURN_LENGTH: Range<u32> = 1..100;
+
+/// A thread spins once its calls weigh this much since it last waited or got input.
+const SPIN_WEIGHT: u32 = 2_000;
+/// The weight of a look at an empty input. Other calls weigh 1. Event loops look a few times before they wait.
+const EMPTY_POLL_WEIGHT: u32 = 250;
+/// The weight that a nap takes off. It is little, because a thread that has spun is likely to go on.
+const NAP_WEIGHT: u32 = 100;
+const SHORTEST_NAP: Time = 20_000;
+const LONGEST_NAP: Time = 4_000_000;
+
+/// A word of memory that threads wait on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Futex {
+    /// None if processes share the word.
+    pub(crate) process: Option<ThreadId>,
+    pub(crate) address: u64,
+}
+
+/// Why a thread can run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Wakeup {
+    /// It was woken, or did not wait.
+    Ready,
+    TimedOut,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    Runnable(Wakeup),
+    Waiting { deadline: Option<Time> },
+}
+
+struct Thread {
+    id: ThreadId,
+    state: State,
+    weight: u32,
+    next_nap: Time,
+}
+
+pub(crate) struct Scheduler {
+    now: Time,
+    random: ChaCha8Rng,
+    threads: Vec<Thread>,
+    /// The threads that wait on a futex, the longest waiting first.
+    futex_queue: Vec<(Futex, ThreadId)>,
+    calls_left: u32,
+}
+
+impl Scheduler {
+    pub(crate) fn new(seed: u64, now: Time) -> Scheduler {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let now = now + random.random_range(START_COST);
+        Scheduler { now, random, threads: Vec::new(), futex_queue: Vec::new(), calls_left: 0 }
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        self.now
+    }
+
+    /// Lets time pass. It never goes back.
+    pub(crate) fn advance_to(&mut self, time: Time) {
+        self.now = self.now.max(time);
+    }
+
+    pub(crate) fn add(&mut self, id: ThreadId) {
+        let state = State::Runnable(Wakeup::Ready);
+        self.threads.push(Thread { id, state, weight: 0, next_nap: SHORTEST_NAP });
+    }
+
+    pub(crate) fn remove(&mut self, id: ThreadId) {
+        self.threads.retain(|thread| thread.id != id);
+        self.futex_queue.retain(|(_, waiter)| *waiter != id);
+    }
+
+    /// Begins the turn of a random thread among those that can run.
+    pub(crate) fn next_turn(&mut self) -> Option<(ThreadId, Wakeup)> {
+        for thread in &mut self.threads {
+            if matches!(thread.state, State::Waiting { deadline: Some(deadline) } if deadline <= self.now) {
+                thread.state = State::Runnable(Wakeup::TimedOut);
+                self.futex_queue.retain(|(_, waiter)| *waiter != thread.id);
+            }
+        }
+        let count = self.runnable().count();
+        if count == 0 {
+            return None;
+        }
+        let choice = self.random.random_range(0..count);
+        let (id, wakeup) = self.runnable().nth(choice)?;
+        self.thread(id).state = State::Runnable(Wakeup::Ready);
+        self.calls_left = self.random.random_range(TURN_LENGTH);
+        Some((id, wakeup))
+    }
+
+    /// The earliest time at which a thread can run without being woken.
+    pub(crate) fn next_wakeup(&self) -> Option<Time> {
+        let wakeup = |thread: &Thread| match thread.state {
+            State::Runnable(_) => Some(self.now),
+            State::Waiting { deadline } => deadline,
+        };
+        self.threads.iter().filter_map(wakeup).min()
+    }
+
+    /// Charges the running thread for a call.
+    pub(crate) fn charge(&mut self, id: ThreadId) {
+        self.now += self.random.random_range(CALL_COST);
+        self.calls_left = self.calls_left.saturating_sub(1);
+        self.thread(id).weight += 1;
+    }
+
+    /// Whether the running thread has to stop before its next call. If it spins, it is put to sleep.
+    pub(crate) fn preempts(&mut self, id: ThreadId) -> bool {
+        if self.thread(id).weight < SPIN_WEIGHT {
+            return self.calls_left == 0;
+        }
+        self.nap(id, 0);
+        true
+    }
+
+    /// Notes that a thread looked for input and found none. Returns whether it spins.
+    pub(crate) fn polled_in_vain(&mut self, id: ThreadId) -> bool {
+        let thread = self.thread(id);
+        thread.weight += EMPTY_POLL_WEIGHT;
+        thread.weight >= SPIN_WEIGHT
+    }
+
+    /// Notes that a thread has a reason to be busy.
+    pub(crate) fn got_input(&mut self, id: ThreadId) {
+        let thread = self.thread(id);
+        thread.weight = 0;
+        thread.next_nap = SHORTEST_NAP;
+    }
+
+    /// Puts a thread to sleep that spins or yields, for at least this long unless it is woken.
+    pub(crate) fn nap(&mut self, id: ThreadId, at_least: Time) {
+        let now = self.now;
+        let thread = self.thread(id);
+        thread.state = State::Waiting { deadline: Some(now + thread.next_nap.max(at_least)) };
+        thread.next_nap = LONGEST_NAP.min(2 * thread.next_nap);
+        thread.weight = thread.weight.min(SPIN_WEIGHT - NAP_WEIGHT);
+    }
+
+    /// Lets a thread wait until it is woken, or until shortly after the deadline.
+    pub(crate) fn wait(&mut self, id: ThreadId, deadline: Option<Time>) {
+        let deadline = deadline.map(|time| time.saturating_add(self.random.random_range(TIMER_SLACK)));
+        self.got_input(id);
+        self.thread(id).state = State::Waiting { deadline };
+    }
+
+    pub(crate) fn wait_on_futex(&mut self, id: ThreadId, futex: Futex, deadline: Option<Time>) {
+        self.wait(id, deadline);
+        self.futex_queue.push((futex, id));
+    }
+
+    /// Ends the wait of a thread. Nothing happens if it does not wait.
+    pub(crate) fn wake(&mut self, id: ThreadId) {
+        self.futex_queue.retain(|(_, waiter)| *waiter != id);
+        let thread = self.thread(id);
+        if matches!(thread.state, State::Waiting { .. }) {
+            thread.state = State::Runnable(Wakeup::Ready);
+        }
+    }
+
+    /// Wakes up to `limit` threads that wait on a futex, and returns their number.
+    pub(crate) fn wake_futex(&mut self, futex: Futex, limit: usize) -> usize {
+        let waiters = self.futex_queue.iter().filter(|(awaited, _)| *awaited == futex);
+        let woken: Vec<ThreadId> = waiters.map(|(_, id)| *id).take(limit).collect();
+        for id in &woken {
+            self.wake(*id);
+        }
+        woken.len()
+    }
+
+    fn runnable(&self) -> impl Iterator<Item = (ThreadId, Wakeup)> {
+        self.threads.iter().filter_map(|thread| match thread.state {
+            State::Runnable(wakeup) => Some((thread.id, wakeup)),
+            State::Waiting { .. } => None,
+        })
+    }
+
+    fn thread(&mut self, id: ThreadId) -> &mut Thread {
+        self.threads.iter_mut().find(|thread| thread.id == id).expect("the thread was added")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Time = 1_000_000_000;
+    const LOCK: Futex = Futex { process: Some(1), address: 64 };
+
+    fn with_threads(seed: u64, ids: &[ThreadId]) -> Scheduler {
+        let mut scheduler = Scheduler::new(seed, 0);
+        for id in ids {
+            scheduler.add(*id);
+        }
+        scheduler
+    }
+
+    /// The positions in `ids` of the threads that get the first turns.
+    fn turns(seed: u64, ids: &[ThreadId]) -> Vec<usize> {
+        let mut scheduler = with_threads(seed, ids);
+        let turns = std::iter::from_fn(|| scheduler.next_turn()).take(40);
+        turns.map(|(id, _)| ids.iter().position(|other| *other == id).unwrap()).collect()
+    }
+
+    #[test]
+    fn order_depends_on_the_seed_and_not_on_ids() {
+        assert_eq!(turns(1, &[1, 2, 3]), turns(1, &[900, 7, 31]));
+        assert_ne!(turns(1, &[1, 2, 3]), turns(2, &[1, 2, 3]));
+        assert!((0..3).all(|position| turns(1, &[1, 2, 3]).contains(&position)));
+    }
+
+    #[test]
+    fn timeout_never_fires_early() {
+        let mut scheduler = with_threads(0, &[1]);
+        scheduler.wait(1, Some(SECOND));
+        scheduler.advance_to(SECOND - 1);
+        assert_eq!(scheduler.next_turn(), None);
+
+        let wakeup = scheduler.next_wakeup().unwrap();
+        assert!((SECOND..SECOND + TIMER_SLACK.end).contains(&wakeup));
+        scheduler.advance_to(wakeup);
+        assert_eq!(scheduler.next_turn(), Some((1, Wakeup::TimedOut)));
+    }
+
+    #[test]
+    fn futex_wakes_its_longest_waiter() {
+        let mut scheduler = with_threads(0, &[1, 2, 3]);
+        scheduler.wait_on_futex(1, Futex { process: Some(2), ..LOCK }, None);
+        scheduler.wait_on_futex(3, LOCK, None);
+        scheduler.wait_on_futex(2, LOCK, None);
+        assert_eq!(scheduler.next_wakeup(), None);
+
+        assert_eq!(scheduler.wake_futex(LOCK, 1), 1);
+        assert_eq!(scheduler.runnable().collect::<Vec<_>>(), [(3, Wakeup::Ready)]);
+        assert_eq!(scheduler.wake_futex(LOCK, 9), 1);
+    }
+
+    #[test]
+    fn waiter_that_timed_out_or_ended_takes_no_wakeup() {
+        let mut scheduler = with_threads(0, &[1, 2]);
+        scheduler.wait_on_futex(1, LOCK, Some(SECOND));
+        scheduler.wait_on_futex(2, LOCK, None);
+        scheduler.remove(2);
+        scheduler.advance_to(2 * SECOND);
+        assert_eq!(scheduler.next_turn(), Some((1, Wakeup::TimedOut)));
+        assert_eq!(scheduler.wake_futex(LOCK, 9), 0);
+    }
+
+    #[test]
+    fn spinning_through_a_second_takes_few_calls() {
+        let mut scheduler = with_threads(0, &[1]);
+        let mut calls = 0;
+        while scheduler.now() < SECOND {
+            scheduler.advance_to(scheduler.next_wakeup().unwrap());
+            scheduler.next_turn().unwrap();
+            while !scheduler.preempts(1) {
+                scheduler.charge(1);
+                calls += 1;
+            }
+        }
+        assert!(calls < 30_000, "{calls}");
+    }
+
+    #[test]
+    fn polling_counts_as_spinning_until_input_comes() {
+        let mut scheduler = with_threads(0, &[1]);
+        assert_eq!((1..100).find(|_| scheduler.polled_in_vain(1)), Some(8));
+        scheduler.got_input(1);
+        assert!(!scheduler.polled_in_vain(1));
+    }
+}

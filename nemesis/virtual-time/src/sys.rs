@@ -1,0 +1,102 @@
+//! The system calls for which `nix` has no safe form.
+#![expect(unsafe_code, reason = "this file holds all of the crate's")]
+
+use std::io;
+use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use nix::errno::Errno;
+use nix::libc::{self, c_long};
+use nix::sys::signal::Signal;
+use nix::sys::{prctl, ptrace};
+use nix::unistd::Pid;
+
+/// Makes the child of this command a tracee with this seccomp filter, which stops after its `exec`.
+pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filter>) {
+    let parent = Pid::this();
+    let length = u16::try_from(filter.len()).expect("the filter is short");
+    let prepare = move || {
+        // Until the tracer has set `PTRACE_O_EXITKILL`, this is what ends the child with its parent.
+        prctl::set_pdeathsig(Signal::SIGKILL)?;
+        if Pid::parent() != parent {
+            return Err(io::Error::from(Errno::ESRCH));
+        }
+        // Addresses seed hash tables. A container may forbid this call, which the tracer finds out later.
+        // SAFETY: the call takes no pointer.
+        unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE.unsigned_abs().into()) };
+        prctl::set_no_new_privs()?;
+        ptrace::traceme()?;
+
+        let program = libc::sock_fprog { len: length, filter: filter.as_mut_ptr() };
+        // SAFETY: the first call takes no pointer. `program` and `filter` are valid during the second.
+        unsafe {
+            Errno::result(libc::prctl(libc::PR_SET_TSC, c_long::from(libc::PR_TSC_SIGSEGV)))?;
+            let mode = c_long::from(libc::SECCOMP_MODE_FILTER);
+            Errno::result(libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const program))?;
+        }
+        Ok(())
+    };
+    // SAFETY: the closure only makes system calls. It neither allocates nor locks.
+    unsafe { command.pre_exec(prepare) };
+}
+
+/// Waits until a thread of this process group stops or ends, and returns its id and wait status. Unlike `nix`, it
+/// accepts real-time signals.
+pub(crate) fn wait(group: i32) -> Result<(i32, i32), Errno> {
+    let mut status = 0;
+    loop {
+        // SAFETY: `status` is valid during the call.
+        let thread = unsafe { libc::waitpid(-group, &raw mut status, libc::__WALL | libc::__WNOTHREAD) };
+        match Errno::result(thread) {
+            Err(Errno::EINTR) => {}
+            result => return result.map(|thread| (thread, status)),
+        }
+    }
+}
+
+/// Lets a traced thread continue, and delivers this signal unless it is 0.
+pub(crate) fn resume(thread: i32, signal: i32) -> Result<(), Errno> {
+    // SAFETY: this request takes no pointer.
+    Errno::result(unsafe { libc::ptrace(libc::PTRACE_CONT, thread, 0_usize, c_long::from(signal)) }).map(drop)
+}
+
+/// Sends a signal to a process, or to one of its threads.
+pub(crate) fn signal(process: i32, thread: Option<i32>, signal: i32) -> Result<(), Errno> {
+    // SAFETY: these calls take no pointer.
+    let result = unsafe {
+        match thread {
+            Some(thread) => libc::tgkill(process, thread, signal),
+            None => libc::kill(process, signal),
+        }
+    };
+    Errno::result(result).map(drop)
+}
+
+/// A handle of a process, for [`copy_descriptor`].
+pub(crate) fn open_process(process: i32) -> Result<OwnedFd, Errno> {
+    new_descriptor(libc::SYS_pidfd_open, process, 0)
+}
+
+/// A descriptor of ours for a file that another process has open.
+pub(crate) fn copy_descriptor(process: &OwnedFd, descriptor: i32) -> Result<OwnedFd, Errno> {
+    new_descriptor(libc::SYS_pidfd_getfd, process.as_raw_fd(), descriptor)
+}
+
+fn new_descriptor(call: c_long, first: i32, second: i32) -> Result<OwnedFd, Errno> {
+    // SAFETY: both callers name a call that takes no pointer.
+    let result = unsafe { libc::syscall(call, c_long::from(first), c_long::from(second), 0_usize) };
+    let descriptor = i32::try_from(Errno::result(result)?).map_err(|_| Errno::EBADF)?;
+    // SAFETY: the descriptor is new, so nothing else owns it.
+    Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
+}
+
+/// Sets a `timerfd` to expire at once, or disarms it. Both forget earlier expirations.
+pub(crate) fn set_timer_file(file: &OwnedFd, expire: bool) -> Result<(), Errno> {
+    let after = |tv_nsec| libc::timespec { tv_sec: 0, tv_nsec };
+    let setting = libc::itimerspec { it_interval: after(0), it_value: after(expire.into()) };
+    // SAFETY: `setting` is valid during the call, and the last pointer may be null.
+    let result =
+        unsafe { libc::timerfd_settime(file.as_raw_fd(), 0, &raw const setting, std::ptr::null_mut()) };
+    Errno::result(result).map(drop)
+}

@@ -1,0 +1,100 @@
+//! A stopped thread: the arguments of its system call, its memory, and the result that it gets.
+
+use std::io::{IoSlice, IoSliceMut};
+
+use nix::errno::Errno;
+use nix::libc::{c_long, user_regs_struct};
+use nix::sys::ptrace;
+use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
+use nix::unistd::Pid;
+
+use super::waits::Wait;
+use crate::scheduler::ThreadId;
+
+/// What becomes of a call.
+pub(super) enum Reply {
+    /// The kernel carries it out.
+    Kernel,
+    /// It returns this value, and the kernel never sees it.
+    Value(u64),
+    /// The thread stays stopped. The scheduler already knows until when.
+    Wait(Wait),
+}
+
+/// A reply, or the error that the call returns.
+pub(super) type Answer = Result<Reply, Errno>;
+
+pub(super) const SUCCESS: Answer = Ok(Reply::Value(0));
+
+pub(super) struct Call {
+    pub(super) process: ThreadId,
+    pub(super) thread: ThreadId,
+    registers: user_regs_struct,
+}
+
+impl Call {
+    pub(super) fn of(process: ThreadId, thread: ThreadId) -> Result<Call, Errno> {
+        Ok(Call { process, thread, registers: ptrace::getregs(Pid::from_raw(thread))? })
+    }
+
+    pub(super) fn number(&self) -> c_long {
+        self.registers.orig_rax.cast_signed()
+    }
+
+    pub(super) fn arguments(&self) -> [u64; 6] {
+        let user_regs_struct { rdi, rsi, rdx, r10, r8, r9, .. } = self.registers;
+        [rdi, rsi, rdx, r10, r8, r9]
+    }
+
+    pub(super) fn stack_pointer(&self) -> u64 {
+        self.registers.rsp
+    }
+
+    pub(super) fn registers(&self) -> user_regs_struct {
+        self.registers
+    }
+
+    /// Makes the kernel skip the call, which returns this value.
+    pub(super) fn skip(&self, value: u64) -> Result<(), Errno> {
+        let registers = user_regs_struct { orig_rax: u64::MAX, rax: value, ..self.registers };
+        ptrace::setregs(Pid::from_raw(self.thread), registers)
+    }
+
+    pub(super) fn read(&self, address: u64, buffer: &mut [u8]) -> Result<(), Errno> {
+        let remote = RemoteIoVec { base: size(address), len: buffer.len() };
+        let count = process_vm_readv(Pid::from_raw(self.thread), &mut [IoSliceMut::new(buffer)], &[remote])?;
+        if count == remote.len { Ok(()) } else { Err(Errno::EFAULT) }
+    }
+
+    pub(super) fn write(&self, address: u64, bytes: &[u8]) -> Result<(), Errno> {
+        let remote = RemoteIoVec { base: size(address), len: bytes.len() };
+        let count = process_vm_writev(Pid::from_raw(self.thread), &[IoSlice::new(bytes)], &[remote])?;
+        if count == remote.len { Ok(()) } else { Err(Errno::EFAULT) }
+    }
+
+    pub(super) fn read_words<const N: usize>(&self, address: u64) -> Result<[u64; N], Errno> {
+        let mut words = [[0; 8]; N];
+        self.read(address, words.as_flattened_mut())?;
+        Ok(words.map(u64::from_ne_bytes))
+    }
+
+    /// Writes nothing to the address 0, by which programs decline a result.
+    pub(super) fn write_words<const N: usize>(&self, address: u64, words: &[u64; N]) -> Result<(), Errno> {
+        if address == 0 {
+            return Ok(());
+        }
+        self.write(address, words.map(u64::to_ne_bytes).as_flattened())
+    }
+}
+
+/// An argument of the type `int`. The upper half of its register is undefined.
+#[expect(clippy::cast_possible_truncation, reason = "that is its purpose")]
+pub(super) fn int(argument: u64) -> i32 {
+    argument as i32
+}
+
+/// An argument of the type `size_t`.
+#[expect(clippy::cast_possible_truncation, reason = "this is x86-64")]
+pub(super) fn size(argument: u64) -> usize {
+    argument as usize
+}

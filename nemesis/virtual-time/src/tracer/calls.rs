@@ -1,0 +1,146 @@
+//! The table of traced system calls, and the answers that fit no other file.
+#![expect(clippy::unused_self, clippy::unnecessary_wraps, reason = "all handlers have one signature")]
+
+use std::mem::offset_of;
+
+use nix::errno::Errno;
+use nix::libc::{self, c_long};
+use nix::sys::sysinfo::sysinfo;
+use rand::Rng as _;
+
+use super::Tracer;
+use super::call::{Answer, Call, Reply, SUCCESS, int, size};
+
+type Handler = fn(&mut Tracer, &Call) -> Answer;
+
+/// The calls that have a virtual form, the most frequent first.
+pub(super) const ANSWERED: &[(c_long, Handler)] = &[
+    (libc::SYS_clock_gettime, Tracer::clock_gettime),
+    (libc::SYS_futex, Tracer::futex),
+    (libc::SYS_read, Tracer::read),
+    (libc::SYS_write, Tracer::write_file),
+    (libc::SYS_readv, Tracer::read),
+    (libc::SYS_writev, Tracer::write_file),
+    (libc::SYS_recvfrom, Tracer::read),
+    (libc::SYS_recvmsg, Tracer::read),
+    (libc::SYS_accept, Tracer::read),
+    (libc::SYS_accept4, Tracer::read),
+    (libc::SYS_epoll_wait, Tracer::epoll_wait),
+    (libc::SYS_epoll_pwait, Tracer::epoll_wait),
+    (libc::SYS_epoll_pwait2, Tracer::epoll_wait),
+    (libc::SYS_poll, Tracer::poll),
+    (libc::SYS_ppoll, Tracer::poll),
+    (libc::SYS_select, Tracer::select),
+    (libc::SYS_pselect6, Tracer::select),
+    (libc::SYS_nanosleep, Tracer::nanosleep),
+    (libc::SYS_clock_nanosleep, Tracer::clock_nanosleep),
+    (libc::SYS_sched_yield, Tracer::sched_yield),
+    (libc::SYS_gettimeofday, Tracer::gettimeofday),
+    (libc::SYS_time, Tracer::time),
+    (libc::SYS_times, Tracer::times),
+    (libc::SYS_getrusage, Tracer::getrusage),
+    (libc::SYS_alarm, Tracer::alarm),
+    (libc::SYS_setitimer, Tracer::setitimer),
+    (libc::SYS_timer_create, Tracer::timer_create),
+    (libc::SYS_timer_settime, Tracer::timer_settime),
+    (libc::SYS_timer_delete, Tracer::timer_delete),
+    (libc::SYS_timerfd_settime, Tracer::timerfd_settime),
+    (libc::SYS_kill, Tracer::kill),
+    (libc::SYS_tkill, Tracer::kill_thread),
+    (libc::SYS_tgkill, Tracer::kill_thread),
+    (libc::SYS_pause, Tracer::await_signal),
+    (libc::SYS_rt_sigsuspend, Tracer::await_signal),
+    (libc::SYS_rt_sigtimedwait, Tracer::await_signal),
+    (libc::SYS_getpid, Tracer::getpid),
+    (libc::SYS_getppid, Tracer::getppid),
+    (libc::SYS_wait4, Tracer::await_child),
+    (libc::SYS_waitid, Tracer::await_child),
+    (libc::SYS_exit, Tracer::exit_thread),
+    (libc::SYS_getrandom, Tracer::getrandom),
+    (libc::SYS_getcpu, Tracer::getcpu),
+    (libc::SYS_sched_getaffinity, Tracer::sched_getaffinity),
+    (libc::SYS_sysinfo, Tracer::sysinfo),
+    (libc::SYS_socket, Tracer::socket),
+];
+
+/// The calls that let real time or chance in. The kernel carries them out, and they are counted.
+pub(super) const LEAKS: &[(c_long, &str)] = &[
+    (libc::SYS_adjtimex, "adjtimex"),
+    (libc::SYS_clock_adjtime, "clock_adjtime"),
+    (libc::SYS_getitimer, "getitimer"),
+    (libc::SYS_inotify_add_watch, "inotify_add_watch"),
+    (libc::SYS_io_getevents, "io_getevents"),
+    (libc::SYS_mq_timedreceive, "mq_timedreceive"),
+    (libc::SYS_msgrcv, "msgrcv"),
+    (libc::SYS_perf_event_open, "perf_event_open"),
+    (libc::SYS_semop, "semop"),
+    (libc::SYS_semtimedop, "semtimedop"),
+    (libc::SYS_signalfd, "signalfd"),
+    (libc::SYS_signalfd4, "signalfd"),
+    (libc::SYS_timer_gettime, "timer_gettime"),
+    (libc::SYS_timerfd_gettime, "timerfd_gettime"),
+];
+
+/// The cores that every program sees, as a mask. With fewer, a pool of threads might have no worker to spare.
+const CORES: u64 = 0b1111;
+/// The most random bytes that one call gets.
+const MAX_RANDOM: usize = 1 << 20;
+
+impl Tracer {
+    pub(super) fn answer(&mut self, call: &Call) -> Answer {
+        self.scheduler.charge(call.thread);
+        if let Some((_, handler)) = ANSWERED.iter().find(|(number, _)| *number == call.number()) {
+            return handler(self, call);
+        }
+        if let Some((_, name)) = LEAKS.iter().find(|(number, _)| *number == call.number()) {
+            self.count_leak(name);
+        }
+        Ok(Reply::Kernel)
+    }
+
+    /// Fills memory of the program from the seed, and returns the number of bytes.
+    pub(super) fn write_random(&mut self, call: &Call, address: u64, length: u64) -> Result<u64, Errno> {
+        let mut bytes = vec![0; size(length).min(MAX_RANDOM)];
+        self.random.fill_bytes(&mut bytes);
+        call.write(address, &bytes)?;
+        Ok(bytes.len() as u64)
+    }
+
+    fn getrandom(&mut self, call: &Call) -> Answer {
+        let [buffer, length, ..] = call.arguments();
+        self.write_random(call, buffer, length).map(Reply::Value)
+    }
+
+    fn socket(&mut self, call: &Call) -> Answer {
+        // libc opens local sockets to look up users, which does no harm.
+        if matches!(int(call.arguments()[0]), libc::AF_INET | libc::AF_INET6) {
+            self.count_leak("socket");
+        }
+        Ok(Reply::Kernel)
+    }
+
+    fn getcpu(&mut self, call: &Call) -> Answer {
+        let [core, memory_node, ..] = call.arguments();
+        for address in [core, memory_node].into_iter().filter(|address| *address != 0) {
+            call.write(address, &0_u32.to_ne_bytes())?;
+        }
+        SUCCESS
+    }
+
+    fn sched_getaffinity(&mut self, call: &Call) -> Answer {
+        let [_, _, mask, ..] = call.arguments();
+        call.write_words(mask, &[CORES])?;
+        Ok(Reply::Value(size_of_val(&CORES) as u64))
+    }
+
+    /// Describes an idle machine that has just started, with the real size of its memory.
+    fn sysinfo(&mut self, call: &Call) -> Answer {
+        let memory = sysinfo()?.ram_total();
+        let mut words = [0; size_of::<libc::sysinfo>() / 8];
+        words[offset_of!(libc::sysinfo, totalram) / 8] = memory;
+        words[offset_of!(libc::sysinfo, freeram) / 8] = memory;
+        words[offset_of!(libc::sysinfo, mem_unit) / 8] = 1;
+        call.write_words(call.arguments()[0], &words)?;
+        SUCCESS
+    }
+}

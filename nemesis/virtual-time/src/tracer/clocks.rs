@@ -1,0 +1,159 @@
+//! Clocks and sleeping.
+#![expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::ptrace;
+use nix::unistd::Pid;
+
+use super::Tracer;
+use super::call::{Answer, Call, Reply, SUCCESS, int};
+use super::waits::Wait;
+use crate::scheduler::{ThreadId, Time};
+
+pub(super) const SECOND: Time = 1_000_000_000;
+pub(super) const MILLISECOND: Time = 1_000_000;
+/// The units of the second field of a `timeval` and of a `timespec`.
+pub(super) const MICROSECOND: Time = 1_000;
+pub(super) const NANOSECOND: Time = 1;
+
+/// What the wall clock shows at the time 0: 2030-01-01, 00:00 UTC.
+const WALL_ORIGIN: Time = 1_893_456_000 * SECOND;
+/// What the other clocks show. Programs subtract from them, so it is not 0.
+const MONOTONIC_ORIGIN: Time = 100_000 * SECOND;
+/// A shorter sleep is a way to spin, as in Go's monitor thread.
+const SHORTEST_SLEEP: Time = 100 * MICROSECOND;
+/// The unit of `times`.
+const TICK: Time = 10 * MILLISECOND;
+
+const RDTSC: [u8; 2] = [0x0f, 0x31];
+const RDTSCP: [u8; 3] = [0x0f, 0x01, 0xf9];
+
+/// What a clock shows at the time 0.
+pub(super) fn origin(clock: i32) -> Time {
+    match clock {
+        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_REALTIME_ALARM | libc::CLOCK_TAI => {
+            WALL_ORIGIN
+        }
+        // Negative numbers name the CPU time of a process or thread.
+        libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID | ..0 => 0,
+        _ => MONOTONIC_ORIGIN,
+    }
+}
+
+/// Reads a `timespec` or a `timeval`. None for the address 0.
+pub(super) fn read_time(call: &Call, address: u64, unit: Time) -> Result<Option<Time>, Errno> {
+    if address == 0 {
+        return Ok(None);
+    }
+    let [seconds, fraction] = call.read_words(address)?;
+    if seconds.cast_signed() < 0 || fraction.cast_signed() < 0 {
+        return Err(Errno::EINVAL);
+    }
+    Ok(Some(seconds.saturating_mul(SECOND).saturating_add(fraction.saturating_mul(unit))))
+}
+
+pub(super) fn write_time(call: &Call, address: u64, time: Time, unit: Time) -> Result<(), Errno> {
+    call.write_words(address, &[time / SECOND, time % SECOND / unit])
+}
+
+impl Tracer {
+    fn reading(&self, clock: i32) -> Time {
+        origin(clock) + self.scheduler.now()
+    }
+
+    /// The time that is this far ahead.
+    pub(super) fn after(&self, delay: Time) -> Time {
+        self.scheduler.now().saturating_add(delay)
+    }
+
+    pub(super) fn time_left(&self, deadline: Time) -> Time {
+        deadline.saturating_sub(self.scheduler.now())
+    }
+
+    pub(super) fn clock_gettime(&mut self, call: &Call) -> Answer {
+        let [clock, result, ..] = call.arguments();
+        write_time(call, result, self.reading(int(clock)), NANOSECOND)?;
+        SUCCESS
+    }
+
+    pub(super) fn gettimeofday(&mut self, call: &Call) -> Answer {
+        let [result, zone, ..] = call.arguments();
+        write_time(call, result, self.reading(libc::CLOCK_REALTIME), MICROSECOND)?;
+        call.write_words(zone, &[0])?;
+        SUCCESS
+    }
+
+    pub(super) fn time(&mut self, call: &Call) -> Answer {
+        let seconds = self.reading(libc::CLOCK_REALTIME) / SECOND;
+        call.write_words(call.arguments()[0], &[seconds])?;
+        Ok(Reply::Value(seconds))
+    }
+
+    pub(super) fn times(&mut self, call: &Call) -> Answer {
+        call.write_words(call.arguments()[0], &[self.scheduler.now() / TICK, 0, 0, 0])?;
+        Ok(Reply::Value(self.reading(libc::CLOCK_MONOTONIC) / TICK))
+    }
+
+    /// Reports all time as user time, and no use of anything else.
+    pub(super) fn getrusage(&mut self, call: &Call) -> Answer {
+        let [_, usage, ..] = call.arguments();
+        call.write(usage, &[0; size_of::<libc::rusage>()])?;
+        write_time(call, usage, self.scheduler.now(), MICROSECOND)?;
+        SUCCESS
+    }
+
+    pub(super) fn nanosleep(&mut self, call: &Call) -> Answer {
+        let [length, remainder, ..] = call.arguments();
+        let length = read_time(call, length, NANOSECOND)?.ok_or(Errno::EFAULT)?;
+        self.sleep(call.thread, self.after(length), remainder)
+    }
+
+    pub(super) fn clock_nanosleep(&mut self, call: &Call) -> Answer {
+        let [clock, flags, time, remainder, ..] = call.arguments();
+        let time = read_time(call, time, NANOSECOND)?.ok_or(Errno::EFAULT)?;
+        if int(flags) & libc::TIMER_ABSTIME == 0 {
+            self.sleep(call.thread, self.after(time), remainder)
+        } else {
+            self.sleep(call.thread, time.saturating_sub(origin(int(clock))), 0)
+        }
+    }
+
+    pub(super) fn sched_yield(&mut self, call: &Call) -> Answer {
+        self.scheduler.nap(call.thread, 0);
+        Ok(Reply::Wait(Wait::Yield))
+    }
+
+    fn sleep(&mut self, thread: ThreadId, deadline: Time, remainder: u64) -> Answer {
+        match self.time_left(deadline) {
+            length @ ..SHORTEST_SLEEP => self.scheduler.nap(thread, length),
+            _ => self.scheduler.wait(thread, Some(deadline)),
+        }
+        Ok(Reply::Wait(Wait::Sleep { deadline, remainder }))
+    }
+
+    /// Carries out the instruction at which a thread got SIGSEGV, if it reads the cycle counter: the process is set to
+    /// trap at those. Returns whether it did.
+    pub(super) fn emulate_cycle_counter(&mut self, thread: ThreadId) -> Result<bool, Errno> {
+        let stopped = Call::of(self.thread(thread).process, thread)?;
+        let mut registers = stopped.registers();
+        let mut code = [0; RDTSCP.len()];
+        if stopped.read(registers.rip, &mut code).is_err() {
+            return Ok(false);
+        }
+        if code == RDTSCP {
+            registers.rip += RDTSCP.len() as u64;
+            registers.rcx = 0;
+        } else if code.starts_with(&RDTSC) {
+            registers.rip += RDTSC.len() as u64;
+        } else {
+            return Ok(false);
+        }
+        self.scheduler.charge(thread);
+        let cycles = self.reading(libc::CLOCK_MONOTONIC);
+        registers.rdx = cycles >> 32;
+        registers.rax = cycles & u64::from(u32::MAX);
+        ptrace::setregs(Pid::from_raw(thread), registers)?;
+        Ok(true)
+    }
+}

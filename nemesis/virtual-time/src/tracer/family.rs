@@ -1,0 +1,248 @@
+//! The processes and threads of a program: how they begin and end, and their ids.
+//!
+//! `getpid` gives an id from the seed, since programs mix it into their random numbers. The ids that `fork` and `gettid`
+//! return are the real ones.
+#![expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
+
+use std::ops::Range;
+use std::os::fd::OwnedFd;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
+use std::process::ExitStatus;
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::ptrace;
+use nix::unistd::Pid;
+use rand::RngExt as _;
+
+use super::Tracer;
+use super::call::{Answer, Call, Reply, int};
+use super::signals::has_signal;
+use super::waits::Wait;
+use crate::process::End;
+use crate::scheduler::{Futex, ThreadId};
+use crate::sys;
+
+/// Above the largest id that Linux gives, so that a signal to such an id cannot reach another program.
+const VIRTUAL_IDS: Range<i32> = 5_000_000..9_999_999;
+
+/// A process of the program.
+pub(super) struct Member {
+    id: ThreadId,
+    virtual_id: i32,
+    parent: Option<ThreadId>,
+    pub(super) handle: OwnedFd,
+    /// The thread that started it by `vfork`. That one cannot run before this process executes a program or ends.
+    suspended_parent: Option<ThreadId>,
+}
+
+pub(super) struct Thread {
+    pub(super) id: ThreadId,
+    pub(super) process: ThreadId,
+    pub(super) stopped_in: Option<(Call, Wait)>,
+    /// Whether it was woken for a signal.
+    pub(super) is_signalled: bool,
+    /// Whether it ends alone, and not with its process.
+    pub(super) is_exiting: bool,
+    /// The address of the futex on which other threads wait for its end.
+    join_address: u64,
+}
+
+impl Tracer {
+    pub(super) fn is_traced(&self, id: ThreadId) -> bool {
+        self.threads.iter().any(|thread| thread.id == id)
+    }
+
+    pub(super) fn thread(&mut self, id: ThreadId) -> &mut Thread {
+        self.threads.iter_mut().find(|thread| thread.id == id).expect("the thread is traced")
+    }
+
+    pub(super) fn member(&self, id: ThreadId) -> &Member {
+        self.members.iter().find(|member| member.id == id).expect("the process is traced")
+    }
+
+    /// The real id of a process of the program, given either of its ids.
+    pub(super) fn real_id(&self, id: i32) -> Option<ThreadId> {
+        self.members.iter().find(|member| member.id == id || member.virtual_id == id).map(|member| member.id)
+    }
+
+    pub(super) fn add_thread(&mut self, id: ThreadId, process: ThreadId, join_address: u64) {
+        let thread =
+            Thread { id, process, stopped_in: None, is_signalled: false, is_exiting: false, join_address };
+        self.threads.push(thread);
+        self.scheduler.add(id);
+    }
+
+    pub(super) fn add_member(
+        &mut self,
+        id: ThreadId,
+        parent: Option<ThreadId>,
+    ) -> Result<&mut Member, Errno> {
+        let handle = sys::open_process(id)?;
+        let virtual_id = self.random.random_range(VIRTUAL_IDS);
+        Ok(self.members.push_mut(Member { id, virtual_id, parent, handle, suspended_parent: None }))
+    }
+
+    /// Takes on the thread or process that a thread has just created. Returns whether the creator goes on.
+    pub(super) fn on_clone(&mut self, creator: ThreadId) -> Result<bool, Errno> {
+        let call = Call::of(self.thread(creator).process, creator)?;
+        let child = int(ptrace::getevent(Pid::from_raw(creator))?.cast_unsigned());
+        let [flags, _, _, join_address, ..] = call.arguments();
+        let flags = match call.number() {
+            libc::SYS_clone => int(flags),
+            libc::SYS_vfork => libc::CLONE_VFORK,
+            _ => 0,
+        };
+
+        // The child stops by itself before its first instruction.
+        while !self.early_threads.contains(&child) {
+            match sys::wait(self.group)? {
+                (thread, status) if libc::WIFSTOPPED(status) => self.early_threads.push(thread),
+                (thread, _) if thread == child => return Err(Errno::ESRCH),
+                (thread, status) => self.on_exit(thread, status),
+            }
+        }
+        self.early_threads.retain(|thread| *thread != child);
+
+        if flags & libc::CLONE_THREAD != 0 {
+            self.add_thread(child, call.process, join_address);
+            return Ok(true);
+        }
+        let suspends = flags & libc::CLONE_VFORK != 0;
+        self.add_member(child, Some(call.process))?.suspended_parent = suspends.then_some(creator);
+        self.add_thread(child, child, 0);
+        if suspends {
+            self.scheduler.wait(creator, None);
+        }
+        Ok(!suspends)
+    }
+
+    /// Handles a thread that has executed a program. It is now the only thread of its process, and has the process's id.
+    pub(super) fn on_exec(&mut self, thread: ThreadId) -> Result<(), Errno> {
+        let process = self.thread(thread).process;
+        self.forget_threads(process);
+        self.add_thread(process, process, 0);
+        self.resume_parent(process);
+        self.prepare_program(process)
+    }
+
+    pub(super) fn exit_thread(&mut self, call: &Call) -> Answer {
+        // The kernel reports the end of a first thread only after all others.
+        let threads = self.threads.iter().filter(|thread| thread.process == call.process).count();
+        if call.thread == call.process && threads > 1 {
+            self.scheduler.wait(call.thread, None);
+            return Ok(Reply::Wait(Wait::LastThread));
+        }
+        self.thread(call.thread).is_exiting = true;
+        Ok(Reply::Kernel)
+    }
+
+    /// Handles the report that a thread has ended.
+    pub(super) fn on_exit(&mut self, id: ThreadId, status: i32) {
+        let Some(position) = self.threads.iter().position(|thread| thread.id == id) else { return };
+        let Thread { process, join_address, is_exiting, .. } = self.threads.remove(position);
+        self.scheduler.remove(id);
+        if id == process {
+            self.on_process_exit(process, status);
+        } else if is_exiting {
+            for process in [Some(process), None] {
+                self.scheduler.wake_futex(Futex { process, address: join_address }, usize::MAX);
+            }
+            self.wake_waiters(process, |wait| matches!(wait, Wait::LastThread));
+        }
+    }
+
+    fn on_process_exit(&mut self, process: ThreadId, status: i32) {
+        self.forget_threads(process);
+        self.resume_parent(process);
+        self.timers.retain(|timer| timer.process != process);
+        let parent = self.member(process).parent;
+        self.members.retain(|member| member.id != process);
+        match parent {
+            Some(parent) => {
+                self.zombies.push((parent, process));
+                self.wake_waiters(parent, |wait| matches!(wait, Wait::Child));
+                self.interrupt_wait(parent, None);
+            }
+            None => self.record.end = Some(End::Exited(ExitStatus::from_raw(status))),
+        }
+    }
+
+    /// Waits for the end of a process of which this thread has been killed.
+    pub(super) fn await_end_of_process(&mut self, thread: ThreadId) -> Result<(), Errno> {
+        let Some(thread) = self.threads.iter().find(|other| other.id == thread) else { return Ok(()) };
+        let process = thread.process;
+        while self.is_traced(process) {
+            let (reported, status) = sys::wait(self.group)?;
+            if !libc::WIFSTOPPED(status) {
+                self.on_exit(reported, status);
+            }
+        }
+        Ok(())
+    }
+
+    /// Kills every process of the program, and waits until all are gone.
+    pub(super) fn kill_all(&mut self) {
+        // The id of an empty group may be given to another.
+        if self.threads.is_empty() {
+            return;
+        }
+        let _ = sys::signal(-self.group, None, libc::SIGKILL);
+        while sys::wait(self.group).is_ok() {}
+        self.threads.clear();
+    }
+
+    pub(super) fn getpid(&mut self, call: &Call) -> Answer {
+        Ok(Reply::Value(self.member(call.process).virtual_id.unsigned_abs().into()))
+    }
+
+    pub(super) fn getppid(&mut self, call: &Call) -> Answer {
+        let parent = self.member(call.process).parent;
+        let parent = self.members.iter().find(|member| Some(member.id) == parent);
+        let id = parent.map_or(VIRTUAL_IDS.end, |parent| parent.virtual_id);
+        Ok(Reply::Value(id.unsigned_abs().into()))
+    }
+
+    /// Passes `wait4` or `waitid` to the kernel once it would not block.
+    pub(super) fn await_child(&mut self, call: &Call) -> Answer {
+        let [first, second, third, fourth, ..] = call.arguments().map(int);
+        let (only, options) = match call.number() {
+            libc::SYS_wait4 => ((first > 0).then_some(first), third),
+            _ => ((first.cast_unsigned() == libc::P_PID).then_some(second), fourth),
+        };
+        let is_awaited =
+            |parent, child| parent == Some(call.process) && only.is_none_or(|only| only == child);
+
+        self.zombies.retain(|(_, child)| Path::new(&format!("/proc/{child}")).exists());
+        let has_ended = self.zombies.iter().any(|(parent, child)| is_awaited(Some(*parent), *child));
+        let is_running = self.members.iter().any(|member| is_awaited(member.parent, member.id));
+        if options & libc::WNOHANG != 0 || has_ended || !is_running || has_signal(call.thread, None) {
+            return Ok(Reply::Kernel);
+        }
+        self.scheduler.wait(call.thread, None);
+        Ok(Reply::Wait(Wait::Child))
+    }
+
+    fn wake_waiters(&mut self, process: ThreadId, waits: impl Fn(&Wait) -> bool) {
+        for thread in self.threads.iter().filter(|thread| thread.process == process) {
+            if thread.stopped_in.as_ref().is_some_and(|(_, wait)| waits(wait)) {
+                self.scheduler.wake(thread.id);
+            }
+        }
+    }
+
+    fn resume_parent(&mut self, process: ThreadId) {
+        let member = self.members.iter_mut().find(|member| member.id == process);
+        let parent = member.and_then(|member| member.suspended_parent.take());
+        if let Some(parent) = parent.filter(|parent| self.is_traced(*parent)) {
+            self.scheduler.wake(parent);
+        }
+    }
+
+    fn forget_threads(&mut self, process: ThreadId) {
+        for thread in self.threads.extract_if(.., |thread| thread.process == process) {
+            self.scheduler.remove(thread.id);
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Reading and writing. The tracer looks at a program's files through copies of its descriptors.
+
+use std::os::fd::{AsFd, OwnedFd};
+
+use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
+use nix::poll::PollFlags;
+use nix::sys::stat::{FileStat, fstat, makedev};
+
+use super::call::{Answer, Call, Reply, int, size};
+use super::polling::{FileWait, Question, Watched};
+use super::{MAX_OUTPUT, Tracer};
+use crate::process::{Output, Stream};
+use crate::sys;
+
+/// `/dev/random` and `/dev/urandom`.
+const RANDOM_DEVICES: [libc::dev_t; 2] = [makedev(1, 8), makedev(1, 9)];
+/// The largest pipe that Linux grants by default.
+const LARGE_PIPE: i32 = 1 << 20;
+
+/// What identifies an open file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct FileId(libc::dev_t, libc::ino_t);
+
+impl FileId {
+    pub(super) fn of(file: impl AsFd) -> Result<FileId, Errno> {
+        Ok(FileId::from(&fstat(file)?))
+    }
+}
+
+impl From<&FileStat> for FileId {
+    fn from(status: &FileStat) -> FileId {
+        FileId(status.st_dev, status.st_ino)
+    }
+}
+
+impl Tracer {
+    pub(super) fn copy_descriptor(&self, call: &Call, descriptor: i32) -> Result<OwnedFd, Errno> {
+        sys::copy_descriptor(&self.member(call.process).handle, descriptor)
+    }
+
+    /// Answers every call that takes something from one file, and may wait for it.
+    pub(super) fn read(&mut self, call: &Call) -> Answer {
+        let [descriptor, buffer, third, fourth, ..] = call.arguments();
+        let file = self.copy_descriptor(call, int(descriptor))?;
+        let status = fstat(&file)?;
+        match status.st_mode & libc::S_IFMT {
+            libc::S_IFREG | libc::S_IFDIR => {
+                self.scheduler.got_input(call.thread);
+                return Ok(Reply::Kernel);
+            }
+            libc::S_IFCHR if RANDOM_DEVICES.contains(&status.st_rdev) => {
+                if call.number() == libc::SYS_read {
+                    return self.write_random(call, buffer, third).map(Reply::Value);
+                }
+                self.count_leak("readv of /dev/urandom");
+            }
+            _ => {}
+        }
+        let flags = match call.number() {
+            libc::SYS_recvfrom => int(fourth),
+            libc::SYS_recvmsg => int(third),
+            libc::SYS_read if third == 0 => return Ok(Reply::Kernel),
+            _ => 0,
+        };
+        self.transfer(call, Watched { file, events: PollFlags::POLLIN }, flags & libc::MSG_DONTWAIT != 0)
+    }
+
+    pub(super) fn write_file(&mut self, call: &Call) -> Answer {
+        let [descriptor, _, length, ..] = call.arguments();
+        let file = self.copy_descriptor(call, int(descriptor))?;
+        let status = fstat(&file)?;
+        if let Some((stream, ..)) = self.outputs.iter().find(|(_, id, _)| *id == FileId::from(&status)) {
+            return self.capture(call, *stream);
+        }
+        match status.st_mode & libc::S_IFMT {
+            // A pipe that is ready takes one page for certain. A longer write could block with the reader stopped.
+            libc::S_IFIFO if call.number() == libc::SYS_writev || size(length) > libc::PIPE_BUF => {
+                let _ = fcntl(&file, FcntlArg::F_SETPIPE_SZ(LARGE_PIPE));
+            }
+            libc::S_IFIFO | libc::S_IFSOCK => {}
+            _ => return Ok(Reply::Kernel),
+        }
+        self.transfer(call, Watched { file, events: PollFlags::POLLOUT }, false)
+    }
+
+    /// Passes a read or write to the kernel as soon as its file is ready.
+    fn transfer(&mut self, call: &Call, watched: Watched, never_waits: bool) -> Answer {
+        let never_waits = never_waits || fcntl(&watched.file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
+        let wait = FileWait::new(Question::Transfer, vec![watched]);
+        self.wait_for_files(call, wait, never_waits.then_some(0))
+    }
+
+    /// Takes the bytes of a write to an output from the program's memory. So the write never blocks, and the order
+    /// between the two outputs is known.
+    fn capture(&mut self, call: &Call, stream: Stream) -> Answer {
+        let [_, address, count, ..] = call.arguments();
+        let pieces = if call.number() == libc::SYS_writev {
+            let count = count.min(libc::UIO_MAXIOV as u64);
+            let piece = |index| call.read_words(address + index * size_of::<libc::iovec>() as u64);
+            (0..count).map(piece).collect::<Result<_, _>>()?
+        } else {
+            vec![[address, count]]
+        };
+
+        // A blocking write to a pipe is never partial, and programs rely on that. Only an absurd one is cut.
+        let mut bytes = Vec::new();
+        for [address, length] in pieces {
+            let start = bytes.len();
+            bytes.resize(start.saturating_add(size(length)).min(64 * MAX_OUTPUT), 0);
+            call.read(address, &mut bytes[start..])?;
+        }
+        let written = bytes.len();
+        self.output_size += written;
+        self.record.output.push(Output { stream, bytes });
+        Ok(Reply::Value(written as u64))
+    }
+}

@@ -1,0 +1,253 @@
+//! Follows the threads of a program, and lets one of them run at a time.
+//!
+//! All threads but one are stopped, most of them at the entry of a system call. The running thread goes on until its
+//! next traced call, which is [answered](calls), passed to the kernel, or turned into a [`Wait`]. A call is passed to
+//! the kernel only when it cannot block there.
+//!
+//! The program has a process group of its own, which it cannot leave. So the tracer waits for that group, and never
+//! sees other children of this process.
+
+mod call;
+mod calls;
+mod clocks;
+mod family;
+mod files;
+mod filter;
+mod futex;
+mod polling;
+mod signals;
+mod start;
+mod timers;
+mod waits;
+mod watchdog;
+
+use std::collections::VecDeque;
+use std::io::{self, PipeWriter, Write as _};
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::ptrace;
+use nix::unistd::Pid;
+use rand_chacha::ChaCha8Rng;
+
+use self::call::{Call, Reply};
+use self::family::{Member, Thread};
+use self::files::FileId;
+use self::timers::Timer;
+use self::waits::Wait;
+use self::watchdog::Watchdog;
+use crate::process::{End, Record, Stream};
+use crate::scheduler::{Scheduler, ThreadId, Time, Wakeup};
+use crate::sys;
+
+/// How far a busy program may get ahead of the time that its caller has set.
+const MAX_LEAD: Time = 1_000_000;
+/// A program that has written this many bytes stops until the caller has taken them.
+const MAX_OUTPUT: usize = 1 << 20;
+/// The program is killed when the watchdog has interrupted it this often.
+const MAX_INTERRUPTIONS: u32 = 5;
+
+pub(crate) struct Tracer {
+    /// The id of the first process, and of the process group.
+    group: ThreadId,
+    scheduler: Scheduler,
+    /// The source of the program's random bytes and process ids.
+    random: ChaCha8Rng,
+    members: Vec<Member>,
+    threads: Vec<Thread>,
+    /// New threads whose first stop was reported before their creation.
+    early_threads: Vec<ThreadId>,
+    /// Processes that have ended, each with its parent, which may not have waited for it yet.
+    zombies: Vec<(ThreadId, ThreadId)>,
+    timers: Vec<Timer>,
+    stdin: PipeWriter,
+    /// Input that is not in the pipe yet.
+    input: VecDeque<u8>,
+    has_new_input: bool,
+    /// The pipes that stand for the outputs. Writes to them are answered by the tracer, so they stay empty.
+    outputs: [(Stream, FileId, io::PipeReader); 2],
+    output_size: usize,
+    watchdog: Watchdog,
+    interruptions: u32,
+    record: Record,
+}
+
+impl Tracer {
+    pub(crate) fn record(&self) -> &Record {
+        &self.record
+    }
+
+    pub(crate) fn record_mut(&mut self) -> &mut Record {
+        &mut self.record
+    }
+
+    pub(crate) fn write(&mut self, bytes: &[u8]) {
+        if self.record.end.is_none() {
+            self.input.extend(bytes);
+            self.has_new_input = true;
+        }
+    }
+
+    pub(crate) fn next_wakeup(&self) -> Option<Time> {
+        if self.record.end.is_some() {
+            return None;
+        }
+        let input = self.has_new_input.then(|| self.scheduler.now());
+        [input, self.scheduler.next_wakeup(), self.next_timer()].into_iter().flatten().min()
+    }
+
+    pub(crate) fn run(&mut self, now: Time) -> io::Result<()> {
+        self.scheduler.advance_to(now);
+        self.output_size = 0;
+        let limit = self.scheduler.now().saturating_add(MAX_LEAD);
+
+        // Files are looked at only when no thread can run, since that is a system call of ours.
+        let mut look_at_files = true;
+        while self.record.end.is_none() {
+            self.fire_timers();
+            if look_at_files {
+                self.fill_stdin();
+                self.wake_for_files()?;
+            }
+            let must_stop = self.scheduler.now() > limit || self.output_size > MAX_OUTPUT;
+            let turn = if must_stop { None } else { self.scheduler.next_turn() };
+            match turn {
+                Some((thread, wakeup)) => self.take_turn(thread, wakeup)?,
+                None if look_at_files => return Ok(()),
+                None => {}
+            }
+            look_at_files = turn.is_none();
+        }
+        self.kill_all();
+        Ok(())
+    }
+
+    fn fill_stdin(&mut self) {
+        self.has_new_input = false;
+        while !self.input.is_empty() {
+            match self.stdin.write(self.input.as_slices().0) {
+                Ok(written) => drop(self.input.drain(..written)),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                // The program has closed its input.
+                Err(_) => self.input.clear(),
+            }
+        }
+    }
+
+    /// Runs a thread until it waits, ends or is preempted.
+    fn take_turn(&mut self, id: ThreadId, wakeup: Wakeup) -> io::Result<()> {
+        match self.try_turn(id, wakeup) {
+            // A thread that cannot be reached has been killed, by the program or from outside.
+            Err(Errno::ESRCH) => Ok(self.await_end_of_process(id)?),
+            result => Ok(result?),
+        }
+    }
+
+    fn try_turn(&mut self, id: ThreadId, wakeup: Wakeup) -> Result<(), Errno> {
+        if let Some((call, wait)) = self.thread(id).stopped_in.take() {
+            let reply = self.end_wait(&call, wait, wakeup);
+            if !self.carry_out(call, reply)? {
+                return Ok(());
+            }
+        }
+        let mut signal = 0;
+        loop {
+            let Some(status) = self.run_to_next_stop(id, signal)? else { return Ok(()) };
+            signal = 0;
+            let goes_on = match (status >> 16, libc::WSTOPSIG(status)) {
+                (libc::PTRACE_EVENT_SECCOMP, _) => self.on_call(id)?,
+                (libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK, _) => {
+                    self.on_clone(id)?
+                }
+                (libc::PTRACE_EVENT_EXEC, _) => return self.on_exec(id),
+                (_, libc::SIGSEGV) if self.emulate_cycle_counter(id)? => !self.scheduler.preempts(id),
+                (_, libc::SIGSTOP) => return self.on_interruption(id),
+                // A stopped process would wait for a real signal to continue.
+                (_, libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU) => true,
+                (_, other) => {
+                    signal = other;
+                    true
+                }
+            };
+            if !goes_on {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Resumes a thread, and returns its wait status when it stops again. None if it has ended.
+    fn run_to_next_stop(&mut self, id: ThreadId, signal: i32) -> Result<Option<i32>, Errno> {
+        let process = self.thread(id).process;
+        let _watch = self.watchdog.watch(process, id);
+        sys::resume(id, signal)?;
+        loop {
+            let (reported, status) = sys::wait(self.group)?;
+            if libc::WIFSTOPPED(status) {
+                // At `exec`, a thread takes the id of its process.
+                if reported == id || status >> 16 == libc::PTRACE_EVENT_EXEC {
+                    return Ok(Some(status));
+                }
+                self.early_threads.push(reported);
+            } else if reported == id && id != process && !self.thread(id).is_exiting {
+                self.await_end_of_process(id)?;
+                return Ok(None);
+            } else {
+                self.on_exit(reported, status);
+                if !self.is_traced(id) {
+                    return Ok(None);
+                }
+            }
+        }
+    }
+
+    /// Handles a thread at the entry of a traced call. Returns whether it goes on.
+    fn on_call(&mut self, id: ThreadId) -> Result<bool, Errno> {
+        self.record.calls += 1;
+        let call = Call::of(self.thread(id).process, id)?;
+        let must_stop = self.scheduler.preempts(id) || self.output_size > MAX_OUTPUT;
+        let reply = if must_stop { Ok(Reply::Wait(Wait::Turn)) } else { self.answer(&call) };
+        self.carry_out(call, reply)
+    }
+
+    /// Returns whether the thread goes on. An error in `reply` is the result of its call.
+    fn carry_out(&mut self, call: Call, reply: Result<Reply, Errno>) -> Result<bool, Errno> {
+        match reply {
+            Ok(Reply::Kernel) => {}
+            Ok(Reply::Value(value)) => call.skip(value)?,
+            Err(error) => call.skip((-(error as i64)).cast_unsigned())?,
+            Ok(Reply::Wait(wait)) => {
+                let id = call.thread;
+                self.thread(id).stopped_in = Some((call, wait));
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Handles a thread that the watchdog has stopped. Another thread may hold what it spins or waits for.
+    fn on_interruption(&mut self, id: ThreadId) -> Result<(), Errno> {
+        let call = ptrace::getregs(Pid::from_raw(id))?.orig_rax;
+        let (leak, end) = if call.cast_signed() < 0 {
+            ("a second of computing without a system call", End::Computing)
+        } else {
+            ("a system call that waits in real time", End::Blocked(call))
+        };
+        self.count_leak(leak);
+        self.scheduler.nap(id, 10 * MAX_LEAD);
+        self.interruptions += 1;
+        if self.interruptions >= MAX_INTERRUPTIONS {
+            self.record.end = Some(end);
+        }
+        Ok(())
+    }
+
+    fn count_leak(&mut self, name: &'static str) {
+        *self.record.leaks.entry(name).or_default() += 1;
+    }
+}
+
+impl Drop for Tracer {
+    fn drop(&mut self) {
+        self.kill_all();
+    }
+}

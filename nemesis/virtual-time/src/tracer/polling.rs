@@ -1,0 +1,244 @@
+//! Waiting for files: `poll`, `select`, `epoll_wait`, and reads and writes that would block.
+//!
+//! The tracer polls its copies of the files, without a timeout. Every other thread that could make them ready is
+//! stopped then, so the answer does not depend on real time.
+
+use std::os::fd::{AsFd as _, OwnedFd};
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+use super::Tracer;
+use super::call::{Answer, Call, Reply, SUCCESS, int, size};
+use super::clocks::{MICROSECOND, MILLISECOND, NANOSECOND, read_time, write_time};
+use super::signals::has_signal;
+use super::waits::Wait;
+use crate::scheduler::{ThreadId, Time, Wakeup};
+
+/// The most files in one call. The tracer needs a descriptor for each.
+const MAX_FILES: usize = 1024;
+/// What makes a file count in each of the three sets of `select`.
+const SELECT_EVENTS: [PollFlags; 3] = [PollFlags::POLLIN, PollFlags::POLLOUT, PollFlags::POLLPRI];
+
+pub(super) struct Watched {
+    pub(super) file: OwnedFd,
+    pub(super) events: PollFlags,
+}
+
+/// The kind of call, with what is needed to write its result.
+pub(super) enum Question {
+    Transfer,
+    Epoll,
+    /// The program's array of `pollfd`, and the position in it of each watched file.
+    Poll {
+        entries: Vec<[u8; 8]>,
+        positions: Vec<usize>,
+    },
+    /// The set and the descriptor of each watched file.
+    Select {
+        members: Vec<(usize, usize)>,
+    },
+}
+
+pub(super) struct FileWait {
+    question: Question,
+    files: Vec<Watched>,
+    deadline: Option<Time>,
+}
+
+impl FileWait {
+    pub(super) fn new(question: Question, files: Vec<Watched>) -> FileWait {
+        FileWait { question, files, deadline: None }
+    }
+}
+
+/// The events of each file.
+fn events<'a>(files: impl IntoIterator<Item = &'a Watched>) -> Result<Vec<PollFlags>, Errno> {
+    let entry = |watched: &'a Watched| PollFd::new(watched.file.as_fd(), watched.events);
+    let mut entries: Vec<PollFd<'_>> = files.into_iter().map(entry).collect();
+    while !entries.is_empty() {
+        match poll(&mut entries, PollTimeout::ZERO) {
+            Ok(_) => break,
+            Err(Errno::EINTR) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    // `nix` has no flags for some events, such as the end of a socket's input.
+    Ok(entries.iter().map(|entry| entry.revents().unwrap_or(PollFlags::POLLHUP)).collect())
+}
+
+fn any_ready(events: &[PollFlags]) -> bool {
+    events.iter().any(|events| !events.is_empty())
+}
+
+/// A timeout in milliseconds. A negative one never ends.
+fn milliseconds(argument: u64) -> Option<Time> {
+    Time::try_from(int(argument)).ok().map(|count| count * MILLISECOND)
+}
+
+fn select_unit(call: &Call) -> Time {
+    if call.number() == libc::SYS_select { MICROSECOND } else { NANOSECOND }
+}
+
+/// The bytes of each set of a `select`.
+fn set_size(call: &Call) -> usize {
+    usize::try_from(int(call.arguments()[0])).unwrap_or(0).min(MAX_FILES).div_ceil(64) * 8
+}
+
+impl Tracer {
+    pub(super) fn epoll_wait(&mut self, call: &Call) -> Answer {
+        let [descriptor, _, _, timeout, ..] = call.arguments();
+        let timeout = match call.number() {
+            libc::SYS_epoll_pwait2 => read_time(call, timeout, NANOSECOND)?,
+            _ => milliseconds(timeout),
+        };
+        let watched =
+            Watched { file: self.copy_descriptor(call, int(descriptor))?, events: PollFlags::POLLIN };
+        self.wait_for_files(call, FileWait::new(Question::Epoll, vec![watched]), timeout)
+    }
+
+    pub(super) fn poll(&mut self, call: &Call) -> Answer {
+        let [address, count, timeout, ..] = call.arguments();
+        let timeout = match call.number() {
+            libc::SYS_ppoll => read_time(call, timeout, NANOSECOND)?,
+            _ => milliseconds(timeout),
+        };
+        if size(count) > MAX_FILES {
+            return Err(Errno::EINVAL);
+        }
+        let mut entries = vec![[0; size_of::<libc::pollfd>()]; size(count)];
+        call.read(address, entries.as_flattened_mut())?;
+
+        let (mut files, mut positions) = (Vec::new(), Vec::new());
+        for (position, entry) in entries.iter_mut().enumerate() {
+            let descriptor = i32::from_ne_bytes([entry[0], entry[1], entry[2], entry[3]]);
+            let events = PollFlags::from_bits_retain(i16::from_ne_bytes([entry[4], entry[5]]));
+            entry[6..].fill(0);
+            if descriptor >= 0 {
+                // The kernel reports a closed descriptor without waiting.
+                let Ok(file) = self.copy_descriptor(call, descriptor) else { return Ok(Reply::Kernel) };
+                files.push(Watched { file, events });
+                positions.push(position);
+            }
+        }
+        self.wait_for_files(call, FileWait::new(Question::Poll { entries, positions }, files), timeout)
+    }
+
+    pub(super) fn select(&mut self, call: &Call) -> Answer {
+        let [count, readable, writable, urgent, timeout, _] = call.arguments();
+        let timeout = read_time(call, timeout, select_unit(call))?;
+        let (mut files, mut members) = (Vec::new(), Vec::new());
+        for (set, address) in [readable, writable, urgent].into_iter().enumerate() {
+            if address == 0 {
+                continue;
+            }
+            let mut bits = vec![0; set_size(call)];
+            call.read(address, &mut bits)?;
+            for (descriptor, bit) in (0..int(count)).zip(0..8 * bits.len()) {
+                if bits[bit / 8] & (1 << (bit % 8)) != 0 {
+                    let file = self.copy_descriptor(call, descriptor)?;
+                    files.push(Watched { file, events: SELECT_EVENTS[set] });
+                    members.push((set, bit));
+                }
+            }
+        }
+        self.wait_for_files(call, FileWait::new(Question::Select { members }, files), timeout)
+    }
+
+    pub(super) fn wait_for_files(
+        &mut self,
+        call: &Call,
+        mut wait: FileWait,
+        timeout: Option<Time>,
+    ) -> Answer {
+        wait.deadline = timeout.map(|delay| self.after(delay));
+        let events = events(&wait.files)?;
+        if any_ready(&events) {
+            return self.report(call, wait, &events);
+        }
+        if timeout != Some(0) {
+            self.scheduler.wait(call.thread, wait.deadline);
+        } else if self.scheduler.polled_in_vain(call.thread) {
+            // Input still ends this nap at once.
+            self.scheduler.nap(call.thread, 0);
+        } else {
+            return self.report(call, wait, &events);
+        }
+        Ok(Reply::Wait(Wait::Files(wait)))
+    }
+
+    /// Wakes the threads whose files are ready.
+    pub(super) fn wake_for_files(&mut self) -> Result<(), Errno> {
+        let mut watched: Vec<(ThreadId, &Watched)> = Vec::new();
+        for thread in &self.threads {
+            if let Some((_, Wait::Files(wait))) = &thread.stopped_in {
+                watched.extend(wait.files.iter().map(|file| (thread.id, file)));
+            }
+        }
+        let events = events(watched.iter().map(|(_, file)| *file))?;
+        for ((thread, _), events) in watched.iter().zip(events) {
+            if !events.is_empty() {
+                self.scheduler.wake(*thread);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_file_wait(
+        &mut self,
+        call: &Call,
+        wait: FileWait,
+        wakeup: Wakeup,
+        is_signalled: bool,
+    ) -> Answer {
+        let events = events(&wait.files)?;
+        if any_ready(&events) || wakeup == Wakeup::TimedOut {
+            return self.report(call, wait, &events);
+        }
+        if is_signalled && has_signal(call.thread, None) {
+            // The kernel knows whether the handler wants a read to be restarted. It does not block with a signal pending.
+            return if matches!(wait.question, Question::Transfer) {
+                Ok(Reply::Kernel)
+            } else {
+                Err(Errno::EINTR)
+            };
+        }
+        // Another thread has taken the input or the signal.
+        self.scheduler.wait(call.thread, wait.deadline);
+        Ok(Reply::Wait(Wait::Files(wait)))
+    }
+
+    /// Ends a call with these events, which may all be empty.
+    fn report(&mut self, call: &Call, wait: FileWait, events: &[PollFlags]) -> Answer {
+        if events.iter().any(|events| events.contains(PollFlags::POLLIN)) {
+            self.scheduler.got_input(call.thread);
+        }
+        let ready = events.iter().filter(|events| !events.is_empty()).count();
+        let [first, readable, writable, urgent, timeout, _] = call.arguments();
+        match wait.question {
+            Question::Transfer | Question::Epoll if ready > 0 => return Ok(Reply::Kernel),
+            Question::Transfer => return Err(Errno::EAGAIN),
+            Question::Epoll => return SUCCESS,
+            Question::Poll { mut entries, positions } => {
+                for (position, events) in positions.into_iter().zip(events) {
+                    entries[position][6..].copy_from_slice(&events.bits().to_ne_bytes());
+                }
+                call.write(first, entries.as_flattened())?;
+            }
+            Question::Select { members } => {
+                let mut sets = [(); 3].map(|()| vec![0; set_size(call)]);
+                for ((set, bit), events) in members.into_iter().zip(events) {
+                    sets[set][bit / 8] |= u8::from(!events.is_empty()) << (bit % 8);
+                }
+                for (address, set) in [readable, writable, urgent].into_iter().zip(sets) {
+                    if address != 0 {
+                        call.write(address, &set)?;
+                    }
+                }
+                write_time(call, timeout, self.time_left(wait.deadline.unwrap_or(0)), select_unit(call))?;
+            }
+        }
+        Ok(Reply::Value(ready as u64))
+    }
+}

@@ -1,0 +1,106 @@
+//! Signals within the program.
+//!
+//! The kernel keeps a signal for a stopped thread, and delivers it when the thread is resumed. That moment depends only
+//! on the scheduler. What is left to the tracer is to end a wait that the signal would have interrupted.
+
+use std::fs;
+
+use nix::errno::Errno;
+use nix::libc;
+
+use super::Tracer;
+use super::call::{Answer, Call, Reply, SUCCESS, int};
+use super::clocks::{NANOSECOND, read_time};
+use super::waits::Wait;
+use crate::scheduler::ThreadId;
+use crate::sys;
+
+/// The signals that do nothing unless they have a handler.
+const HARMLESS: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINCH) | bit(libc::SIGCONT);
+
+const fn bit(signal: i32) -> u64 {
+    1 << (signal - 1)
+}
+
+/// Whether a signal is pending that would end a wait of this thread. `blocked` replaces the thread's own mask.
+pub(super) fn has_signal(thread: ThreadId, blocked: Option<u64>) -> bool {
+    let status = fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
+    let mask = |name: &str| {
+        let digits = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+        u64::from_str_radix(digits.trim(), 16).unwrap_or_default()
+    };
+    let pending = mask("SigPnd:") | mask("ShdPnd:");
+    let ignored = mask("SigIgn:") | (HARMLESS & !mask("SigCgt:"));
+    pending & !ignored & !blocked.unwrap_or_else(|| mask("SigBlk:")) != 0
+}
+
+impl Tracer {
+    pub(super) fn kill(&mut self, call: &Call) -> Answer {
+        let [target, signal, ..] = call.arguments();
+        let Some(process) = self.real_id(int(target)) else { return Ok(Reply::Kernel) };
+        self.send_signal(process, None, int(signal))?;
+        SUCCESS
+    }
+
+    pub(super) fn kill_thread(&mut self, call: &Call) -> Answer {
+        let [first, second, third, ..] = call.arguments().map(int);
+        let (thread, signal) =
+            if call.number() == libc::SYS_tkill { (first, second) } else { (second, third) };
+        if !self.is_traced(thread) {
+            return Ok(Reply::Kernel);
+        }
+        let process = self.thread(thread).process;
+        self.send_signal(process, Some(thread), signal)?;
+        SUCCESS
+    }
+
+    pub(super) fn await_signal(&mut self, call: &Call) -> Answer {
+        let [set, _, timeout, ..] = call.arguments();
+        let (blocked, timeout) = match call.number() {
+            libc::SYS_rt_sigsuspend => (Some(call.read_words::<1>(set)?[0]), None),
+            libc::SYS_rt_sigtimedwait => {
+                (Some(!call.read_words::<1>(set)?[0]), read_time(call, timeout, NANOSECOND)?)
+            }
+            _ => (None, None),
+        };
+        if has_signal(call.thread, blocked) {
+            return Ok(Reply::Kernel);
+        }
+        self.scheduler.wait(call.thread, timeout.map(|delay| self.after(delay)));
+        Ok(Reply::Wait(Wait::Signal { blocked }))
+    }
+
+    pub(super) fn send_signal(
+        &mut self,
+        process: ThreadId,
+        thread: Option<ThreadId>,
+        signal: i32,
+    ) -> Result<(), Errno> {
+        sys::signal(process, thread, signal)?;
+        if signal == libc::SIGKILL {
+            // This signal alone acts on a stopped process, and does so in real time.
+            return self.await_end_of_process(process);
+        }
+        self.interrupt_wait(process, thread);
+        Ok(())
+    }
+
+    /// Wakes the first thread of a process that waits and can take a pending signal, or only this one.
+    pub(super) fn interrupt_wait(&mut self, process: ThreadId, only: Option<ThreadId>) {
+        for thread in &mut self.threads {
+            if thread.process != process || only.is_some_and(|id| id != thread.id) {
+                continue;
+            }
+            let blocked = match &thread.stopped_in {
+                None | Some((_, Wait::Turn | Wait::Yield | Wait::LastThread)) => continue,
+                Some((_, Wait::Signal { blocked })) => *blocked,
+                Some(_) => None,
+            };
+            if has_signal(thread.id, blocked) {
+                thread.is_signalled = true;
+                self.scheduler.wake(thread.id);
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Starts the first process, and prepares each program that is executed.
+
+use std::collections::VecDeque;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+use std::{fs, io};
+
+use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::libc;
+use nix::sys::ptrace::{self, Options};
+use nix::unistd::Pid;
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
+
+use super::call::Call;
+use super::files::FileId;
+use super::watchdog::Watchdog;
+use super::{Tracer, filter};
+use crate::process::{Program, Record, Stream};
+use crate::scheduler::{Scheduler, ThreadId, Time};
+use crate::sys;
+
+const SHELL: &str = "/bin/sh";
+const WORD: u64 = 8;
+
+impl Tracer {
+    pub(crate) fn start(program: &Program, seed: u64, now: Time) -> io::Result<Tracer> {
+        let (stdin_reader, stdin) = io::pipe()?;
+        let (stdout, stdout_writer) = io::pipe()?;
+        let (stderr, stderr_writer) = io::pipe()?;
+        fcntl(&stdin, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        let outputs =
+            [(Stream::Stdout, FileId::of(&stdout)?, stdout), (Stream::Stderr, FileId::of(&stderr)?, stderr)];
+        let watchdog = Watchdog::start()?;
+
+        // The first `exec` must not fail: the filter is on, but no tracer would answer the calls that report the error.
+        // So the first program is a shell.
+        fs::metadata(SHELL).map_err(|error| io::Error::other(format!("cannot use {SHELL}: {error}")))?;
+        let mut command = Command::new(SHELL);
+        command.args(["-c", r#"exec "$0" "$@""#]).arg(&program.path).args(&program.arguments);
+        command.current_dir(&program.directory).process_group(0);
+        command.stdin(stdin_reader).stdout(stdout_writer).stderr(stderr_writer);
+        // Otherwise the first run would compile modules that the second only reads.
+        command.env("PYTHONDONTWRITEBYTECODE", "1");
+        sys::trace_child(&mut command, filter::program());
+        let group = command.spawn().map_err(explain)?.id().cast_signed();
+
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        random.set_stream(1);
+        let mut tracer = Tracer {
+            group,
+            scheduler: Scheduler::new(seed, now),
+            random,
+            members: Vec::new(),
+            threads: Vec::new(),
+            early_threads: Vec::new(),
+            zombies: Vec::new(),
+            timers: Vec::new(),
+            stdin,
+            input: VecDeque::new(),
+            has_new_input: false,
+            outputs,
+            output_size: 0,
+            watchdog,
+            interruptions: 0,
+            record: Record::default(),
+        };
+        tracer.add_thread(group, group, 0);
+        tracer.attach().map_err(|error| explain(error.into()))?;
+        Ok(tracer)
+    }
+
+    fn attach(&mut self) -> Result<(), Errno> {
+        sys::wait(self.group)?;
+        let options = Options::PTRACE_O_EXITKILL
+            | Options::PTRACE_O_TRACESECCOMP
+            | Options::PTRACE_O_TRACEEXEC
+            | Options::PTRACE_O_TRACECLONE
+            | Options::PTRACE_O_TRACEFORK
+            | Options::PTRACE_O_TRACEVFORK;
+        ptrace::setoptions(Pid::from_raw(self.group), options)?;
+        self.add_member(self.group, None)?;
+        // Containers may allow ptrace and forbid this.
+        sys::copy_descriptor(&self.member(self.group).handle, libc::STDIN_FILENO)?;
+
+        let personality = fs::read_to_string(format!("/proc/{}/personality", self.group)).unwrap_or_default();
+        if i32::from_str_radix(personality.trim(), 16).is_ok_and(|flags| flags & libc::ADDR_NO_RANDOMIZE == 0)
+        {
+            self.count_leak("random addresses");
+        }
+        self.prepare_program(self.group)
+    }
+
+    /// Edits what the kernel tells a new program on its stack. Without the address of the vDSO, the program reads clocks
+    /// by system calls. The 16 random bytes there come from the seed.
+    pub(super) fn prepare_program(&mut self, process: ThreadId) -> Result<(), Errno> {
+        let stopped = Call::of(process, process)?;
+
+        // The stack holds the number of arguments, two lists that end with null, and then pairs of key and value.
+        let mut address = stopped.stack_pointer() + WORD;
+        for _list in ["arguments", "environment"] {
+            while stopped.read_words(address)? != [0] {
+                address += WORD;
+            }
+            address += WORD;
+        }
+        loop {
+            match stopped.read_words(address)? {
+                [libc::AT_NULL, _] => return Ok(()),
+                [libc::AT_SYSINFO_EHDR, _] => stopped.write_words(address, &[libc::AT_IGNORE])?,
+                [libc::AT_RANDOM, bytes] => drop(self.write_random(&stopped, bytes, 16)?),
+                _ => {}
+            }
+            address += 2 * WORD;
+        }
+    }
+}
+
+fn explain(error: io::Error) -> io::Error {
+    let remedy = match error.raw_os_error() {
+        Some(libc::EPERM | libc::EACCES) => {
+            "set `kernel.yama.ptrace_scope` to 0 or 1, start a container with `--cap-add SYS_PTRACE`, and do not \
+             run under a debugger"
+        }
+        Some(libc::ENOSYS | libc::EINVAL) => "it takes Linux 5.6 or newer, with seccomp",
+        _ => return error,
+    };
+    io::Error::new(io::ErrorKind::Unsupported, format!("tracing is not allowed: {error}; {remedy}"))
+}

@@ -1,0 +1,49 @@
+//! What a stopped thread waits for, and how its call ends.
+
+use nix::errno::Errno;
+
+use super::Tracer;
+use super::call::{Answer, Call, SUCCESS};
+use super::clocks::{NANOSECOND, write_time};
+use super::polling::FileWait;
+use crate::scheduler::{Time, Wakeup};
+
+pub(super) enum Wait {
+    /// Its next turn. The call has not been looked at.
+    Turn,
+    Yield,
+    /// `remainder` is where the program wants the time that is left if a signal ends the sleep.
+    Sleep {
+        deadline: Time,
+        remainder: u64,
+    },
+    Futex,
+    Files(FileWait),
+    /// The end of a child process.
+    Child,
+    /// A signal. `blocked` replaces the mask of the thread.
+    Signal {
+        blocked: Option<u64>,
+    },
+    /// The end of the other threads of its process.
+    LastThread,
+}
+
+impl Tracer {
+    /// Ends the call of a thread whose turn has come, or lets it wait again.
+    pub(super) fn end_wait(&mut self, call: &Call, wait: Wait, wakeup: Wakeup) -> Answer {
+        let is_signalled = std::mem::take(&mut self.thread(call.thread).is_signalled);
+        match (wait, wakeup) {
+            (Wait::Files(wait), _) => self.end_file_wait(call, wait, wakeup, is_signalled),
+            (Wait::Futex, Wakeup::TimedOut) => Err(Errno::ETIMEDOUT),
+            (Wait::Futex, Wakeup::Ready) if is_signalled => Err(Errno::EINTR),
+            (Wait::Sleep { deadline, remainder }, Wakeup::Ready) => {
+                write_time(call, remainder, self.time_left(deadline), NANOSECOND)?;
+                Err(Errno::EINTR)
+            }
+            (Wait::Yield | Wait::Sleep { .. } | Wait::Futex, _) => SUCCESS,
+            (Wait::Signal { .. }, Wakeup::TimedOut) => Err(Errno::EAGAIN),
+            (Wait::Turn | Wait::Child | Wait::Signal { .. } | Wait::LastThread, _) => self.answer(call),
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Interrupts a thread that does not come back to the tracer: it computes, or waits in a call that is not traced.
+//!
+//! This is the only place where real time counts. Computing is measured in CPU time, so a busy machine changes nothing.
+
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use nix::libc;
+
+use crate::scheduler::ThreadId;
+use crate::sys;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// One second, in the hundredths by which the kernel reports CPU time.
+const MAX_CPU_TICKS: u64 = 100;
+/// The number of checks that may find the thread asleep.
+const MAX_SLEEPING_CHECKS: u32 = 4;
+
+/// One stretch in which a thread runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Stretch {
+    number: u64,
+    process: ThreadId,
+    thread: ThreadId,
+}
+
+type Current = Arc<Mutex<Option<Stretch>>>;
+
+pub(super) struct Watchdog {
+    current: Current,
+    stretches: u64,
+    /// Dropping it ends the watchdog's thread.
+    _alive: mpsc::Sender<()>,
+}
+
+/// The thread is watched until this is dropped.
+pub(super) struct Watch(Current);
+
+impl Watchdog {
+    pub(super) fn start() -> io::Result<Watchdog> {
+        let current = Current::default();
+        let (alive, dropped) = mpsc::channel();
+        let shared = Arc::clone(&current);
+        thread::Builder::new().name("watchdog".to_owned()).spawn(move || patrol(&shared, &dropped))?;
+        Ok(Watchdog { current, stretches: 0, _alive: alive })
+    }
+
+    pub(super) fn watch(&mut self, process: ThreadId, thread: ThreadId) -> Watch {
+        self.stretches += 1;
+        let stretch = Stretch { number: self.stretches, process, thread };
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(stretch);
+        Watch(Arc::clone(&self.current))
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+}
+
+fn patrol(current: &Current, dropped: &mpsc::Receiver<()>) {
+    let mut watched = None;
+    let (mut first_ticks, mut sleeping_checks) = (0, 0);
+    while dropped.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        // The lock is held until the signal is sent, so the tracer cannot go on to another thread meanwhile.
+        let current = current.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(stretch) = *current else { continue };
+        let Some((is_sleeping, ticks)) = activity(stretch) else { continue };
+        if watched != Some(stretch) {
+            watched = Some(stretch);
+            (first_ticks, sleeping_checks) = (ticks, 0);
+        }
+        sleeping_checks += u32::from(is_sleeping);
+        if ticks.saturating_sub(first_ticks) >= MAX_CPU_TICKS || sleeping_checks >= MAX_SLEEPING_CHECKS {
+            // This fails only if the thread has just ended.
+            let _ = sys::signal(stretch.process, Some(stretch.thread), libc::SIGSTOP);
+        }
+    }
+}
+
+/// Whether the thread sleeps, and the CPU time that it has used.
+fn activity(Stretch { process, thread, .. }: Stretch) -> Option<(bool, u64)> {
+    let status = fs::read_to_string(format!("/proc/{process}/task/{thread}/stat")).ok()?;
+    // The fields after the name, which may contain anything. See proc_pid_stat(5).
+    let fields: Vec<&str> = status.rsplit_once(')')?.1.split_whitespace().collect();
+    let ticks = |position: usize| fields.get(position)?.parse::<u64>().ok();
+    Some((*fields.first()? == "S", ticks(11)? + ticks(12)?))
+}

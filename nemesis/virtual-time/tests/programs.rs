@@ -1,0 +1,191 @@
+//! Real programs in virtual time: shell scripts, Python and C.
+#![cfg(target_arch = "x86_64")]
+#![expect(clippy::unwrap_used, clippy::print_stderr, reason = "a test may panic, and shows why")]
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use virtual_time::{End, OneCore, Process, Program, Stream, check_machine};
+
+const HOUR: Duration = Duration::from_hours(1);
+
+fn shell(script: &str) -> Program {
+    Program::new("/bin/sh", ["-c", script])
+}
+
+fn python(script: &str) -> Program {
+    Program::new("python3", ["-u", "-c", script])
+}
+
+/// A running program, with its standard output and the time of its last step.
+struct Run {
+    process: Process,
+    stdout: String,
+    now: Duration,
+    _core: Option<OneCore>,
+}
+
+impl Run {
+    fn start(program: &Program, seed: u64) -> Run {
+        let core = OneCore::claim();
+        let process = Process::start(program, seed, Duration::ZERO).unwrap();
+        Run { process, stdout: String::new(), now: Duration::ZERO, _core: core }
+    }
+
+    /// Runs a program to its end, which must be a success.
+    fn whole(program: &Program, seed: u64) -> Run {
+        let mut run = Run::start(program, seed);
+        run.until(24 * HOUR);
+        let end = run.process.end();
+        assert!(matches!(end, Some(End::Exited(status)) if status.success()), "{end:?} after {}", run.stdout);
+        run
+    }
+
+    fn until(&mut self, end: Duration) {
+        while let Some(time) = self.process.next_wakeup().filter(|time| *time <= end) {
+            self.step(time);
+        }
+    }
+
+    fn step(&mut self, time: Duration) {
+        self.now = time;
+        self.process.run(time).unwrap();
+        for output in self.process.take_output() {
+            let text = String::from_utf8_lossy(&output.bytes);
+            match output.stream {
+                Stream::Stdout => self.stdout += &text,
+                Stream::Stderr => eprint!("{text}"),
+            }
+        }
+    }
+}
+
+#[test]
+fn this_machine_allows_tracing() {
+    check_machine().unwrap();
+}
+
+#[test]
+fn script_with_children_and_pipes_sleeps_in_virtual_time() {
+    let run = Run::whole(&shell("sleep 7200 & wait; date -u +%FT%R | cat; seq 100000 | tail -n 1"), 0);
+    assert_eq!(run.stdout, "2030-01-01T02:00\n100000\n");
+    assert_eq!(run.now.as_secs(), 7200);
+    assert!(run.process.leaks().is_empty());
+}
+
+#[test]
+fn seed_decides_threads_random_bytes_ids_and_addresses() {
+    let program = python(
+        "import os, random, threading, time
+def work(name):
+    for _ in range(200):
+        os.write(1, name)
+        time.time()
+threads = [threading.Thread(target=work, args=(name,)) for name in (b'a', b'b', b'c')]
+for thread in threads: thread.start()
+for thread in threads: thread.join()
+print()
+for value in random.random(), open('/dev/urandom', 'rb').read(8), os.getpid(), hash('x'), time.time_ns():
+    print(value)
+print(id(object()))",
+    );
+    let [first, again, other] = [1, 1, 2].map(|seed| Run::whole(&program, seed).stdout);
+    assert_eq!(first, again);
+    for (line, other) in first.lines().zip(other.lines()).take(6) {
+        assert_ne!(line, other);
+    }
+}
+
+#[test]
+fn every_way_to_wait_takes_its_time() {
+    let program = python(
+        "import asyncio, select, signal, subprocess, threading, time
+def alarm():
+    signal.signal(signal.SIGALRM, lambda *_: None)
+    signal.alarm(60)
+    signal.pause()
+def poll():
+    poller = select.poll()
+    poller.register(0, select.POLLIN)
+    assert poller.poll(60_000) == []
+def spin():
+    end = time.monotonic() + 60
+    while time.monotonic() < end:
+        assert select.select([0], [], [], 0) == ([], [], [])
+def kill():
+    child = subprocess.Popen(['sleep', '999'])
+    time.sleep(60)
+    child.kill()
+    assert child.wait() == -9
+for wait in (alarm, poll, spin, kill, lambda: select.select([0], [], [], 60), lambda: threading.Event().wait(60),
+             lambda: asyncio.run(asyncio.sleep(60)), lambda: subprocess.run(['sleep', '60'])):
+    start = time.time()
+    wait()
+    print(round(time.time() - start), end=' ')",
+    );
+    assert_eq!(Run::whole(&program, 0).stdout, "60 ".repeat(8));
+}
+
+#[test]
+fn timer_file_and_cycle_counter_follow_virtual_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let executable = folder.path().join("timers");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/timers.c");
+    assert!(Command::new("cc").args([source, "-pthread", "-o"]).arg(&executable).status().unwrap().success());
+
+    let run = Run::whole(&Program::new(executable, [""; 0]), 0);
+    assert_eq!(run.stdout, "100\n200\n300\n");
+}
+
+#[test]
+fn input_larger_than_a_pipe_arrives_whole() {
+    let mut run = Run::start(&shell("head -n 1 | wc -c"), 0);
+    run.until(HOUR);
+    assert_eq!(run.process.next_wakeup(), None);
+
+    run.process.write(format!("{}\n", "x".repeat(999_999)).as_bytes());
+    run.step(HOUR);
+    run.until(2 * HOUR);
+    assert_eq!(run.stdout.trim(), "1000000");
+}
+
+#[test]
+fn crash_of_one_thread_ends_the_program() {
+    let program =
+        python("import os, threading, time; threading.Thread(target=os.abort).start(); time.sleep(9)");
+    let mut run = Run::start(&program, 0);
+    run.until(HOUR);
+    assert!(run.process.end().unwrap().to_string().contains("SIGABRT"));
+}
+
+#[test]
+fn missing_program_exits_as_in_a_shell() {
+    let mut run = Run::start(&Program::new("/no/such/program", [""; 0]), 0);
+    run.until(HOUR);
+    assert!(matches!(run.process.end(), Some(End::Exited(status)) if status.code() == Some(127)));
+}
+
+#[test]
+fn endless_computation_is_ended() {
+    let mut run = Run::start(&shell("while :; do :; done"), 0);
+    run.until(HOUR);
+    assert_eq!(run.process.end(), Some(End::Computing));
+}
+
+#[test]
+fn socket_counts_as_a_leak() {
+    let run = Run::whole(&python("import socket; socket.socket().close()"), 0);
+    assert_eq!(run.process.leaks().get("socket"), Some(&1));
+}
+
+#[test]
+fn drop_ends_the_descendants() {
+    let mut run = Run::start(&shell("setsid sleep 99999 & echo $!; wait"), 0);
+    run.until(HOUR);
+    let path = format!("/proc/{}/cmdline", run.stdout.trim());
+    assert!(fs::read_to_string(&path).unwrap().contains("99999"));
+
+    drop(run);
+    assert_eq!(fs::read_to_string(&path).unwrap_or_default(), "");
+}
