@@ -25,6 +25,7 @@ KNOWN_LICENCES = {
     "BSD-2-Clause",
     "BSD-3-Clause",
     "BSL-1.0",
+    "CDLA-Permissive-2.0",
     "ISC",
     "MIT",
     "Unicode-3.0",
@@ -36,7 +37,8 @@ KNOWN_LICENCES = {
 UNDECLARED_LICENCES = {"regex-syntax": "Unicode-DFS-2016"}
 # The values of `links` in manifests that are accounted for. Cargo does not know the licence of a native library.
 # `rayon-core` links none: it uses the key to exclude a second version of itself.
-KNOWN_LINKS = {"lua", "rayon-core"}
+# `ring` contains its native code, and the licence files for it.
+KNOWN_LINKS = {"lua", "rayon-core", "ring_core_0_17_14_"}
 LICENCE_FILE_NAME = re.compile(r"licen[cs]e|^copying|^copyright|^notice", re.IGNORECASE)
 
 INTRODUCTION = f"""\
