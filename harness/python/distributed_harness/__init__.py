@@ -6,12 +6,14 @@
 import os
 import sys
 
-from .commands import Harness, HarnessError, Result, Verdict, check, crash, run
+from .commands import Finding, Harness, HarnessError, Result, Verdict, check, crash, run
 from .history import Op, read_history
-from .programs import Failed, Impossible, Violation, check_invariant, serve_client, serve_model
+from .programs import Answer, Failed, Impossible, Violation, check_invariant, serve_client, serve_model
 
 __all__ = [
+    "Answer",
     "Failed",
+    "Finding",
     "Harness",
     "HarnessError",
     "Impossible",

@@ -1,5 +1,7 @@
 """`harness run`, `harness check` and `harness crash` as functions."""
 
+from __future__ import annotations
+
 import json
 import os
 import shutil
@@ -8,16 +10,28 @@ import sysconfig
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
+
+# Python 3.9 cannot evaluate this.
+if TYPE_CHECKING:
+    PathLike = str | os.PathLike[str]
 
 Verdict = Literal["valid", "invalid", "unknown"]
-PathLike = str | os.PathLike[str]
-
 VERDICTS: dict[int, Verdict] = {0: "valid", 1: "invalid", 2: "unknown"}
 
 
 class HarnessError(Exception):
     """The harness gave no verdict: an argument is wrong, or the system did not start."""
+
+
+@dataclass(frozen=True)
+class Finding:
+    """The result of an invariant of the system file."""
+
+    name: str
+    verdict: Verdict
+    #: What is wrong, or how the invariant was evaluated.
+    reason: str
 
 
 @dataclass(frozen=True)
@@ -33,6 +47,8 @@ class Result:
     repeat: str | None
     #: All that `--json` prints about it.
     report: dict[str, Any] = field(repr=False)
+    #: The result of each invariant of a run.
+    invariants: tuple[Finding, ...] = ()
 
     def assert_valid(self) -> None:
         """Fails for `unknown`, too: such a run has shown nothing."""
@@ -42,10 +58,9 @@ class Result:
     def assert_invalid(self, because: str = "") -> None:
         """Shows that a test can fail. `because` is a part of the reason, such as the name of an invariant."""
         __tracebackhide__ = True
-        # Only a run has a list of checks. Its `reason` names just the first invariant that is violated.
-        checks = self.report.get("checks")
-        remarks = [remark for check in checks for remark in check.get("remarks", [])] if type(checks) is list else []
-        reasons = [self.reason or "", *(remark for remark in remarks if '" is violated: ' in remark)]
+        # The reason names only the first invariant that is violated.
+        violated = [finding for finding in self.invariants if finding.verdict == "invalid"]
+        reasons = [self.reason or "", *(f'"{finding.name}": {finding.reason}' for finding in violated)]
         holds = self.verdict == "invalid" and any(because in reason for reason in reasons)
         self._expect(holds, f"invalid because of {because!r}" if because else "invalid")
 
@@ -117,7 +132,9 @@ class Harness:
 
 def _result_in_folder(verdict: Verdict, report: dict[str, Any]) -> Result:
     page = Path(report["folder"], "report.html").absolute()
-    return Result(verdict, report.get("reason"), page, report.get("commands", {}).get("repeat"), report)
+    invariants = (Finding(found["name"], found["verdict"], found["reason"]) for found in report.get("invariants", []))
+    repeat = report.get("commands", {}).get("repeat")
+    return Result(verdict, report.get("reason"), page, repeat, report, tuple(invariants))
 
 
 def _search_path() -> str:
@@ -138,7 +155,7 @@ def _words_of(flags: Mapping[str, object]) -> Iterator[str]:
             yield flag
         elif isinstance(value, Mapping):
             yield from (f"{flag}={key}={setting}" for key, setting in value.items())
-        elif isinstance(value, list | tuple):
+        elif isinstance(value, (list, tuple)):
             yield f"{flag}={','.join(map(str, value))}"
         elif value is not False and value is not None:
             yield f"{flag}={value}"

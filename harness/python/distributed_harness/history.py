@@ -1,5 +1,7 @@
 """Reads the history of a run."""
 
+from __future__ import annotations
+
 import json
 import os
 from dataclasses import dataclass, replace
@@ -27,7 +29,7 @@ class Op:
     result: Any = None
     error: Any = None
 
-    def is_before(self, other: "Op") -> bool:
+    def is_before(self, other: Op) -> bool:
         """Whether it had succeeded when the other one began."""
         return self.type == "ok" and self.completed is not None and self.completed < other.invoked
 

@@ -1,10 +1,15 @@
 """The main loops of the programs that the harness calls: clients, invariants and models."""
 
+from __future__ import annotations
+
 import json
 import os
 import sys
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Coroutine
 from contextlib import redirect_stdout
+from dataclasses import dataclass
+from functools import cache
 from typing import Any
 
 from .history import Op, read_history
@@ -26,11 +31,27 @@ class Impossible(Exception):
     """A model raises this if the op cannot succeed in this state."""
 
 
-def serve_client(client: object) -> None:
+@dataclass(frozen=True)
+class Answer:
+    """A client of a broker returns this to say more than the value."""
+
+    value: Any = None
+    #: The position of the message in its queue or log.
+    offset: Any = None
+    #: Whether the broker says that it has delivered the message before.
+    redelivered: bool | None = None
+    #: Whether the broker has answered an ack.
+    confirmed: bool | None = None
+
+
+def serve_client(client: object, *, has_failed: Callable[[str, Exception], bool] | None = None) -> None:
     """Carries out each op by the method of its name, with `_` for `-`, and reports what it returns.
 
     The arguments of an application's op are keyword arguments. Any other op passes its key, if it has one, and its
-    value, if that is not null. Each exception but `Failed` leaves the outcome unknown.
+    value, if that is not null. A method may be `async`.
+
+    An exception leaves the outcome unknown, unless it is `Failed`, or `has_failed(f, exception)` says that the op has
+    certainly not happened.
     """
     has_named_arguments = os.environ.get("HARNESS_WORKLOAD") == "application"
 
@@ -39,13 +60,25 @@ def serve_client(client: object) -> None:
         given = [part for part in (op.get("key"), op["value"]) if part is not None]
         try:
             answer = method(**op["value"]) if has_named_arguments else method(*given)
+            if isinstance(answer, Coroutine):
+                answer = _wait_for(answer)
         except Failed as error:
             return {"type": "fail", "error": str(error)}
         except Exception as error:  # noqa: BLE001 (any error of a library may come after the request was sent)
+            # The report counts equal errors, so an expected one goes without its details.
+            if has_failed and has_failed(op["f"], error):
+                return {"type": "fail", "error": type(error).__name__}
             return {"type": "info", "error": f"{type(error).__name__}: {error}"}
-        if op["value"] is None:
-            return {"type": "ok", "value": answer}
-        return {"type": "ok"} if answer is None else {"type": "ok", "result": answer}
+
+        fields = vars(answer) if isinstance(answer, Answer) else {"value": answer}
+        outcome = {"type": "ok", **{name: field for name, field in fields.items() if field is not None}}
+        value = outcome.pop("value", None)
+        # A read and a transaction complete their `value`. Any other op keeps it, and may have a `result`.
+        if op["value"] is None or (op["f"] == "txn" and not has_named_arguments):
+            outcome["value"] = value
+        elif value is not None:
+            outcome["result"] = value
+        return outcome
 
     _answer_each_line(carry_out)
 
@@ -83,12 +116,29 @@ def serve_model(first: Any, step: Callable[[Any, str, Any], tuple[Any, Any]]) ->
 
 
 def _answer_each_line(answer: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
-    for line in sys.stdin:
-        # What the user's code prints must not be taken for an answer.
-        with redirect_stdout(sys.stderr):
-            reply = answer(json.loads(line))
-        _print(reply)
+    answers = sys.stdout
+    # What the user's code prints must not be taken for an answer.
+    with redirect_stdout(sys.stderr):
+        for line in sys.stdin:
+            print(json.dumps(answer(json.loads(line))), file=answers, flush=True)
 
 
 def _print(line: dict[str, Any]) -> None:
     print(json.dumps(line), flush=True)
+
+
+def _wait_for(coroutine: Coroutine[Any, Any, Any]) -> Any:
+    # Importing asyncio takes longer than starting Python, and a client is started again after each timeout.
+    import asyncio
+
+    return asyncio.run_coroutine_threadsafe(coroutine, _event_loop()).result()
+
+
+@cache
+def _event_loop() -> Any:
+    """It also runs between ops, so that a library can answer the pings of its server."""
+    import asyncio
+
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return loop

@@ -1,5 +1,7 @@
 """The package with the real program, which must be in PATH. A test of the crate `harness` runs this file."""
 
+import io
+import json
 import os
 import sys
 import tempfile
@@ -7,7 +9,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from distributed_harness import Harness, HarnessError, check_invariant, read_history
+from distributed_harness import Answer, Harness, HarnessError, check_invariant, read_history, serve_client
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -45,10 +47,12 @@ def tickets_differ(ops):
     if first.result == second.result:
         raise Violation("the same ticket", first, second)
 
-match sys.argv[1]:
-    case "client": serve_client(Client())
-    case "invariant": check_invariant(tickets_differ)
-    case "model": serve_model(0, lambda state, f, value: (state + 1, state + 1))
+if sys.argv[1] == "client":
+    serve_client(Client())
+elif sys.argv[1] == "invariant":
+    check_invariant(tickets_differ)
+else:
+    serve_model(0, lambda state, f, value: (state + 1, state + 1))
 """
 
 
@@ -72,11 +76,47 @@ class PackageTest(unittest.TestCase):
         ops = read_history(result.page.with_name("history.jsonl"))
         self.assertEqual({(op.type, op.error) for op in ops}, {("ok", None), ("fail", "too large")})
 
-        run(2).assert_invalid("tickets count up")
+        result = run(2)
+        result.assert_invalid("tickets count up")
+        verdicts = {finding.name: finding.verdict for finding in result.invariants}
+        self.assertEqual(verdicts, {"tickets differ": "valid", "tickets count up": "invalid"})
+        with self.assertRaises(AssertionError):
+            result.assert_invalid("tickets differ")
+
         result = run(0)
         result.assert_invalid("tickets count up")
         with self.assertRaisesRegex(AssertionError, r"(?s)invalid\nreason: .*the same ticket\npage: .*\nrepeat: "):
             result.assert_valid()
+
+    def test_client_reports_each_kind_of_outcome(self):
+        class Client:
+            async def dequeue(self):
+                return Answer(0, offset=0, redelivered=False)
+
+            async def enqueue(self, message):
+                raise ConnectionRefusedError if message == 1 else TimeoutError("late")
+
+            def read(self, key):
+                return None
+
+            def cas(self, key, values):
+                return False
+
+            def txn(self, steps):
+                return [["r", "k", 1]]
+
+        cases = [
+            ({"f": "dequeue", "value": None}, {"type": "ok", "value": 0, "offset": 0, "redelivered": False}),
+            ({"f": "enqueue", "value": 1}, {"type": "fail", "error": "ConnectionRefusedError"}),
+            ({"f": "enqueue", "value": 2}, {"type": "info", "error": "TimeoutError: late"}),
+            ({"f": "read", "key": "k", "value": None}, {"type": "ok", "value": None}),
+            ({"f": "cas", "key": "k", "value": [1, 2]}, {"type": "ok", "result": False}),
+            ({"f": "txn", "value": [["r", "k", None]]}, {"type": "ok", "value": [["r", "k", 1]]}),
+        ]
+        ops, answers = io.StringIO("".join(json.dumps(op) + "\n" for op, _ in cases)), io.StringIO()
+        with mock.patch.multiple(sys, stdin=ops, stdout=answers):
+            serve_client(Client(), has_failed=lambda f, error: isinstance(error, ConnectionRefusedError))
+        self.assertEqual(list(map(json.loads, answers.getvalue().splitlines())), [outcome for _, outcome in cases])
 
     def test_check_gives_the_reason(self):
         result = self.harness.check(ROOT / "histories/corpus/bad/stale-read.jsonl", html=self.folder / "page.html")

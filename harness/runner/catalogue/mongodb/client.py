@@ -1,15 +1,13 @@
 """A client of one MongoDB node, for the workloads register, cas-register, set, counter and list-append."""
 
-import json
 import os
 import sys
 from typing import Any
 
 import pymongo
+from distributed_harness import Failed, serve_client
 from pymongo import errors
 from pymongo.read_concern import ReadConcern
-
-Outcome = dict[str, Any]
 
 WORKLOAD = os.environ["HARNESS_WORKLOAD"]
 W = os.environ["HARNESS_W"]
@@ -18,8 +16,11 @@ EMPTY = {"set": [], "counter": 0}.get(WORKLOAD)
 # The node has refused the op because it is no primary. Other errors may come after a write has happened.
 NOT_WRITABLE_PRIMARY = 10107
 
+if WORKLOAD not in ("register", "cas-register", "set", "counter", "list-append"):
+    sys.exit(f"this client does not support the workload {WORKLOAD}")
+
 # The timeouts are shorter than that of an op, so that this program is not killed and started again.
-client: Any = pymongo.MongoClient(
+mongo: Any = pymongo.MongoClient(
     os.environ["HARNESS_ADDRESS"],
     directConnection=True,
     w=int(W) if W.isdigit() else W,
@@ -28,43 +29,43 @@ client: Any = pymongo.MongoClient(
     serverSelectionTimeoutMS=500,
     socketTimeoutMS=2000,
 )
-data = client.harness.get_collection("data", read_concern=ReadConcern(os.environ["HARNESS_READ"]))
+data = mongo.harness.get_collection("data", read_concern=ReadConcern(os.environ["HARNESS_READ"]))
 
 
-def transaction(steps: list[list[Any]]) -> Outcome:
-    with client.start_session() as session:
-        session.start_transaction(read_concern=ReadConcern("snapshot"))
-        try:
-            for step in steps:
-                kind, key, element = step
-                if kind == "r":
-                    step[2] = (data.find_one({"_id": key}, session=session) or {}).get("value")
-                else:
-                    data.update_one({"_id": key}, {"$push": {"value": element}}, upsert=True, session=session)
-        except errors.PyMongoError as error:
-            return {"type": "fail", "error": type(error).__name__}
-        session.commit_transaction()
-    return {"type": "ok", "value": steps}
+class Client:
+    def read(self, key: str) -> Any:
+        return (data.find_one({"_id": key}) or {}).get("value", EMPTY)
 
+    def write(self, key: str, value: Any) -> None:
+        data.update_one({"_id": key}, {"$set": {"value": value}}, upsert=True)
 
-def execute(f: str, key: str, value: Any) -> Outcome:
-    if f == "txn":
-        return transaction(value)
-    if f == "read" and WORKLOAD != "bank":
-        return {"type": "ok", "value": (data.find_one({"_id": key}) or {}).get("value", EMPTY)}
-    if f == "cas":
+    def add(self, key: str, value: Any) -> None:
+        operator = "$inc" if WORKLOAD == "counter" else "$push"
+        data.update_one({"_id": key}, {operator: {"value": value}}, upsert=True)
+
+    def cas(self, key: str, values: list[Any]) -> None:
+        expected, new = values
         # A write that matches nothing is not confirmed by the other nodes, so it is no evidence of the value.
-        if data.update_one({"_id": key, "value": value[0]}, {"$set": {"value": value[1]}}).matched_count:
-            return {"type": "ok"}
-        return {"type": "fail", "error": "found another value"}
-    operator = {"write": "$set", "add": "$inc" if WORKLOAD == "counter" else "$push"}.get(f)
-    if not operator:
-        sys.exit(f"this client does not support the workload {WORKLOAD}")
-    data.update_one({"_id": key}, {operator: {"value": value}}, upsert=True)
-    return {"type": "ok"}
+        if not data.update_one({"_id": key, "value": expected}, {"$set": {"value": new}}).matched_count:
+            raise Failed("found another value")
+
+    def txn(self, steps: list[list[Any]]) -> list[list[Any]]:
+        with mongo.start_session() as session:
+            session.start_transaction(read_concern=ReadConcern("snapshot"))
+            try:
+                for step in steps:
+                    kind, key, element = step
+                    if kind == "r":
+                        step[2] = (data.find_one({"_id": key}, session=session) or {}).get("value")
+                    else:
+                        data.update_one({"_id": key}, {"$push": {"value": element}}, upsert=True, session=session)
+            except errors.PyMongoError as error:
+                raise Failed(type(error).__name__) from error
+            session.commit_transaction()
+        return steps
 
 
-def is_definite(f: str, error: Any) -> bool:
+def has_failed(f: str, error: Any) -> bool:
     """Whether the op has certainly changed nothing."""
     if f == "txn":
         return False
@@ -74,10 +75,4 @@ def is_definite(f: str, error: Any) -> bool:
     return f == "read" or is_refused or isinstance(error, errors.ServerSelectionTimeoutError)
 
 
-for line in sys.stdin:
-    op = json.loads(line)
-    try:
-        outcome = execute(op["f"], op.get("key"), op["value"])
-    except errors.PyMongoError as error:
-        outcome = {"type": "fail" if is_definite(op["f"], error) else "info", "error": type(error).__name__}
-    print(json.dumps(outcome), flush=True)
+serve_client(Client(), has_failed=has_failed)

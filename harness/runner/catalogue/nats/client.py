@@ -10,10 +10,9 @@ import sys
 from typing import Any
 
 import nats
+from distributed_harness import Answer, Failed, serve_client
 from nats.errors import Error, NoRespondersError
 from nats.js.errors import NoStreamResponseError, NotFoundError
-
-Outcome = dict[str, Any]
 
 WORKLOAD = os.environ["HARNESS_WORKLOAD"]
 IS_DIRECT = os.environ["HARNESS_READS"] == "direct"
@@ -31,89 +30,95 @@ async def connect() -> Any:
     return await nats.connect(address, allow_reconnect=False, max_reconnect_attempts=1, reconnect_time_wait=0)
 
 
-class Session:
-    def __init__(self, connection: Any, positions: dict[str, int]) -> None:
-        self.connection = connection
-        self.streams = connection.jetstream(timeout=TIMEOUT)
+class Client:
+    def __init__(self) -> None:
+        self.connection: Any = None
         self.deliveries: dict[Any, Any] = {}
-        self.positions = positions
+        # The positions in logs outlive a connection.
+        self.positions: dict[str, int] = {}
 
-    async def enqueue(self, _: None, message: Any) -> Outcome:
+    async def connected(self) -> Any:
+        """The open connection, or a new one. Each op calls this only once, before it sends anything."""
+        if self.connection is None or self.connection.is_closed:
+            self.deliveries.clear()
+            try:
+                self.connection = await connect()
+            except (Error, OSError, asyncio.TimeoutError) as error:
+                raise Failed(type(error).__name__) from error
+        return self.connection
+
+    async def streams(self) -> Any:
+        return (await self.connected()).jetstream(timeout=TIMEOUT)
+
+    async def enqueue(self, message: Any) -> Answer:
         return await self.send("jobs", message)
 
-    async def dequeue(self, *_: None) -> Outcome:
+    async def dequeue(self) -> Answer:
+        connection = await self.connected()
         # `fetch` would keep a message that comes late, and return it out of order.
         pull = b'{"batch": 1, "no_wait": true}'
         subject = "$JS.API.CONSUMER.MSG.NEXT.messages.workers"
-        reply = await self.connection.request(subject, pull, timeout=TIMEOUT, old_style=True)
+        reply = await connection.request(subject, pull, timeout=TIMEOUT, old_style=True)
         if not reply.data:
             status = reply.headers["Status"]
-            return {"value": None} if status == "404" else {"type": "info", "error": f"status {status}"}
+            if status != "404":
+                raise RuntimeError(f"status {status}")
+            return Answer(None)
         message = json.loads(reply.data)
         self.deliveries[message] = reply
         about = reply.metadata
-        return {"value": message, "offset": about.sequence.stream, "redelivered": about.num_delivered > 1}
+        return Answer(message, offset=about.sequence.stream, redelivered=about.num_delivered > 1)
 
-    async def ack(self, _: None, message: Any) -> Outcome:
+    async def ack(self, message: Any) -> Answer:
+        await self.connected()
         if message not in self.deliveries:
-            return {"type": "fail", "error": "it was delivered on another connection"}
+            raise Failed("it was delivered on another connection")
         await self.deliveries.pop(message).ack_sync(timeout=TIMEOUT)
-        return {"confirmed": True}
+        return Answer(confirmed=True)
 
-    async def send(self, key: str, message: Any) -> Outcome:
-        return {"offset": (await self.streams.publish(f"messages.{key}", json.dumps(message).encode())).seq}
+    async def send(self, key: str, message: Any) -> Answer:
+        streams = await self.streams()
+        stored = await streams.publish(f"messages.{key}", json.dumps(message).encode())
+        return Answer(offset=stored.seq)
 
-    async def assign(self, key: str, position: Any) -> Outcome:
+    def assign(self, key: str, position: Any) -> None:
         self.positions[key] = position["from"] or 1
-        return {}
 
-    async def poll(self, key: str, _: None) -> Outcome:
+    async def poll(self, key: str) -> list[tuple[int, Any]]:
+        streams = await self.streams()
         records: list[tuple[int, Any]] = []
         position = self.positions.get(key, 1)
         while len(records) < MAX_POLLED:
-            found = await self.get("messages", subject=f"messages.{key}", seq=position, next=True, direct=True)
+            found = await get(streams, "messages", subject=f"messages.{key}", seq=position, next=True, direct=True)
             if found is None:
                 break
             records.append((found.seq, json.loads(found.data)))
             position = found.seq + 1
         self.positions[key] = position
-        return {"value": records}
+        return records
 
-    async def write(self, key: str, value: Any) -> Outcome:
-        await self.streams.publish(f"$KV.registers.{key}", json.dumps(value).encode())
-        return {}
+    async def write(self, key: str, value: Any) -> None:
+        streams = await self.streams()
+        await streams.publish(f"$KV.registers.{key}", json.dumps(value).encode())
 
-    async def read(self, key: str, _: None) -> Outcome:
-        found = await self.get("KV_registers", subject=f"$KV.registers.{key}", direct=IS_DIRECT)
-        return {"value": found and json.loads(found.data)}
-
-    async def get(self, stream: str, **query: Any) -> Any:
-        try:
-            return await self.streams.get_msg(stream, **query)
-        except NotFoundError as error:
-            # A missing stream is no answer.
-            if error.err_code in (None, NO_MESSAGE):
-                return None
-            raise
+    async def read(self, key: str) -> Any:
+        found = await get(await self.streams(), "KV_registers", subject=f"$KV.registers.{key}", direct=IS_DIRECT)
+        return found and json.loads(found.data)
 
 
-async def serve() -> None:
-    session = None
-    # The positions in logs outlive a connection.
-    positions: dict[str, int] = {}
-    # The library must go on answering the server's pings while no op comes.
-    while line := await asyncio.to_thread(sys.stdin.readline):
-        op = json.loads(line)
-        is_sent = False
-        try:
-            if session is None or session.connection.is_closed:
-                session = Session(await connect(), positions)
-            is_sent = True
-            outcome = {"type": "ok", **await getattr(session, op["f"])(op.get("key"), op["value"])}
-        except (Error, OSError, asyncio.TimeoutError) as error:
-            is_refused = not is_sent or isinstance(error, (NoRespondersError, NoStreamResponseError))
-            outcome = {"type": "fail" if is_refused or op["f"] == "read" else "info", "error": type(error).__name__}
-        print(json.dumps(outcome), flush=True)
+async def get(streams: Any, stream: str, **query: Any) -> Any:
+    try:
+        return await streams.get_msg(stream, **query)
+    except NotFoundError as error:
+        # A missing stream is no answer.
+        if error.err_code in (None, NO_MESSAGE):
+            return None
+        raise
+
+
+def has_failed(f: str, error: Exception) -> bool:
+    """Whether the op has certainly changed nothing."""
+    return f == "read" or isinstance(error, (NoRespondersError, NoStreamResponseError))
 
 
 async def set_up() -> None:
@@ -139,4 +144,7 @@ async def set_up_when_ready() -> None:
 
 if WORKLOAD not in ("queue", "topic", "register"):
     sys.exit("this client supports the workloads queue, topic and register")
-asyncio.run(set_up_when_ready() if sys.argv[1:] == ["setup"] else serve())
+if sys.argv[1:] == ["setup"]:
+    asyncio.run(set_up_when_ready())
+else:
+    serve_client(Client(), has_failed=has_failed)

@@ -3,61 +3,56 @@
 import json
 import os
 import sys
+from functools import cached_property
 from typing import Any
 
 import pika
+from distributed_harness import Answer, Failed, serve_client
 from pika.exceptions import AMQPError, UnroutableError
-
-Outcome = dict[str, Any]
 
 QUEUE = "jobs"
 CONFIRMS = os.environ["HARNESS_CONFIRMS"] == "on"
 
 
-class Session:
-    """One connection. When it closes, the broker takes back the message that it has not acknowledged."""
+class Client:
+    """One connection. When it closes, the broker takes back the messages that it has not acknowledged."""
 
     def __init__(self) -> None:
-        address = os.environ["HARNESS_HOST"], int(os.environ["HARNESS_PORT"])
-        self.channel = pika.BlockingConnection(pika.ConnectionParameters(*address, heartbeat=0)).channel()
-        if CONFIRMS:
-            self.channel.confirm_delivery()
         self.tags: dict[Any, int] = {}
 
-    def enqueue(self, message: Any) -> Outcome:
+    @cached_property
+    def channel(self) -> Any:
+        """Connects at the first use. After an `info`, the harness starts a new client."""
+        address = os.environ["HARNESS_HOST"], int(os.environ["HARNESS_PORT"])
+        try:
+            channel = pika.BlockingConnection(pika.ConnectionParameters(*address, heartbeat=0)).channel()
+            if CONFIRMS:
+                channel.confirm_delivery()
+        except (AMQPError, OSError) as error:
+            raise Failed(type(error).__name__) from error
+        return channel
+
+    def enqueue(self, message: Any) -> None:
         persistent = pika.BasicProperties(delivery_mode=2)
         try:
             self.channel.basic_publish("", QUEUE, json.dumps(message), persistent, mandatory=CONFIRMS)
-        except UnroutableError:
-            return {"type": "fail", "error": "no such queue"}
-        return {"type": "ok"}
+        # Any other error, even a nack, leaves open whether the message was stored.
+        except UnroutableError as error:
+            raise Failed("no such queue") from error
 
-    def dequeue(self, _: None) -> Outcome:
+    def dequeue(self) -> Answer:
         delivery, _properties, body = self.channel.basic_get(QUEUE)
         if delivery is None:
-            return {"type": "ok", "value": None}
+            return Answer(None)
         message = json.loads(body)
         self.tags[message] = delivery.delivery_tag
-        return {"type": "ok", "value": message, "redelivered": delivery.redelivered}
+        return Answer(message, redelivered=delivery.redelivered)
 
-    def ack(self, message: Any) -> Outcome:
+    def ack(self, message: Any) -> Answer:
         if message not in self.tags:
-            return {"type": "fail", "error": "it was delivered on another connection"}
+            raise Failed("it was delivered on another connection")
         self.channel.basic_ack(self.tags.pop(message))
-        return {"type": "ok", "confirmed": False}  # AMQP 0-9-1 does not answer an ack
-
-
-def serve() -> None:
-    session = None
-    for line in sys.stdin:
-        op = json.loads(line)
-        try:
-            session = session or Session()
-            outcome = getattr(session, op["f"])(op["value"])
-        except (AMQPError, OSError) as error:
-            # Nothing was sent without a session. Even a nack leaves open whether the message was stored.
-            outcome = {"type": "info" if session else "fail", "error": type(error).__name__}
-        print(json.dumps(outcome), flush=True)
+        return Answer(confirmed=False)  # AMQP 0-9-1 does not answer an ack
 
 
 if os.environ["HARNESS_WORKLOAD"] != "queue":
@@ -66,6 +61,6 @@ if sys.argv[1:] == ["setup"]:
     members = int(os.environ["HARNESS_NODES"])
     # By default, RabbitMQ 4 drops a message after 20 deliveries, which would look like a loss.
     arguments = {"x-queue-type": "quorum", "x-quorum-initial-group-size": members, "x-delivery-limit": 1_000_000}
-    Session().channel.queue_declare(QUEUE, durable=True, arguments=arguments)
+    Client().channel.queue_declare(QUEUE, durable=True, arguments=arguments)
 else:
-    serve()
+    serve_client(Client())

@@ -5,11 +5,9 @@ import os
 import sys
 from typing import Any
 
+from distributed_harness import Failed, serve_client
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, KazooException, NodeExistsError, NoNodeError
-from kazoo.handlers.threading import KazooTimeoutError
-
-Outcome = dict[str, Any]
+from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
 # Shorter than the timeout of an op, so that this program is not killed and started again.
 TIMEOUT = 2
@@ -21,7 +19,7 @@ zookeeper = KazooClient(os.environ["HARNESS_ADDRESS"], timeout=4, connection_ret
 zookeeper.start_async().wait(10)
 
 
-def read(path: str) -> tuple[Any, int]:
+def get(path: str) -> tuple[Any, int]:
     """The value of a znode, and its version."""
     if os.environ["HARNESS_SYNC"] == "on":
         zookeeper.sync_async(path).get(timeout=TIMEOUT)
@@ -32,44 +30,37 @@ def read(path: str) -> tuple[Any, int]:
     return json.loads(content), stat.version
 
 
-def write(path: str, value: Any) -> None:
-    content = json.dumps(value).encode()
-    try:
-        zookeeper.set_async(path, content).get(timeout=TIMEOUT)
-    except NoNodeError:
-        try:
-            zookeeper.create_async(path, content).get(timeout=TIMEOUT)
-        except NodeExistsError:
-            zookeeper.set_async(path, content).get(timeout=TIMEOUT)
-
-
-def compare_and_set(path: str, expected: Any, new: Any) -> Outcome:
-    found, version = read(path)
-    if found != expected:
-        return {"type": "ok", "result": False}
-    try:
-        zookeeper.set_async(path, json.dumps(new).encode(), version).get(timeout=TIMEOUT)
-    except BadVersionError:
-        return {"type": "fail", "error": "changed meanwhile"}
-    return {"type": "ok"}
-
-
-def execute(f: str, path: str, value: Any) -> Outcome:
-    # The driver would queue the op until it is connected again.
+def path_of(key: str) -> str:
+    """Each op begins with this. Without a connection, the driver would queue the op until it has one again."""
     if not zookeeper.connected:
-        return {"type": "fail", "error": "not connected"}
-    if f == "read":
-        return {"type": "ok", "value": read(path)[0]}
-    if f == "cas":
-        return compare_and_set(path, *value)
-    write(path, value)
-    return {"type": "ok"}
+        raise Failed("not connected")
+    return "/" + key
 
 
-for line in sys.stdin:
-    op = json.loads(line)
-    try:
-        outcome = execute(op["f"], "/" + op["key"], op["value"])
-    except (KazooException, KazooTimeoutError) as error:
-        outcome = {"type": "fail" if op["f"] == "read" else "info", "error": type(error).__name__}
-    print(json.dumps(outcome), flush=True)
+class Client:
+    def read(self, key: str) -> Any:
+        return get(path_of(key))[0]
+
+    def write(self, key: str, value: Any) -> None:
+        path, content = path_of(key), json.dumps(value).encode()
+        try:
+            zookeeper.set_async(path, content).get(timeout=TIMEOUT)
+        except NoNodeError:
+            try:
+                zookeeper.create_async(path, content).get(timeout=TIMEOUT)
+            except NodeExistsError:
+                zookeeper.set_async(path, content).get(timeout=TIMEOUT)
+
+    def cas(self, key: str, values: list[Any]) -> bool:
+        path, (expected, new) = path_of(key), values
+        found, version = get(path)
+        if found != expected:
+            return False
+        try:
+            zookeeper.set_async(path, json.dumps(new).encode(), version).get(timeout=TIMEOUT)
+        except BadVersionError as error:
+            raise Failed("changed meanwhile") from error
+        return True
+
+
+serve_client(Client(), has_failed=lambda f, _: f == "read")

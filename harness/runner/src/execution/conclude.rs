@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use checker::Verdict;
 use checker::draw::html::RunSummary;
+use nemesis::Targets;
 use workload::registry::Choice;
 
 use crate::error::Error;
@@ -23,6 +24,7 @@ pub(super) struct Subject<'a> {
     pub(super) plan: &'a Plan,
     pub(super) workload: &'a Choice,
     pub(super) layout: &'a Layout,
+    pub(super) targets: &'a Targets,
 }
 
 /// What is known at the end of a run, beside its history and the failures of nodes.
@@ -38,6 +40,8 @@ pub(super) struct Ending {
     pub(super) explanations: Vec<String>,
     /// A line for each node that was upgraded.
     pub(super) upgrades: Vec<String>,
+    /// What could not be healed or removed.
+    pub(super) left: Option<String>,
     /// Why a file system of the harness has failed.
     pub(super) disk_failure: Option<String>,
     /// Whether the run was cancelled while clients and faults were active.
@@ -53,7 +57,7 @@ pub(super) struct Ending {
 /// Completes the report, writes the results, and deletes data that is not needed.
 pub(super) fn conclude(
     mut report: Report,
-    Subject { plan, workload, layout }: Subject<'_>,
+    Subject { plan, workload, layout, targets }: Subject<'_>,
     folder: &Folder,
     recorder: &Recorder,
     ending: Ending,
@@ -65,6 +69,7 @@ pub(super) fn conclude(
         finding,
         mut explanations,
         upgrades,
+        left,
         disk_failure,
         interrupted,
         lasted,
@@ -75,7 +80,8 @@ pub(super) fn conclude(
     // If the run ended early, faults may be missing or not over.
     if checked.found_online.is_none() && !interrupted {
         doubts.extend(vacuous(requested.as_slice(), &played));
-        report.untested = untested(requested.as_slice(), &played);
+        let (built_in, own) = targets.split(&requested);
+        report.untested = [played.own.untested(&own), untested(built_in.as_slice(), &played)].concat();
         doubts.extend(played.failovers.missing.iter().cloned());
     }
     report.notes.extend(note_on_leader(&report, layout, &played));
@@ -122,16 +128,18 @@ pub(super) fn conclude(
     report.skipped = played.skipped.into_iter().map(|(_, line)| line).chain(played.missed_moments).collect();
 
     let writes = (checked.writes)(report.verdict == "invalid");
-    let title = format!("{}, {workload}, faults: {requested}, seed {}", plan.system, plan.seed);
+    let results = Results::new(report, layout, writes, checked.invariants);
+    let mut results = Results { own_faults: played.own.reports, left, ..results };
+    let title =
+        format!("{}, {workload}, faults: {}, seed {}", plan.system, targets.names(&requested), plan.seed);
     let unchecked = Verdict::Valid { linearization: None };
     let shown = wrong.or(checked.checks.first()).map_or(&unchecked, |check| &check.verdict);
     let remarks =
         checked.checks.iter().flat_map(|check| check.remarks.iter().cloned()).chain(explanations).collect();
-    let summary = RunSummary { remarks, ..report.summary() };
+    let summary = RunSummary { remarks, ..results.report.summary(results.fault_lines()) };
     folder.write("report.html", (checked.page)(&title, shown, &summary))?;
-    report.checks = checked.checks;
-    keep_certificates(folder, &mut report.checks)?;
-    let results = Results::new(report, layout, writes);
+    results.report.checks = checked.checks;
+    keep_certificates(folder, &mut results.report.checks)?;
     folder.write_json("results.json", &results)?;
     Ok(results)
 }

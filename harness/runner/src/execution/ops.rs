@@ -11,6 +11,7 @@ use checker::draw::html::{self, RunSummary};
 use checker::{Assessment, Budget, Checker, Verdict, Writes, proof};
 use history::{Kind, Line, Observation, Operation as _, Outcome, Pairing, Process};
 use nemesis::{NodeId, Nodes};
+use workload::application::Finding;
 use workload::registry::{Choice, Definition, OtherChecker, Translations, Visitor};
 use workload::sql::Terms;
 use workload::store::InvalidResponse;
@@ -87,6 +88,8 @@ pub(crate) struct Checked {
     pub(crate) found_online: Option<String>,
     /// Why the history could not have shown a violation, if so.
     pub(crate) unproven: Option<String>,
+    /// The result of each invariant of the system file.
+    pub(crate) invariants: Vec<Finding>,
     /// Measures outages and losses, given whether the run is invalid.
     pub(crate) writes: Box<dyn FnOnce(bool) -> Writes>,
     /// Draws the history as a page for browsers.
@@ -326,6 +329,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             remarks: Vec::new(),
         });
         let (checks, took) = (lost.into_iter().chain(checks).collect(), began.elapsed());
+        let invariants = recorded_findings(&history.nemesis);
         let drawn = Rc::new((history, all_fates));
         let measured = Rc::clone(&drawn);
         let writes = Box::new(move |is_invalid| {
@@ -336,8 +340,17 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             let (history, fates) = &*drawn;
             html::run_page_with_fates(title, &untyped(history), verdict, run, fates.as_ref())
         };
-        Checked { checks, is_excused, took, found_online, unproven, writes, page: Box::new(page) }
+        Checked { checks, is_excused, took, found_online, unproven, invariants, writes, page: Box::new(page) }
     }
+}
+
+/// The results of invariants that the run has recorded among these lines.
+fn recorded_findings(lines: &[history::NemesisOp]) -> Vec<Finding> {
+    let lines = lines.iter().filter(|line| line.f == proof::INVARIANTS);
+    // The checker reports a line that cannot be read.
+    lines
+        .flat_map(|line| serde_json::from_value::<Vec<Finding>>(line.value.clone()).unwrap_or_default())
+        .collect()
 }
 
 /// What the history has in place of an invalid response.

@@ -1,20 +1,24 @@
 //! A report, with the results that it has no field for.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use checker::Writes;
-use nemesis::Nodes;
-use serde::Serialize;
+use itertools::Itertools as _;
+use nemesis::{Nodes, Time};
+use serde::ser::Error as _;
+use serde::{Serialize, Serializer};
+use serde_json::json;
+use workload::application::Finding;
 
-use super::Report;
+use super::{Report, fault_line};
 use crate::system::{Layout, LeaderSource};
 
 /// All results of a run: the content of `results.json`.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Results {
     /// The verdict, its evidence, and figures.
-    #[serde(flatten)]
     pub report: Report,
     /// How the run knew which node leads.
     pub leader: LeaderSource,
@@ -22,11 +26,81 @@ pub struct Results {
     pub roles: BTreeMap<String, Nodes>,
     /// The longest time without a successful write, and how many acknowledged writes were lost.
     pub writes: Writes,
+    /// The result of each invariant of the system file.
+    pub invariants: Vec<Finding>,
+    /// The faults of the system file that were injected and healed. In JSON, they are among the `faults`.
+    pub own_faults: Vec<OwnFaultReport>,
+    /// What the run could not heal or remove, with the command that tries again.
+    pub left: Option<String>,
+}
+
+/// A fault of the system file that was injected and healed. The fields mean the same as in a [`FaultReport`](super::FaultReport).
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct OwnFaultReport {
+    /// Its name.
+    pub fault: String,
+    /// The nodes for which its commands ran.
+    pub nodes: Nodes,
+    /// When it was requested.
+    pub began: Time,
+    /// When its end was requested.
+    pub heal_requested: Time,
+    /// When its command `heal` had ended.
+    pub heal_effective: Time,
+    /// The client ops that met it.
+    pub ops: u64,
+    /// Whether it took effect.
+    pub took_effect: bool,
+    /// The fact that shows it, or that is missing.
+    pub because: String,
+}
+
+impl fmt::Display for OwnFaultReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fault = format!("{} {}", self.fault, self.nodes.iter().join(" "));
+        f.write_str(&fault_line([self.began, self.heal_effective], &fault, self.took_effect, &self.because))
+    }
 }
 
 impl Results {
-    pub(crate) fn new(report: Report, layout: &Layout, writes: Writes) -> Results {
+    pub(crate) fn new(report: Report, layout: &Layout, writes: Writes, invariants: Vec<Finding>) -> Results {
         let roles = layout.roles.as_slice().iter().map(|role| (role.name().to_owned(), role.nodes().clone()));
-        Results { report, leader: layout.leader, roles: roles.collect(), writes }
+        Results {
+            report,
+            leader: layout.leader,
+            roles: roles.collect(),
+            writes,
+            invariants,
+            own_faults: Vec::new(),
+            left: None,
+        }
+    }
+
+    /// A line for each fault of either sort, in the order of their beginnings.
+    pub fn fault_lines(&self) -> Vec<String> {
+        let built_in = self.report.faults.iter().map(|fault| (fault.began, fault.to_string()));
+        let own = self.own_faults.iter().map(|fault| (fault.began, fault.to_string()));
+        built_in.chain(own).sorted_by_key(|(began, _)| *began).map(|(_, line)| line).collect()
+    }
+}
+
+impl Serialize for Results {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Results { report, leader, roles, writes, invariants, own_faults, left } = self;
+        let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
+        if let Some(faults) = all["faults"].as_array_mut() {
+            for fault in own_faults {
+                let entry = faults.push_mut(json!(fault));
+                entry["text"] = fault.to_string().into();
+            }
+            faults.sort_by_key(|fault| fault["began"].as_str().and_then(|time| time.parse::<Time>().ok()));
+        }
+        all["leader"] = json!(leader);
+        all["roles"] = json!(roles);
+        all["writes"] = json!(writes);
+        all["invariants"] = json!(invariants);
+        all["left"] = json!(left);
+        all.serialize(serializer)
     }
 }

@@ -26,6 +26,20 @@ macro_rules! entry {
     };
 }
 
+/// Files of the Python package, with their paths from the folder that contains it.
+macro_rules! python_files {
+    ($($file:literal),+) => {
+        &[$((
+            concat!("distributed_harness/", $file),
+            include_str!(concat!("../../../python/distributed_harness/", $file)),
+        )),+]
+    };
+}
+
+/// The path and the text of each file of the Python package `distributed_harness`.
+pub const PYTHON_PACKAGE: &[(&str, &str)] =
+    python_files!("__init__.py", "commands.py", "history.py", "programs.py", "pytest_plugin.py", "py.typed");
+
 static ENTRIES: &[Entry] = &[
     entry!("etcd" in "catalogue/etcd": "system.toml"),
     entry!("redis" in "catalogue/redis": "system.toml", "redis.conf", "replication.conf", "sentinel.conf", "start.sh"),
@@ -69,9 +83,10 @@ impl Entry {
         self.name
     }
 
-    /// The names of its files.
+    /// The names of the files and folders that [`Entry::unpack`] writes.
     pub fn file_names(&self) -> impl Iterator<Item = &'static str> {
-        self.files.iter().map(|(name, _)| *name)
+        let package = self.imports_python_package().then_some("distributed_harness/");
+        self.files.iter().map(|(name, _)| *name).chain(package)
     }
 
     /// Its options: the name, the default, and what each does.
@@ -92,7 +107,17 @@ impl Entry {
     /// Writes its files into a folder, which is created if necessary.
     pub fn unpack(&self, folder: &Path) -> io::Result<()> {
         fs::create_dir_all(folder)?;
-        self.files.iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
+        let mut files = self.files.to_vec();
+        // Python looks beside a script first, so the package need not be installed, and always fits the script.
+        if self.imports_python_package() {
+            fs::create_dir_all(folder.join("distributed_harness"))?;
+            files.extend(PYTHON_PACKAGE);
+        }
+        files.iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
+    }
+
+    fn imports_python_package(&self) -> bool {
+        self.files.iter().any(|(_, text)| text.contains("\nfrom distributed_harness import "))
     }
 }
 
