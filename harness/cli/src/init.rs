@@ -83,6 +83,9 @@ fn copy_system(entry: &Entry, folder: &Path) -> io::Result<String> {
     let file = quote(&folder.join("system.toml").to_string_lossy());
     let _ = writeln!(text, "try it:  {} run --system {file} --check", program());
     let _ = writeln!(text, "test it: {} run --system {file} --nemesis kill", program());
+    if entry.file_names().any(|name| name.starts_with("test_")) {
+        let _ = writeln!(text, "or, with the Python package: pytest {}", quote(&folder.to_string_lossy()));
+    }
     Ok(text)
 }
 

@@ -2,6 +2,8 @@
 //!
 //! To add one, write its files in `docs/examples` and an entry here.
 
+use runner::system::catalogue::PYTHON_PACKAGE;
+
 /// Files that belong together, and what to do with them.
 pub(super) struct Example {
     pub(super) name: &'static str,
@@ -61,6 +63,12 @@ pub(super) static EXAMPLES: &[Example] = &[
         about: "a model in Python, and a history that violates it",
         files: files!("docs/examples": "map-model.py", "map-history.jsonl"),
         commands: &["{harness} check map-history.jsonl --model-program ./map-model.py"],
+    },
+    Example {
+        name: "python-package",
+        about: "the Python package `distributed_harness`, if this program was not installed by pip",
+        files: PYTHON_PACKAGE,
+        commands: &["export PYTHONPATH=\"$PWD\"", "python3 -m pydoc distributed_harness"],
     },
     Example {
         name: "postgres-write-skew",

@@ -5,6 +5,7 @@ use std::process::{Command, Output, Stdio};
 mod bad_input;
 mod bench_checker;
 mod brokers;
+mod examples;
 mod json_keys;
 mod levels;
 mod model;
