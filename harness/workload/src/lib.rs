@@ -24,6 +24,7 @@ mod cached_reads;
 mod combine;
 mod counters;
 mod events;
+mod eventual;
 mod final_reads;
 mod generator;
 mod keys;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::{Assessment, Budget, Checker, Verdict};
-use history::{Attempt, History, Operation as _};
+use history::{Attempt, History, Operation as _, Process};
 use rustc_hash::FxHashSet;
 
 use super::Topic;
@@ -31,6 +31,32 @@ impl Checker<Op, Ret> for Topic {
     }
 }
 
+/// The checker with the rules of Jepsen's tests for Kafka, which Maelstrom uses.
+pub(super) struct ByJepsen;
+
+impl Checker<Op, Ret> for ByJepsen {
+    fn name(&self) -> &'static str {
+        "topic"
+    }
+
+    fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
+        self.assess(history, budget).verdict
+    }
+
+    fn assess(&self, history: &History<Op, Ret>, _: &Budget) -> Assessment {
+        let findings = find_with(&history.attempts, |send| Some(send.process));
+        findings.assess(&history.attempts, |anomaly| match anomaly {
+            Anomaly::Unseen => (Ruling::Invalid, None),
+            Anomaly::Phantom => (Ruling::Allowed, None),
+            other => rule(other),
+        })
+    }
+
+    fn needs_whole_history(&self) -> bool {
+        true
+    }
+}
+
 fn rule(anomaly: Anomaly) -> (Ruling, Option<&'static str>) {
     match anomaly {
         Anomaly::Lost => (Ruling::Invalid, Some("lost-write")),
@@ -48,6 +74,11 @@ fn rule(anomaly: Anomaly) -> (Ruling, Option<&'static str>) {
 }
 
 pub(super) fn find(attempts: &Attempts) -> Findings {
+    find_with(attempts, |_| None)
+}
+
+/// Only sends of the same `group` must have their offsets in the order in which they were sent.
+fn find_with(attempts: &Attempts, group: fn(&Attempt<Op, Ret>) -> Option<Process>) -> Findings {
     let mut findings = Findings::default();
     let has_unanswered_poll = attempts.iter().any(|attempt| attempt.op.is_read() && attempt.ret().is_none());
     for log in logs_of(attempts).values() {
@@ -69,7 +100,14 @@ pub(super) fn find(attempts: &Attempts) -> Findings {
         for pass in &log.passes {
             analysis.find_skips_and_rewinds(pass, &mut findings);
         }
-        analysis.find_sends_out_of_order(&mut findings);
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let entries = analysis.ledger.entries.iter();
+        for sent in entries.filter_map(|entry| Some((entry.send?, entry.offset?.0, entry.message))) {
+            groups.entry(group(&attempts[sent.0])).or_default().push(sent);
+        }
+        for sent in groups.into_values() {
+            analysis.find_sends_out_of_order(sent, &mut findings);
+        }
         analysis.find_divergence(&mut findings);
         analysis.find_unread(&mut findings);
         analysis.find_missing(has_unanswered_poll, &mut findings);
@@ -137,10 +175,7 @@ impl Analysis<'_, '_> {
 
     /// Finds each message whose offset is smaller than that of one that was sent before it: by an op that had been
     /// acknowledged, or by an earlier step of the same op.
-    fn find_sends_out_of_order(&self, findings: &mut Findings) {
-        let entries = self.ledger.entries.iter();
-        let sent: Vec<_> =
-            entries.filter_map(|entry| Some((entry.send?, entry.offset?.0, entry.message))).collect();
+    fn find_sends_out_of_order(&self, sent: Vec<(usize, Offset, &Message)>, findings: &mut Findings) {
         let mut by_start = sent.clone();
         by_start.sort_by_key(|(op, ..)| *op);
         let mut by_end: Vec<_> =

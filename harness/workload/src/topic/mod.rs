@@ -14,12 +14,20 @@ use checker::Checker;
 
 use self::op::{Op, Ret};
 use crate::generator::{Generator, Workload};
-use crate::registry::Definition;
+use crate::registry::{Definition, Flag};
+
+const JEPSEN_RULES: Flag = Flag::new(
+    "jepsen-rules",
+    "Check a topic as Jepsen does: a message that is never polled is lost, and only the sends of one client are ordered",
+);
 
 pub(crate) fn definition() -> Definition<Topic> {
     let description = "sends of unique messages to logs, and polls; \
             checked: consumers see every acknowledged message, at one offset and in one order";
-    Definition::new("topic", description, |_| Topic).for_programs()
+    Definition::new("topic", description, |_| Topic)
+        .with_flags(&[JEPSEN_RULES])
+        .with_other_checker(|choice| choice.has(JEPSEN_RULES).then(|| Box::new(check::ByJepsen) as _))
+        .for_programs()
 }
 
 /// The workload, and its checker.

@@ -1,0 +1,213 @@
+//! An eventually consistent counter.
+//!
+//! A final read is the sum of the adds that were acknowledged before it began, and of any choice among the others that
+//! may have happened. Any other read need only lie between the least and the greatest sum of the adds so far.
+
+use std::time::Duration;
+
+use checker::{Assessment, Budget, Caveat, Checker, Verdict, Witness};
+use history::{Answered, Asked, Attempt, History, Operation, Unreadable};
+use rand::RngExt as _;
+use rand_chacha::ChaCha8Rng;
+
+use super::generator::Converging;
+use super::{Ops, SETTLE, ask_read, assess_keys, is_final, may_precede, witness};
+use crate::generator::{Generator, Workload};
+use crate::messages::{bad, is_before, named};
+use crate::per_key::Subject;
+use crate::registry::Definition;
+
+/// The possible sums are kept as at most so many ranges. Small adds need few; many large ones need exponentially many.
+const MAX_RANGES: usize = 1 << 16;
+
+pub(crate) fn definition() -> Definition<EventualCounters> {
+    let description = "additions of small numbers to counters, and reads that may be stale; \
+            checked: in the end every node has the sum of the acknowledged ones";
+    Definition::new("eventual-counter", description, |choice| EventualCounters {
+        settle: choice.duration(SETTLE),
+    })
+    .with_flags(&[SETTLE])
+    .for_programs()
+}
+
+/// The workload, and its checker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EventualCounters {
+    pub(super) settle: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Op {
+    Add(i64),
+    Read { is_final: bool },
+}
+
+impl Operation for Op {
+    /// The sum that was read, or the number that was added.
+    type Ret = i64;
+
+    fn ask(&self) -> Asked {
+        match *self {
+            Op::Add(delta) => Asked { f: "add".to_owned(), value: delta.into() },
+            Op::Read { is_final } => ask_read(is_final),
+        }
+    }
+
+    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
+        match asked.f.as_str() {
+            "add" => asked
+                .value
+                .as_i64()
+                .map(Op::Add)
+                .ok_or_else(|| bad("value", "add", "a whole number", &asked.value)),
+            "read" => Ok(Op::Read { is_final: is_final(asked)? }),
+            other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "add and read" }),
+        }
+    }
+
+    fn answer(&self, ret: &i64) -> Answered {
+        Answered { value: (*ret).into(), result: None }
+    }
+
+    fn read_answer(&self, Answered { value, .. }: &Answered) -> Result<i64, Unreadable> {
+        match *self {
+            Op::Add(delta) if value.is_null() || *value == delta => Ok(delta),
+            Op::Add(_) => Err(bad("value", "add", "the same as in its invocation, or null", value)),
+            Op::Read { .. } => value.as_i64().ok_or_else(|| bad("value", "read", "a whole number", value)),
+        }
+    }
+
+    fn is_write(&self) -> bool {
+        matches!(self, Op::Add(_))
+    }
+}
+
+impl Workload for EventualCounters {
+    type Op = Op;
+    type Ret = i64;
+
+    fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = i64>> {
+        Box::new(Converging::new(Adds, Op::Read { is_final: true }, self.settle, seed))
+    }
+
+    fn checkers(&self) -> Vec<Box<dyn Checker<Op, i64>>> {
+        vec![Box::new(*self)]
+    }
+}
+
+struct Adds;
+
+impl Subject for Adds {
+    type Op = Op;
+    type Ret = i64;
+
+    fn change(&mut self, rng: &mut ChaCha8Rng) -> Op {
+        Op::Add(rng.random_range(1..=5))
+    }
+
+    fn look() -> Op {
+        Op::Read { is_final: false }
+    }
+}
+
+impl Checker<Op, i64> for EventualCounters {
+    fn name(&self) -> &'static str {
+        "eventual-counter"
+    }
+
+    fn check(&self, history: &History<Op, i64>, budget: &Budget) -> Verdict {
+        self.assess(history, budget).verdict
+    }
+
+    fn assess(&self, history: &History<Op, i64>, _: &Budget) -> Assessment {
+        let mut is_undecided = false;
+        let mut assessment = assess_keys(&history.attempts, |ops| {
+            find_wrong_sum(ops, &mut is_undecided).or_else(|| find_out_of_bounds(ops))
+        });
+        if is_undecided {
+            let why = "the adds without an outcome have too many possible sums to check a final read";
+            assessment.caveat = Some(Caveat::Unchecked(why.to_owned()));
+        }
+        assessment
+    }
+
+    fn needs_whole_history(&self) -> bool {
+        true
+    }
+}
+
+fn adds<'a>(ops: &Ops<'a, Op>) -> impl Iterator<Item = (&'a Attempt<Op, i64>, i128)> {
+    ops.iter().filter_map(|add| if let Op::Add(delta) = add.op { Some((*add, delta.into())) } else { None })
+}
+
+/// The answered reads that are final, or those that are not, each with its sum.
+fn reads<'a>(ops: &Ops<'a, Op>, is_final: bool) -> impl Iterator<Item = (&'a Attempt<Op, i64>, i128)> {
+    let reads = ops.iter().filter(move |read| read.op == Op::Read { is_final });
+    reads.filter_map(|read| Some((*read, (*read.ret()?).into())))
+}
+
+fn find_wrong_sum(ops: &Ops<'_, Op>, is_undecided: &mut bool) -> Option<Witness> {
+    for (read, value) in reads(ops, true) {
+        let possible = adds(ops).filter(|(add, _)| may_precede(add, read));
+        let (certain, open): (Vec<_>, Vec<_>) = possible.partition(|(add, _)| is_before(add, read));
+        let sum: i128 = certain.iter().map(|(_, delta)| delta).sum();
+        let Some(ranges) = subset_sums(open.iter().map(|(_, delta)| *delta)) else {
+            *is_undecided = true;
+            continue;
+        };
+        if !ranges.iter().any(|(low, high)| (low..=high).contains(&&(value - sum))) {
+            let others = match open.len() {
+                0 => String::new(),
+                count => format!(", and no choice among the {count} without an outcome adds {}", value - sum),
+            };
+            let sentence = format!(
+                "a final read, {}, returned {value}, but the acknowledged adds sum to {sum}{others}",
+                named(read)
+            );
+            return Some(witness(sentence, &[read]));
+        }
+    }
+    None
+}
+
+/// The sums of all choices among these numbers, as ascending ranges with both ends; none if there are too many.
+fn subset_sums(numbers: impl Iterator<Item = i128>) -> Option<Vec<(i128, i128)>> {
+    let mut ranges = vec![(0, 0)];
+    for number in numbers {
+        let shifted: Vec<_> = ranges.iter().map(|(low, high)| (low + number, high + number)).collect();
+        ranges.extend(shifted);
+        ranges.sort_unstable();
+        ranges.dedup_by(|(low, high), (_, end)| {
+            let touches = *low <= *end + 1;
+            if touches {
+                *end = (*end).max(*high);
+            }
+            touches
+        });
+        if ranges.len() > MAX_RANGES {
+            return None;
+        }
+    }
+    Some(ranges)
+}
+
+fn find_out_of_bounds(ops: &Ops<'_, Op>) -> Option<Witness> {
+    let mut reads: Vec<_> = reads(ops, false).collect();
+    reads.sort_by_key(|(read, _)| read.completed);
+    let mut adds = adds(ops).filter(|(add, _)| !add.failed()).peekable();
+    let (mut least, mut greatest) = (0, 0);
+    for (read, value) in reads {
+        while let Some((_, delta)) = adds.next_if(|(add, _)| may_precede(add, read)) {
+            least += delta.min(0);
+            greatest += delta.max(0);
+        }
+        if !(least..=greatest).contains(&value) {
+            let sentence = format!(
+                "{} returned {value}, but the adds so far give only sums from {least} to {greatest}",
+                named(read)
+            );
+            return Some(witness(sentence, &[read]));
+        }
+    }
+    None
+}

@@ -1,0 +1,88 @@
+//! Sets and counters that are only eventually consistent, such as CRDTs and gossip.
+//!
+//! A read during the run may be arbitrarily stale, but shows nothing that was never added. After the faults are healed,
+//! the nodes get time to settle. Then each node reads each key, and these *final* reads must show every acknowledged add.
+//!
+//! | op | asked | answered |
+//! |---|---|---|
+//! | add | `"f":"add","value":7` | `"value":7` |
+//! | read | `"f":"read","value":null` | `"value":[3,7]` of a set, `"value":10` of a counter |
+//! | final read | `"f":"read","value":"final"` | the same |
+//!
+//! Left out: session guarantees, such as that a node never forgets what it has shown.
+
+mod counter;
+mod generator;
+mod set;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::{Assessment, By, Caveat, Verdict, Witness};
+use history::{Asked, Attempt, Key, Operation, Unreadable};
+use serde_json::Value;
+
+pub(crate) use self::counter::definition as counter;
+pub(crate) use self::set::definition as set;
+use crate::messages::bad;
+use crate::registry::Flag;
+
+/// The final reads of a run must end within a minute.
+const SETTLE: Flag =
+    Flag::seconds("settle", "How long the healed nodes may take to converge before the final reads", 10, 40);
+
+/// The argument of a final read.
+const FINAL: &str = "final";
+
+/// Whether a read with these fields is final.
+fn is_final(Asked { f, value }: &Asked) -> Result<bool, Unreadable> {
+    match value {
+        Value::Null => Ok(false),
+        value if value == FINAL => Ok(true),
+        _ => Err(bad("value", f, r#"null or "final" in its invocation"#, value)),
+    }
+}
+
+fn ask_read(is_final: bool) -> Asked {
+    Asked { f: "read".to_owned(), value: if is_final { FINAL.into() } else { Value::Null } }
+}
+
+/// The ops on one key, in the order of their invocations.
+type Ops<'a, O> = Vec<&'a Attempt<O, <O as Operation>::Ret>>;
+
+/// Checks each key by itself. `check` returns its first violation.
+fn assess_keys<O: Operation>(
+    attempts: &[Attempt<O, O::Ret>],
+    mut check: impl FnMut(&Ops<'_, O>) -> Option<Witness>,
+) -> Assessment {
+    let mut keys: BTreeMap<Option<&Key>, Ops<'_, O>> = BTreeMap::new();
+    for attempt in attempts {
+        keys.entry(attempt.key.as_ref()).or_default().push(attempt);
+    }
+    let violations: Vec<Witness> = keys.values().filter_map(&mut check).collect();
+    let first = violations.into_iter().min_by_key(|witness| witness.prefix_ends);
+    let verdict = first
+        .map_or(Verdict::Valid { linearization: None }, |first| Verdict::Invalid { witness: first.into() });
+
+    // Without a final read, a key could have lost everything.
+    let reads = attempts.iter().filter(|attempt| attempt.op.is_read() && attempt.ret().is_some());
+    let read: BTreeSet<_> =
+        reads.filter(|read| read.op.ask().value == FINAL).map(|read| read.key.as_ref()).collect();
+    let mut assessment = Assessment::new(verdict, Vec::new());
+    assessment.caveat = keys.keys().find(|key| !read.contains(*key)).map(|key| {
+        let key = key.map(|key| format!(" of key {key}")).unwrap_or_default();
+        Caveat::Unchecked(format!("no final read{key} was answered"))
+    });
+    assessment
+}
+
+fn witness<O: Operation>(sentence: String, ops: &[&Attempt<O, O::Ret>]) -> Witness {
+    let by = By { engine: "the rules of eventual consistency".into(), since: "adds commute".into() };
+    Witness::of_rule(by, sentence, ops)
+}
+
+/// Whether an add may have taken effect before a read ended.
+fn may_precede<O, R>(add: &Attempt<O, R>, read: &Attempt<O, R>) -> bool {
+    !add.failed() && read.completed.is_some_and(|end| add.invoked.index < end.index)
+}

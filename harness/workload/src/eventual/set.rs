@@ -1,0 +1,248 @@
+//! An eventually consistent set that only grows.
+//!
+//! A read shows only elements whose adds had begun and did not fail, each once. A final read also shows every element
+//! that was known before it began: acknowledged, or shown by a read that is not final.
+
+use std::time::Duration;
+
+use checker::{Assessment, Budget, Checker, Fates, Verdict, Witness};
+use history::{Answered, Asked, Attempt, History, Operation, Unreadable, printable};
+use rand_chacha::ChaCha8Rng;
+use rustc_hash::{FxHashMap, FxHashSet};
+use serde_json::Value;
+
+use super::generator::Converging;
+use super::{Ops, SETTLE, ask_read, assess_keys, is_final, may_precede, witness};
+use crate::generator::{Generator, Workload};
+use crate::messages::{acknowledged, bad, is_before, named};
+use crate::per_key::Subject;
+use crate::registry::Definition;
+
+pub(crate) fn definition() -> Definition<EventualSets> {
+    let description = "additions of unique values to sets, and reads that may be stale; \
+            checked: no read invents a value, and in the end every node has every acknowledged one";
+    Definition::new("eventual-set", description, |choice| EventualSets { settle: choice.duration(SETTLE) })
+        .with_flags(&[SETTLE])
+        .for_programs()
+}
+
+/// The workload, and its checker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EventualSets {
+    pub(super) settle: Duration,
+}
+
+/// Any JSON. Most elements are small integers, which are kept without a text.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Element {
+    Integer(i64),
+    Other(Box<str>),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Op {
+    Add(Element),
+    /// An add, under the name that Maelstrom's workload `broadcast` gives it.
+    Broadcast(Element),
+    Read {
+        is_final: bool,
+    },
+}
+
+/// What a read has shown; nothing for an add.
+pub(crate) type Ret = Box<[Element]>;
+
+impl Element {
+    fn read(value: &Value) -> Element {
+        value.as_i64().map_or_else(|| Element::Other(value.to_string().into()), Element::Integer)
+    }
+
+    fn to_json(&self) -> Value {
+        match self {
+            Element::Integer(number) => (*number).into(),
+            Element::Other(json) => serde_json::from_str(json).unwrap_or_default(),
+        }
+    }
+
+    fn shown(&self) -> String {
+        printable(&self.to_json().to_string()).into_owned()
+    }
+}
+
+impl Op {
+    fn added(&self) -> Option<&Element> {
+        match self {
+            Op::Add(element) | Op::Broadcast(element) => Some(element),
+            Op::Read { .. } => None,
+        }
+    }
+}
+
+impl Operation for Op {
+    type Ret = Ret;
+
+    fn ask(&self) -> Asked {
+        match self {
+            Op::Add(element) => Asked { f: "add".to_owned(), value: element.to_json() },
+            Op::Broadcast(element) => Asked { f: "broadcast".to_owned(), value: element.to_json() },
+            Op::Read { is_final } => ask_read(*is_final),
+        }
+    }
+
+    fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
+        match asked.f.as_str() {
+            "add" => Ok(Op::Add(Element::read(&asked.value))),
+            "broadcast" => Ok(Op::Broadcast(Element::read(&asked.value))),
+            "read" => Ok(Op::Read { is_final: is_final(asked)? }),
+            other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "add, broadcast and read" }),
+        }
+    }
+
+    fn answer(&self, elements: &Ret) -> Answered {
+        let value =
+            self.added().map_or_else(|| elements.iter().map(Element::to_json).collect(), Element::to_json);
+        Answered { value, result: None }
+    }
+
+    fn read_answer(&self, Answered { value, .. }: &Answered) -> Result<Ret, Unreadable> {
+        match (self.added(), value) {
+            (Some(added), _) if value.is_null() || Element::read(value) == *added => Ok(Ret::default()),
+            (Some(_), _) => Err(bad("value", "add", "the same as in its invocation, or null", value)),
+            (None, Value::Array(elements)) => Ok(elements.iter().map(Element::read).collect()),
+            (None, _) => Err(bad("value", "read", "a list of values", value)),
+        }
+    }
+
+    fn is_write(&self) -> bool {
+        self.added().is_some()
+    }
+}
+
+impl Workload for EventualSets {
+    type Op = Op;
+    type Ret = Ret;
+
+    fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
+        Box::new(Converging::new(Adds { last: 0 }, Op::Read { is_final: true }, self.settle, seed))
+    }
+
+    fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
+        vec![Box::new(*self)]
+    }
+}
+
+struct Adds {
+    last: i64,
+}
+
+impl Subject for Adds {
+    type Op = Op;
+    type Ret = Ret;
+
+    fn change(&mut self, _: &mut ChaCha8Rng) -> Op {
+        self.last += 1;
+        Op::Add(Element::Integer(self.last))
+    }
+
+    fn look() -> Op {
+        Op::Read { is_final: false }
+    }
+}
+
+impl Checker<Op, Ret> for EventualSets {
+    fn name(&self) -> &'static str {
+        "eventual-set"
+    }
+
+    fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
+        self.assess(history, budget).verdict
+    }
+
+    fn assess(&self, history: &History<Op, Ret>, _: &Budget) -> Assessment {
+        let mut fates = Fates::default();
+        let mut assessment = assess_keys(&history.attempts, |ops| {
+            let missing = find_missing(ops, &mut fates);
+            find_invented(ops).or(missing)
+        });
+        assessment.fates = Some(fates);
+        assessment
+    }
+
+    fn needs_whole_history(&self) -> bool {
+        true
+    }
+}
+
+fn answered_reads<'a>(ops: &Ops<'a, Op>) -> impl Iterator<Item = (&'a Attempt<Op, Ret>, &'a Ret)> {
+    ops.iter().filter(|op| op.op.added().is_none()).filter_map(|read| Some((*read, read.ret()?)))
+}
+
+/// Finds a read with an element that no add explains, or with one element twice.
+fn find_invented(ops: &Ops<'_, Op>) -> Option<Witness> {
+    // For each element, its first add that has not failed, and the last read that has shown it.
+    let mut adds: FxHashMap<&Element, (&Attempt<Op, Ret>, Option<u64>)> = FxHashMap::default();
+    for (add, element) in ops.iter().filter_map(|add| Some((*add, add.op.added()?))) {
+        let (first, _) = adds.entry(element).or_insert((add, None));
+        if first.failed() {
+            *first = add;
+        }
+    }
+
+    for (read, elements) in answered_reads(ops) {
+        for element in elements {
+            let shows = || format!("{} shows {}", named(read), element.shown());
+            let Some((add, last_read)) = adds.get_mut(element) else {
+                return Some(witness(format!("{}, which no op has added", shows()), &[read]));
+            };
+            if !may_precede(add, read) {
+                let why = if add.failed() { "has failed" } else { "began only later" };
+                return Some(witness(format!("{}, but {} {why}", shows(), named(add)), &[add, read]));
+            }
+            if last_read.replace(read.invoked.index) == Some(read.invoked.index) {
+                return Some(witness(format!("{} twice", shows()), &[read]));
+            }
+        }
+    }
+    None
+}
+
+/// Finds a final read that lacks a known element, and counts what became of the acknowledged adds.
+fn find_missing(ops: &Ops<'_, Op>, fates: &mut Fates) -> Option<Witness> {
+    let is_final = |read: &Attempt<Op, Ret>| read.op == Op::Read { is_final: true };
+    let final_reads: Vec<(_, FxHashSet<&Element>)> = answered_reads(ops)
+        .filter(|(read, _)| is_final(read))
+        .map(|(read, all)| (read, all.iter().collect()))
+        .collect();
+
+    // Each element is looked up for its adds, and for the first read that has shown it.
+    let mut sources: Vec<_> = ops.iter().filter(|op| op.ret().is_some() && !is_final(op)).copied().collect();
+    sources.sort_by_key(|source| acknowledged(source));
+    let (mut known, mut first) = (FxHashSet::default(), None);
+    for source in sources {
+        let added = source.op.added();
+        for element in added.into_iter().chain(source.ret().into_iter().flatten()) {
+            if !known.insert(element) && added.is_none() {
+                continue;
+            }
+            let later = || final_reads.iter().filter(|(read, _)| is_before(source, read));
+            let lacking = later().find(|(_, shown)| !shown.contains(element));
+            if added.is_some() {
+                fates.acknowledged += 1;
+                fates.kept += usize::from(lacking.is_none() && later().next().is_some());
+                fates.lost.extend(lacking.and(source.completed));
+            }
+            first = first.or(lacking.map(|(read, _)| (element, source, *read)));
+        }
+    }
+
+    first.map(|(element, source, read)| {
+        let verb = if source.op.added().is_some() { "acknowledged" } else { "showed" };
+        let sentence = format!(
+            "{} {verb} {}, but a final read, {}, lacks it",
+            named(source),
+            element.shown(),
+            named(read)
+        );
+        witness(sentence, &[source, read])
+    })
+}
