@@ -14,12 +14,15 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 #[cfg(feature = "full")]
 use crash::CrashArgs;
+#[cfg(feature = "full")]
+use maelstrom::{ChallengeArgs, MaelstromArgs};
 use parts::MergeArgs;
 #[cfg(feature = "full")]
 use suite::SuiteArgs;
 
 #[cfg(feature = "full")]
 use crate::completions::CompletionsArgs;
+use crate::heal::HealArgs;
 use crate::init::InitArgs;
 use crate::script::ScriptArgs;
 use crate::toxiproxy::ToxiproxyArgs;
@@ -72,10 +75,15 @@ fn with_suggestion(mut error: clap::Error, names: &[String]) -> clap::Error {
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
     Run(Box<RunArgs>),
+    Heal(HealArgs),
     Init(InitArgs),
     Check(CheckArgs),
     #[cfg(feature = "full")]
     Crash(CrashArgs),
+    #[cfg(feature = "full")]
+    Maelstrom(MaelstromArgs),
+    #[cfg(feature = "full")]
+    Challenge(ChallengeArgs),
     Sim(SimArgs),
     Merge(MergeArgs),
     Script(ScriptArgs),

@@ -2,7 +2,7 @@
 //!
 //! This program also contains the servers under test. Called by the name of a server (the file name of its
 //! first argument, which the runner sets), it is that server. So a run needs nothing but this one file, and
-//! tests exactly what was built with it.
+//! tests exactly what was built with it. Called `maelstrom`, it is `harness maelstrom`.
 //!
 //! A panic is a failure of the harness, not a verdict, and has its own exit code.
 //!
@@ -15,6 +15,7 @@ mod common;
 #[cfg(feature = "full")]
 mod completions;
 mod convert;
+mod heal;
 mod init;
 mod list;
 #[cfg(feature = "full")]
@@ -34,6 +35,8 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
+use runner::Password;
+use runner::system::split_password;
 use terminal::exit::{self, Exit};
 
 use args::{Command, Harness};
@@ -61,19 +64,27 @@ fn main() -> ExitCode {
     }
 }
 
-fn harness(arguments: Vec<OsString>) -> Exit {
+fn harness(mut arguments: Vec<OsString>) -> Exit {
+    let password = take_password(&mut arguments);
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let json = words.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     #[cfg(not(feature = "full"))]
     if let Some(command) = partial_build::command(&words) {
         return partial_build::build_and_continue(command).tell_all(json);
     }
+    #[cfg(feature = "full")]
+    let arguments = maelstrom::with_implied_command(arguments);
     let result = match Harness::parse_from_words(arguments) {
         Err(error) => return exit::of_clap(&error, json),
-        Ok(Harness { command: Command::Run(args) }) => run::run(*args, words),
+        Ok(Harness { command: Command::Run(args) }) => run::run(*args, words, password),
+        Ok(Harness { command: Command::Heal(args) }) => heal::heal(&args),
         Ok(Harness { command: Command::Check(args) }) => check::check(&args),
         #[cfg(feature = "full")]
         Ok(Harness { command: Command::Crash(args) }) => crash::crash(args, &words),
+        #[cfg(feature = "full")]
+        Ok(Harness { command: Command::Maelstrom(args) }) => maelstrom::maelstrom(args, &words),
+        #[cfg(feature = "full")]
+        Ok(Harness { command: Command::Challenge(args) }) => maelstrom::challenge(&args, &words),
         Ok(Harness { command: Command::Merge(args) }) => parts::merge(args),
         Ok(Harness { command: Command::Convert(args) }) => convert::convert(&args),
         #[cfg(feature = "full")]
@@ -98,4 +109,22 @@ fn harness(arguments: Vec<OsString>) -> Exit {
         Ok(Harness { command: Command::Completions(args) }) => completions::completions(&args),
     };
     result.unwrap_or_else(|refusal| refusal.tell_all(json))
+}
+
+/// Takes the password out of the URL of `--system`, before any message or record can repeat it.
+fn take_password(arguments: &mut [OsString]) -> Option<Password> {
+    let (mut password, mut follows_flag) = (None, false);
+    for argument in arguments.iter_mut().take_while(|argument| *argument != "--") {
+        let word = argument.to_string_lossy().into_owned();
+        let value = if follows_flag { Some(word.as_str()) } else { word.strip_prefix("--system=") };
+        if let Some(value) = value {
+            let (url, found) = split_password(value);
+            if found.is_some() {
+                *argument = word.replace(value, &url).into();
+            }
+            password = found;
+        }
+        follows_flag = word == "--system";
+    }
+    password
 }

@@ -16,7 +16,9 @@ use runner::Plan;
 use terminal::exit::Refusal;
 
 /// The missing commands whose flags are missing too, with their descriptions for `--help`.
-pub(crate) const COMMANDS: [(&str, &str); 4] = [
+pub(crate) const COMMANDS: [(&str, &str); 6] = [
+    ("maelstrom", "Test node programs that were written for Maelstrom, with its command line"),
+    ("challenge", "Grade a solution of a Gossip Glomers challenge"),
     ("crash", "Check every state in which a power failure can leave a program's files"),
     ("suite", "Search for known bugs, and print a table of the results"),
     ("bench", "Benchmark a system or the checker, optionally against another one"),
@@ -32,7 +34,7 @@ pub(crate) fn command(words: &[String]) -> Option<&str> {
 /// The missing server or client that this plan needs.
 pub(crate) fn server(plan: &Plan) -> Option<&str> {
     let server = Some(&*plan.system).filter(|system| ["cache", "event-store"].contains(system));
-    let client = || runner::system::find(&plan.system).ok()?.protocol().missing_feature();
+    let client = || runner::system::find(&plan.system).ok()?.missing_feature();
     server.filter(|_| plan.bin.is_none()).or_else(client)
 }
 

@@ -1,0 +1,226 @@
+//! The verdict on a run, at two levels.
+//!
+//! Maelstrom's rules decide: the checker of the workload, one success for each kind of op, and the availability that
+//! was asked for. They let some wrong programs pass. What only the stricter rules find is reported beside the verdict,
+//! and decides with [`Settings::strict`].
+//!
+//! One rule is ours at both levels: a run that could not have shown a violation is *unknown*, never *valid*.
+
+mod rules;
+mod set_rule;
+mod typed;
+
+use std::collections::BTreeMap;
+
+use checker::{Budget, Fates};
+use history::Outcome;
+use serde::Serialize;
+
+pub use self::set_rule::SetFigures;
+use crate::random::real;
+use crate::record::{Ending, Finding, PlainHistory, Record};
+use crate::settings::Settings;
+
+/// Whether the nodes have kept the rules.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// They have.
+    Valid,
+    /// The run cannot tell, for this reason.
+    Unknown(String),
+    /// They have not.
+    Invalid(Finding),
+}
+
+impl Verdict {
+    /// `valid`, `unknown` or `invalid`.
+    pub fn word(&self) -> &'static str {
+        match self {
+            Verdict::Valid => "valid",
+            Verdict::Unknown(_) => "unknown",
+            Verdict::Invalid(_) => "invalid",
+        }
+    }
+
+    /// Why it is not valid.
+    pub fn reason(&self) -> Option<&str> {
+        match self {
+            Verdict::Valid => None,
+            Verdict::Unknown(why) => Some(why),
+            Verdict::Invalid(finding) => Some(&finding.sentence),
+        }
+    }
+
+    /// The worse of both; of two equally bad ones, the first.
+    #[must_use]
+    pub fn and(self, other: Verdict) -> Verdict {
+        match (&self, &other) {
+            (Verdict::Valid, _) | (Verdict::Unknown(_), Verdict::Invalid(_)) => other,
+            _ => self,
+        }
+    }
+}
+
+/// The verdict on a run, and its figures.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Results {
+    /// The verdict on the run.
+    pub verdict: Verdict,
+    /// That of the workload's checker alone, by Maelstrom's rules.
+    pub workload: Verdict,
+    /// What only the stricter rules have found.
+    pub stricter: Vec<Finding>,
+    /// What the checkers remark.
+    pub remarks: Vec<String>,
+    /// How all ops ended.
+    pub ops: Counts,
+    /// The same for each kind of op.
+    pub by_f: BTreeMap<String, Counts>,
+    /// The figures of the workloads `broadcast` and `g-set`.
+    pub set: Option<SetFigures>,
+    /// What became of the acknowledged writes, if a checker can tell.
+    pub fates: Option<Fates>,
+    /// The history as the stricter rules read it, if that is another one and they decide.
+    pub strict_history: Option<PlainHistory>,
+}
+
+/// How ops have ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Counts {
+    /// How many were invoked.
+    pub count: u64,
+    /// How many happened.
+    pub ok: u64,
+    /// How many certainly did not.
+    pub fail: u64,
+    /// How many have no known outcome.
+    pub info: u64,
+}
+
+impl Counts {
+    fn add<R>(&mut self, outcome: &Outcome<R>) {
+        self.count += 1;
+        match outcome {
+            Outcome::Ok(_) => self.ok += 1,
+            Outcome::Fail(_) => self.fail += 1,
+            Outcome::Info(_) => self.info += 1,
+        }
+    }
+
+    /// The share of ops that succeeded; 1 if there are none.
+    pub fn ok_fraction(&self) -> f64 {
+        if self.count == 0 { 1.0 } else { real(self.ok) / real(self.count) }
+    }
+
+    /// So many messages for each op; none if there are no ops.
+    pub fn per_op(&self, messages: u64) -> Option<f64> {
+        (self.count > 0).then(|| real(messages) / real(self.count))
+    }
+}
+
+/// Checks a run.
+pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
+    let mut results = Results {
+        verdict: Verdict::Valid,
+        workload: Verdict::Valid,
+        stricter: Vec::new(),
+        remarks: Vec::new(),
+        ops: Counts::default(),
+        by_f: BTreeMap::new(),
+        set: None,
+        fates: None,
+        strict_history: None,
+    };
+    for attempt in &record.history.attempts {
+        results.ops.add(&attempt.outcome);
+        results.by_f.entry(attempt.op.0.f.clone()).or_default().add(&attempt.outcome);
+    }
+
+    // The rules assume final reads and ops that have had their time, so a run that ended early is not checked.
+    let early = match &record.ending {
+        Ending::Complete => None,
+        Ending::Broken(finding) => Some(Verdict::Invalid(finding.clone())),
+        Ending::Stopped(why) => Some(Verdict::Unknown(why.clone())),
+    };
+    if let Some(verdict) = early {
+        results.workload = Verdict::Unknown("the run ended early".to_owned());
+        results.verdict = verdict;
+        return results;
+    }
+
+    let strict = rules::apply(settings, &record.history, budget, &mut results);
+    let mut verdict = results
+        .workload
+        .clone()
+        .and(successes(record, &results))
+        .and(availability(settings, record, &results));
+
+    // A mistake in the protocol is the likelier cause of ops without answers, and the easier one to mend.
+    let mut complaints = record.complaints.iter().map(|complaint| {
+        let times =
+            if complaint.count > 1 { format!(" ({} such messages)", complaint.count) } else { String::new() };
+        Finding::new(complaint.rule, format!("{}{times}", complaint.sentence))
+    });
+    if let Verdict::Invalid(finding) = &mut verdict
+        && ["no-success", "availability", "unanswered"].contains(&finding.rule)
+        && let Some(cause) = complaints.next()
+    {
+        *finding = cause;
+    }
+
+    match &strict {
+        Verdict::Invalid(finding) if !matches!(results.workload, Verdict::Invalid(_)) => {
+            results.stricter.push(finding.clone())
+        }
+        Verdict::Unknown(why) if verdict == Verdict::Valid => {
+            results.remarks.push(format!("the stricter rules cannot tell: {why}"))
+        }
+        _ => {}
+    }
+    results.stricter.extend(complaints);
+    if settings.strict {
+        verdict =
+            results.stricter.iter().cloned().map(Verdict::Invalid).fold(verdict, Verdict::and).and(strict);
+    }
+    Results { verdict, ..results }
+}
+
+/// Each kind of op must succeed once.
+fn successes(record: &Record, results: &Results) -> Verdict {
+    let Some((f, counts)) = results.by_f.iter().find(|(f, counts)| counts.ok == 0 && *f != "crash") else {
+        return Verdict::Valid;
+    };
+    let example = first_failure(record, |other| other == f);
+    Verdict::Invalid(Finding::new(
+        "no-success",
+        format!("no `{f}` succeeded, of {} that were invoked; {example}", counts.count),
+    ))
+}
+
+fn availability(settings: &Settings, record: &Record, results: &Results) -> Verdict {
+    let Some(required) = settings.availability.filter(|required| results.ops.ok_fraction() < *required)
+    else {
+        return Verdict::Valid;
+    };
+    let (Counts { ok, count, .. }, example) = (results.ops, first_failure(record, |_| true));
+    let sentence = format!(
+        "only {ok} of {count} ops succeeded, and --availability asks for {}%; {example}",
+        required * 100.0
+    );
+    Verdict::Invalid(Finding::new("availability", sentence))
+}
+
+/// How the first op of some kinds ended that did not succeed.
+fn first_failure(record: &Record, is_wanted: impl Fn(&str) -> bool) -> String {
+    let mut attempts = record.history.attempts.iter().filter(|attempt| is_wanted(&attempt.op.0.f));
+    let described = attempts.find_map(|attempt| match &attempt.outcome {
+        Outcome::Ok(_) => None,
+        Outcome::Fail(why) | Outcome::Info(why) => {
+            Some(format!("{} ended with: {why}", typed::named(attempt)))
+        }
+    });
+    described.unwrap_or_default()
+}

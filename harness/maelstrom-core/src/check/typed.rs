@@ -1,0 +1,127 @@
+//! Hands a history to the checkers of the harness, which have their own types of ops.
+
+use std::borrow::Cow;
+
+use checker::{Assessment, Budget, By, Checker, Witness, proof};
+use history::{Answered, Asked, Attempt, History, Operation, Outcome, Plain};
+use workload::registry::{self, Choice, Definition, Visitor};
+
+use super::Verdict;
+use crate::json::quoted;
+use crate::record::{Finding, PlainHistory};
+
+pub(super) type PlainAttempt = Attempt<Plain, Answered>;
+
+/// What a checker is to see of an op: the op as it is, a weaker one, or nothing.
+pub(super) type View<'a> = &'a dyn for<'h> Fn(&'h PlainAttempt) -> Option<Cow<'h, PlainAttempt>>;
+
+/// The view that changes nothing.
+#[expect(clippy::unnecessary_wraps, reason = "it is a `View`")]
+pub(super) fn whole(attempt: &PlainAttempt) -> Option<Cow<'_, PlainAttempt>> {
+    Some(Cow::Borrowed(attempt))
+}
+
+/// One check of a history.
+#[derive(Clone, Copy)]
+pub(super) struct Job<'a> {
+    /// The name of a finding.
+    pub(super) rule: &'static str,
+    pub(super) history: &'a PlainHistory,
+    pub(super) view: View<'a>,
+    pub(super) budget: &'a Budget,
+}
+
+/// Its result.
+pub(super) struct Checked {
+    pub(super) verdict: Verdict,
+    pub(super) assessment: Assessment,
+    /// The first answer that does not fit its op. The checker has seen such ops without an outcome.
+    pub(super) mismatch: Option<Finding>,
+}
+
+impl Job<'_> {
+    /// Checks as `harness check --model NAME` does, with some flags of that workload.
+    pub(super) fn by_workload(self, name: &str, flags: &[&str]) -> Checked {
+        let entry = registry::find(name).expect("the registry has this workload");
+        let flags = entry.flags().iter().filter(|flag| flags.contains(&flag.name())).copied();
+        entry.visit(ByWorkload { job: self, choice: Choice::new(entry).with_flags(flags) })
+    }
+
+    pub(super) fn by_checker<O: Operation>(self, checker: &dyn Checker<O, O::Ret>) -> Checked {
+        let mut mismatch = None;
+        let attempts = self.history.attempts.iter().filter_map(self.view);
+        let attempts = attempts.filter_map(|attempt| typed(&attempt, &mut mismatch)).collect();
+        let history = History { attempts, lines: self.history.lines, ..History::default() };
+
+        let assessment = checker.assess(&history, self.budget);
+        let verdict = match &assessment.verdict {
+            checker::Verdict::Invalid { witness } => {
+                Verdict::Invalid(Finding::of_witness(self.rule, witness.clone()))
+            }
+            checker::Verdict::Unknown { .. } => {
+                Verdict::Unknown("the checker reached its limit of time or memory".to_owned())
+            }
+            checker::Verdict::Valid { .. } => {
+                let caveat = assessment.caveat.as_ref().map(ToString::to_string);
+                proof::unproven(&history).or(caveat).map_or(Verdict::Valid, Verdict::Unknown)
+            }
+        };
+        Checked { verdict, assessment, mismatch }
+    }
+}
+
+struct ByWorkload<'a> {
+    job: Job<'a>,
+    choice: Choice,
+}
+
+impl Visitor for ByWorkload<'_> {
+    type Out = Checked;
+
+    fn visit<W: workload::Workload>(self, definition: Definition<W>) -> Checked {
+        let usual = || definition.build(&self.choice).checkers().remove(0);
+        self.job.by_checker(&*definition.other_checker()(&self.choice).unwrap_or_else(usual))
+    }
+}
+
+fn typed<O: Operation>(attempt: &PlainAttempt, mismatch: &mut Option<Finding>) -> Option<Attempt<O, O::Ret>> {
+    let op = O::read_ask(&attempt.op.0).ok()?;
+    let outcome = match &attempt.outcome {
+        Outcome::Ok(answered) => op.read_answer(answered).map_or_else(
+            |error| {
+                mismatch.get_or_insert_with(|| mismatched(attempt, answered));
+                Outcome::Info(error.to_string())
+            },
+            Outcome::Ok,
+        ),
+        Outcome::Fail(why) => Outcome::Fail(why.clone()),
+        Outcome::Info(why) => Outcome::Info(why.clone()),
+    };
+    let Attempt { process, node, invoked, completed, .. } = *attempt;
+    Some(Attempt { process, node, key: attempt.key.clone(), op, invoked, completed, outcome })
+}
+
+/// The finding that an answer does not fit its op.
+pub(super) fn mismatched(attempt: &PlainAttempt, answered: &Answered) -> Finding {
+    let (asked, answered) = (quoted(&attempt.op.0.value.to_string()), quoted(&answered.value.to_string()));
+    let sentence =
+        format!("{} asked for {asked}, and the answer {answered} does not match that", named(attempt));
+    finding("mismatch", sentence, &[attempt])
+}
+
+/// A finding that these ops show.
+pub(super) fn finding(rule: &'static str, sentence: String, ops: &[&PlainAttempt]) -> Finding {
+    let by = By { engine: "the rules of the workload".into(), since: "no search is needed".into() };
+    Finding::of_witness(rule, Box::new(Witness::of_rule(by, sentence, ops)))
+}
+
+/// `process 3's read at n1 (index 17)`.
+pub(super) fn named(attempt: &PlainAttempt) -> String {
+    let Asked { f, .. } = &attempt.op.0;
+    let node = attempt.node.map(|node| format!(" at {node}")).unwrap_or_default();
+    format!(
+        "process {}'s {f}{node} (index {})",
+        attempt.process,
+        attempt.completed.unwrap_or(attempt.invoked).index
+    )
+}

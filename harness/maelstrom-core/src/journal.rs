@@ -1,0 +1,155 @@
+//! The messages of a run and the nodes' own output, in one order.
+//!
+//! Every message is counted. The texts have a budget, so that a storm cannot exhaust the memory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use history::NodeId;
+use serde::Serialize;
+
+use crate::json;
+
+/// How much of a body or of a line of output is kept, in bytes.
+const MAX_TEXT: usize = 4096;
+/// The memory for all entries, in bytes. Later entries are left out.
+const BUDGET: usize = 256 << 20;
+
+/// What went through the network, and what the nodes logged.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Journal {
+    /// In the order in which they were written.
+    pub entries: Vec<Entry>,
+    /// How many entries did not fit any more.
+    pub left_out: u64,
+    /// The messages with a client at either end.
+    pub clients: Traffic,
+    /// All others, also those of services.
+    pub servers: Traffic,
+    /// How many messages a fault has dropped, delayed or duplicated.
+    pub disturbed: u64,
+    /// How many messages there were of each type.
+    types: BTreeMap<Arc<str>, u64>,
+    bytes: usize,
+}
+
+/// Counts of messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Traffic {
+    /// How many were sent.
+    pub sent: u64,
+    /// How many were delivered.
+    pub received: u64,
+}
+
+/// An entry of the journal.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(untagged)]
+#[non_exhaustive]
+pub enum Entry {
+    /// A message.
+    Message(Sent),
+    /// A line on the standard error of a node.
+    Log(LogLine),
+}
+
+/// A message, and what became of it. A duplicate is a message of its own, with the same `id`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Sent {
+    /// When it was sent.
+    pub time: u64,
+    /// Its number.
+    pub id: u64,
+    /// Its real sender. That differs from `src` if a node forwards a request under the name of the client.
+    pub from: Arc<str>,
+    /// The sender that it names.
+    pub src: Arc<str>,
+    /// Its receiver.
+    pub dest: Arc<str>,
+    /// The `type` in its body.
+    #[serde(rename = "type")]
+    pub kind: Arc<str>,
+    /// Its body as JSON, or the start of a long one.
+    pub body: String,
+    /// What became of it.
+    pub fate: Fate,
+    /// When it reached its receiver, or would have.
+    pub arrived: Option<u64>,
+    /// For a client's request and its reply: the index of the line of the history that invokes the op.
+    pub op: Option<u64>,
+}
+
+/// What became of a message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Fate {
+    /// The run ended before it arrived.
+    InFlight,
+    /// It was delivered.
+    Delivered,
+    /// It was delivered, as the second copy.
+    Duplicate,
+    /// A partition dropped it.
+    Cut,
+    /// The fault `loss` dropped it.
+    Lost,
+    /// Its receiver was down.
+    Down,
+}
+
+/// A line that a node wrote to its standard error.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct LogLine {
+    /// When it was read.
+    pub time: u64,
+    /// The node.
+    pub node: NodeId,
+    /// The line, or the start of a long one.
+    pub text: String,
+}
+
+impl Entry {
+    /// When it was written.
+    pub fn time(&self) -> u64 {
+        match self {
+            Entry::Message(sent) => sent.time,
+            Entry::Log(line) => line.time,
+        }
+    }
+}
+
+impl Journal {
+    /// The most frequent type of message, and its count.
+    pub fn most_frequent(&self) -> Option<(&str, u64)> {
+        self.types.iter().map(|(kind, count)| (&**kind, *count)).max_by_key(|(_, count)| *count)
+    }
+
+    /// Counts a message by its type.
+    pub(crate) fn count_type(&mut self, kind: &Arc<str>) {
+        *self.types.entry(Arc::clone(kind)).or_default() += 1;
+    }
+
+    /// Adds an entry that is made from the start of this text. Returns its position, if it fits.
+    pub(crate) fn add(&mut self, text: &str, entry: impl FnOnce(String) -> Entry) -> Option<usize> {
+        if self.bytes >= BUDGET {
+            self.left_out += 1;
+            return None;
+        }
+        let text = json::start_of(text, MAX_TEXT);
+        self.bytes += size_of::<Entry>() + text.len();
+        self.entries.push(entry(text));
+        Some(self.entries.len() - 1)
+    }
+
+    pub(crate) fn message_mut(&mut self, position: Option<usize>) -> Option<&mut Sent> {
+        match &mut self.entries[position?] {
+            Entry::Message(sent) => Some(sent),
+            Entry::Log(_) => None,
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! The random streams of a run. Each purpose has its own, so that one more message changes no op and no fault.
+
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
+
+/// What a stream is for.
+#[derive(Clone, Copy)]
+pub(crate) enum Stream {
+    Ops,
+    Pace,
+    Faults,
+    Services,
+    /// The messages from one server to another, by their numbers.
+    Link(usize, usize),
+}
+
+impl Stream {
+    pub(crate) fn of(self, seed: u64) -> ChaCha8Rng {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        rng.set_stream(match self {
+            Stream::Ops => 0,
+            Stream::Pace => 1,
+            Stream::Faults => 2,
+            Stream::Services => 3,
+            Stream::Link(from, to) => ((from as u64 + 1) << 32) | to as u64,
+        });
+        rng
+    }
+}
+
+/// A time that was computed with fractions, in whole nanoseconds.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+pub(crate) fn whole(nanoseconds: f64) -> u64 {
+    nanoseconds as u64
+}
+
+/// A count or a time, to compute with fractions.
+#[expect(clippy::cast_precision_loss, reason = "counts and times of a run are far below 2^53")]
+pub(crate) fn real(number: u64) -> f64 {
+    number as f64
+}

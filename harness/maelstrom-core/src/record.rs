@@ -1,0 +1,115 @@
+//! All that is known of a run when it has ended.
+
+use checker::Witness;
+use history::{Answered, History, Line, Plain};
+
+use crate::journal::Journal;
+use crate::script::Script;
+
+/// A history whose ops are not interpreted.
+pub type PlainHistory = History<Plain, Answered>;
+
+/// The evidence of a run. Its times are those of the [`Place`](crate::Place).
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct Record {
+    /// What clients saw, and the faults. As in Maelstrom, the errors 20 and 22 are `fail`.
+    pub history: PlainHistory,
+    /// The messages, and the nodes' own output.
+    pub journal: Journal,
+    /// The ops and faults as they happened, to play them again.
+    pub script: Script,
+    /// When all nodes were initialized: time 0 of the script.
+    pub began: u64,
+    /// Why the run ended.
+    pub ending: Ending,
+    /// Mistakes in the protocol that did not end the run.
+    pub complaints: Vec<Complaint>,
+}
+
+/// Why a run ended.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub enum Ending {
+    /// It went through all of its phases.
+    Complete,
+    /// A node crashed, or broke the protocol.
+    Broken(Finding),
+    /// It reached a limit or was interrupted, as this sentence says.
+    Stopped(String),
+}
+
+/// A rule that the nodes have broken.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct Finding {
+    /// The name of the rule, such as `crash` or `linearizability`. Two runs fail in the same way if it is equal.
+    pub rule: &'static str,
+    /// What happened, and what was expected.
+    pub sentence: String,
+    /// The ops that show it.
+    pub witness: Option<Box<Witness>>,
+    /// The last lines that the node wrote to its standard error, if they may tell more.
+    pub output: Vec<String>,
+}
+
+impl Finding {
+    /// A finding without further evidence.
+    pub fn new(rule: &'static str, sentence: String) -> Finding {
+        Finding { rule, sentence, witness: None, output: Vec::new() }
+    }
+
+    pub(crate) fn of_witness(rule: &'static str, witness: Box<Witness>) -> Finding {
+        Finding { rule, sentence: witness.sentence.clone(), witness: Some(witness), output: Vec::new() }
+    }
+}
+
+/// A kind of mistake in messages to clients or services.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Complaint {
+    /// The name of the kind.
+    pub rule: &'static str,
+    /// The first case.
+    pub sentence: String,
+    /// How many cases there were.
+    pub count: u64,
+}
+
+/// The lines of a history, in their order.
+pub fn lines(history: &PlainHistory) -> impl Iterator<Item = Line<Plain, Answered>> {
+    // Only positions are sorted, since the answers of a long run are too large for a second copy.
+    let mut order: Vec<(u64, Source)> = Vec::new();
+    for (position, attempt) in history.attempts.iter().enumerate() {
+        order.push((attempt.invoked.index, Source::Invocation(position)));
+        order.extend(attempt.completed.map(|at| (at.index, Source::Completion(position, at.time))));
+    }
+    order.extend(
+        history.nemesis.iter().enumerate().map(|(position, op)| (op.index, Source::Nemesis(position))),
+    );
+    order.sort_unstable_by_key(|(index, _)| *index);
+
+    order.into_iter().map(|(index, source)| {
+        let (attempt, time, kind) = match source {
+            Source::Nemesis(position) => return Line::Nemesis(history.nemesis[position].clone()),
+            Source::Invocation(position) => {
+                let attempt = &history.attempts[position];
+                (attempt, attempt.invoked.time, history::Kind::Invoke(attempt.op.clone()))
+            }
+            Source::Completion(position, time) => {
+                let attempt = &history.attempts[position];
+                (attempt, time, attempt.outcome.clone().into())
+            }
+        };
+        let (process, node, key) = (attempt.process, attempt.node, attempt.key.clone());
+        Line::Client(history::Observation { index, time, process, node, key, kind })
+    })
+}
+
+/// Where a line of a history is kept.
+enum Source {
+    Invocation(usize),
+    /// With its time.
+    Completion(usize, u64),
+    Nemesis(usize),
+}

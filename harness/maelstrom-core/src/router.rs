@@ -1,0 +1,152 @@
+//! The network: messages and time in, arrivals out.
+//!
+//! As in Maelstrom, a message with a client's name at either end has no latency and is never cut, even if a node has
+//! only forwarded it. Services have latency and are never cut. A partition drops a message when it arrives. Loss, delay
+//! and duplicates affect every message that one node really sends to another, whatever name it uses.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use rand::RngExt as _;
+use rand_chacha::ChaCha8Rng;
+
+use crate::SECOND;
+use crate::journal::Fate;
+use crate::message::{Address, Message};
+use crate::random::{Stream, real, whole};
+use crate::script::Fault;
+use crate::settings::{Distribution, Settings};
+
+/// A copy of a message on its way.
+pub(crate) struct Packet {
+    pub(crate) id: u64,
+    pub(crate) message: Rc<Message>,
+    /// What becomes of it, unless a partition drops it.
+    pub(crate) fate: Fate,
+    /// Its position in the journal.
+    pub(crate) entry: Option<usize>,
+}
+
+/// How one copy of a message travels.
+#[derive(Clone, Copy)]
+pub(crate) struct Route {
+    pub(crate) arrival: u64,
+    pub(crate) fate: Fate,
+    /// Whether a fault has changed its fate or its time.
+    pub(crate) is_disturbed: bool,
+}
+
+pub(crate) struct Router<'a> {
+    settings: &'a Settings,
+    /// By the time of arrival, and then in the order of sending.
+    in_flight: BTreeMap<(u64, u64), Packet>,
+    packets: u64,
+    bytes: usize,
+    links: BTreeMap<(Address, Address), ChaCha8Rng>,
+    /// The faults that are active, by their positions in the script.
+    pub(crate) faults: BTreeMap<usize, Fault>,
+    /// The last second in which a node sent to another, and what each node has sent since; older messages count half.
+    activity: (u64, Vec<u64>),
+}
+
+impl<'a> Router<'a> {
+    pub(crate) fn new(settings: &'a Settings) -> Router<'a> {
+        let (in_flight, links, faults) = Default::default();
+        let activity = (0, vec![0; settings.nodes.len()]);
+        Router { settings, in_flight, packets: 0, bytes: 0, links, faults, activity }
+    }
+
+    /// Decides how a message travels that is sent now: once, or twice.
+    pub(crate) fn route(&mut self, now: u64, message: &Message) -> [Option<Route>; 2] {
+        let mut route = Route { arrival: now, fate: Fate::Delivered, is_disturbed: false };
+        let between_nodes = match (message.from, message.dest) {
+            (Address::Node(from), Address::Node(to)) if from != to => Some(from),
+            _ => None,
+        };
+        if let Some(sender) = between_nodes {
+            self.count(now, sender);
+        } else if message.involves_client() {
+            return [Some(route), None];
+        }
+
+        let Settings { seed, latency, distribution, nodes, .. } = self.settings;
+        let number = |address| match address {
+            Address::Node(position) | Address::Client(position) => position,
+            Address::Service(service) => nodes.len() + service as usize,
+        };
+        let stream = Stream::Link(number(message.from), number(message.dest));
+        let rng = self.links.entry((message.from, message.dest)).or_insert_with(|| stream.of(*seed));
+        if !message.involves_client() {
+            route.arrival += match distribution {
+                Distribution::Constant => *latency,
+                Distribution::Uniform => rng.random_range(0..=2 * latency),
+                Distribution::Exponential => whole(-real(*latency) * (1.0 - rng.random::<f64>()).ln()),
+            };
+        }
+
+        let mut duplicate = None;
+        for fault in self.faults.values().filter(|_| between_nodes.is_some()) {
+            match *fault {
+                Fault::Loss { percent } if rng.random_range(0..100) < percent => {
+                    route = Route { fate: Fate::Lost, is_disturbed: true, ..route };
+                }
+                Fault::Late { percent, max_delay } if rng.random_range(0..100) < percent => {
+                    route.arrival += rng.random_range(0..=max_delay);
+                    route.is_disturbed = true;
+                }
+                Fault::Duplicates { percent, max_delay } if rng.random_range(0..100) < percent => {
+                    let arrival = route.arrival + rng.random_range(0..=max_delay);
+                    duplicate = Some(Route { arrival, fate: Fate::Duplicate, is_disturbed: true });
+                }
+                _ => {}
+            }
+        }
+        [Some(route), duplicate]
+    }
+
+    pub(crate) fn enqueue(&mut self, arrival: u64, packet: Packet) {
+        self.packets += 1;
+        self.bytes += packet.message.body.len();
+        self.in_flight.insert((arrival, self.packets), packet);
+    }
+
+    /// The size of all bodies that are on their way.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn next_arrival(&self) -> Option<u64> {
+        self.in_flight.keys().next().map(|(arrival, _)| *arrival)
+    }
+
+    /// The next packet that has arrived by now, with its final fate.
+    pub(crate) fn arrive(&mut self, now: u64) -> Option<Packet> {
+        let mut packet = self.in_flight.first_entry().filter(|first| first.key().0 <= now)?.remove();
+        self.bytes -= packet.message.body.len();
+        if let (Address::Node(from), Address::Node(to)) = (packet.message.src, packet.message.dest) {
+            let (from, to) = (self.settings.nodes[from], self.settings.nodes[to]);
+            if self.faults.values().any(|fault| fault.cuts(from, to)) {
+                packet.fate = Fate::Cut;
+            }
+        }
+        Some(packet)
+    }
+
+    fn count(&mut self, now: u64, sender: usize) {
+        let (second, counts) = &mut self.activity;
+        let age = (now / SECOND - *second).min(63);
+        if age > 0 {
+            for count in counts.iter_mut() {
+                *count >>= age;
+            }
+            *second = now / SECOND;
+        }
+        counts[sender] += 1;
+    }
+
+    /// The node that has lately sent the most messages to other nodes. In most protocols, that is the leader.
+    pub(crate) fn busiest(&self) -> usize {
+        let counts = &self.activity.1;
+        (0..counts.len()).max_by_key(|node| counts[*node]).expect("a run has a node")
+    }
+}

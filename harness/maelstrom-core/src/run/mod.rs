@@ -1,0 +1,218 @@
+//! The course of a run.
+//!
+//! 1. The nodes start, and answer `init`, and `topology` if the workload has one.
+//! 2. Until the time limit, clients invoke ops, and faults come and go. Open ops may then still end.
+//! 3. If the workload has final reads, the healed nodes get time to settle, and every client reads.
+//!
+//! One thread does everything, in one loop: deliver what has arrived, do what is due, wait for the nodes. The parts of
+//! [`Run`] are in `nodes`, `network`, `ops` and `faults`.
+
+mod faults;
+mod network;
+mod nodes;
+mod ops;
+
+use std::io;
+
+use history::{Answered, Pairing, Plain};
+
+use self::faults::Faults;
+use self::nodes::Node;
+use self::ops::Source;
+use crate::clients::Client;
+use crate::journal::Journal;
+use crate::message::Directory;
+use crate::place::{Notice, Observer, Place};
+use crate::random::Stream;
+use crate::record::{Complaint, Ending, Finding, Record};
+use crate::router::Router;
+use crate::script::Script;
+use crate::services::Services;
+use crate::settings::Settings;
+use crate::workloads::Ends;
+
+/// Runs a test. With the same settings, script and events of the place, the record is the same.
+///
+/// # Errors
+/// The place has failed. What the nodes do wrong is part of the record.
+pub fn run(
+    settings: &Settings,
+    script: &Script,
+    place: &mut dyn Place,
+    observer: &mut dyn Observer,
+) -> io::Result<Record> {
+    let mut run = Run {
+        settings,
+        now: place.now(),
+        place,
+        observer,
+        phase: Phase::Setup,
+        began: 0,
+        directory: Directory::new(&settings.nodes),
+        router: Router::new(settings),
+        services: Services::new(Stream::Services.of(settings.seed)),
+        nodes: Vec::new(),
+        clients: Vec::new(),
+        source: Source::new(settings, script),
+        ends: Ends::default(),
+        faults: Faults::new(settings, script),
+        history: Pairing::default(),
+        lines: 0,
+        ops: 0,
+        answer_bytes: 0,
+        journal: Journal::default(),
+        played: Script { ops: Some(Vec::new()), faults: Vec::new() },
+        complaints: Vec::new(),
+    };
+    let ending = match run.play() {
+        Ok(()) => Ending::Complete,
+        Err(Stop::Broken(finding)) => Ending::Broken(finding),
+        Err(Stop::Limit(why)) => Ending::Stopped(why),
+        Err(Stop::Place(error)) => return Err(error),
+    };
+    let Run { history, journal, played, began, complaints, .. } = run;
+    Ok(Record { history: history.finish(), journal, script: played, began, ending, complaints })
+}
+
+struct Run<'a> {
+    settings: &'a Settings,
+    place: &'a mut dyn Place,
+    observer: &'a mut dyn Observer,
+    /// The time at which the place was last asked.
+    now: u64,
+    phase: Phase,
+    /// When the setup ended.
+    began: u64,
+
+    directory: Directory,
+    router: Router<'a>,
+    services: Services,
+    nodes: Vec<Node>,
+    clients: Vec<Client>,
+    source: Source<'a>,
+    ends: Ends,
+    faults: Faults<'a>,
+
+    history: Pairing<Plain, Answered>,
+    /// How many lines the history has, how many ops, and the size of all replies in it.
+    lines: u64,
+    ops: u64,
+    answer_bytes: usize,
+    journal: Journal,
+    played: Script,
+    complaints: Vec<Complaint>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    Setup,
+    Ops {
+        until: u64,
+    },
+    /// The last ops end.
+    Drain,
+    Settle {
+        until: u64,
+    },
+    FinalReads {
+        until: u64,
+    },
+    Done,
+}
+
+/// Why a run ends early.
+enum Stop {
+    Broken(Finding),
+    Limit(String),
+    Place(io::Error),
+}
+
+impl From<io::Error> for Stop {
+    fn from(error: io::Error) -> Stop {
+        Stop::Place(error)
+    }
+}
+
+impl Run<'_> {
+    fn play(&mut self) -> Result<(), Stop> {
+        self.observer.notice(self.now, Notice::Phase("starting the nodes"));
+        self.start_nodes()?;
+        loop {
+            // Replies come first: one that has arrived is in time, even if the harness was slow to read it.
+            self.deliver()?;
+            self.expire_setups()?;
+            self.expire_ops();
+            self.play_faults()?;
+            self.invoke_ops()?;
+            if self.advance_phase()? {
+                continue;
+            }
+            if self.phase == Phase::Done {
+                return Ok(());
+            }
+            if self.observer.is_interrupted() {
+                return Err(Stop::Limit("the run was interrupted".to_owned()));
+            }
+
+            self.deliver()?;
+            let events = self.place.wait(self.next_deadline())?;
+            self.now = self.place.now();
+            for (node, event) in events {
+                self.on_event(node, event)?;
+            }
+        }
+    }
+
+    /// Begins the next phase if this one is over, and says so.
+    fn advance_phase(&mut self) -> Result<bool, Stop> {
+        let Settings { time_limit, settle, workload, .. } = *self.settings;
+        let is_idle = self.clients.iter().all(|client| client.open.is_none() && client.next_final.is_none());
+        let (phase, name) = match self.phase {
+            Phase::Setup if self.nodes.iter().all(Node::is_ready) => {
+                self.began = self.now;
+                self.open_clients();
+                (Phase::Ops { until: self.now + time_limit }, "running")
+            }
+            Phase::Ops { until } if self.now >= until => (Phase::Drain, "waiting for the last replies"),
+            Phase::Drain if is_idle && workload.has_final_reads() => {
+                (Phase::Settle { until: self.now + settle }, "waiting for the nodes to settle")
+            }
+            Phase::Settle { until } if self.now >= until => {
+                self.begin_final_reads()?;
+                (Phase::FinalReads { until: self.now + ops::FINAL_POLLS }, "final reads")
+            }
+            Phase::Drain | Phase::FinalReads { .. } if is_idle => (Phase::Done, "checking"),
+            _ => return Ok(false),
+        };
+        self.phase = phase;
+        self.observer.notice(self.now, Notice::Phase(name));
+        Ok(true)
+    }
+
+    /// When the next thing is due that does not depend on the nodes.
+    fn next_deadline(&self) -> u64 {
+        let of_phase = match self.phase {
+            Phase::Ops { until } => [Some(until), self.next_op(), self.next_fault()],
+            Phase::Settle { until } => [Some(until), None, None],
+            _ => [None; 3],
+        };
+        let of_clients = self.clients.iter().map(|client| client.connection.deadline().or(client.next_final));
+        let of_nodes = self.nodes.iter().map(Node::deadline);
+        let all = of_phase.into_iter().chain(of_clients).chain(of_nodes).chain([self.router.next_arrival()]);
+        all.flatten().min().unwrap_or(self.now)
+    }
+
+    /// Counts a mistake that does not end the run. Only the first of its kind is described.
+    fn complain(&mut self, rule: &'static str, sentence: String) {
+        match self.complaints.iter_mut().find(|complaint| complaint.rule == rule) {
+            Some(complaint) => complaint.count += 1,
+            None => self.complaints.push(Complaint { rule, sentence, count: 1 }),
+        }
+    }
+
+    /// The index of the next line of the history.
+    fn next_line(&mut self) -> u64 {
+        self.lines += 1;
+        self.lines - 1
+    }
+}

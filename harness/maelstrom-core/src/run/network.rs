@@ -1,0 +1,147 @@
+//! Sending and delivering messages, and the limits that end a storm of them.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::{Run, Stop};
+use crate::journal::{Entry, Fate, Sent, Traffic};
+use crate::json::{self, quoted};
+use crate::message::{Address, Message};
+use crate::place::Notice;
+use crate::router::Packet;
+
+/// By default, a run may have so many messages, and so many more for each op.
+const MAX_MESSAGES: u64 = 500_000;
+const MAX_MESSAGES_PER_OP: u64 = 200;
+/// The most bytes that may be in flight, or wait for one node.
+const MAX_BACKLOG: usize = 64 << 20;
+/// How much of its last message is kept for the case that a node crashes, in bytes.
+const LAST_INPUT: usize = 200;
+
+impl Run<'_> {
+    /// Puts a message into the network.
+    pub(super) fn send(&mut self, message: Message) -> Result<(), Stop> {
+        let id = self.journal.clients.sent + self.journal.servers.sent;
+        let kind = message.kind();
+        self.traffic(&message).sent += 1;
+        self.journal.count_type(&kind);
+        self.observer.notice(self.now, Notice::Sent(&self.directory.line(id, &message)));
+
+        let (time, op) = (self.now, self.op_of(&message));
+        let message = Rc::new(message);
+        for route in self.router.route(time, &message).into_iter().flatten() {
+            let [from, src, dest] = [message.from, message.src, message.dest]
+                .map(|address| Arc::clone(self.directory.name(address)));
+            let kind = Arc::clone(&kind);
+            let entry = self.journal.add(&message.body, |body| {
+                Entry::Message(Sent {
+                    time,
+                    id,
+                    from,
+                    src,
+                    dest,
+                    kind,
+                    body,
+                    fate: Fate::InFlight,
+                    arrived: None,
+                    op,
+                })
+            });
+            self.journal.disturbed += u64::from(route.is_disturbed);
+            self.router
+                .enqueue(route.arrival, Packet { id, message: Rc::clone(&message), fate: route.fate, entry });
+        }
+
+        let limit = self.settings.max_messages.unwrap_or(MAX_MESSAGES + MAX_MESSAGES_PER_OP * self.ops);
+        if id >= limit {
+            return Err(self.storm(&format!("more than {limit} messages were sent (see --max-messages)")));
+        }
+        if self.router.bytes() > MAX_BACKLOG {
+            return Err(
+                self.storm(&format!("more than {} MiB of messages were in flight", MAX_BACKLOG >> 20))
+            );
+        }
+        Ok(())
+    }
+
+    /// Delivers all messages that have arrived, and those that these cause at once.
+    pub(super) fn deliver(&mut self) -> Result<(), Stop> {
+        while let Some(Packet { id, message, mut fate, entry }) = self.router.arrive(self.now) {
+            self.journal.disturbed += u64::from(fate == Fate::Cut);
+            if !self.is_listening(&message) {
+                fate = Fate::Down;
+            }
+            if let Some(sent) = self.journal.message_mut(entry) {
+                (sent.fate, sent.arrived) = (fate, Some(self.now));
+            }
+            if !matches!(fate, Fate::Delivered | Fate::Duplicate) {
+                continue;
+            }
+
+            self.traffic(&message).received += 1;
+            let line = self.directory.line(id, &message);
+            self.observer.notice(self.now, Notice::Received(&line));
+            match message.dest {
+                Address::Node(node) => self.write(node, line)?,
+                Address::Client(name) => self.on_client_message(name, &message)?,
+                Address::Service(service) => {
+                    if let Some(body) = self.services.answer(service, message.src, &message.body) {
+                        self.send(Message::new(message.dest, message.src, body))?;
+                    } else {
+                        let (from, body) = (self.directory.name(message.from), quoted(&message.body));
+                        let sentence = format!(
+                            "{from} sent {body} to {service}, which answers only {}",
+                            service.requests()
+                        );
+                        self.complain("unknown-request", sentence);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A node that has just been restarted gets no ops before its setup is complete.
+    fn is_listening(&self, message: &Message) -> bool {
+        let Address::Node(node) = message.dest else { return true };
+        let node = &self.nodes[node];
+        match message.from {
+            Address::Client(name) if name != node.setup.name => node.is_ready(),
+            _ => !node.is_down,
+        }
+    }
+
+    fn write(&mut self, node: usize, mut line: String) -> Result<(), Stop> {
+        if self.place.backlog(node) > MAX_BACKLOG {
+            let name = self.settings.nodes[node];
+            return Err(self.storm(&format!(
+                "more than {} MiB of messages waited for {name} to read them",
+                MAX_BACKLOG >> 20
+            )));
+        }
+        self.nodes[node].last_input = json::start_of(&line, LAST_INPUT);
+        line.push('\n');
+        Ok(self.place.write(node, line.as_bytes())?)
+    }
+
+    fn traffic(&mut self, message: &Message) -> &mut Traffic {
+        if message.involves_client() { &mut self.journal.clients } else { &mut self.journal.servers }
+    }
+
+    /// The op that a client has open while this message goes to it or comes from it.
+    fn op_of(&self, message: &Message) -> Option<u64> {
+        let ((Address::Client(name), _) | (_, Address::Client(name))) = (message.src, message.dest) else {
+            return None;
+        };
+        let client = self.clients.iter().find(|client| client.connection.name == name)?;
+        client.open.as_ref().map(|open| open.index)
+    }
+
+    fn storm(&self, limit: &str) -> Stop {
+        let (kind, count) = self.journal.most_frequent().unwrap_or_default();
+        Stop::Limit(format!(
+            "a storm of messages: {limit}; the most frequent type is `{kind}`, with {count}. \
+             Do nodes pass on what they already know, or retry without waiting?"
+        ))
+    }
+}

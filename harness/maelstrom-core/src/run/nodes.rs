@@ -1,0 +1,237 @@
+//! The nodes of a run: their setup, their output, and the reasons for which they end it.
+
+use std::collections::VecDeque;
+use std::mem;
+
+use super::{Run, Stop};
+use crate::SECOND;
+use crate::clients::Connection;
+use crate::journal::{Entry, LogLine};
+use crate::json::{self, quoted};
+use crate::message::Message;
+use crate::place::{Event, Notice};
+use crate::record::Finding;
+use crate::workloads::Workload;
+use crate::workloads::rpc::{self, Reply, Request};
+
+/// How long a node may take to answer `init`, and then `topology`.
+const SETUP_TIMEOUT: u64 = 10 * SECOND;
+/// How long a silent node gets to exit and flush its output, after its input was closed.
+const FLUSH_TIMEOUT: u64 = SECOND;
+/// The longest message, in bytes.
+const MAX_LINE: usize = 16 << 20;
+/// Longer lines of a log are split.
+const MAX_LOG_LINE: usize = 1 << 20;
+/// How many lines of its log go with a finding about a node, and how many bytes of each.
+const LAST_WORDS: (usize, usize) = (12, 300);
+
+pub(super) struct Node {
+    /// The connection that sets it up.
+    pub(super) setup: Connection,
+    pub(super) is_down: bool,
+    /// Since when it is paused.
+    pub(super) paused: Option<u64>,
+    /// The start of the last message that it was given.
+    pub(super) last_input: String,
+    /// What it has written after the last line end.
+    stdout: Vec<u8>,
+    stderr: Vec<u8>,
+    last_words: VecDeque<String>,
+}
+
+impl Node {
+    fn new(setup: Connection) -> Node {
+        let (last_input, stdout, stderr, last_words) = Default::default();
+        Node { setup, is_down: false, paused: None, last_input, stdout, stderr, last_words }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        !self.is_down && self.setup.waiting.is_none()
+    }
+
+    /// When its setup times out. That clock stands still while the node does.
+    pub(super) fn deadline(&self) -> Option<u64> {
+        self.setup.deadline().filter(|_| !self.is_down && self.paused.is_none())
+    }
+}
+
+/// Appends bytes to a buffer, and takes out the complete lines, with their line ends.
+fn complete_lines(buffer: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
+    let end = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+    if end == 0 {
+        buffer.extend_from_slice(bytes);
+        return Vec::new();
+    }
+    buffer.extend_from_slice(&bytes[..end]);
+    mem::replace(buffer, bytes[end..].to_vec())
+}
+
+fn split(lines: &[u8]) -> impl Iterator<Item = &[u8]> {
+    lines.split_inclusive(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\n").unwrap_or(line))
+}
+
+impl Run<'_> {
+    pub(super) fn start_nodes(&mut self) -> Result<(), Stop> {
+        let count = self.settings.nodes.len();
+        (0..count).try_for_each(|node| self.place.start(node))?;
+        self.now = self.place.now();
+        for node in 0..count {
+            self.nodes.push(Node::new(Connection::new(self.directory.add_client(), node)));
+            self.initialize(node)?;
+        }
+        Ok(())
+    }
+
+    /// Starts a node that was killed. It has lost all but its files.
+    pub(super) fn restart(&mut self, node: usize) -> Result<(), Stop> {
+        self.place.start(node)?;
+        self.nodes[node] = Node::new(Connection::new(self.directory.add_client(), node));
+        self.initialize(node)
+    }
+
+    fn initialize(&mut self, node: usize) -> Result<(), Stop> {
+        self.set_up(node, Request::init(self.settings.nodes[node], &self.settings.nodes))
+    }
+
+    fn set_up(&mut self, node: usize, request: Request) -> Result<(), Stop> {
+        let message = self.nodes[node].setup.request(request, self.now + SETUP_TIMEOUT);
+        self.send(message)
+    }
+
+    /// Takes the reply to a request of the setup.
+    pub(super) fn on_setup_reply(
+        &mut self,
+        node: usize,
+        request: &Request,
+        message: &Message,
+    ) -> Result<(), Stop> {
+        let why = match request.reply(&message.body) {
+            Reply::Ok(_) if request.kind == "init" && self.settings.workload == Workload::Broadcast => {
+                return self
+                    .set_up(node, Request::topology(&self.settings.topology.of(&self.settings.nodes)));
+            }
+            Reply::Ok(_) => return Ok(()),
+            Reply::Malformed(why) => why,
+            Reply::Error { code, text } => {
+                format!("expected `{}_ok`, not {}", request.kind, rpc::describe_error(code, &text))
+            }
+        };
+        let (name, body) = (self.settings.nodes[node], quoted(&message.body));
+        Err(self.broken(
+            node,
+            Finding::new("setup", format!("{name} answered `{}` with {body}, but {why}", request.kind)),
+        ))
+    }
+
+    pub(super) fn on_event(&mut self, node: usize, event: Event) -> Result<(), Stop> {
+        let name = self.settings.nodes[node];
+        match event {
+            Event::Stdout(bytes) => {
+                for line in split(&complete_lines(&mut self.nodes[node].stdout, &bytes)) {
+                    let message = self.directory.parse(node, line).map_err(Stop::Broken)?;
+                    self.send(message)?;
+                }
+                if self.nodes[node].stdout.len() > MAX_LINE {
+                    let sentence =
+                        format!("{name} wrote more than {} MiB without a line end", MAX_LINE >> 20);
+                    return Err(Stop::Broken(Finding::new("no-line-end", sentence)));
+                }
+            }
+            Event::Stderr(bytes) => self.on_stderr(node, &bytes),
+            Event::Exited(how) => {
+                let input = quoted(&self.nodes[node].last_input);
+                let sentence =
+                    format!("{name} {how} after it was sent {input}: a node must run until it is stopped");
+                return Err(self.broken(node, Finding::new("crash", sentence)));
+            }
+        }
+        Ok(())
+    }
+
+    fn on_stderr(&mut self, node: usize, bytes: &[u8]) {
+        for line in split(&complete_lines(&mut self.nodes[node].stderr, bytes)) {
+            self.log(node, line);
+        }
+        if self.nodes[node].stderr.len() > MAX_LOG_LINE {
+            self.flush_log(node);
+        }
+    }
+
+    /// Logs the last line of a node, if that has no line end.
+    pub(super) fn flush_log(&mut self, node: usize) {
+        let rest = mem::take(&mut self.nodes[node].stderr);
+        if !rest.is_empty() {
+            self.log(node, &rest);
+        }
+    }
+
+    fn log(&mut self, node: usize, line: &[u8]) {
+        let (line, time, name) = (String::from_utf8_lossy(line), self.now, self.settings.nodes[node]);
+        self.observer.notice(time, Notice::Logged(node, &line));
+        self.journal.add(&line, |text| Entry::Log(LogLine { time, node: name, text }));
+
+        let last_words = &mut self.nodes[node].last_words;
+        if last_words.len() == LAST_WORDS.0 {
+            last_words.pop_front();
+        }
+        last_words.push_back(json::start_of(&line, LAST_WORDS.1));
+    }
+
+    /// Ends the run with a finding about a node, and the end of its log.
+    fn broken(&mut self, node: usize, finding: Finding) -> Stop {
+        self.flush_log(node);
+        Stop::Broken(Finding { output: self.nodes[node].last_words.iter().cloned().collect(), ..finding })
+    }
+
+    /// Ends the run if a node has not answered its setup in time.
+    pub(super) fn expire_setups(&mut self) -> Result<(), Stop> {
+        let is_late = |node: &Node| node.deadline().is_some_and(|deadline| deadline <= self.now);
+        let Some(node) = self.nodes.iter().position(is_late) else { return Ok(()) };
+        let (request, _) = self.nodes[node].setup.waiting.take().expect("it has a deadline");
+        let (name, kind) = (self.settings.nodes[node], request.kind);
+        let silence = format!("{name} did not answer `{kind}` within {} s", SETUP_TIMEOUT / SECOND);
+
+        let finding = if let Some(complaint) = self.complaints.first() {
+            Finding::new(complaint.rule, format!("{silence}: {}", complaint.sentence))
+        } else if !self.nodes[node].stdout.is_empty() {
+            let line = quoted(&String::from_utf8_lossy(&self.nodes[node].stdout));
+            Finding::new(
+                "no-line-end",
+                format!("{silence}: it wrote {line} without a line end, which each message needs"),
+            )
+        } else if let Some(line) = self.held_back(node)? {
+            let remedy = "read the input line by line, and flush standard output after each message";
+            Finding::new(
+                "not-flushed",
+                format!("{silence}, and wrote {line} only when its input was closed: {remedy}"),
+            )
+        } else {
+            let Connection { name: client, last_msg_id, .. } = self.nodes[node].setup;
+            let body = format!(r#"{{"type":"{kind}_ok","in_reply_to":{last_msg_id}}}"#);
+            let expected = format!(r#"{{"src":"{name}","dest":"c{client}","body":{body}}}"#);
+            Finding::new(
+                "setup",
+                format!("{silence}: expected the line `{expected}` on standard output, flushed"),
+            )
+        };
+        Err(self.broken(node, finding))
+    }
+
+    /// Closes the input of a node. Returns the first line that it then writes: a buffer has held that back.
+    fn held_back(&mut self, node: usize) -> Result<Option<String>, Stop> {
+        self.place.close_input(node);
+        let deadline = self.now + FLUSH_TIMEOUT;
+        while self.place.now() < deadline {
+            for (_, event) in self.place.wait(deadline)?.into_iter().filter(|(other, _)| *other == node) {
+                match event {
+                    Event::Stdout(bytes) => {
+                        return Ok(split(&bytes).next().map(|line| quoted(&String::from_utf8_lossy(line))));
+                    }
+                    Event::Stderr(bytes) => self.on_stderr(node, &bytes),
+                    Event::Exited(_) => return Ok(None),
+                }
+            }
+        }
+        Ok(None)
+    }
+}

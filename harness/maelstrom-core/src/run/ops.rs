@@ -1,0 +1,299 @@
+//! The ops of a run: when they are invoked, and how replies and timeouts end them.
+
+use std::collections::VecDeque;
+
+use history::{Answered, Asked, Kind, Line, Observation, Outcome, Plain, Process};
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+use rand_chacha::ChaCha8Rng;
+use serde_json::json;
+
+use super::{Phase, Run, Stop};
+use crate::clients::{Client, Connection, OpenOp};
+use crate::json::{self, quoted};
+use crate::message::Message;
+use crate::place::Notice;
+use crate::random::{Stream, real, whole};
+use crate::script::{PlannedOp, Script};
+use crate::settings::Settings;
+use crate::workloads::rpc::{self, Reply, Request, Step};
+use crate::workloads::{Generator, Op, Positions, Workload};
+use crate::{MILLISECOND, SECOND};
+
+/// How long a client waits for a reply, except in `lin-kv`.
+const TIMEOUT: u64 = 5 * SECOND;
+/// How long the final polls of `kafka` may go on, and the time between two of them.
+pub(super) const FINAL_POLLS: u64 = 10 * SECOND;
+const FINAL_POLL_INTERVAL: u64 = 200 * MILLISECOND;
+/// An op that is late by less does not delay the following ones. So the delay of waking up does not lower the rate.
+const CATCH_UP: u64 = 5 * MILLISECOND;
+/// The most bytes of all answers together. The history is kept in memory, where it takes many times that.
+const MAX_ANSWERS: usize = 100 << 20;
+
+/// Where the ops before the final reads come from. Times count from the first op.
+pub(super) enum Source<'a> {
+    Drawn(Box<Drawn<'a>>),
+    /// The remaining ops of each client.
+    Planned(Vec<VecDeque<&'a PlannedOp>>),
+}
+
+pub(super) struct Drawn<'a> {
+    generator: Generator<'a>,
+    pace: ChaCha8Rng,
+    due: u64,
+}
+
+impl<'a> Source<'a> {
+    pub(super) fn new(settings: &'a Settings, script: &'a Script) -> Source<'a> {
+        if script.ops.is_none() && settings.rate > 0.0 {
+            let (generator, pace) = (Generator::new(settings), Stream::Pace.of(settings.seed));
+            return Source::Drawn(Box::new(Drawn { generator, pace, due: 0 }));
+        }
+        let mut queues = vec![VecDeque::new(); settings.concurrency];
+        for op in script.ops.iter().flatten() {
+            queues[op.client % settings.concurrency].push_back(op);
+        }
+        Source::Planned(queues)
+    }
+}
+
+impl Run<'_> {
+    pub(super) fn open_clients(&mut self) {
+        for number in 0..self.settings.concurrency {
+            let connection = Connection::new(self.directory.add_client(), number % self.nodes.len());
+            self.clients.push(Client::new(connection, Process(number as u64)));
+        }
+    }
+
+    fn idle_clients(&self) -> impl Iterator<Item = usize> {
+        (0..self.clients.len()).filter(|client| self.clients[*client].open.is_none())
+    }
+
+    /// When the next op is due that has an idle client.
+    pub(super) fn next_op(&self) -> Option<u64> {
+        let due = match &self.source {
+            Source::Drawn(drawn) => self.idle_clients().next().map(|_| drawn.due),
+            Source::Planned(queues) => {
+                self.idle_clients().filter_map(|client| Some(queues[client].front()?.time)).min()
+            }
+        };
+        due.map(|due| self.began.saturating_add(due))
+    }
+
+    pub(super) fn invoke_ops(&mut self) -> Result<(), Stop> {
+        match self.phase {
+            Phase::Ops { until } if self.now < until => {
+                while self.next_op().is_some_and(|due| due <= self.now) {
+                    let (client, op) = self.take_op();
+                    let Asked { f, value } = op.asked.clone();
+                    let planned =
+                        PlannedOp { time: self.now - self.began, client, key: op.key.clone(), f, value };
+                    self.played.ops.get_or_insert_default().push(planned);
+                    self.invoke(client, op)?;
+                }
+            }
+            Phase::FinalReads { until } => {
+                for client in self.idle_clients().collect::<Vec<_>>() {
+                    if self.clients[client].next_final.is_some_and(|due| due <= self.now) {
+                        self.poll_to_end(client, until)?;
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The op that is due, and its client.
+    fn take_op(&mut self) -> (usize, Op) {
+        let (idle, time) = (self.idle_clients().collect::<Vec<_>>(), self.now - self.began);
+        match &mut self.source {
+            Source::Drawn(drawn) => {
+                let gap = whole(drawn.pace.random::<f64>() * 2.0 * real(SECOND) / self.settings.rate);
+                drawn.due = drawn.due.max(time.saturating_sub(CATCH_UP)).saturating_add(gap.max(1));
+                let client = *idle.choose(&mut drawn.pace).expect("a client is idle");
+                (client, drawn.generator.next(time, client, self.clients[client].process, &self.ends))
+            }
+            Source::Planned(queues) => {
+                let due = |client: &usize| queues[*client].front().map_or(u64::MAX, |op| op.time);
+                let client = idle.into_iter().min_by_key(due).expect("a client is idle");
+                let PlannedOp { key, f, value, .. } = queues[client].pop_front().expect("an op is due");
+                (client, Op { key: key.clone(), ..Op::new(f, value.clone()) })
+            }
+        }
+    }
+
+    pub(super) fn begin_final_reads(&mut self) -> Result<(), Stop> {
+        for client in 0..self.clients.len() {
+            if self.settings.workload == Workload::Kafka {
+                self.invoke(client, Op::new("crash", ()))?;
+                self.clients[client].next_final = Some(self.now);
+            } else {
+                self.invoke(client, rpc::final_read())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The next step of a new client of `kafka`, which reads all logs from their start.
+    fn poll_to_end(&mut self, client: usize, until: u64) -> Result<(), Stop> {
+        let Client { positions, next_final, .. } = &mut self.clients[client];
+        if self.now >= until || self.ends.are_reached_by(positions) {
+            *next_final = None;
+            return Ok(());
+        }
+        *next_final = Some(self.now + FINAL_POLL_INTERVAL);
+        if positions.is_empty() {
+            self.invoke(client, Op::new("assign", self.ends.keys()))?;
+        }
+        self.invoke(client, Op::new("poll", json!([["poll"]])))
+    }
+
+    fn invoke(&mut self, client: usize, op: Op) -> Result<(), Stop> {
+        self.ops += 1;
+        self.observer.notice(self.now, Notice::Invoked);
+        let index = self.record(client, &op, Kind::Invoke(Plain(op.asked.clone())));
+        let is_final = matches!(self.phase, Phase::FinalReads { .. });
+        let step = rpc::begin(self.settings.workload, &op, &mut self.clients[client].positions, is_final);
+        self.clients[client].open = Some(OpenOp { op, index, pending: None });
+        self.take_step(client, step)
+    }
+
+    fn take_step(&mut self, client: usize, step: Step) -> Result<(), Stop> {
+        let deadline = self.now + self.timeout();
+        let Client { connection, open, .. } = &mut self.clients[client];
+        let message = match step {
+            Step::Send(request) => connection.request(request, deadline),
+            Step::SendThen(request, value) => {
+                open.as_mut().expect("a step belongs to an op").pending = Some(value);
+                connection.request(request, deadline)
+            }
+            Step::End(outcome) => {
+                self.complete(client, outcome);
+                return Ok(());
+            }
+        };
+        self.send(message)
+    }
+
+    fn timeout(&self) -> u64 {
+        if self.settings.workload == Workload::LinKv {
+            SECOND.max(10 * self.settings.latency)
+        } else {
+            TIMEOUT
+        }
+    }
+
+    fn complete(&mut self, client: usize, outcome: Outcome<Answered>) {
+        let OpenOp { op, .. } = self.clients[client].open.take().expect("only an open op ends");
+        if let (Outcome::Ok(answered), Workload::Kafka) = (&outcome, self.settings.workload) {
+            self.ends.observe(&answered.value);
+        }
+        let is_unknown = matches!(outcome, Outcome::Info(_));
+        self.record(client, &op, outcome.into());
+
+        // The op may still take effect, so its process can never invoke another one.
+        if is_unknown {
+            let client = &mut self.clients[client];
+            client.process.0 += self.settings.concurrency as u64;
+            if !self.settings.workload.keeps_names() {
+                client.connection = Connection::new(self.directory.add_client(), client.connection.node);
+                client.positions = Positions::default();
+            }
+        }
+    }
+
+    /// Adds a line to the history, and returns its index.
+    fn record(&mut self, client: usize, op: &Op, kind: Kind<Plain, Answered>) -> u64 {
+        let index = self.next_line();
+        let Client { process, connection, .. } = &self.clients[client];
+        let (node, key) = (Some(self.settings.nodes[connection.node]), op.key.clone());
+        self.history.push(Line::Client(Observation {
+            index,
+            time: self.now,
+            process: *process,
+            node,
+            key,
+            kind,
+        }));
+        index
+    }
+
+    pub(super) fn expire_ops(&mut self) {
+        for client in 0..self.clients.len() {
+            if self.clients[client]
+                .connection
+                .waiting
+                .take_if(|(_, deadline)| *deadline <= self.now)
+                .is_some()
+            {
+                self.fail(client, None, format!("no reply within {} s", real(self.timeout()) / real(SECOND)));
+            }
+        }
+    }
+
+    fn fail(&mut self, client: usize, code: Option<i64>, why: String) {
+        let op = &self.clients[client].open.as_ref().expect("a request belongs to an op").op;
+        self.complete(client, rpc::failed(self.settings.workload, op, code, why));
+    }
+
+    /// Takes a message to the client with this number in its name.
+    pub(super) fn on_client_message(&mut self, name: usize, message: &Message) -> Result<(), Stop> {
+        let client = self.clients.iter().position(|client| client.connection.name == name);
+        let connection = match client {
+            Some(client) => Some(&mut self.clients[client].connection),
+            None => self.nodes.iter_mut().map(|node| &mut node.setup).find(|setup| setup.name == name),
+        };
+        // A reply that comes too late is no mistake.
+        let Some(connection) = connection.filter(|connection| connection.waiting.is_some()) else {
+            return Ok(());
+        };
+        let (node, expected) = (connection.node, connection.last_msg_id);
+        let in_reply_to = json::member(&message.body, "in_reply_to");
+        let (rule, mistake) = match in_reply_to.map(str::parse::<u64>) {
+            Some(Ok(id)) if id == expected => {
+                let (request, _) = connection.waiting.take().expect("it waits");
+                return match client {
+                    Some(client) => self.on_reply(client, &request, message),
+                    None => self.on_setup_reply(node, &request, message),
+                };
+            }
+            Some(Ok(id)) if (1..expected).contains(&id) => return Ok(()),
+            Some(_) => ("wrong-in-reply-to", "whose `in_reply_to` matches no request"),
+            None => ("no-in-reply-to", "which has no `in_reply_to`"),
+        };
+        let (from, body) = (self.directory.name(message.from), quoted(&message.body));
+        let expected =
+            format!(r#"expected `"in_reply_to": {expected}` in the body, the `msg_id` of the request"#);
+        self.complain(rule, format!("{from} sent {body} to c{name}, {mistake}: {expected}"));
+        Ok(())
+    }
+
+    fn on_reply(&mut self, client: usize, request: &Request, message: &Message) -> Result<(), Stop> {
+        self.answer_bytes += message.body.len();
+        if self.answer_bytes > MAX_ANSWERS {
+            let limit = MAX_ANSWERS >> 20;
+            return Err(Stop::Limit(format!(
+                "the replies to clients exceed {limit} MiB: lower --rate or --time-limit"
+            )));
+        }
+        match request.reply(&message.body) {
+            Reply::Ok(answer) => {
+                let Client { open, positions, .. } = &mut self.clients[client];
+                let OpenOp { op, pending, .. } = open.as_mut().expect("a request belongs to an op");
+                let step = rpc::succeeded(op, answer, pending.take(), positions);
+                self.take_step(client, step)?;
+            }
+            Reply::Error { code, text } => self.fail(client, code, rpc::describe_error(code, &text)),
+            Reply::Malformed(why) => {
+                let (from, body) = (self.directory.name(message.from), quoted(&message.body));
+                self.complain(
+                    "malformed-reply",
+                    format!("{from} answered `{}` with {body}, but {why}", request.kind),
+                );
+                self.complete(client, Outcome::Info(format!("malformed reply: {why}")));
+            }
+        }
+        Ok(())
+    }
+}

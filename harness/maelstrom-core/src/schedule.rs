@@ -1,0 +1,147 @@
+//! Draws the faults of a run from its seed.
+//!
+//! Faults of messages (loss, delay, duplicates) last for the whole run. The others take turns, with calm in between:
+//! together they would rarely leave a majority, and a cluster that does nothing shows no bug. With `partition` alone,
+//! that is Maelstrom's schedule.
+
+use history::NodeId;
+use rand::RngExt as _;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand_chacha::ChaCha8Rng;
+
+use crate::random::Stream;
+use crate::script::{Fault, PlannedFault, Script};
+use crate::settings::{FaultKind, Settings};
+use crate::{MILLISECOND, SECOND};
+
+/// How hard the faults are.
+struct Mix {
+    kinds: Vec<FaultKind>,
+    interval: u64,
+    /// The share of messages that each fault of messages affects.
+    percent: u32,
+    max_delay: u64,
+}
+
+impl Script {
+    /// Every kind of fault that the settings name, at its usual strength. The workload draws the ops.
+    pub fn draw(settings: &Settings) -> Script {
+        let kinds = settings.nemesis.clone();
+        let mix = Mix { kinds, interval: settings.nemesis_interval, percent: 10, max_delay: SECOND };
+        mix.script(settings, &mut Stream::Faults.of(settings.seed))
+    }
+
+    /// The same, but the seed also chooses some of the kinds, their strength and their pace. One fault can hide the
+    /// bug that another would show, so a search over many seeds finds more this way.
+    pub fn draw_mixed(settings: &Settings) -> Script {
+        let rng = &mut Stream::Faults.of(settings.seed);
+        let mut kinds = settings.nemesis.clone();
+        kinds.shuffle(rng);
+        kinds.truncate(rng.random_range(1..=kinds.len().max(1)));
+        let mix = Mix {
+            kinds,
+            interval: settings.nemesis_interval >> rng.random_range(0..3),
+            percent: [2, 10, 25][rng.random_range(0..3)],
+            max_delay: [50 * MILLISECOND, 500 * MILLISECOND, 2 * SECOND][rng.random_range(0..3)],
+        };
+        mix.script(settings, rng)
+    }
+}
+
+impl Mix {
+    fn script(&self, settings: &Settings, rng: &mut ChaCha8Rng) -> Script {
+        let (percent, max_delay, end) = (self.percent, self.max_delay, settings.time_limit);
+        let (mut faults, mut in_turns) = (Vec::new(), Vec::new());
+        for kind in &self.kinds {
+            let mut throughout = |fault| faults.push(PlannedFault::new(0, end, fault));
+            match kind {
+                FaultKind::Loss => throughout(Fault::Loss { percent }),
+                FaultKind::Late => throughout(Fault::Late { percent, max_delay }),
+                FaultKind::Duplicates => throughout(Fault::Duplicates { percent, max_delay }),
+                other => in_turns.push(*other),
+            }
+        }
+
+        // Maelstrom's first partition begins at once. The other faults need a cluster that is at work.
+        let gap = |rng: &mut ChaCha8Rng| rng.random_range(1..=(2 * self.interval).max(1));
+        let mut from = if in_turns == [FaultKind::Partition] { 0 } else { self.interval.min(end / 4) };
+        in_turns.shuffle(rng);
+        for kind in in_turns.iter().cycle() {
+            if from >= end {
+                break;
+            }
+            let until = (from + gap(rng)).min(end);
+            let node = *settings.nodes.choose(rng).expect("a run has a node");
+            let fault = match kind {
+                FaultKind::Isolate => Some(Fault::Isolate),
+                FaultKind::Pause => Some(Fault::Pause { node }),
+                FaultKind::Kill => Some(Fault::Kill { node }),
+                _ => partition(&settings.nodes, rng),
+            };
+            faults.extend(fault.map(|fault| PlannedFault::new(from, until, fault)));
+            from = until + gap(rng);
+        }
+        Script { ops: None, faults }
+    }
+}
+
+/// One of Maelstrom's four shapes. None if it separates no nodes, as a third of three nodes does.
+fn partition(nodes: &[NodeId], rng: &mut ChaCha8Rng) -> Option<Fault> {
+    let mut nodes = nodes.to_vec();
+    nodes.shuffle(rng);
+    let minority = match rng.random_range(0..4) {
+        0 => 1,
+        1 => nodes.len() / 2,
+        2 => (nodes.len() - 1) / 3,
+        _ => return ring(&nodes),
+    };
+    let (few, many) = nodes.split_at_mut(minority);
+    few.sort_unstable();
+    many.sort_unstable();
+    (!few.is_empty() && !many.is_empty())
+        .then(|| Fault::Partition { blocks: vec![few.to_vec(), many.to_vec()] })
+}
+
+/// Each node hears only the majority around it.
+fn ring(nodes: &[NodeId]) -> Option<Fault> {
+    let (count, majority) = (nodes.len(), nodes.len() / 2 + 1);
+    let mut links = Vec::new();
+    for first in 0..count {
+        let middle = nodes[(first + majority / 2) % count];
+        links.extend((majority..count).map(|distance| (nodes[(first + distance) % count], middle)));
+    }
+    links.sort_unstable();
+    (!links.is_empty()).then_some(Fault::Cut { links })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Workload;
+
+    #[test]
+    fn ring_leaves_each_node_a_majority() {
+        for count in 3..9 {
+            let nodes: Vec<NodeId> = (0..count).map(NodeId).collect();
+            let fault = ring(&nodes).unwrap();
+            for to in &nodes {
+                let heard = nodes.iter().filter(|from| !fault.cuts(**from, *to)).count();
+                assert_eq!(heard, nodes.len() / 2 + 1);
+                assert!(!fault.cuts(*to, *to));
+            }
+        }
+    }
+
+    #[test]
+    fn faults_of_nodes_take_turns_within_the_time_limit() {
+        let mut settings = Settings::new(Workload::LinKv, 5);
+        settings.nemesis = vec![FaultKind::Partition, FaultKind::Pause, FaultKind::Kill];
+        settings.nemesis_interval = SECOND;
+        let faults = Script::draw(&settings).faults;
+        assert!(faults.windows(2).all(|pair| pair[0].until < pair[1].from));
+        assert!(faults.iter().all(|planned| planned.until <= settings.time_limit));
+        for name in ["partition", "pause", "kill"] {
+            assert!(faults.iter().any(|planned| planned.fault.name() == name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The ops and faults of a run as data, which can be recorded, edited and played again.
+//!
+//! Times count from the moment at which all nodes are initialized.
+
+use std::fmt;
+
+use history::{Key, NodeId};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::MILLISECOND;
+
+/// What happens to the nodes. [`Script::draw`] makes one from the seed.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Script {
+    /// The ops before the final reads, in the order of their times; none if the workload draws them.
+    pub ops: Option<Vec<PlannedOp>>,
+    /// The faults. They may overlap, and all end at the time limit.
+    pub faults: Vec<PlannedFault>,
+}
+
+/// An op, as a history records its invocation. If its client is still busy, it is invoked as soon as that is idle.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PlannedOp {
+    /// When it is due.
+    pub time: u64,
+    /// The client, counted from 0.
+    pub client: usize,
+    /// The key, in the workload `lin-kv`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<Key>,
+    /// The name of the op.
+    pub f: String,
+    /// Its argument.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub value: Value,
+}
+
+/// A fault, and how long it lasts.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PlannedFault {
+    /// When it begins.
+    pub from: u64,
+    /// When it is healed.
+    pub until: u64,
+    /// What it does.
+    pub fault: Fault,
+}
+
+impl PlannedFault {
+    /// This fault between these times.
+    pub fn new(from: u64, until: u64, fault: Fault) -> PlannedFault {
+        PlannedFault { from, until, fault }
+    }
+}
+
+/// A fault. None affects clients or services.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, strum::IntoStaticStr)]
+#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+#[strum(serialize_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Fault {
+    /// Messages between different blocks are dropped.
+    Partition {
+        /// The groups of nodes.
+        blocks: Vec<Vec<NodeId>>,
+    },
+    /// Messages on some links are dropped.
+    Cut {
+        /// Each from its first node to its second.
+        links: Vec<(NodeId, NodeId)>,
+    },
+    /// The node that has lately sent the most messages is cut off. It is recorded as the resulting partition.
+    Isolate,
+    /// Messages are lost.
+    Loss {
+        /// How many of a hundred.
+        percent: u32,
+    },
+    /// Messages are delayed.
+    Late {
+        /// How many of a hundred.
+        percent: u32,
+        /// The longest delay.
+        max_delay: u64,
+    },
+    /// Messages arrive a second time.
+    Duplicates {
+        /// How many of a hundred.
+        percent: u32,
+        /// The longest time between the two copies.
+        max_delay: u64,
+    },
+    /// A node is stopped, and continues at the end.
+    Pause {
+        /// The node.
+        node: NodeId,
+    },
+    /// A node is killed, and is started and initialized again at the end.
+    Kill {
+        /// The node.
+        node: NodeId,
+    },
+}
+
+impl Fault {
+    /// The name of its kind.
+    pub fn name(&self) -> &'static str {
+        self.into()
+    }
+
+    /// Whether it drops the messages from one node to another.
+    pub(crate) fn cuts(&self, from: NodeId, to: NodeId) -> bool {
+        match self {
+            Fault::Partition { blocks } => {
+                let block_of = |node| blocks.iter().position(|block| block.contains(&node));
+                block_of(from) != block_of(to)
+            }
+            Fault::Cut { links } => links.contains(&(from, to)),
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())?;
+        match self {
+            Fault::Partition { blocks } => {
+                for (number, block) in blocks.iter().enumerate() {
+                    f.write_str(if number == 0 { "" } else { " |" })?;
+                    block.iter().try_for_each(|node| write!(f, " {node}"))?;
+                }
+                Ok(())
+            }
+            Fault::Cut { links } => links.iter().try_for_each(|(from, to)| write!(f, " {from}→{to}")),
+            Fault::Isolate => f.write_str(" the busiest node"),
+            Fault::Loss { percent } => write!(f, " {percent}%"),
+            Fault::Late { percent, max_delay } | Fault::Duplicates { percent, max_delay } => {
+                write!(f, " {percent}%, delayed by up to {} ms", max_delay / MILLISECOND)
+            }
+            Fault::Pause { node } | Fault::Kill { node } => write!(f, " {node}"),
+        }
+    }
+}

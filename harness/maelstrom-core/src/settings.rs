@@ -1,0 +1,120 @@
+//! The settings of a run, with Maelstrom's defaults.
+
+use history::NodeId;
+use transactions::{Isolation, Level};
+
+use crate::SECOND;
+use crate::workloads::{Topology, Workload};
+
+/// All that determines a run, except for the program. Times are nanoseconds.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// Fixes every random choice.
+    pub seed: u64,
+    /// What clients ask, and how the answers are checked.
+    pub workload: Workload,
+    /// The nodes; at least one.
+    pub nodes: Vec<NodeId>,
+    /// How many clients there are; at least one. Client i talks to node i mod n.
+    pub concurrency: usize,
+    /// How long clients invoke ops, from the moment at which all nodes are initialized.
+    pub time_limit: u64,
+    /// How long the healed nodes have before the final reads.
+    pub settle: u64,
+    /// Ops per second, of all clients together.
+    pub rate: f64,
+    /// The mean latency of a message between two servers.
+    pub latency: u64,
+    /// How latencies vary around their mean.
+    pub distribution: Distribution,
+    /// The kinds of faults that [`Script::draw`](crate::Script::draw) may use.
+    pub nemesis: Vec<FaultKind>,
+    /// The mean duration of a fault, and of the calm after it.
+    pub nemesis_interval: u64,
+    /// The neighbours that the workload `broadcast` suggests.
+    pub topology: Topology,
+    /// The share of ops that must succeed.
+    pub availability: Option<f64>,
+    /// The isolation levels that transactions must have.
+    pub levels: Vec<Level>,
+    /// How many keys transactions and logs use at a time.
+    pub key_count: usize,
+    /// The most steps of a transaction.
+    pub max_txn_length: usize,
+    /// After how many writes a key of transactions or logs is replaced.
+    pub max_writes_per_key: u64,
+    /// The run ends after so many messages. By default, that depends on the number of ops.
+    pub max_messages: Option<u64>,
+    /// Whether the stricter rules decide the verdict, too.
+    pub strict: bool,
+}
+
+impl Settings {
+    /// The defaults for this workload on the nodes `n0`, `n1` and so on.
+    pub fn new(workload: Workload, node_count: u16) -> Settings {
+        Settings {
+            seed: 0,
+            workload,
+            nodes: (0..node_count).map(NodeId).collect(),
+            concurrency: node_count.into(),
+            time_limit: 60 * SECOND,
+            settle: 10 * SECOND,
+            rate: 5.0,
+            latency: 0,
+            distribution: Distribution::Constant,
+            nemesis: Vec::new(),
+            nemesis_interval: 10 * SECOND,
+            topology: Topology::Grid,
+            availability: None,
+            levels: vec![Isolation::StrictSerializable.into()],
+            key_count: 10,
+            max_txn_length: 4,
+            max_writes_per_key: 16,
+            max_messages: None,
+            strict: false,
+        }
+    }
+}
+
+/// How latencies vary.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Distribution {
+    /// Not at all, so messages keep their order.
+    Constant,
+    /// From 0 to twice the mean.
+    Uniform,
+    /// Most are short, and a few are very long.
+    Exponential,
+}
+
+/// A kind of fault, as `--nemesis` names it.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display, strum::EnumString, strum::VariantNames,
+)]
+#[strum(serialize_all = "kebab-case")]
+#[non_exhaustive]
+pub enum FaultKind {
+    /// Maelstrom's partitions.
+    Partition,
+    /// The node that sends the most messages is cut off.
+    Isolate,
+    /// Some messages between nodes are lost.
+    Loss,
+    /// Some arrive late, after newer ones.
+    Late,
+    /// Some arrive twice.
+    Duplicates,
+    /// A node is stopped, and continues later.
+    Pause,
+    /// A node is killed, and started again.
+    Kill,
+}
+
+impl FaultKind {
+    /// What `all` stands for: the faults that every correct solution survives.
+    pub const ALL: &[FaultKind] =
+        &[FaultKind::Partition, FaultKind::Isolate, FaultKind::Loss, FaultKind::Late, FaultKind::Pause];
+}

@@ -1,0 +1,86 @@
+//! Maelstrom's ten workloads: which ops clients invoke, and which requests carry them out. Their rules are in `check`.
+//!
+//! Ops have the form that `harness check` reads. They are data without a type of their own, so that a recorded op can be
+//! played again.
+
+mod generator;
+mod kafka;
+pub(crate) mod rpc;
+mod topology;
+
+use history::{Asked, Key};
+use serde_json::Value;
+
+pub(crate) use self::generator::Generator;
+pub(crate) use self::kafka::{Ends, Positions};
+pub use self::topology::Topology;
+
+/// The argument that marks a read as final.
+pub(crate) const FINAL: &str = "final";
+
+/// What clients ask.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Workload {
+    /// A text is sent back.
+    Echo,
+    /// No id is generated twice.
+    UniqueIds,
+    /// Every message reaches every node.
+    Broadcast,
+    /// An eventually consistent set that only grows.
+    GSet,
+    /// An eventually consistent counter that only grows.
+    GCounter,
+    /// An eventually consistent counter.
+    PnCounter,
+    /// Linearizable registers.
+    LinKv,
+    /// Logs with offsets.
+    Kafka,
+    /// Transactions on lists.
+    TxnListAppend,
+    /// Transactions on registers.
+    TxnRwRegister,
+}
+
+impl Workload {
+    /// The workload of the registry that reads its histories, if there is one.
+    pub fn in_registry(self) -> Option<&'static str> {
+        match self {
+            Workload::Echo => None,
+            Workload::UniqueIds => Some("unique-ids"),
+            Workload::Broadcast | Workload::GSet => Some("eventual-set"),
+            Workload::GCounter | Workload::PnCounter => Some("eventual-counter"),
+            Workload::LinKv => Some("cas-register"),
+            Workload::Kafka => Some("topic"),
+            Workload::TxnListAppend | Workload::TxnRwRegister => Some("list-append"),
+        }
+    }
+
+    /// Whether every client reads once more, after the nodes have had time to settle.
+    pub(crate) fn has_final_reads(self) -> bool {
+        use Workload::{Broadcast, GCounter, GSet, Kafka, PnCounter};
+        matches!(self, Broadcast | GSet | GCounter | PnCounter | Kafka)
+    }
+
+    /// Whether a client keeps its name after an op without a known outcome.
+    pub(crate) fn keeps_names(self) -> bool {
+        use Workload::{LinKv, TxnListAppend, TxnRwRegister, UniqueIds};
+        matches!(self, LinKv | UniqueIds | TxnListAppend | TxnRwRegister)
+    }
+}
+
+/// An op, as its invocation records it.
+#[derive(Clone, Debug)]
+pub(crate) struct Op {
+    pub(crate) key: Option<Key>,
+    pub(crate) asked: Asked,
+}
+
+impl Op {
+    pub(crate) fn new(f: &str, value: impl Into<Value>) -> Op {
+        Op { key: None, asked: Asked { f: f.to_owned(), value: value.into() } }
+    }
+}

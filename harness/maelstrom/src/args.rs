@@ -1,0 +1,292 @@
+//! Maelstrom's command line, with a few more flags.
+
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand, value_parser};
+use history::NodeId;
+use itertools::Itertools as _;
+use maelstrom_core::{Distribution, FaultKind, MILLISECOND, SECOND, Settings, Topology, Workload};
+use strum::VariantNames;
+use terminal::exit::Refusal;
+use terminal::flags;
+use transactions::Level;
+
+use crate::program::Program;
+use crate::serve::ServeArgs;
+use crate::test::{Logging, Test};
+
+const MAX_NODES: u16 = 200;
+const MAX_CLIENTS: usize = 2000;
+const MAX_RATE: f64 = 100_000.0;
+const MAX_TIME: Duration = Duration::from_hours(24);
+/// The default of `--nemesis-interval` with faults that Maelstrom lacks. They take turns, and each should get one.
+const SHORT_INTERVAL: u64 = 2 * SECOND;
+
+/// Test node programs that were written for Maelstrom, with its command line.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
+Example:   harness maelstrom test -w broadcast --bin ./node.py --time-limit 20 --nemesis partition"
+)]
+pub struct MaelstromArgs {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum Command {
+    Test(Box<TestArgs>),
+    Serve(ServeArgs),
+}
+
+/// Run a workload against several copies of a program, and check the answers.
+#[derive(Args, Debug)]
+#[command(args_override_self = true)]
+#[command(
+    after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
+Example:   harness maelstrom test -w broadcast --bin ./node.py --time-limit 20 --nemesis partition"
+)]
+pub(crate) struct TestArgs {
+    /// What clients ask, and how the answers are checked
+    #[arg(short, long, value_name = "NAME", default_value = "lin-kv", value_parser = named::<Workload>())]
+    workload: Workload,
+
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+
+    /// How many nodes to run, named n0, n1 and so on [default: 5, named n1 to n5]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=i64::from(MAX_NODES)))]
+    node_count: Option<u16>,
+
+    /// The names of the nodes, if --node-count is not given
+    #[arg(short, long, alias = "node", value_name = "NAMES", value_delimiter = ',')]
+    nodes: Vec<String>,
+
+    /// How many clients there are; 2n means two for each node
+    #[arg(long, value_name = "N", default_value = "1n")]
+    concurrency: String,
+
+    /// How long clients invoke ops, without the setup and the final reads
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = flags::in_seconds)]
+    time_limit: f64,
+
+    /// Ops per second, of all clients together
+    #[arg(long, value_name = "N", default_value = "5")]
+    rate: f64,
+
+    /// The mean latency of a message between two servers
+    #[arg(long, value_name = "MS", default_value = "0", value_parser = value_parser!(u64).range(..=60_000))]
+    latency: u64,
+
+    /// How latencies vary
+    #[arg(long, value_name = "NAME", default_value = "constant", value_parser = named::<Distribution>())]
+    latency_dist: Distribution,
+
+    /// Faults to inject: partition, isolate, loss, late, pause, or all of these; duplicates, kill [default: none]
+    #[arg(long, value_name = "FAULTS", value_delimiter = ',')]
+    nemesis: Vec<String>,
+
+    /// The mean duration of a fault, and of the calm after it [default: 10 for partition alone, else 2]
+    #[arg(long, value_name = "SECONDS", value_parser = flags::in_seconds)]
+    nemesis_interval: Option<f64>,
+
+    /// How long the healed nodes have before the final reads
+    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = flags::in_seconds)]
+    settle: f64,
+
+    /// The neighbours that the workload broadcast suggests
+    #[arg(long, value_name = "NAME", default_value = "grid", value_parser = named::<Topology>())]
+    topology: Topology,
+
+    /// The share of ops that must succeed: total, or a number from 0 to 1 [default: any]
+    #[arg(long, value_name = "SHARE", value_parser = availability)]
+    availability: Option<f64>,
+
+    /// The isolation levels that transactions must have
+    #[arg(long, value_name = "LEVELS", default_value = "strict-serializable", value_delimiter = ',', value_parser = level)]
+    consistency_models: Vec<Level>,
+
+    /// How many keys transactions and logs use at a time
+    #[arg(long, value_name = "N", default_value = "10", value_parser = value_parser!(u16).range(1..))]
+    key_count: u16,
+
+    /// The most steps of a transaction
+    #[arg(long, value_name = "N", default_value = "4", value_parser = value_parser!(u16).range(1..=1000))]
+    max_txn_length: u16,
+
+    /// After how many writes a key of transactions or logs is replaced
+    #[arg(long, value_name = "N", default_value = "16", value_parser = value_parser!(u64).range(1..))]
+    max_writes_per_key: u64,
+
+    /// End the run after so many messages [default: 500000, and 200 more for each op]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    max_messages: Option<u64>,
+
+    /// Repeat the test so many times, with the following seeds, until it is not valid
+    #[arg(long, value_name = "N", default_value = "1", value_parser = value_parser!(u64).range(1..))]
+    test_count: u64,
+}
+
+/// The flags that `harness challenge` has, too.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct CommonArgs {
+    /// The program that runs a node
+    #[arg(long, value_name = "FILE")]
+    bin: Option<PathBuf>,
+
+    /// Arguments for that program; after --, if one begins with a dash
+    #[arg(value_name = "ARGUMENTS")]
+    arguments: Vec<String>,
+
+    /// Let the stricter rules decide the verdict, too
+    #[arg(long)]
+    strict: bool,
+
+    /// The seed of the ops and faults [default: random]
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
+
+    /// The folder for the results
+    #[arg(long, value_name = "FOLDER", default_value = "store")]
+    out: PathBuf,
+
+    /// Print the result as one JSON object, with no other text on standard output
+    #[arg(long)]
+    pub(crate) json: bool,
+
+    #[command(flatten)]
+    logging: Logging,
+}
+
+impl TestArgs {
+    /// Checks the flags. `argv` is the command line, for the command that repeats it.
+    pub(crate) fn into_test(self, argv: &[String]) -> Result<Test, Refusal> {
+        let settings = self.settings()?;
+        let CommonArgs { bin, arguments, out, json, logging, .. } = self.common;
+        let bin = bin.ok_or_else(|| Refusal::wrong("--bin is missing: name the program that runs a node"))?;
+        let program = Program::find(&bin, arguments)?;
+        flags::writable_folder("--out", &out)?;
+
+        let is_drop_in = argv.first().is_some_and(crate::is_drop_in);
+        let (argv, count) = (argv.to_vec(), self.test_count);
+        Ok(Test {
+            settings,
+            program,
+            out,
+            json,
+            logging,
+            count,
+            argv,
+            is_drop_in,
+            title: None,
+            targets: None,
+        })
+    }
+
+    pub(crate) fn settings(&self) -> Result<Settings, Refusal> {
+        let mut settings = Settings::new(self.workload, self.node_count.unwrap_or_default());
+        if self.node_count.is_none() {
+            settings.nodes = nodes(&self.nodes)?;
+        }
+        settings.seed = self.common.seed.unwrap_or_else(|| rand::random::<u32>().into());
+        settings.strict = self.common.strict;
+        settings.concurrency = concurrency(&self.concurrency, settings.nodes.len())?;
+        settings.time_limit = nanoseconds("--time-limit", self.time_limit)?;
+        settings.settle = nanoseconds("--settle", self.settle)?;
+        if !(0.0..=MAX_RATE).contains(&self.rate) {
+            return Err(Refusal::wrong(format_args!("--rate must be between 0 and {MAX_RATE}")));
+        }
+        settings.rate = self.rate;
+
+        settings.latency = self.latency * MILLISECOND;
+        settings.distribution = self.latency_dist;
+        settings.max_messages = self.max_messages;
+        settings.nemesis = fault_kinds(&self.nemesis)?;
+        match self.nemesis_interval {
+            Some(..0.01) => return Err(Refusal::wrong("--nemesis-interval must be at least 0.01 seconds")),
+            Some(seconds) => settings.nemesis_interval = nanoseconds("--nemesis-interval", seconds)?,
+            None if settings.nemesis != [FaultKind::Partition] => settings.nemesis_interval = SHORT_INTERVAL,
+            None => {}
+        }
+
+        settings.topology = self.topology;
+        settings.availability = self.availability;
+        settings.levels.clone_from(&self.consistency_models);
+        settings.key_count = self.key_count.into();
+        settings.max_txn_length = self.max_txn_length.into();
+        settings.max_writes_per_key = self.max_writes_per_key;
+        Ok(settings)
+    }
+}
+
+/// Parses one of the names of an enum, and lists them in `--help`.
+fn named<T>() -> impl TypedValueParser<Value = T>
+where
+    T: FromStr<Err = strum::ParseError> + VariantNames + Clone + Send + Sync + 'static,
+{
+    PossibleValuesParser::new(T::VARIANTS).try_map(|name| name.parse::<T>())
+}
+
+fn nanoseconds(flag: &str, seconds: f64) -> Result<u64, Refusal> {
+    Ok(flags::seconds(flag, seconds, MAX_TIME)?.as_nanos().try_into().expect("a day fits"))
+}
+
+fn nodes(names: &[String]) -> Result<Vec<NodeId>, Refusal> {
+    if names.is_empty() {
+        return Ok((1..=5).map(NodeId).collect());
+    }
+    if names.len() > MAX_NODES.into() || !names.iter().all_unique() {
+        return Err(Refusal::wrong(format_args!("--nodes must be at most {MAX_NODES} different names")));
+    }
+    let node = |name: &String| {
+        // A name is an address, and the name of a log file.
+        let is_plain =
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric()) && (1..=40).contains(&name.len());
+        let is_client = name.strip_prefix('c').is_some_and(|number| number.parse::<u64>().is_ok());
+        NodeId::named(name).filter(|_| is_plain && !is_client).ok_or_else(|| {
+            Refusal::wrong(format_args!(
+                "--nodes: `{name}` must be 1 to 40 letters and digits, and not a client's name such as c1"
+            ))
+        })
+    };
+    names.iter().map(node).collect()
+}
+
+fn concurrency(text: &str, nodes: usize) -> Result<usize, Refusal> {
+    let (number, factor) = text.strip_suffix('n').map_or((text, 1), |number| (number, nodes));
+    let clients = number.parse::<usize>().ok().and_then(|number| number.checked_mul(factor));
+    clients.filter(|clients| (1..=MAX_CLIENTS).contains(clients)).ok_or_else(|| {
+        Refusal::wrong(format_args!(
+            "--concurrency must be a number such as 10 or 2n, of 1 to {MAX_CLIENTS} clients"
+        ))
+    })
+}
+
+fn fault_kinds(names: &[String]) -> Result<Vec<FaultKind>, Refusal> {
+    let mut kinds = Vec::new();
+    for name in names.iter().map(|name| name.trim()) {
+        match name {
+            "none" => {}
+            "all" => kinds.extend(FaultKind::ALL),
+            _ => kinds.push(name.parse::<FaultKind>().map_err(|_| {
+                flags::unknown("--nemesis", "fault", name, &[FaultKind::VARIANTS, &["all", "none"]].concat())
+            })?),
+        }
+    }
+    Ok(kinds.into_iter().sorted().dedup().collect())
+}
+
+fn availability(text: &str) -> Result<f64, String> {
+    let share = if text == "total" { Some(1.0) } else { text.parse().ok() };
+    share
+        .filter(|share| (0.0..=1.0).contains(share))
+        .ok_or_else(|| "expected total, or a number from 0 to 1".to_owned())
+}
+
+/// A level by Elle's name. Without predicates, Elle's repeatable read forbids the same as serializable.
+fn level(name: &str) -> Result<Level, transactions::UnknownLevel> {
+    if name.trim() == "repeatable-read" { "serializable".parse() } else { name.parse() }
+}

@@ -1,0 +1,46 @@
+//! The subcommands `harness maelstrom` and `harness challenge`: they test node programs that were written for
+//! Maelstrom. The course of a run and its rules are in the crate `maelstrom-core`, which does no I/O.
+//!
+//! - `args`: Maelstrom's command line. `challenges`: those of Gossip Glomers, by name.
+//! - `test` runs the `program` on `pipes`, while `live` follows it and writes the logs of the nodes.
+//! - `report`: the text, the files and the page. `serve` shows the pages in a browser.
+#![forbid(unsafe_code)]
+#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+
+mod args;
+mod challenges;
+mod live;
+mod pipes;
+mod program;
+mod report;
+mod serve;
+mod test;
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use terminal::exit::{Exit, Refusal};
+
+use crate::args::Command;
+pub use crate::args::MaelstromArgs;
+pub use crate::challenges::{ChallengeArgs, challenge};
+
+/// Called by the name `maelstrom`, the harness takes Maelstrom's place: its arguments are those of that subcommand.
+pub fn with_implied_command(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    if arguments.first().is_some_and(is_drop_in) {
+        arguments.splice(..1, ["harness".into(), "maelstrom".into()]);
+    }
+    arguments
+}
+
+fn is_drop_in(program: impl AsRef<Path>) -> bool {
+    program.as_ref().ends_with("maelstrom")
+}
+
+/// Runs `harness maelstrom`. `argv` is the command line, for the command that repeats it.
+pub fn maelstrom(args: MaelstromArgs, argv: &[String]) -> Result<Exit, Refusal> {
+    match args.command {
+        Command::Test(args) => test::command(vec![args.into_test(argv)?]),
+        Command::Serve(args) => serve::serve(&args),
+    }
+}

@@ -1,0 +1,78 @@
+//! The program that runs a node, and the reasons why it cannot be started.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::path::{Path, PathBuf};
+
+use nix::unistd::{AccessFlags, access};
+use terminal::exit::Refusal;
+use terminal::flags::quote;
+
+/// The interpreters of scripts, by the endings of their files.
+const INTERPRETERS: [(&str, &str); 3] = [("py", "python3"), ("rb", "ruby"), ("js", "node")];
+
+#[derive(Clone, Debug)]
+pub(crate) struct Program {
+    /// Absolute, since nodes run in another folder.
+    pub(crate) path: PathBuf,
+    pub(crate) arguments: Vec<String>,
+}
+
+impl Program {
+    /// Finds `--bin`: as in Maelstrom, from the current folder; a bare name also on the search path.
+    pub(crate) fn find(bin: &Path, arguments: Vec<String>) -> Result<Program, Refusal> {
+        let wrong = |why: &str| Refusal::wrong(format_args!("--bin {}: {why}", bin.display()));
+        let is_bare = bin.components().count() == 1 && !bin.exists();
+        let found = is_bare.then(|| on_search_path(bin)).flatten();
+        let path = std::path::absolute(found.as_deref().unwrap_or(bin))
+            .map_err(|error| wrong(&error.to_string()))?;
+        if !path.is_file() {
+            return Err(wrong(if path.is_dir() {
+                "this is a folder, not a program"
+            } else {
+                "there is no such file"
+            }));
+        }
+        if access(&path, AccessFlags::X_OK).is_err() {
+            return Err(wrong(&format!(
+                "it is not executable: run `chmod +x {}`",
+                quote(&bin.to_string_lossy())
+            )));
+        }
+        check_first_line(&path).map_err(|why| wrong(&why))?;
+        Ok(Program { path, arguments })
+    }
+}
+
+fn on_search_path(name: &Path) -> Option<PathBuf> {
+    let folders = std::env::var_os("PATH")?;
+    std::env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| path.is_file())
+}
+
+/// The system reports these mistakes of a script as a missing file, or hands the script to a shell.
+fn check_first_line(path: &Path) -> Result<(), String> {
+    // A program need not be readable.
+    let mut line = Vec::new();
+    if File::open(path).and_then(|file| BufReader::new(file.take(256)).read_until(b'\n', &mut line)).is_err()
+    {
+        return Ok(());
+    }
+    let line = String::from_utf8_lossy(&line);
+    let Some(command) = line.strip_prefix("#!") else {
+        let known =
+            INTERPRETERS.iter().find(|(ending, _)| path.extension().is_some_and(|own| own == *ending));
+        return known
+            .map_or(Ok(()), |(_, name)| Err(format!("its first line must be `#!/usr/bin/env {name}`")));
+    };
+    if command.ends_with("\r\n") {
+        return Err(
+            "its first line ends with a carriage return: save the file with Unix line ends".to_owned()
+        );
+    }
+    match command.split_whitespace().next() {
+        Some(interpreter) if !Path::new(interpreter).exists() => {
+            Err(format!("its first line names {interpreter}, which does not exist"))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,207 @@
+//! The report on a run, and its folder:
+//!
+//! * `results.json` and `report.html`: the verdict, its evidence and the figures;
+//! * `history.jsonl`: all ops and faults, for `harness check`;
+//! * `messages.jsonl`: the journal of the messages and of the nodes' own output;
+//! * `results.edn`, `history.edn` and `node-logs/`, as Maelstrom has them.
+
+mod edn;
+mod page;
+mod text;
+
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use checker::Witness;
+use history::{Plain, Writer};
+use maelstrom_core::{Counts, Finding, PlainHistory, Record, Results, SetFigures, Traffic, Verdict};
+use runner::folder::Folder;
+use serde::Serialize;
+use terminal::exit::{Exit, Refusal};
+
+pub(crate) use self::text::announcement;
+use crate::challenges::Grade;
+use crate::test::Test;
+
+/// The name of the page in the folder of a run.
+pub(crate) const PAGE: &str = "report.html";
+
+/// The percentiles of the stable latencies that Maelstrom reports.
+const PERCENTILES: [usize; 5] = [0, 50, 95, 99, 100];
+
+/// The content of `results.json`, and of `--json`.
+#[derive(Debug, Serialize)]
+pub(crate) struct Report {
+    verdict: &'static str,
+    reason: Option<String>,
+    /// The name of the rule that was broken.
+    rule: Option<&'static str>,
+    witness: Option<Box<Witness>>,
+    /// The end of the log of a node that has crashed or is silent.
+    node_output: Vec<String>,
+    strict: bool,
+    /// What only the stricter rules have found, unless it is the reason.
+    stricter: Vec<Stricter>,
+    remarks: Vec<String>,
+    targets: Vec<Grade>,
+
+    seed: u64,
+    /// The workload by Maelstrom's name, and by the one under which `harness check` reads its history.
+    maelstrom_workload: String,
+    workload: Option<&'static str>,
+    ops: Counts,
+    by_f: BTreeMap<String, Counts>,
+    messages: Messages,
+    set: Option<SetFigures>,
+    /// By percentile.
+    stable_latencies_ms: BTreeMap<usize, u64>,
+    faults: Vec<FaultText>,
+    folder: PathBuf,
+    commands: Commands,
+    /// What the drop-in prints for scripts.
+    #[serde(skip)]
+    edn: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Stricter {
+    rule: &'static str,
+    sentence: String,
+}
+
+#[derive(Debug, Serialize)]
+struct Messages {
+    clients: Traffic,
+    servers: Traffic,
+    /// Those between servers.
+    per_op: Option<f64>,
+}
+
+#[derive(Debug, Serialize)]
+struct FaultText {
+    text: String,
+}
+
+#[derive(Debug, Serialize)]
+struct Commands {
+    repeat: String,
+}
+
+/// Grades a run, and writes its files.
+pub(crate) fn conclude(
+    test: &Test,
+    folder: &Folder,
+    record: &Record,
+    mut results: Results,
+) -> Result<Report, Refusal> {
+    let targets = test.targets.map(|targets| targets.grade(record, &results)).unwrap_or_default();
+    if let Some(Grade { name, unit, value, below, .. }) = targets.iter().find(|grade| !grade.met)
+        && results.verdict == Verdict::Valid
+    {
+        let sentence = format!(
+            "the answers are right, but a target is missed: {name} {value:.0}{unit}, not below {below}{unit}"
+        );
+        results.verdict = Verdict::Invalid(Finding::new("target", sentence));
+    }
+    let mut report = Report::new(test, folder, record, &results, targets);
+
+    let history = results.strict_history.as_ref().unwrap_or(&record.history);
+    write(folder, "history.jsonl", |out| write_history(Writer::new(out), history))?;
+    write(folder, "history.edn", |out| write_history(Writer::edn(out), &record.history))?;
+    write(folder, "messages.jsonl", |out| {
+        record.journal.entries.iter().try_for_each(|entry| {
+            serde_json::to_writer(&mut *out, entry)?;
+            writeln!(out)
+        })
+    })?;
+    let edn = edn::results(&test.settings, record, &results);
+    folder.write("results.edn", &edn).map_err(Refusal::broken)?;
+    folder.write(PAGE, page::page(test, record, history, &results, &report)).map_err(Refusal::broken)?;
+    folder.write_json("results.json", &report).map_err(Refusal::broken)?;
+    report.edn = test.is_drop_in.then_some(edn);
+    Ok(report)
+}
+
+impl Report {
+    fn new(test: &Test, folder: &Folder, record: &Record, results: &Results, targets: Vec<Grade>) -> Report {
+        let Record { journal, script, .. } = record;
+        let finding = if let Verdict::Invalid(finding) = &results.verdict { Some(finding) } else { None };
+        let stricter = results.stricter.iter().filter(|stricter| Some(*stricter) != finding);
+        let latency = |percentile: usize| Some((percentile, results.set.as_ref()?.latency(percentile)?));
+        let faults = script.faults.iter().map(|planned| {
+            let (from, until) = (seconds(planned.from), seconds(planned.until));
+            FaultText { text: format!("{from:.1} s to {until:.1} s: {}", planned.fault) }
+        });
+
+        let mut remarks = results.remarks.clone();
+        let affects_node =
+            script.faults.iter().any(|planned| ["pause", "kill"].contains(&planned.fault.name()));
+        if !test.settings.nemesis.is_empty() && journal.disturbed == 0 && !affects_node && finding.is_none() {
+            remarks.push(
+                "no fault affected a message between nodes, so this run says nothing about faults".to_owned(),
+            );
+        }
+        if journal.left_out > 0 {
+            remarks.push(format!(
+                "the journal lacks the last {} messages and lines, for their size",
+                journal.left_out
+            ));
+        }
+
+        Report {
+            verdict: results.verdict.word(),
+            reason: results.verdict.reason().map(str::to_owned),
+            rule: finding.map(|finding| finding.rule),
+            witness: finding.and_then(|finding| finding.witness.clone()),
+            node_output: finding.map(|finding| finding.output.clone()).unwrap_or_default(),
+            strict: test.settings.strict,
+            stricter: stricter
+                .map(|finding| Stricter { rule: finding.rule, sentence: finding.sentence.clone() })
+                .collect(),
+            remarks,
+            targets,
+            seed: test.settings.seed,
+            maelstrom_workload: test.settings.workload.to_string(),
+            workload: test.settings.workload.in_registry(),
+            ops: results.ops,
+            by_f: results.by_f.clone(),
+            messages: Messages {
+                clients: journal.clients,
+                servers: journal.servers,
+                per_op: results.ops.per_op(journal.servers.sent),
+            },
+            set: results.set.clone(),
+            stable_latencies_ms: PERCENTILES.into_iter().filter_map(latency).collect(),
+            faults: faults.collect(),
+            folder: folder.path().to_owned(),
+            commands: Commands { repeat: test.repeat() },
+            edn: None,
+        }
+    }
+
+    pub(crate) fn exit(&self) -> Exit {
+        Exit::of_verdict(self.verdict)
+    }
+}
+
+/// A time of a run in seconds.
+pub(crate) fn seconds(time: u64) -> f64 {
+    Duration::from_nanos(time).as_secs_f64()
+}
+
+/// Writes a large file of the folder piece by piece.
+fn write(
+    folder: &Folder,
+    name: &str,
+    fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> Result<(), Refusal> {
+    let mut out = BufWriter::new(folder.create_file(name).map_err(Refusal::broken)?);
+    let written = fill(&mut out).and_then(|()| out.flush());
+    written.map_err(|error| Refusal::broken(format_args!("{}: {error}", folder.file(name).display())))
+}
+
+fn write_history(mut writer: Writer<&mut dyn Write, Plain>, history: &PlainHistory) -> io::Result<()> {
+    maelstrom_core::lines(history).try_for_each(|line| writer.line(line)).map_err(io::Error::other)
+}

@@ -1,0 +1,106 @@
+//! The page of a run: that of every history, and a diagram of the messages around the violation.
+
+use std::collections::BTreeSet;
+
+use checker::Witness;
+use checker::draw::html::{self, Commands, Program, RunFault, RunSummary};
+use history::printable;
+use maelstrom_core::{Ending, Entry, PlainHistory, Record, Results};
+use serde_json::{Value, json};
+
+use super::Report;
+use crate::test::Test;
+
+/// How many entries of the journal are drawn.
+const MAX_DRAWN: usize = 2000;
+/// Around how many ops of a violation they are chosen.
+const MAX_OPS: usize = 8;
+const DIAGRAM: &str = include_str!("messages.html");
+
+pub(super) fn page(
+    test: &Test,
+    record: &Record,
+    history: &PlainHistory,
+    results: &Results,
+    report: &Report,
+) -> String {
+    let mut remarks: Vec<String> =
+        report.figures().into_iter().map(|(name, text)| format!("{name}: {text}.")).collect();
+    remarks.extend(
+        report.stricter.iter().map(|stricter| format!("by the stricter rules: {}.", stricter.sentence)),
+    );
+    remarks.extend(report.remarks.iter().cloned());
+    let summary = RunSummary {
+        verdict: report.verdict.to_owned(),
+        reason: report.reason.clone(),
+        program: Program { system: test.program.path.display().to_string(), ..Program::default() },
+        faults: report.faults.iter().map(|fault| RunFault { text: fault.text.clone() }).collect(),
+        remarks,
+        commands: Commands { repeat: report.commands.repeat.clone(), ..Commands::default() },
+        ..RunSummary::default()
+    };
+    let verdict = match report.witness.clone() {
+        Some(witness) => checker::Verdict::Invalid { witness },
+        None => checker::Verdict::Valid { linearization: None },
+    };
+    let title = format!("{}, seed {}", report.maelstrom_workload, report.seed);
+    let page = html::run_page_with_fates(&title, history, &verdict, &summary, results.fates.as_ref());
+
+    // A valid run may still have something to show.
+    let witness = report
+        .witness
+        .as_deref()
+        .or_else(|| results.stricter.iter().find_map(|finding| finding.witness.as_deref()));
+    let entries = &record.journal.entries;
+    let drawn = choose(entries.len(), &centres(record, witness));
+    let data = json!({
+        "nodes": test.settings.nodes,
+        "total": entries.len(),
+        "marked": witness.map(|witness| witness.ops.iter().map(|op| op.invoked).collect::<Vec<_>>()),
+        "isCutShort": record.ending != Ending::Complete,
+        "entries": drawn.into_iter().map(|position| row(position, &entries[position])).collect::<Value>(),
+    });
+    // Without `<`, the data cannot begin any markup.
+    let data = data.to_string().replace('<', r"\u003c");
+    format!("{page}<script id=\"journal\" type=\"application/json\">{data}</script>\n{DIAGRAM}")
+}
+
+/// The positions in the journal that matter most: the replies to the ops of a violation, or an early end.
+fn centres(record: &Record, witness: Option<&Witness>) -> Vec<usize> {
+    let entries = &record.journal.entries;
+    let ops = witness.into_iter().flat_map(|witness| witness.ops.iter().rev().take(MAX_OPS));
+    let last_of = |index| {
+        entries.iter().rposition(|entry| matches!(entry, Entry::Message(sent) if sent.op == Some(index)))
+    };
+    let centres: Vec<usize> = ops.filter_map(|op| last_of(op.invoked)).collect();
+    match record.ending {
+        _ if !centres.is_empty() => centres,
+        Ending::Complete => vec![0],
+        _ => vec![entries.len()],
+    }
+}
+
+/// The positions that are nearest to the centres.
+fn choose(count: usize, centres: &[usize]) -> BTreeSet<usize> {
+    let mut chosen = BTreeSet::new();
+    for distance in 0.. {
+        if chosen.len() >= count.min(MAX_DRAWN) {
+            break;
+        }
+        let around =
+            centres.iter().flat_map(|centre| [centre.checked_sub(distance), Some(centre + distance)]);
+        chosen.extend(around.flatten().filter(|position| *position < count));
+    }
+    chosen
+}
+
+fn row(position: usize, entry: &Entry) -> Value {
+    let mut row = json!(entry);
+    for field in ["type", "body", "text"] {
+        if let Some(Value::String(text)) = row.get_mut(field) {
+            *text = printable(text).into_owned();
+        }
+    }
+    row["position"] = position.into();
+    row
+}

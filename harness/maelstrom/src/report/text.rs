@@ -1,0 +1,102 @@
+//! The report for a terminal.
+
+use std::path::Path;
+
+use itertools::Itertools as _;
+use maelstrom_core::Counts;
+use terminal::render::Lines;
+
+use super::{PAGE, Report, seconds};
+use crate::challenges::Grade;
+use crate::test::Test;
+
+/// What is printed before a run.
+pub(crate) fn announcement(test: &Test) -> String {
+    let settings = &test.settings;
+    let counted = |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let (nodes, clients) = (counted(settings.nodes.len(), "node"), counted(settings.concurrency, "client"));
+    let faults =
+        if settings.nemesis.is_empty() { "none".to_owned() } else { settings.nemesis.iter().join(", ") };
+    let (seed, workload, time) = (settings.seed, settings.workload, seconds(settings.time_limit));
+
+    let mut lines = Lines::default();
+    lines.add(format_args!("seed {seed}: {workload} on {nodes}, {clients}, {time} s; faults: {faults}"));
+    if let Some(title) = &test.title {
+        lines.add(title);
+    }
+    lines.to_string()
+}
+
+impl Report {
+    /// What is printed after it.
+    pub(crate) fn text(&self) -> String {
+        let mut lines = Lines::default();
+        lines.add("");
+        self.figures().into_iter().for_each(|(name, text)| lines.add(format_args!("{name:9} {text}")));
+        lines.add("");
+        self.add_verdict(&mut lines);
+
+        for stricter in &self.stricter {
+            let effect = if self.strict { "also" } else { "with --strict" };
+            lines.add(format_args!("{effect} invalid: {}", stricter.sentence));
+        }
+        for remark in &self.remarks {
+            lines.add(format_args!("note: {remark}"));
+        }
+        let here = std::env::current_dir().unwrap_or_default();
+        let folder: &Path = self.folder.strip_prefix(here).unwrap_or(&self.folder);
+        lines.add("");
+        lines.add_whole(format_args!("page:   {}", folder.join(PAGE).display()));
+        lines.add_whole(format_args!("logs:   {}", folder.join("node-logs").display()));
+        lines.add_whole(format_args!("repeat: {}", self.commands.repeat));
+
+        // Scripts search Maelstrom's output for its figures and for its last words.
+        let Some(edn) = &self.edn else { return lines.to_string() };
+        let last = match self.verdict {
+            "valid" => "Everything looks good!",
+            "invalid" => "Analysis invalid!",
+            _ => "Errors occurred during analysis, but no anomalies found.",
+        };
+        format!("\n{edn}{lines}\n{last}\n")
+    }
+
+    fn add_verdict(&self, lines: &mut Lines) {
+        match (&self.witness, &self.reason) {
+            (Some(witness), _) => {
+                lines.add_evidence_after("invalid: ", &checker::Verdict::Invalid { witness: witness.clone() })
+            }
+            (None, Some(reason)) => lines.add(format_args!("{}: {reason}", self.verdict)),
+            (None, None) if self.stricter.is_empty() => lines.add("valid"),
+            (None, None) => lines.add("valid by Maelstrom's rules"),
+        }
+        if !self.node_output.is_empty() {
+            lines.add("the end of its log:");
+            self.node_output.iter().for_each(|line| lines.add(format_args!("  | {line}")));
+        }
+    }
+
+    /// The figures of the run, each with a name.
+    pub(super) fn figures(&self) -> Vec<(&'static str, String)> {
+        let Counts { count, ok, fail, info, .. } = self.ops;
+        let mut figures =
+            vec![("ops", format!("{count} invoked: {ok} ok, {fail} failed, {info} without a known outcome"))];
+        let per_op = self.messages.per_op.map(|per_op| format!(", {per_op:.1} per op")).unwrap_or_default();
+        figures.push(("messages", format!("{} between servers{per_op}", self.messages.servers.sent)));
+        if let (Some(median), Some(maximum)) =
+            (self.stable_latencies_ms.get(&50), self.stable_latencies_ms.get(&100))
+        {
+            figures.push((
+                "latency",
+                format!("until every read shows a value: median {median} ms, maximum {maximum} ms"),
+            ));
+        }
+        for Grade { name, unit, value, below, met } in &self.targets {
+            let (result, digits) = (if *met { "met" } else { "missed" }, usize::from(unit.is_empty()));
+            figures.push((
+                "target",
+                format!("{name} below {below}{unit}: {result}, with {value:.digits$}{unit}"),
+            ));
+        }
+        figures
+    }
+}

@@ -1,0 +1,131 @@
+//! `harness maelstrom serve`: shows the runs in a folder to a browser on this machine.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use axum::Router;
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::{Html, IntoResponse as _, Response};
+use clap::Args;
+use itertools::Itertools as _;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use serde_json::Value;
+use terminal::build_server::in_xml;
+use terminal::exit::{Exit, Refusal};
+use terminal::{render, signals};
+use tokio::net::TcpListener;
+
+const HEAD: &str = "<!doctype html><meta charset=utf-8><meta name=color-scheme content='light dark'><title>Runs</title>\
+    <style>body{font:15px/1.5 sans-serif;margin:24px}td{padding:3px 18px 3px 0;vertical-align:top}\
+    td:not(:last-child){white-space:nowrap}.valid{color:#2f9158}.invalid{color:#d9364f}</style>";
+
+/// Show the results of tests in a browser, on this machine only.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit code: 0 stopped, 254 wrong arguments, 255 the harness itself failed.
+Example:   harness maelstrom serve --port 8080")]
+pub(crate) struct ServeArgs {
+    /// The port on 127.0.0.1; 0 takes a free one
+    #[arg(short, long, default_value = "8080")]
+    port: u16,
+
+    /// The folder with the results
+    #[arg(long, value_name = "FOLDER", default_value = "store")]
+    out: PathBuf,
+}
+
+pub(crate) fn serve(ServeArgs { port, out }: &ServeArgs) -> Result<Exit, Refusal> {
+    let store = fs::canonicalize(out).map_err(|error| {
+        Refusal::wrong(format_args!("--out {}: {error}; a test creates this folder", out.display()))
+    })?;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Refusal::broken)?;
+    runtime.block_on(async {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).await;
+        let listener = listener.map_err(|error| Refusal::wrong(format_args!("--port {port}: {error}")))?;
+        let address = listener.local_addr().map_err(Refusal::broken)?;
+        render::text(&format!("the runs in {} are at http://{address}/ until Ctrl-C\n", out.display()))?;
+
+        let router =
+            Router::new().fallback(async move |uri: Uri, headers: HeaderMap| respond(&store, &uri, &headers));
+        let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+        tokio::spawn(signals::on_signal(|| drop(stop)));
+        tokio::select! {
+            served = axum::serve(listener, router).into_future() => served.map_err(Refusal::broken)?,
+            _ = stopped => {}
+        }
+        Ok(Exit::Valid)
+    })
+}
+
+fn respond(store: &Path, uri: &Uri, headers: &HeaderMap) -> Response {
+    // Otherwise a page from elsewhere could read the results, by a name of its own for this address.
+    let host =
+        headers.get(header::HOST).and_then(|host| host.to_str().ok()).and_then(|host| host.split(':').next());
+    if !matches!(host, Some("localhost" | "127.0.0.1")) {
+        return (StatusCode::FORBIDDEN, "use the name localhost\n").into_response();
+    }
+    let relative = percent_decode_str(uri.path().trim_start_matches('/')).decode_utf8_lossy();
+    let path = fs::canonicalize(store.join(&*relative)).ok().filter(|path| path.starts_with(store));
+    let content = path.ok_or(io::ErrorKind::NotFound.into()).and_then(|path| content(store, &path));
+    content.unwrap_or_else(|error| (StatusCode::NOT_FOUND, format!("{error}\n")).into_response())
+}
+
+fn content(store: &Path, path: &Path) -> io::Result<Response> {
+    if path == store {
+        return Ok(Html(runs(store)?).into_response());
+    }
+    if path.is_dir() {
+        let rows = entries(path)?.iter().map(|file| link(store, file, &name(file))).join("<br>");
+        return Ok(Html(format!("{HEAD}<h1>{}</h1>{rows}", in_xml(&name(path)))).into_response());
+    }
+    if !path.is_file() {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    // What nodes have written stays text.
+    let kind = if path.ends_with(crate::report::PAGE) { "text/html" } else { "text/plain" };
+    let headers = [
+        (header::CONTENT_TYPE, format!("{kind}; charset=utf-8")),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff".into()),
+    ];
+    Ok((headers, fs::read(path)?).into_response())
+}
+
+/// The table of all runs, the newest first.
+fn runs(store: &Path) -> io::Result<String> {
+    let workloads = entries(store)?
+        .into_iter()
+        .filter_map(|workload| entries(&workload).ok().filter(|_| !workload.is_symlink()));
+    let runs = workloads.flatten().filter(|run| !run.is_symlink()).sorted_by_key(|run| name(run)).rev();
+    let mut page = format!("{HEAD}<h1>Runs</h1><table>");
+    for run in runs {
+        let results = fs::read(run.join("results.json"))
+            .ok()
+            .and_then(|text| serde_json::from_slice::<Value>(&text).ok());
+        let Some(results) = results else { continue };
+        let [verdict, reason] =
+            ["verdict", "reason"].map(|key| in_xml(results[key].as_str().unwrap_or_default()));
+        let title = run.strip_prefix(store).unwrap_or(&run).to_string_lossy();
+        let (report, files) =
+            (link(store, &run.join(crate::report::PAGE), &title), link(store, &run, "files"));
+        let class = if ["valid", "invalid"].contains(&&*verdict) { &*verdict } else { "" };
+        let _ = writeln!(page, "<tr><td>{report}<td>{files}<td class=\"{class}\">{verdict}<td>{reason}");
+    }
+    Ok(page + "</table>")
+}
+
+fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(fs::read_dir(folder)?.flatten().map(|entry| entry.path()).sorted().collect())
+}
+
+fn name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+fn link(store: &Path, path: &Path, text: &str) -> String {
+    let parts = path.strip_prefix(store).unwrap_or(path).iter().map(|part| part.to_string_lossy());
+    let url = parts.map(|part| utf8_percent_encode(&part, NON_ALPHANUMERIC).to_string()).join("/");
+    format!("<a href=\"/{url}\">{}</a>", in_xml(text))
+}

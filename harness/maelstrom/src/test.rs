@@ -1,0 +1,144 @@
+//! `harness maelstrom test`: runs a program in real time, checks the run, and reports it.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use checker::Budget;
+use clap::Args;
+use maelstrom_core::{Record, Script, Settings};
+use runner::folder::{Folder, stamp};
+use terminal::exit::{Exit, Refusal};
+use terminal::flags::quote;
+use terminal::{render, signals};
+
+use crate::challenges::Targets;
+use crate::live::Live;
+use crate::pipes::Pipes;
+use crate::program::Program;
+use crate::report::{self, Report};
+
+/// A test, as the command line describes it.
+#[derive(Clone, Debug)]
+pub(crate) struct Test {
+    pub(crate) settings: Settings,
+    pub(crate) program: Program,
+    /// The folder of all runs.
+    pub(crate) out: PathBuf,
+    pub(crate) json: bool,
+    pub(crate) logging: Logging,
+    /// How often it is repeated.
+    pub(crate) count: u64,
+    pub(crate) argv: Vec<String>,
+    /// Whether the harness was called as `maelstrom`. Then it also prints what scripts look for.
+    pub(crate) is_drop_in: bool,
+    /// The challenge that it belongs to, and its targets.
+    pub(crate) title: Option<String>,
+    pub(crate) targets: Option<Targets>,
+}
+
+/// What is printed while a run goes on.
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct Logging {
+    /// Print what the nodes write to their standard error
+    #[arg(long)]
+    pub(crate) log_stderr: bool,
+
+    /// Print each message when it is sent
+    #[arg(long)]
+    pub(crate) log_net_send: bool,
+
+    /// Print each message when it is delivered
+    #[arg(long)]
+    pub(crate) log_net_recv: bool,
+}
+
+impl Test {
+    /// Creates the folder of a run, `OUT/WORKLOAD/TIME-SEED`, and links `latest` and `current` to it.
+    pub(crate) fn create_folder(&self) -> Result<Folder, Refusal> {
+        let name = format!("{}-{}", stamp(SystemTime::now()), self.settings.seed);
+        let folder =
+            Folder::named(&self.out, &self.settings.workload.to_string(), &name).map_err(Refusal::broken)?;
+
+        // These are for scripts that were written for Maelstrom. Another run may be making them, too.
+        let _ = fs::remove_file(self.out.join("current"));
+        let _ = symlink("latest", self.out.join("current"));
+        let _ = fs::remove_file(folder.path().with_file_name("latest"));
+        let _ =
+            symlink(folder.path().file_name().unwrap_or_default(), folder.path().with_file_name("latest"));
+        Ok(folder)
+    }
+
+    /// The command line with this seed.
+    pub(crate) fn repeat(&self) -> String {
+        let mut words = self.argv.iter().map(String::as_str);
+        let mut kept = Vec::new();
+        while let Some(word) = words.next().filter(|word| *word != "--") {
+            match word.split('=').next() {
+                Some("--seed" | "--test-count") if !word.contains('=') => drop(words.next()),
+                Some("--seed" | "--test-count") => {}
+                _ => kept.push(quote(word)),
+            }
+        }
+        kept.push(format!("--seed {}", self.settings.seed));
+        let rest: Vec<String> = words.map(quote).collect();
+        if !rest.is_empty() {
+            kept.push("--".to_owned());
+        }
+        [kept, rest].concat().join(" ")
+    }
+}
+
+/// Runs these tests, each as often as it asks for, until one is not valid.
+pub(crate) fn command(tests: Vec<Test>) -> Result<Exit, Refusal> {
+    let json = tests.iter().any(|test| test.json);
+    let repeated = tests.into_iter().flat_map(|test| {
+        (0..test.count).map(move |repetition| {
+            let mut test = test.clone();
+            test.settings.seed = test.settings.seed.wrapping_add(repetition);
+            test
+        })
+    });
+
+    let mut last: Option<Report> = None;
+    for test in repeated {
+        if !json {
+            let gap = if last.is_some() { "\n" } else { "" };
+            render::text(&format!("{gap}{}", report::announcement(&test)))?;
+        }
+        let folder = test.create_folder()?;
+        let record = run(&test, &folder)?;
+        let results = maelstrom_core::check(&test.settings, &record, &Budget::default());
+        let report = last.insert(report::conclude(&test, &folder, &record, results)?);
+        if !json {
+            render::text(&report.text())?;
+        }
+        if report.exit() != Exit::Valid {
+            break;
+        }
+    }
+
+    let report = last.expect("there is a test");
+    if json {
+        render::json(&report)?;
+    }
+    Ok(report.exit())
+}
+
+fn run(test: &Test, folder: &Folder) -> Result<Record, Refusal> {
+    let Test { settings, program, logging, .. } = test;
+    let (logs, files) = (folder.file("node-logs"), folder.file("node-files"));
+    let unwritable = |error| Refusal::broken(format_args!("{}: {error}", folder.path().display()));
+    fs::create_dir(&files).map_err(unwritable)?;
+    let mut live =
+        Live::new(&logs, &settings.nodes, *logging, signals::stop_on_signal()).map_err(unwritable)?;
+
+    let record = Pipes::open(program, &files, settings.nodes.len())
+        .and_then(|mut pipes| maelstrom_core::run(settings, &Script::draw(settings), &mut pipes, &mut live));
+
+    // The folder of the nodes stays only if they have put something into it.
+    let _ = fs::remove_dir(&files);
+    live.finish().map_err(unwritable)?;
+    record.map_err(Refusal::broken)
+}
