@@ -15,7 +15,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 #[cfg(feature = "full")]
 use crash::CrashArgs;
 #[cfg(feature = "full")]
-use maelstrom::{ChallengeArgs, MaelstromArgs};
+use maelstrom::{ChallengeArgs, CourseArgs, MaelstromArgs};
 use parts::MergeArgs;
 #[cfg(feature = "full")]
 use suite::SuiteArgs;
@@ -84,6 +84,8 @@ pub(crate) enum Command {
     Maelstrom(MaelstromArgs),
     #[cfg(feature = "full")]
     Challenge(ChallengeArgs),
+    #[cfg(feature = "full")]
+    Course(CourseArgs),
     Sim(SimArgs),
     Merge(MergeArgs),
     Script(ScriptArgs),

@@ -85,6 +85,8 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Ok(Harness { command: Command::Maelstrom(args) }) => maelstrom::maelstrom(args, &words),
         #[cfg(feature = "full")]
         Ok(Harness { command: Command::Challenge(args) }) => maelstrom::challenge(&args, &words),
+        #[cfg(feature = "full")]
+        Ok(Harness { command: Command::Course(args) }) => maelstrom::course(&args, &words),
         Ok(Harness { command: Command::Merge(args) }) => parts::merge(args),
         Ok(Harness { command: Command::Convert(args) }) => convert::convert(&args),
         #[cfg(feature = "full")]

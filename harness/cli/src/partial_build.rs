@@ -16,10 +16,11 @@ use runner::Plan;
 use terminal::exit::Refusal;
 
 /// The missing commands whose flags are missing too, with their descriptions for `--help`.
-pub(crate) const COMMANDS: [(&str, &str); 6] = [
+pub(crate) const COMMANDS: [(&str, &str); 7] = [
     ("maelstrom", "Test node programs that were written for Maelstrom, with its command line"),
     ("challenge", "Grade a solution of a Gossip Glomers challenge"),
     ("crash", "Check every state in which a power failure can leave a program's files"),
+    ("course", "Grade a step of the course in which you write a node"),
     ("suite", "Search for known bugs, and print a table of the results"),
     ("bench", "Benchmark a system or the checker, optionally against another one"),
     ("completions", "Print a shell completion script"),

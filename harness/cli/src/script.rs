@@ -22,6 +22,9 @@ pub(crate) struct ScriptArgs {
     /// Script to run
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Leave out the commands and the messages between nodes
+    #[arg(long)]
+    brief: bool,
 }
 
 /// Runs `harness script`.
@@ -34,6 +37,22 @@ pub(crate) fn script(args: &ScriptArgs) -> Result<Exit, Refusal> {
         (None, None) => "valid",
         _ => "invalid",
     };
-    render::text(&format!("{}\nverdict: {verdict}\n", played.text))?;
+    let text = if args.brief { brief(&played.text) } else { played.text };
+    render::text(&format!("{text}\nverdict: {verdict}\n"))?;
     Ok(Exit::of_verdict(verdict))
+}
+
+/// Keeps the comments, and what became of nodes, logs and requests.
+fn brief(played: &str) -> String {
+    let mut paragraphs = Vec::new();
+    for paragraph in played.split("\n\n") {
+        let (commands, output) = paragraph.split_once("---\n").unwrap_or((paragraph, ""));
+        let comments = commands.lines().filter(|line| line.starts_with('#'));
+        let effects = output.lines().filter(|line| *line != "ok" && !line.contains(" → "));
+        let kept: Vec<&str> = comments.chain(effects).collect();
+        if !kept.is_empty() {
+            paragraphs.push(kept.join("\n") + "\n");
+        }
+    }
+    paragraphs.join("\n")
 }

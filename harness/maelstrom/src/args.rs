@@ -14,7 +14,9 @@ use terminal::exit::Refusal;
 use terminal::flags;
 use transactions::Level;
 
+use crate::course::ExampleArgs;
 use crate::program::Program;
+use crate::seeds::SeedArgs;
 use crate::serve::ServeArgs;
 use crate::test::{Logging, Test};
 
@@ -40,6 +42,7 @@ pub struct MaelstromArgs {
 pub(crate) enum Command {
     Test(Box<TestArgs>),
     Serve(ServeArgs),
+    ExampleNode(ExampleArgs),
 }
 
 /// Run a workload against several copies of a program, and check the answers.
@@ -135,19 +138,19 @@ pub(crate) struct TestArgs {
 pub(crate) struct CommonArgs {
     /// The program that runs a node
     #[arg(long, value_name = "FILE")]
-    bin: Option<PathBuf>,
+    pub(crate) bin: Option<PathBuf>,
 
     /// Arguments for that program; after --, if one begins with a dash
     #[arg(value_name = "ARGUMENTS")]
-    arguments: Vec<String>,
+    pub(crate) arguments: Vec<String>,
 
     /// Let the stricter rules decide the verdict, too
     #[arg(long)]
-    strict: bool,
+    pub(crate) strict: bool,
 
-    /// The seed of the ops and faults [default: random]
+    /// Run this seed in virtual time, where it repeats exactly [default: a random seed, in real time]
     #[arg(long, value_name = "N")]
-    seed: Option<u64>,
+    pub(crate) seed: Option<u64>,
 
     /// The folder for the results
     #[arg(long, value_name = "FOLDER", default_value = "store")]
@@ -159,12 +162,16 @@ pub(crate) struct CommonArgs {
 
     #[command(flatten)]
     logging: Logging,
+
+    #[command(flatten)]
+    pub(crate) seeds: SeedArgs,
 }
 
 impl TestArgs {
     /// Checks the flags. `argv` is the command line, for the command that repeats it.
     pub(crate) fn into_test(self, argv: &[String]) -> Result<Test, Refusal> {
         let settings = self.settings()?;
+        let seeds = self.common.seeds.check(&settings, self.common.seed, self.test_count)?;
         let CommonArgs { bin, arguments, out, json, logging, .. } = self.common;
         let bin = bin.ok_or_else(|| Refusal::wrong("--bin is missing: name the program that runs a node"))?;
         let program = Program::find(&bin, arguments)?;
@@ -183,6 +190,8 @@ impl TestArgs {
             is_drop_in,
             title: None,
             targets: None,
+            seeds,
+            rules: &[],
         })
     }
 

@@ -146,7 +146,7 @@ struct Flags {
     test: TestArgs,
 }
 
-fn parse(flags: &str) -> TestArgs {
+pub(crate) fn parse(flags: &str) -> TestArgs {
     Flags::try_parse_from(flags.split(' ')).expect("a test parses the flags of every challenge").test
 }
 

@@ -3,16 +3,19 @@
 //!
 //! - `args`: Maelstrom's command line. `challenges`: those of Gossip Glomers, by name.
 //! - `test` runs the `program` on `pipes`, while `live` follows it and writes the logs of the nodes.
+//! - `seeds` runs it in virtual time instead, for many seeds. `course` grades the steps of the course that way.
 //! - `report`: the text, the files and the page. `serve` shows the pages in a browser.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod args;
 mod challenges;
+mod course;
 mod live;
 mod pipes;
 mod program;
 mod report;
+mod seeds;
 mod serve;
 mod test;
 
@@ -24,6 +27,7 @@ use terminal::exit::{Exit, Refusal};
 use crate::args::Command;
 pub use crate::args::MaelstromArgs;
 pub use crate::challenges::{ChallengeArgs, challenge};
+pub use crate::course::{CourseArgs, course};
 
 /// Called by the name `maelstrom`, the harness takes Maelstrom's place: its arguments are those of that subcommand.
 pub fn with_implied_command(mut arguments: Vec<OsString>) -> Vec<OsString> {
@@ -42,5 +46,6 @@ pub fn maelstrom(args: MaelstromArgs, argv: &[String]) -> Result<Exit, Refusal> 
     match args.command {
         Command::Test(args) => test::command(vec![args.into_test(argv)?]),
         Command::Serve(args) => serve::serve(&args),
+        Command::ExampleNode(args) => course::example_node(&args),
     }
 }

@@ -10,14 +10,15 @@ use clap::Args;
 use maelstrom_core::{Record, Script, Settings};
 use runner::folder::{Folder, stamp};
 use terminal::exit::{Exit, Refusal};
-use terminal::flags::quote;
 use terminal::{render, signals};
 
 use crate::challenges::Targets;
+use crate::course::Rule;
 use crate::live::Live;
 use crate::pipes::Pipes;
 use crate::program::Program;
 use crate::report::{self, Report};
+use crate::seeds::{self, Seeds};
 
 /// A test, as the command line describes it.
 #[derive(Clone, Debug)]
@@ -36,6 +37,10 @@ pub(crate) struct Test {
     /// The challenge that it belongs to, and its targets.
     pub(crate) title: Option<String>,
     pub(crate) targets: Option<Targets>,
+    /// What a step of the course requires beyond the workload.
+    pub(crate) rules: &'static [Rule],
+    /// The runs in virtual time; none for a test in real time.
+    pub(crate) seeds: Option<Seeds>,
 }
 
 /// What is printed while a run goes on.
@@ -70,42 +75,39 @@ impl Test {
         Ok(folder)
     }
 
+    pub(crate) fn with_seed(&self, seed: u64) -> Test {
+        let mut test = self.clone();
+        test.settings.seed = seed;
+        test
+    }
+
     /// The command line with this seed.
     pub(crate) fn repeat(&self) -> String {
-        let mut words = self.argv.iter().map(String::as_str);
-        let mut kept = Vec::new();
-        while let Some(word) = words.next().filter(|word| *word != "--") {
-            match word.split('=').next() {
-                Some("--seed" | "--test-count") if !word.contains('=') => drop(words.next()),
-                Some("--seed" | "--test-count") => {}
-                _ => kept.push(quote(word)),
-            }
+        let (mut flags, rest) = seeds::without_flags(&self.argv, &[]);
+        flags.push(format!("--seed {}", self.settings.seed));
+        if self.seeds.is_none() && !flags.iter().any(|flag| flag == "--real-time") {
+            flags.push("--real-time".to_owned());
         }
-        kept.push(format!("--seed {}", self.settings.seed));
-        let rest: Vec<String> = words.map(quote).collect();
-        if !rest.is_empty() {
-            kept.push("--".to_owned());
-        }
-        [kept, rest].concat().join(" ")
+        [flags, rest].concat().join(" ")
     }
 }
 
 /// Runs these tests, each as often as it asks for, until one is not valid.
 pub(crate) fn command(tests: Vec<Test>) -> Result<Exit, Refusal> {
+    if tests.iter().any(|test| test.seeds.is_some()) {
+        return seeds::command(&tests);
+    }
     let json = tests.iter().any(|test| test.json);
     let repeated = tests.into_iter().flat_map(|test| {
-        (0..test.count).map(move |repetition| {
-            let mut test = test.clone();
-            test.settings.seed = test.settings.seed.wrapping_add(repetition);
-            test
-        })
+        (0..test.count).map(move |repetition| test.with_seed(test.settings.seed.wrapping_add(repetition)))
     });
 
     let mut last: Option<Report> = None;
     for test in repeated {
         if !json {
             let gap = if last.is_some() { "\n" } else { "" };
-            render::text(&format!("{gap}{}", report::announcement(&test)))?;
+            let seed = format!("seed {}", test.settings.seed);
+            render::text(&format!("{gap}{}", report::announcement(&test, &seed)))?;
         }
         let folder = test.create_folder()?;
         let record = run(&test, &folder)?;

@@ -12,6 +12,7 @@ mod part;
 mod progress;
 mod record;
 mod results;
+mod seeds;
 mod summary;
 
 pub use merge::{MergeArgs, merge};
@@ -19,3 +20,4 @@ pub use part::{Part, PartArgs};
 pub use progress::Progress;
 pub use record::Search;
 pub use results::{Case, Finding, Results, Tally};
+pub use seeds::{ENOUGH_RUNS, seeds};

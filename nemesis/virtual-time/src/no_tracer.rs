@@ -20,6 +20,18 @@ impl Tracer {
         match *self {}
     }
 
+    pub(crate) fn backlog(&self) -> usize {
+        match *self {}
+    }
+
+    pub(crate) fn close_input(&mut self) {
+        match *self {}
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        match *self {}
+    }
+
     pub(crate) fn next_wakeup(&self) -> Option<Time> {
         match *self {}
     }

@@ -69,8 +69,8 @@ impl fmt::Display for End {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             End::Exited(status) => write!(f, "ended with {status}"),
-            End::Computing => f.write_str("computes without ever waiting"),
-            End::Blocked(call) => write!(f, "waits in system call {call}, which has no virtual form"),
+            End::Computing => f.write_str("computed for seconds without waiting"),
+            End::Blocked(call) => write!(f, "waited in system call {call}, which has no virtual form"),
         }
     }
 }
@@ -102,6 +102,21 @@ impl Process {
     /// Adds bytes to the standard input. They are kept until the program reads them.
     pub fn write(&mut self, bytes: &[u8]) {
         self.tracer.write(bytes);
+    }
+
+    /// How many bytes of input wait outside the program's pipe.
+    pub fn backlog(&self) -> usize {
+        self.tracer.backlog()
+    }
+
+    /// Ends the standard input after what has been written.
+    pub fn close_input(&mut self) {
+        self.tracer.close_input();
+    }
+
+    /// What the program's clock shows. Its calls take time, so this is a little later than its last [`run`](Self::run).
+    pub fn now(&self) -> Duration {
+        Duration::from_nanos(self.tracer.now())
     }
 
     /// Sets the clock, and runs the program until all its threads wait, or it has used up a millisecond.

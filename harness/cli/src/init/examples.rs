@@ -23,11 +23,30 @@ macro_rules! files {
 
 pub(super) static EXAMPLES: &[Example] = &[
     Example {
+        name: "course",
+        about: "the skeletons of the course, from echo to Raft, with solutions",
+        files: files!("docs/examples/course":
+            "node.py", "raft.py", "echo.py", "gossip.py", "counter.py", "copies.py", "election.py",
+            "log.py", "commit.py", "reads.py", "solutions/node.py", "solutions/raft.py",
+            "solutions/echo.py", "solutions/gossip.py", "solutions/counter.py", "solutions/copies.py",
+            "solutions/election.py", "solutions/log.py", "solutions/commit.py", "solutions/reads.py",
+            "solutions/echo_mistake.py", "solutions/gossip_mistake.py", "solutions/counter_mistake.py",
+            "solutions/copies_mistake.py", "solutions/election_mistake.py", "solutions/log_mistake.py",
+            "solutions/commit_mistake.py", "solutions/reads_mistake.py"),
+        commands: &["{harness} course echo    # after you have filled in echo.py"],
+    },
+    Example {
         name: "system-files",
         about: "system files for a primary with a replica, for etcd and for MariaDB; a client in bash",
         files: files!("docs/examples/own-system":
             "replicated.toml", "etcd.toml", "mariadb.toml", "server.py", "client.py", "client.sh"),
         commands: &["{harness} run --system replicated.toml --nemesis partition --time-limit 10"],
+    },
+    Example {
+        name: "running-redis",
+        about: "a system that already runs, with a fault of its own, and three hosts to try it on",
+        files: files!("docs/examples/running-redis": "system.toml", "cluster.sh"),
+        commands: &["sh cluster.sh {harness} run --system ./system.toml --nemesis isolate --fail-fast"],
     },
     Example {
         name: "schedules",

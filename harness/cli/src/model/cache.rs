@@ -1,6 +1,7 @@
 //! The core of the cache, for `harness model`.
 
-use model::cache_model::{CI, CacheModel, DEEP, Profile};
+use itertools::Itertools as _;
+use model::cache_model::{self, Ask, CI, CacheModel, DEEP, Profile};
 use model::{Figures, Limits, Step, Verdict};
 use terminal::bugs;
 use terminal::exit::Refusal;
@@ -53,6 +54,11 @@ impl Core for Request {
         let counterexample = match &verdict {
             Verdict::Invalid { failure, path } => {
                 let setup: Vec<String> = profile.setup.lines().map(|line| line.trim().to_owned()).collect();
+                let explained = |step: &cache_model::Step| Step {
+                    command: step.to_string(),
+                    effects: vec![meaning(*step)],
+                };
+                let steps = path.iter().map(explained).collect();
                 let path: Vec<String> = path.iter().map(ToString::to_string).collect();
                 Some(table::Counterexample {
                     profile: profile.name,
@@ -60,7 +66,7 @@ impl Core for Request {
                     message: failure.to_string(),
                     script: [&setup[..], &path].concat().join("\n"),
                     initial_nodes: setup,
-                    steps: path.into_iter().map(|command| Step { command, effects: Vec::new() }).collect(),
+                    steps,
                 })
             }
             _ => None,
@@ -76,6 +82,46 @@ impl Core for Request {
             bytes: None,
             counterexample,
         }
+    }
+}
+
+/// A step in words.
+fn meaning(step: cache_model::Step) -> String {
+    use cache_model::Step as S;
+    match step {
+        S::Learn(node) => format!("{node} reads the next version of the map"),
+        S::LearnNewest(node) => format!("{node} reads the newest version of the map"),
+        S::Arrive(from, to) => format!("the oldest message from {from} to {to} arrives"),
+        S::Ask(node, asks) => {
+            let asked = asks.iter().enumerate().filter(|(_, ask)| **ask != Ask::Nothing);
+            let ops = asked.map(|(shard, ask)| format!("a {ask} for shard {shard}")).join(" and ");
+            format!("{node} gets {ops} from a client")
+        }
+        S::Beat(node) => format!("{node} sends a heartbeat"),
+        S::Copy(node, shard, to) => format!("{node} begins to copy shard {shard} to {to}"),
+        S::GiveUp(node, shard) => format!("{node} gives up copying shard {shard}"),
+        S::Add(node, shard, without) => {
+            let replaced = without.map(|old| format!(", in place of {old}")).unwrap_or_default();
+            format!("{node} proposes the node with the copy as a member of shard {shard}{replaced}")
+        }
+        S::HandOver(node, shard, to) => {
+            format!("{node} stops serving shard {shard}, to hand it over to {to}")
+        }
+        S::ProposeHandover(node, shard) => format!("{node} proposes the next primary of shard {shard}"),
+        S::Repeat(node) => format!("{node} repeats its undecided proposals"),
+        S::Commit(position) => format!("proposal {position} changes the map"),
+        S::CommitTwice(position) => format!("proposal {position} changes the map, and stays in flight"),
+        S::Lose(position) => format!("proposal {position} is lost"),
+        S::Change(shard, primary, members) => {
+            let members = (0..u8::BITS).filter(|bit| members & (1 << bit) != 0);
+            let members = members.map(|bit| format!("n{}", bit + 1)).join(", ");
+            format!("the map changes: shard {shard} gets the primary {primary} and the members {members}")
+        }
+        S::Restart(node) => format!("a new, empty process starts on {node}"),
+        S::Register(node) => format!("{node} proposes to enter the map"),
+        S::Expire(node) => format!("the keys on {node} reach their expiry"),
+        S::Rest => "everything in flight arrives".to_owned(),
+        S::RestExcept(from, to) => format!("everything in flight arrives, except from {from} to {to}"),
     }
 }
 

@@ -16,12 +16,12 @@ use std::time::Duration;
 
 use checker::Witness;
 use history::{Plain, Writer};
-use maelstrom_core::{Counts, Finding, PlainHistory, Record, Results, SetFigures, Traffic, Verdict};
+use maelstrom_core::{Counts, Ending, Finding, PlainHistory, Record, Results, SetFigures, Traffic, Verdict};
 use runner::folder::Folder;
 use serde::Serialize;
 use terminal::exit::{Exit, Refusal};
 
-pub(crate) use self::text::announcement;
+pub(crate) use self::text::{announcement, last_words};
 use crate::challenges::Grade;
 use crate::test::Test;
 
@@ -89,14 +89,15 @@ struct Commands {
     repeat: String,
 }
 
-/// Grades a run, and writes its files.
-pub(crate) fn conclude(
-    test: &Test,
-    folder: &Folder,
-    record: &Record,
-    mut results: Results,
-) -> Result<Report, Refusal> {
-    let targets = test.targets.map(|targets| targets.grade(record, &results)).unwrap_or_default();
+/// Applies the targets of a challenge and the rules of a step to the verdict. Returns the figures for the targets.
+pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<Grade> {
+    // A broken rule of a step is nearer to the mistake than what clients see of it.
+    if record.ending == Ending::Complete
+        && let Some(finding) = test.rules.iter().find_map(|rule| rule(record))
+    {
+        results.verdict = Verdict::Invalid(finding);
+    }
+    let targets = test.targets.map(|targets| targets.grade(record, results)).unwrap_or_default();
     if let Some(Grade { name, unit, value, below, .. }) = targets.iter().find(|grade| !grade.met)
         && results.verdict == Verdict::Valid
     {
@@ -105,6 +106,17 @@ pub(crate) fn conclude(
         );
         results.verdict = Verdict::Invalid(Finding::new("target", sentence));
     }
+    targets
+}
+
+/// Grades a run, and writes its files.
+pub(crate) fn conclude(
+    test: &Test,
+    folder: &Folder,
+    record: &Record,
+    mut results: Results,
+) -> Result<Report, Refusal> {
+    let targets = grade(test, record, &mut results);
     let mut report = Report::new(test, folder, record, &results, targets);
 
     let history = results.strict_history.as_ref().unwrap_or(&record.history);

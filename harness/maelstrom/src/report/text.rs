@@ -10,21 +10,30 @@ use super::{PAGE, Report, seconds};
 use crate::challenges::Grade;
 use crate::test::Test;
 
-/// What is printed before a run.
-pub(crate) fn announcement(test: &Test) -> String {
+/// What is printed before the runs of these seeds.
+pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
     let settings = &test.settings;
     let counted = |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     let (nodes, clients) = (counted(settings.nodes.len(), "node"), counted(settings.concurrency, "client"));
     let faults =
         if settings.nemesis.is_empty() { "none".to_owned() } else { settings.nemesis.iter().join(", ") };
-    let (seed, workload, time) = (settings.seed, settings.workload, seconds(settings.time_limit));
+    let (workload, time) = (settings.workload, seconds(settings.time_limit));
 
     let mut lines = Lines::default();
-    lines.add(format_args!("seed {seed}: {workload} on {nodes}, {clients}, {time} s; faults: {faults}"));
+    lines.add(format_args!("{seeds}: {workload} on {nodes}, {clients}, {time} s; faults: {faults}"));
     if let Some(title) = &test.title {
         lines.add(title);
     }
     lines.to_string()
+}
+
+/// The last line that Maelstrom prints.
+pub(crate) fn last_words(verdict: &str) -> &'static str {
+    match verdict {
+        "valid" => "Everything looks good!\n",
+        "invalid" => "Analysis invalid!\n",
+        _ => "Errors occurred during analysis, but no anomalies found.\n",
+    }
 }
 
 impl Report {
@@ -52,12 +61,7 @@ impl Report {
 
         // Scripts search Maelstrom's output for its figures and for its last words.
         let Some(edn) = &self.edn else { return lines.to_string() };
-        let last = match self.verdict {
-            "valid" => "Everything looks good!",
-            "invalid" => "Analysis invalid!",
-            _ => "Errors occurred during analysis, but no anomalies found.",
-        };
-        format!("\n{edn}{lines}\n{last}\n")
+        format!("\n{edn}{lines}\n{}", last_words(self.verdict))
     }
 
     fn add_verdict(&self, lines: &mut Lines) {

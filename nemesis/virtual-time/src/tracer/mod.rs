@@ -14,6 +14,7 @@ mod family;
 mod files;
 mod filter;
 mod futex;
+mod input;
 mod polling;
 mod signals;
 mod start;
@@ -21,8 +22,7 @@ mod timers;
 mod waits;
 mod watchdog;
 
-use std::collections::VecDeque;
-use std::io::{self, PipeWriter, Write as _};
+use std::io;
 
 use nix::errno::Errno;
 use nix::libc;
@@ -33,6 +33,7 @@ use rand_chacha::ChaCha8Rng;
 use self::call::{Call, Reply};
 use self::family::{Member, Thread};
 use self::files::FileId;
+use self::input::Input;
 use self::timers::Timer;
 use self::waits::Wait;
 use self::watchdog::Watchdog;
@@ -60,10 +61,7 @@ pub(crate) struct Tracer {
     /// Processes that have ended, each with its parent, which may not have waited for it yet.
     zombies: Vec<(ThreadId, ThreadId)>,
     timers: Vec<Timer>,
-    stdin: PipeWriter,
-    /// Input that is not in the pipe yet.
-    input: VecDeque<u8>,
-    has_new_input: bool,
+    input: Input,
     /// The pipes that stand for the outputs. Writes to them are answered by the tracer, so they stay empty.
     outputs: [(Stream, FileId, io::PipeReader); 2],
     output_size: usize,
@@ -83,16 +81,27 @@ impl Tracer {
 
     pub(crate) fn write(&mut self, bytes: &[u8]) {
         if self.record.end.is_none() {
-            self.input.extend(bytes);
-            self.has_new_input = true;
+            self.input.push(bytes);
         }
+    }
+
+    pub(crate) fn backlog(&self) -> usize {
+        self.input.backlog()
+    }
+
+    pub(crate) fn close_input(&mut self) {
+        self.input.close();
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        self.scheduler.now()
     }
 
     pub(crate) fn next_wakeup(&self) -> Option<Time> {
         if self.record.end.is_some() {
             return None;
         }
-        let input = self.has_new_input.then(|| self.scheduler.now());
+        let input = self.input.has_changed().then(|| self.scheduler.now());
         [input, self.scheduler.next_wakeup(), self.next_timer()].into_iter().flatten().min()
     }
 
@@ -106,7 +115,7 @@ impl Tracer {
         while self.record.end.is_none() {
             self.fire_timers();
             if look_at_files {
-                self.fill_stdin();
+                self.input.fill_pipe();
                 self.wake_for_files()?;
             }
             let must_stop = self.scheduler.now() > limit || self.output_size > MAX_OUTPUT;
@@ -120,18 +129,6 @@ impl Tracer {
         }
         self.kill_all();
         Ok(())
-    }
-
-    fn fill_stdin(&mut self) {
-        self.has_new_input = false;
-        while !self.input.is_empty() {
-            match self.stdin.write(self.input.as_slices().0) {
-                Ok(written) => drop(self.input.drain(..written)),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                // The program has closed its input.
-                Err(_) => self.input.clear(),
-            }
-        }
     }
 
     /// Runs a thread until it waits, ends or is preempted.

@@ -1,12 +1,10 @@
 //! Starts the first process, and prepares each program that is executed.
 
-use std::collections::VecDeque;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::{fs, io};
 
 use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::libc;
 use nix::sys::ptrace::{self, Options};
 use nix::unistd::Pid;
@@ -15,6 +13,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::call::Call;
 use super::files::FileId;
+use super::input::Input;
 use super::watchdog::Watchdog;
 use super::{Tracer, filter};
 use crate::process::{Program, Record, Stream};
@@ -29,7 +28,7 @@ impl Tracer {
         let (stdin_reader, stdin) = io::pipe()?;
         let (stdout, stdout_writer) = io::pipe()?;
         let (stderr, stderr_writer) = io::pipe()?;
-        fcntl(&stdin, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        let input = Input::new(stdin)?;
         let outputs =
             [(Stream::Stdout, FileId::of(&stdout)?, stdout), (Stream::Stderr, FileId::of(&stderr)?, stderr)];
         let watchdog = Watchdog::start()?;
@@ -57,9 +56,7 @@ impl Tracer {
             early_threads: Vec::new(),
             zombies: Vec::new(),
             timers: Vec::new(),
-            stdin,
-            input: VecDeque::new(),
-            has_new_input: false,
+            input,
             outputs,
             output_size: 0,
             watchdog,

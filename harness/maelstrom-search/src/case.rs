@@ -1,0 +1,110 @@
+//! One run in virtual time, and all that determines it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use maelstrom_core::{Finding, Observer, Record, Results, Script, Settings, Verdict};
+use tempfile::TempDir;
+use virtual_time::Program;
+
+use crate::place::VirtualPlace;
+
+/// Starting an interpreter costs about as much as this many traced calls.
+const START_COST: u64 = 5_000;
+
+/// What stays the same in all runs of a search.
+#[derive(Clone, Copy)]
+#[expect(clippy::exhaustive_structs, reason = "it is a list of arguments")]
+pub struct Subject<'a> {
+    /// The program of the nodes.
+    pub program: &'a Program,
+    /// Each run has an empty working directory in this folder, so that no run finds the files of another.
+    pub scratch: &'a Path,
+    /// Gives the verdict on a run.
+    pub check: &'a (dyn Fn(&Settings, &Record) -> Results + Sync),
+    /// Ends all runs when it is raised.
+    pub stop: &'a AtomicBool,
+}
+
+impl Subject<'_> {
+    /// An empty directory for the nodes of one run, which is removed when it is dropped.
+    pub fn working_directory(&self) -> io::Result<TempDir> {
+        tempfile::Builder::new().prefix("running-").tempdir_in(self.scratch)
+    }
+}
+
+/// The settings, ops and faults of a run.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct Case {
+    /// They include the seed.
+    pub settings: Settings,
+    /// The ops and faults.
+    pub script: Script,
+}
+
+/// A finished run.
+#[non_exhaustive]
+pub struct Run {
+    /// What happened.
+    pub record: Record,
+    /// The verdict and the figures.
+    pub results: Results,
+    /// What may have let real time or chance in, by name, and how often.
+    pub leaks: BTreeMap<&'static str, u64>,
+    /// The number of traced system calls.
+    pub calls: u64,
+    /// The work, in traced calls. Unlike seconds, that is the same on any machine.
+    pub(crate) cost: u64,
+    /// Whether a node was killed at a limit of real time.
+    pub(crate) was_stuck: bool,
+}
+
+impl Case {
+    /// The case of a seed, which draws its own mix of the faults that the settings name.
+    pub fn of_seed(settings: &Settings, seed: u64) -> Case {
+        let mut settings = settings.clone();
+        settings.seed = seed;
+        Case { script: Script::draw_mixed(&settings), settings }
+    }
+
+    /// Runs the case on this thread.
+    pub fn run(&self, subject: Subject<'_>) -> io::Result<Run> {
+        let directory = subject.working_directory()?;
+        let program = subject.program.clone().in_directory(directory.path());
+        let mut place = VirtualPlace::new(program, self.settings.seed, self.settings.nodes.len());
+        let record = maelstrom_core::run(&self.settings, &self.script, &mut place, &mut Stop(subject.stop))?;
+        let usage = place.finish();
+
+        let results = (subject.check)(&self.settings, &record);
+        let cost = usage.calls + usage.starts * START_COST;
+        Ok(Run { record, results, leaks: usage.leaks, calls: usage.calls, cost, was_stuck: usage.was_stuck })
+    }
+}
+
+impl Run {
+    /// A run that was made in real time.
+    pub fn untraced(record: Record, results: Results) -> Run {
+        Run { record, results, leaks: BTreeMap::new(), calls: 0, cost: 0, was_stuck: false }
+    }
+
+    /// Why the run is invalid, if it is.
+    pub fn finding(&self) -> Option<&Finding> {
+        match &self.results.verdict {
+            Verdict::Invalid(finding) => Some(finding),
+            _ => None,
+        }
+    }
+}
+
+/// Ends a run when this flag is raised.
+#[expect(clippy::exhaustive_structs, reason = "it only wraps the flag")]
+pub struct Stop<'a>(pub &'a AtomicBool);
+
+impl Observer for Stop<'_> {
+    fn is_interrupted(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,172 @@
+//! Nodes in virtual time. Only one of them runs at any moment, and the clock jumps to whatever is due next.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::process::ExitStatusExt as _;
+use std::time::Duration;
+
+use maelstrom_core::{Event, Place};
+use virtual_time::{End, OneCore, Process, Program, Stream};
+
+/// What the tracers of a run have counted.
+#[derive(Default)]
+pub(crate) struct Usage {
+    pub(crate) calls: u64,
+    pub(crate) starts: u64,
+    pub(crate) leaks: BTreeMap<&'static str, u64>,
+    /// Whether a node was killed at a limit of real time.
+    pub(crate) was_stuck: bool,
+}
+
+struct Node {
+    process: Process,
+    is_paused: bool,
+    /// What the node did in its last step. That step took time, and others learn of it only when the time has passed.
+    /// Otherwise they could read a timestamp from their future.
+    held: Vec<Event>,
+}
+
+pub(crate) struct VirtualPlace {
+    program: Program,
+    seed: u64,
+    now: Duration,
+    nodes: Vec<Option<Node>>,
+    usage: Usage,
+    _core: Option<OneCore>,
+}
+
+impl VirtualPlace {
+    pub(crate) fn new(program: Program, seed: u64, node_count: usize) -> VirtualPlace {
+        let nodes = (0..node_count).map(|_| None).collect();
+        VirtualPlace {
+            program,
+            seed,
+            now: Duration::ZERO,
+            nodes,
+            usage: Usage::default(),
+            _core: OneCore::claim(),
+        }
+    }
+
+    /// Ends all nodes.
+    pub(crate) fn finish(mut self) -> Usage {
+        for node in 0..self.nodes.len() {
+            self.remove(node);
+        }
+        self.usage
+    }
+
+    fn remove(&mut self, position: usize) {
+        let Some(Node { process, .. }) = self.nodes[position].take() else { return };
+        self.usage.calls += process.calls();
+        self.usage.was_stuck |= process.end().is_some_and(|end| !matches!(end, End::Exited(_)));
+        for (name, count) in process.leaks() {
+            *self.usage.leaks.entry(name).or_default() += count;
+        }
+    }
+
+    fn set_paused(&mut self, position: usize, is_paused: bool) {
+        if let Some(node) = &mut self.nodes[position] {
+            node.is_paused = is_paused;
+        }
+    }
+}
+
+impl Node {
+    fn due(&self) -> Option<Duration> {
+        if !self.held.is_empty() {
+            return Some(self.process.now());
+        }
+        self.process.next_wakeup().filter(|_| !self.is_paused)
+    }
+
+    fn step(&mut self, now: Duration) -> io::Result<()> {
+        self.process.run(now)?;
+        for output in self.process.take_output() {
+            self.held.push(match output.stream {
+                Stream::Stdout => Event::Stdout(output.bytes),
+                Stream::Stderr => Event::Stderr(output.bytes),
+            });
+        }
+        if let Some(end) = self.process.end() {
+            self.held.push(Event::Exited(describe(end)));
+        }
+        Ok(())
+    }
+}
+
+/// The words that continue the name of a node.
+fn describe(end: End) -> String {
+    let End::Exited(status) = end else { return format!("{end}, and was killed") };
+    match (status.code(), status.signal()) {
+        (Some(code), _) => format!("exited with code {code}"),
+        (_, signal) => format!("was ended by signal {}", signal.unwrap_or_default()),
+    }
+}
+
+impl Place for VirtualPlace {
+    fn now(&self) -> u64 {
+        u64::try_from(self.now.as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    fn start(&mut self, position: usize) -> io::Result<()> {
+        // Each start of each run has a seed of its own: the factor is odd and far from any number of starts.
+        let seed = self.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(self.usage.starts);
+        self.usage.starts += 1;
+        self.remove(position);
+        let process = Process::start(&self.program, seed, self.now)?;
+        self.nodes[position] = Some(Node { process, is_paused: false, held: Vec::new() });
+        Ok(())
+    }
+
+    fn kill(&mut self, position: usize) -> io::Result<()> {
+        self.remove(position);
+        Ok(())
+    }
+
+    fn pause(&mut self, position: usize) -> io::Result<()> {
+        self.set_paused(position, true);
+        Ok(())
+    }
+
+    fn resume(&mut self, position: usize) -> io::Result<()> {
+        self.set_paused(position, false);
+        Ok(())
+    }
+
+    fn write(&mut self, position: usize, line: &[u8]) -> io::Result<()> {
+        if let Some(node) = &mut self.nodes[position] {
+            node.process.write(line);
+        }
+        Ok(())
+    }
+
+    fn backlog(&self, position: usize) -> usize {
+        self.nodes[position].as_ref().map_or(0, |node| node.process.backlog())
+    }
+
+    fn close_input(&mut self, position: usize) {
+        if let Some(node) = &mut self.nodes[position] {
+            node.process.close_input();
+        }
+    }
+
+    fn wait(&mut self, until: u64) -> io::Result<Vec<(usize, Event)>> {
+        let until = Duration::from_nanos(until).max(self.now);
+        let running =
+            self.nodes.iter_mut().enumerate().filter_map(|(position, node)| Some((position, node.as_mut()?)));
+        let waiting = running.filter_map(|(position, node)| Some((node.due()?, position, node)));
+        let Some((due, position, node)) =
+            waiting.filter(|(due, ..)| *due <= until).min_by_key(|(due, ..)| *due)
+        else {
+            self.now = until;
+            return Ok(Vec::new());
+        };
+        self.now = self.now.max(due);
+        if node.held.is_empty() {
+            node.step(self.now)?;
+            return Ok(Vec::new());
+        }
+        Ok(node.held.drain(..).map(|event| (position, event)).collect())
+    }
+}

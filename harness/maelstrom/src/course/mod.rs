@@ -1,0 +1,192 @@
+//! `harness course`: grades the steps of the course in which learners write a node.
+//!
+//! A step is a test with fixed flags and seeds, so a program gets the same grade on any machine. `rules` has what a step
+//! requires beyond its workload. `raft_node` is the course's last example.
+
+mod raft_node;
+mod rules;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+use terminal::exit::{Exit, Refusal};
+use terminal::{bugs, flags, render};
+
+pub(crate) use self::rules::Rule;
+use crate::args::CommonArgs;
+use crate::test::{self, Test};
+
+/// Grade a step of the course in which you write a node.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "The program is ./STEP.py, unless --bin names another. `harness init course` writes the skeletons.
+
+Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
+Example:   harness course gossip"
+)]
+pub struct CourseArgs {
+    /// The step, by name or number; without one, all are listed
+    #[arg(value_name = "STEP")]
+    step: Option<String>,
+
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+/// Run our Raft core as a node program for the workload lin-kv.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit code: 0 the input has ended, 254 wrong arguments, 255 a message cannot be read.
+Example:   harness maelstrom test --bin harness --seeds 0..20 --nemesis all -- maelstrom example-node")]
+pub(crate) struct ExampleArgs {
+    /// Known bugs of Raft to enable; `harness list` shows them [default: none]
+    #[arg(long, value_name = "BUGS", value_delimiter = ',')]
+    bug: Vec<String>,
+}
+
+struct Step {
+    name: &'static str,
+    title: &'static str,
+    /// The flags of `maelstrom test`.
+    flags: &'static str,
+    seeds: &'static str,
+    rules: &'static [Rule],
+}
+
+/// The step that grades our own Raft core.
+const EXAMPLE: &str = "example";
+const RAFT: &str = "-w lin-kv --node-count 3 --concurrency 4n --rate 30 --time-limit 20 --nemesis all";
+
+const STEPS: [Step; 9] = [
+    Step {
+        name: "echo",
+        title: "answer messages",
+        flags: "-w echo --node-count 1 --time-limit 5",
+        seeds: "0..3",
+        rules: &[],
+    },
+    Step {
+        name: "gossip",
+        title: "bring every value to every node",
+        flags: "-w broadcast --node-count 5 --rate 10 --time-limit 10 --nemesis all",
+        seeds: "0..20",
+        rules: &[],
+    },
+    Step {
+        name: "counter",
+        title: "count on both sides of a partition",
+        flags: "-w g-counter --node-count 3 --rate 20 --time-limit 10 --nemesis partition,loss,late,duplicates \
+                --availability total",
+        seeds: "0..20",
+        rules: &[],
+    },
+    Step {
+        name: "copies",
+        title: "read from the copies of a primary",
+        flags: "-w lin-kv --node-count 3 --concurrency 4n --rate 30 --time-limit 10 --latency 10 --nemesis all",
+        seeds: "0..20",
+        rules: &[rules::copies_answer_reads],
+    },
+    Step {
+        name: "election",
+        title: "elect at most one leader per term",
+        flags: "-w echo --node-count 3 --rate 1 --time-limit 20 --latency 40 --latency-dist uniform --nemesis all",
+        seeds: "0..30",
+        rules: &[rules::one_leader_per_term, rules::majority_has_a_leader],
+    },
+    Step {
+        name: "log",
+        title: "keep the logs equal",
+        flags: RAFT,
+        seeds: "0..30",
+        rules: &[rules::one_leader_per_term],
+    },
+    Step {
+        name: "commit",
+        title: "commit with a majority",
+        flags: RAFT,
+        seeds: "0..50",
+        rules: &[rules::one_leader_per_term, rules::majority_commits],
+    },
+    Step {
+        name: "reads",
+        title: "read without the log",
+        flags: RAFT,
+        seeds: "0..50",
+        rules: &[rules::one_leader_per_term, rules::majority_commits, rules::reads_bypass_the_log],
+    },
+    Step {
+        name: EXAMPLE,
+        title: "our Raft core as a node",
+        flags: RAFT,
+        seeds: "0..50",
+        rules: &[rules::majority_commits],
+    },
+];
+
+/// Runs `harness course`. `argv` is the command line, for the command that repeats it.
+pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
+    let Some(name) = &args.step else { return list(args.common.json) };
+    let mut numbered = (1_u32..).zip(&STEPS);
+    let Some((number, step)) =
+        numbered.find(|(number, step)| step.name == name || number.to_string() == *name)
+    else {
+        return Err(flags::unknown("course", "step", name, &STEPS.map(|step| step.name)));
+    };
+
+    let mut common = args.common.clone();
+    common.strict = true;
+    if common.seed.is_none() && !common.seeds.chooses_runs() {
+        common.seeds.seeds = Some(step.seeds.to_owned());
+    }
+    if common.bin.is_none() && step.name == EXAMPLE {
+        common.bin = Some(std::env::current_exe().map_err(Refusal::broken)?);
+        common.arguments.splice(..0, ["maelstrom", "example-node"].map(str::to_owned));
+    } else if common.bin.is_none() {
+        common.bin = Some(own_file(step)?);
+    }
+    let mut test_args = crate::challenges::parse(step.flags);
+    test_args.common = common;
+    let title = Some(format!("step {number}, {}: {}", step.name, step.title));
+    test::command(vec![Test { title, rules: step.rules, ..test_args.into_test(argv)? }])
+}
+
+fn own_file(step: &Step) -> Result<PathBuf, Refusal> {
+    let path = PathBuf::from(format!("./{}.py", step.name));
+    if path.exists() {
+        return Ok(path);
+    }
+    let remedy = "go to the folder that `harness init course` writes, or name your program with --bin";
+    Err(Refusal::wrong(format_args!("there is no {}: {remedy}", path.display())))
+}
+
+fn list(json: bool) -> Result<Exit, Refusal> {
+    if json {
+        let object = |Step { name, title, flags, seeds, .. }| json!({ "name": name, "title": title, "flags": flags, "seeds": seeds });
+        return render::json(&json!({ "steps": STEPS.map(object) })).map(|()| Exit::Valid);
+    }
+    let mut lines = render::Lines::default();
+    for (number, Step { name, title, flags, seeds, .. }) in (1..).zip(STEPS) {
+        lines.add(format_args!("{number} {name:9} {title}"));
+        lines.add(format_args!("            {flags} --strict --seeds {seeds}"));
+    }
+    render::text(&lines.to_string()).map(|()| Exit::Valid)
+}
+
+/// Runs `harness maelstrom example-node`.
+pub(crate) fn example_node(args: &ExampleArgs) -> Result<Exit, Refusal> {
+    let bugs = bugs::of_raft("--bug", &args.bug)?;
+    raft_node::run(enabled(bugs)).map_err(Refusal::broken)?;
+    Ok(Exit::Valid)
+}
+
+#[cfg(feature = "bugs")]
+fn enabled(bugs: Vec<raft::Bug>) -> raft::Bugs {
+    raft::Bugs::of(bugs)
+}
+
+/// This build has no bugs to enable.
+#[cfg(not(feature = "bugs"))]
+fn enabled(_: Vec<raft::Bug>) -> raft::Bugs {
+    raft::Bugs::none()
+}

@@ -1,0 +1,135 @@
+//! Minimizes the run of a seed if it is invalid, and writes the folder of what is left.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use maelstrom_core::{Entry, Fate, Notice, Observer as _, Record};
+use maelstrom_search::{Case, Shrunk};
+use runner::folder::Folder;
+use serde_json::{Value, json};
+use terminal::exit::{Exit, Refusal};
+use terminal::flags::{count, quote};
+use terminal::live::Board;
+use terminal::render::Lines;
+use terminal::signals::stop_on_signal;
+
+use super::args::CaseFile;
+use super::trials::{Repetition, Trial, Trials};
+use crate::live::Live;
+use crate::report::{self, seconds};
+use crate::test::Test;
+
+const CASE_FILE: &str = "case.json";
+/// How many ops and faults of a minimized case are printed.
+const MAX_LISTED: usize = 30;
+
+/// A run whose folder has been written.
+pub(super) struct Saved {
+    pub(super) exit: Exit,
+    pub(super) folder: PathBuf,
+    pub(super) text: String,
+    pub(super) object: Value,
+    /// The smaller case, and why it is invalid.
+    pub(super) minimized: Option<(Case, String)>,
+}
+
+pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Saved, Refusal> {
+    let test = Test { out: out.to_owned(), ..trials.test.with_seed(trial.seed) };
+    let mut lines = Lines::default();
+    let mut remarks = Vec::new();
+    if let Some(repetition) = trial.repetition {
+        lines.add(format_args!("seed {} is invalid, and {}", trial.seed, repetition.text()));
+    }
+    let shrunk = shrink(trials, &trial)?;
+    let folder = test.create_folder()?;
+
+    let (mut run, mut minimized) = (trial.run, None);
+    if let Some(Shrunk { case, run: smaller, is_finished, .. }) = shrunk {
+        let limit = if is_finished { "" } else { ", until the search was stopped" };
+        let (before, after) = (size(&run.record), size(&smaller.record));
+        lines.add(format_args!("minimized from {before} to {after}{limit}:"));
+        timeline(&case).into_iter().take(MAX_LISTED).for_each(|line| lines.add(format_args!("  {line}")));
+
+        folder.write_json(CASE_FILE, &CaseFile::of(&case)).map_err(Refusal::broken)?;
+        let here = std::env::current_dir().unwrap_or_default();
+        let path = folder.file(CASE_FILE);
+        let path = quote(&path.strip_prefix(here).unwrap_or(&path).to_string_lossy());
+        remarks.push(format!("this is the minimized run; add `--replay {path}` to repeat only that"));
+        run = smaller;
+        minimized = run.finding().map(|finding| (case, finding.sentence.clone()));
+    }
+
+    write_logs(&test, &folder, &run.record).map_err(Refusal::broken)?;
+    run.results.remarks.extend(remarks);
+    let report = report::conclude(&test, &folder, &run.record, run.results)?;
+    let mut object = json!(report);
+    object["repetition"] = json!(trial.repetition);
+    object["minimized"] = json!(minimized.as_ref().map(|(case, _)| CaseFile::of(case)));
+    let text = format!("{lines}{}", report.text());
+    Ok(Saved { exit: report.exit(), folder: folder.path().to_owned(), text, object, minimized })
+}
+
+fn shrink(trials: &Trials<'_>, trial: &Trial) -> Result<Option<Shrunk>, Refusal> {
+    // A missed target is an average over all ops.
+    let has_cause = trial.run.finding().is_some_and(|finding| finding.rule != "target");
+    if !(trials.seeds.shrinks && trials.is_virtual && has_cause)
+        || trial.repetition == Some(Repetition::NoFailure)
+    {
+        return Ok(None);
+    }
+    let board = Board::new();
+    board.phase(&format!("minimizing seed {}; Ctrl-C keeps the smallest case so far", trial.seed));
+    let mut progress = |case: &Case| {
+        let (ops, faults) = (case.ops().len() as u64, case.script.faults.len() as u64);
+        board.state(|| format!("minimizing: {} and {} are left", count(ops, "op"), count(faults, "fault")));
+    };
+    let shrunk = trials
+        .with_subject(|subject| maelstrom_search::shrink(subject, &trial.case, &trial.run, &mut progress));
+    board.end();
+    shrunk
+}
+
+/// Such as `3 ops and 1 fault`, without the final reads.
+fn size(Record { script, .. }: &Record) -> String {
+    let ops = script.ops.as_ref().map_or(0, Vec::len);
+    format!("{} and {}", count(ops as u64, "op"), count(script.faults.len() as u64, "fault"))
+}
+
+/// The ops and faults of a case in the order of their times, a line for each.
+pub(super) fn timeline(case: &Case) -> Vec<String> {
+    let nodes = &case.settings.nodes;
+    let mut events = Vec::new();
+    for planned in &case.script.faults {
+        events.push((planned.from, format!("{}, until {:.3} s", planned.fault, seconds(planned.until))));
+    }
+    for op in case.ops() {
+        let value = if op.value.is_null() { String::new() } else { format!(" {}", op.value) };
+        let key = op.key.as_ref().map(|key| format!(" of key {key}")).unwrap_or_default();
+        events.push((op.time, format!("{}{value}{key} at {}", op.f, nodes[op.client % nodes.len()])));
+    }
+    events.sort_by_key(|(time, _)| *time);
+    events.into_iter().map(|(time, text)| format!("{:7.3} s  {text}", seconds(time))).collect()
+}
+
+/// Writes the logs of the nodes, and prints what the flags `--log-…` ask for, as during a run in real time.
+fn write_logs(test: &Test, folder: &Folder, record: &Record) -> io::Result<()> {
+    let nodes = &test.settings.nodes;
+    let mut live = Live::new(&folder.file("node-logs"), nodes, test.logging, stop_on_signal())?;
+    for entry in &record.journal.entries {
+        match entry {
+            Entry::Log(line) => {
+                let position = nodes.iter().position(|node| *node == line.node).unwrap_or_default();
+                live.notice(line.time, Notice::Logged(position, &line.text));
+            }
+            Entry::Message(sent) => {
+                let line = format!(r#"{{"src":"{}","dest":"{}","body":{}}}"#, sent.src, sent.dest, sent.body);
+                live.notice(sent.time, Notice::Sent(&line));
+                if let (Some(time), Fate::Delivered | Fate::Duplicate) = (sent.arrived, sent.fate) {
+                    live.notice(time, Notice::Received(&line));
+                }
+            }
+            _ => {}
+        }
+    }
+    live.finish()
+}
