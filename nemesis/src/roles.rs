@@ -5,6 +5,7 @@
 //! is the larger one: a leader that could still reach the store would never be replaced. Nodes whose role does not
 //! allow partitions stay connected to both sides, as clients do.
 
+mod own;
 mod targets;
 
 use std::collections::BTreeSet;
@@ -20,6 +21,7 @@ use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes, list};
 
+pub(crate) use own::{OwnFault, STAND_IN};
 pub use targets::{BadTarget, Targets};
 pub(crate) use targets::{Scope, Target};
 
@@ -64,6 +66,7 @@ impl Role {
 pub struct Roles {
     all: Vec<Role>,
     default: usize,
+    own: Vec<OwnFault>,
 }
 
 impl Roles {
@@ -78,7 +81,7 @@ impl Roles {
     /// These roles. Faults that name no role go to the one with the index `default`.
     pub fn new(all: Vec<Role>, default: usize) -> Roles {
         assert!(default < all.len(), "the default role exists");
-        Roles { all, default }
+        Roles { all, default, own: Vec::new() }
     }
 
     /// All roles.

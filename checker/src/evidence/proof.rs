@@ -8,8 +8,9 @@
 //!   answered with a refusal is neither, and a transaction is what its steps are: see [`Operation::is_write`].
 //! * If clients have hidden events of an event store, an answered read of all events, which shows them.
 //! * If faults lasted while clients were active, an op that was invoked and acknowledged during one. All service
-//!   may stop during faults that together leave a role without a quorum, that last no longer than an election may take, or
-//!   that replace a member. Then instead a write acknowledged before such a fault, and another one after it.
+//!   may stop during faults that together leave a role without a quorum, that last no longer than an election may take,
+//!   that replace a member, or that a user's command causes. Then instead a write acknowledged before such a fault, and
+//!   another one after it.
 //!
 //! The times of faults are read from the nemesis lines that our runs write. For other histories only the
 //! first two conditions apply.
@@ -17,6 +18,7 @@
 mod excerpt;
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use history::{Attempt, History, NemesisOp, Operation};
 use nemesis::{Fault, NodeId, Nodes, leave_quorums};
@@ -129,13 +131,55 @@ fn acknowledged<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<(u64, bool
 
 /// A fault that took effect on line `from`, and whose end was requested on line `to`.
 pub(crate) struct Window {
-    pub(crate) fault: Fault,
+    cause: Cause,
     from: u64,
     to: u64,
     /// The times of these lines, in nanoseconds.
     pub(crate) began: u64,
     pub(crate) ended: u64,
 }
+
+/// The fault of a window.
+#[derive(PartialEq)]
+enum Cause {
+    BuiltIn(Fault),
+    /// A fault of the user, with its nodes. What it does to them is not known.
+    Command(String, Nodes),
+}
+
+impl Cause {
+    fn of(line: &NemesisOp) -> Option<Cause> {
+        if line.value.get("by").is_none_or(|by| by != BY_COMMAND) {
+            return fault(line).map(Cause::BuiltIn);
+        }
+        let name = line.f.strip_prefix(HEAL).unwrap_or(&line.f);
+        let nodes = serde_json::from_value(line.value.get("nodes")?.clone()).ok()?;
+        Some(Cause::Command(name.to_owned(), nodes))
+    }
+
+    /// The fault, unless it may stop all service whatever quorum it leaves.
+    fn predictable(&self) -> Option<&Fault> {
+        match self {
+            Cause::BuiltIn(Fault::Membership { .. }) | Cause::Command(..) => None,
+            Cause::BuiltIn(fault) => Some(fault),
+        }
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Cause::BuiltIn(fault) => fault.fmt(f),
+            Cause::Command(name, nodes) => {
+                f.write_str(name)?;
+                nodes.iter().try_for_each(|node| write!(f, " {node}"))
+            }
+        }
+    }
+}
+
+/// The value of the field `by` in the lines about a fault of the user.
+pub const BY_COMMAND: &str = "command";
 
 /// How long a cluster may need to notice that its leader is gone and to elect another one, in nanoseconds.
 const ELECTION_TIME: u64 = 2_000_000_000;
@@ -160,11 +204,12 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
     }
     let could_serve = |window: &&Window| {
         let at_same_time = |other: &&Window| other.from < window.to && window.from < other.to;
-        let faults: Vec<&Fault> = windows.iter().filter(at_same_time).map(|other| &other.fault).collect();
-        let replaces_member = faults.iter().any(|fault| matches!(fault, Fault::Membership { .. }));
-        window.ended - window.began > ELECTION_TIME && !replaces_member && leave_quorums(&faults, &roles)
+        let faults: Option<Vec<&Fault>> =
+            windows.iter().filter(at_same_time).map(|other| other.cause.predictable()).collect();
+        window.ended - window.began > ELECTION_TIME
+            && faults.is_some_and(|faults| leave_quorums(&faults, &roles))
     };
-    if let Some(Window { fault, .. }) = windows.iter().find(could_serve) {
+    if let Some(Window { cause: fault, .. }) = windows.iter().find(could_serve) {
         return Some(format!(
             "no op was acknowledged while a fault lasted, though `{fault}` left a majority of the nodes"
         ));
@@ -178,7 +223,7 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
     } else {
         ("before", "no data could have been lost; let faults begin later (`harness run --interval`)")
     };
-    let fault = &outage.fault;
+    let fault = &outage.cause;
     Some(format!("no op was acknowledged during `{fault}`, and no write {when} it: {what}"))
 }
 
@@ -210,15 +255,15 @@ fn nodes<O: Operation>(history: &History<O, O::Ret>) -> Nodes {
 pub(crate) fn windows(nemesis: &[NemesisOp], lines: u64) -> Vec<Window> {
     let mut windows: Vec<Window> = Vec::new();
     for line in nemesis {
-        let Some(fault) = fault(line) else { continue };
-        let known = windows.iter_mut().rfind(|window| window.fault == fault && window.to == lines);
+        let Some(cause) = Cause::of(line) else { continue };
+        let known = windows.iter_mut().rfind(|window| window.cause == cause && window.to == lines);
         match known {
             Some(window) if line.f.starts_with(HEAL) => (window.to, window.ended) = (line.index, line.time),
             Some(window) => (window.from, window.began) = (line.index, line.time),
             None if line.f.starts_with(HEAL) => {}
             None => {
                 let (from, began) = (line.index, line.time);
-                windows.push(Window { fault, from, to: lines, began, ended: u64::MAX });
+                windows.push(Window { cause, from, to: lines, began, ended: u64::MAX });
             }
         }
     }

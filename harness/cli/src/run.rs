@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
-use runner::{Plan, Results};
+use runner::{Password, Plan, Results};
 use serde_json::json;
 use terminal::build_server::{BuildServer, Case, Outcome};
 use terminal::exit::{Exit, Refusal};
@@ -25,7 +25,7 @@ use crate::args::RunArgs;
 use crate::common::seeds;
 
 /// Runs `harness run`.
-pub(crate) fn run(args: RunArgs, argv: Vec<String>) -> Result<Exit, Refusal> {
+pub(crate) fn run(args: RunArgs, argv: Vec<String>, password: Option<Password>) -> Result<Exit, Refusal> {
     let json = args.common.json;
     let build_server = args.build_server.clone();
     build_server.check()?;
@@ -35,7 +35,8 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>) -> Result<Exit, Refusal> {
     }
     let part = seeds.as_ref().map(|seeds| args.part.part(seeds)).transpose()?.flatten();
     let check = args.check;
-    let (mut plan, settings) = settings::of_flags(args, argv)?;
+    let (mut plan, mut settings) = settings::of_flags(args, argv)?;
+    settings.overrides.password = password;
     #[cfg(not(feature = "full"))]
     if let Some(server) = crate::partial_build::server(&plan) {
         return Err(crate::partial_build::build_and_continue(server));
@@ -90,14 +91,21 @@ impl Runs {
         if self.json {
             render::json(&results)?;
         } else {
-            render::text(&describe::report(&results.report, results.leader, &results.writes))?;
+            render::text(&describe::report(
+                &results.report,
+                &results.fault_lines(),
+                results.leader,
+                &results.writes,
+            ))?;
         }
         // The verdict was printed even if a file could not be written.
-        Ok(written.err().map_or(Exit::of_verdict(results.report.verdict), Refusal::tell))
+        let refusals = written.err().into_iter().chain(left_by(&results).err());
+        Ok(refusals.map(Refusal::tell).fold(Exit::of_verdict(results.report.verdict), Exit::worse))
     }
 
     fn trial(&self, plan: &Plan) -> Result<Exit, Refusal> {
         let results = self.run(plan.clone()).0?;
+        left_by(&results)?;
         if self.cancel.is_cancelled() {
             return render::text("interrupted\n").map(|()| Exit::Unknown);
         }
@@ -118,6 +126,7 @@ impl Runs {
             match results {
                 Ok(results) => {
                     self.print(&describe::summary_line(&results.report))?;
+                    failure = left_by(&results).err();
                     reports.push(results);
                 }
                 Err(refusal) => failure = Some(refusal),
@@ -139,7 +148,7 @@ impl Runs {
         } else {
             render::text(&describe::summary(&reports, wanted, verdict))?;
         }
-        let refusals = failure.into_iter().chain(written.err());
+        let refusals = written.err().into_iter().chain(failure);
         Ok(refusals.map(Refusal::tell).fold(worst, Exit::worse))
     }
 
@@ -161,7 +170,12 @@ impl Runs {
     }
 }
 
-fn refusal(error: &runner::Error) -> Refusal {
+/// What a run has left behind is the last thing that it says, and no other run may follow it.
+fn left_by(results: &Results) -> Result<(), Refusal> {
+    results.left.as_ref().map_or(Ok(()), |left| Err(Refusal::broken(left)))
+}
+
+pub(crate) fn refusal(error: &runner::Error) -> Refusal {
     if error.is_users() { Refusal::wrong(error) } else { Refusal::broken(error) }
 }
 

@@ -8,9 +8,12 @@ use prost::Message;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 use wire::{etcdserverpb as etcd, read_models};
+
+use crate::etcd::running::{AuthenticateRequest, AuthenticateResponse};
 
 /// A call with one request and one response.
 pub(crate) struct Method<Q, R>(&'static str, PhantomData<fn(Q) -> R>);
@@ -24,6 +27,8 @@ macro_rules! methods {
 methods! {
     RANGE: etcd::RangeRequest => etcd::RangeResponse, "/etcdserverpb.KV/Range";
     PUT: etcd::PutRequest => etcd::PutResponse, "/etcdserverpb.KV/Put";
+    DELETE_RANGE: etcd::DeleteRangeRequest => etcd::DeleteRangeResponse, "/etcdserverpb.KV/DeleteRange";
+    AUTHENTICATE: AuthenticateRequest => AuthenticateResponse, "/etcdserverpb.Auth/Authenticate";
     TXN: etcd::TxnRequest => etcd::TxnResponse, "/etcdserverpb.KV/Txn";
     COMPACT: etcd::CompactionRequest => etcd::CompactionResponse, "/etcdserverpb.KV/Compact";
     LEASE_GRANT: etcd::LeaseGrantRequest => etcd::LeaseGrantResponse, "/etcdserverpb.Lease/LeaseGrant";
@@ -42,15 +47,29 @@ methods! {
 impl<Q: Message, R: Message + Default> Method<Q, R> {
     /// Sends the request once.
     pub(crate) async fn call(&self, channel: &Channel, request: Q) -> Result<R, Status> {
-        let response = call(channel.clone(), self.0, request.encode_to_vec()).await?;
+        self.call_with(channel, None, request).await
+    }
+
+    /// The same, with the token of a login to etcd.
+    pub(crate) async fn call_with(
+        &self,
+        channel: &Channel,
+        token: Option<AsciiMetadataValue>,
+        request: Q,
+    ) -> Result<R, Status> {
+        let mut request = Request::new(request.encode_to_vec());
+        if let Some(token) = token {
+            request.metadata_mut().insert("token", token);
+        }
+        let response = call(channel.clone(), self.0, request).await?;
         R::decode(response).map_err(|error| Status::internal(error.to_string()))
     }
 }
 
-async fn call(channel: Channel, path: &'static str, request: Vec<u8>) -> Result<Bytes, Status> {
+async fn call(channel: Channel, path: &'static str, request: Request<Vec<u8>>) -> Result<Bytes, Status> {
     let mut grpc = Grpc::new(channel);
     grpc.ready().await.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
-    Ok(grpc.unary(Request::new(request), PathAndQuery::from_static(path), Encoded).await?.into_inner())
+    Ok(grpc.unary(request, PathAndQuery::from_static(path), Encoded).await?.into_inner())
 }
 
 /// Messages that are encoded already.

@@ -14,7 +14,8 @@
 //!   [`redis`], [`kurrent`], `sql` and [`command`] implement it;
 //! * [`registry`] finds workloads, clients and the places of nodes by name;
 //! * [`cluster`] starts, kills and connects nodes; faults act on it;
-//! * [`system`] says how the nodes of a system are started;
+//! * [`system`] says how the nodes of a system are started; `running` reaches one that the harness did not start, and
+//!   [`heal`] undoes what a run has left there;
 //! * [`report`] is the result of a run, [`folder`] its files.
 //!
 //! Three kinds of error are kept apart. What a system does wrong is in the history, and the checkers find it.
@@ -23,6 +24,7 @@
 #![forbid(unsafe_code)]
 
 mod application;
+mod cleanup;
 pub mod cluster;
 pub mod command;
 pub mod error;
@@ -30,6 +32,7 @@ pub mod etcd;
 mod execution;
 mod grpc;
 pub mod kurrent;
+mod login;
 mod overrides;
 pub mod plan;
 pub mod protocol;
@@ -37,6 +40,7 @@ pub mod redis;
 pub mod registry;
 mod released;
 pub mod report;
+mod running;
 mod sql;
 pub mod system;
 #[cfg(test)]
@@ -48,12 +52,16 @@ pub use report::{again, folder, latency, progress};
 
 pub use again::Commands;
 pub use application::{ModelError, model_of};
+pub use cleanup::heal;
 pub use cluster::leaders::LeaderChange;
 pub use error::Error;
 #[cfg(feature = "bench")]
 pub use etcd::bench;
 pub use execute::{run, run_with};
+pub use login::Password;
 pub use overrides::Overrides;
 pub use plan::{Disk, Keep, NetworkKind, Plan, Reads};
 pub use progress::{Live, Phase, Progress, Silent};
-pub use report::{Check, Failings, FaultReport, KeptData, Program, Report, Results, Standing};
+pub use report::{
+    Check, Failings, FaultReport, KeptData, OwnFaultReport, Program, Report, Results, Standing,
+};

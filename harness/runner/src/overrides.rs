@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use nemesis::Targets;
 use workload::registry::Choice;
 
+use crate::login::Password;
 use crate::plan::Plan;
 use crate::released;
 use crate::system::Timeouts;
@@ -35,11 +36,18 @@ pub struct Overrides {
     pub disks: faulty_disk::Settings,
     /// Whether it has them even if no fault needs them.
     pub mounts_disks: bool,
+    /// The password for a system that the plan names by URL.
+    pub password: Option<Password>,
 }
 
 impl Overrides {
     /// The workload of a run with this plan.
     pub fn workload_of(&self, plan: &Plan) -> Choice {
         self.workload.clone().unwrap_or_else(|| released::workload_of(plan))
+    }
+
+    /// The faults of a run with this plan, as `--nemesis` names them. Those of the system file have their own names.
+    pub fn faults_of(&self, plan: &Plan) -> String {
+        self.targets.names(&plan.faults())
     }
 }

@@ -14,7 +14,7 @@ use workload::Isolation;
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent of each other, as flags are")]
 pub struct Plan {
-    /// The name of the system under test, or the path of its file.
+    /// The name of the system under test, the path of its file, or its URL.
     pub system: String,
     /// The workload of the clients, unless [`Overrides`](crate::Overrides) name one.
     pub workload: workload::Name,
@@ -227,12 +227,11 @@ impl Plan {
 
     /// The name of a run's group, such as `raft-register-partition+kill`.
     pub fn title(&self, system: &str) -> String {
-        self.title_for(system, self.workload.entry())
+        title(system, self.workload.entry(), &self.faults().to_string())
     }
+}
 
-    /// The same for any workload of the registry.
-    pub(crate) fn title_for(&self, system: &str, workload: &workload::registry::Entry) -> String {
-        let faults = self.faults().to_string().replace(',', "+");
-        format!("{system}-{workload}-{faults}")
-    }
+/// The same for any workload of the registry, and for faults with any names.
+pub(crate) fn title(system: &str, workload: &workload::registry::Entry, faults: &str) -> String {
+    format!("{system}-{workload}-{}", faults.replace(',', "+"))
 }

@@ -38,6 +38,11 @@ pub trait Protocol: Send + Sync {
         self.workloads().iter().any(|name| name.as_str() == workload.name())
     }
 
+    /// Why it does not serve this workload, if there is more to say than that.
+    fn objection_to(&self, _workload: &Entry) -> Option<&'static str> {
+        None
+    }
+
     /// The workloads that it serves and that have a [`Name`](workload::Name). The first one is the default.
     fn workloads(&self) -> &'static [workload::Name] {
         &workload::Name::STORED

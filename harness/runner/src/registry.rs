@@ -9,8 +9,8 @@ pub use workload::registry::entries as workloads;
 
 use crate::cluster::places::{self, Opening, Place};
 use crate::error::Error;
+use crate::login::Login;
 use crate::protocol::Protocol;
-use crate::sql::Login;
 use crate::system::ClusterMap;
 use crate::{etcd, kurrent, redis, sql};
 
@@ -46,7 +46,12 @@ pub struct ClientEntry {
     /// The user and the database that a new installation has, if the client logs in.
     pub(crate) login: Option<(&'static str, &'static str)>,
     pub(crate) create: fn(Login) -> Box<dyn Protocol>,
+    /// The client for a system that already runs, if there is one.
+    pub(crate) for_running: Option<CreateWithPrefix>,
 }
+
+/// Creates a client that touches only tables or keys with this prefix, and whose `clean_up` removes them all.
+type CreateWithPrefix = fn(Login, &str) -> Box<dyn Protocol>;
 
 impl ClientEntry {
     /// Its name.
@@ -66,7 +71,7 @@ impl ClientEntry {
 
     pub(crate) fn default_login(&self) -> Option<Login> {
         let (user, database) = self.login?;
-        Some(Login { user: user.to_owned(), password: String::new(), database: database.to_owned() })
+        Some(Login { user: user.to_owned(), database: database.to_owned(), ..Login::default() })
     }
 }
 

@@ -388,6 +388,16 @@ impl Process {
         Ok(self.ended)
     }
 
+    /// Like [`Process::ended`], but the processes that it has started go on, even after the harness. For a command that
+    /// starts a server which is not the harness's own.
+    pub fn ended_alone(&mut self) -> io::Result<Option<ExitStatus>> {
+        if self.ended.is_none() && self.has_ended(WaitPidFlag::WNOHANG)? {
+            self.guard.forget(self.pid());
+            self.ended = Some(self.child.wait()?);
+        }
+        Ok(self.ended)
+    }
+
     /// Like [`Process::finish`] without a delay, if only the group has to end. It reads `/proc` only if the leader was
     /// not alone, since that costs as much as a short program.
     fn finish_group(&mut self) -> io::Result<()> {

@@ -48,7 +48,7 @@ pub fn leave_quorum(faults: &[&Fault], nodes: &Nodes) -> bool {
     leave_quorums(faults, std::slice::from_ref(nodes))
 }
 
-/// The same for a cluster with several roles: whether some node still reaches a majority of each role.
+/// The same for a cluster with several roles: whether clients reach some node that still reaches a majority of each role.
 pub fn leave_quorums(faults: &[&Fault], roles: &[Nodes]) -> bool {
     let stopped: Nodes = faults.iter().flat_map(|fault| fault.stopped_nodes()).collect();
     let cut: BTreeSet<Link> = faults.iter().flat_map(|fault| fault.cuts()).collect();
@@ -57,8 +57,9 @@ pub fn leave_quorums(faults: &[&Fault], roles: &[Nodes]) -> bool {
             role.difference(&stopped).filter(|other| **other == node || both_ways(&cut, node, **other));
         heard.count() > role.len() / 2
     };
-    let mut running = roles.iter().flat_map(|role| role.difference(&stopped));
-    running.any(|node| roles.iter().all(|role| has_majority(*node, role)))
+    let running = roles.iter().flat_map(|role| role.difference(&stopped));
+    let mut reached = running.filter(|node| both_ways(&cut, crate::NodeId::CLIENTS, **node));
+    reached.any(|node| roles.iter().all(|role| has_majority(*node, role)))
 }
 
 fn both_ways(cut: &BTreeSet<Link>, one: crate::NodeId, other: crate::NodeId) -> bool {

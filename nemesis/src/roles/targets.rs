@@ -5,12 +5,12 @@ use std::fmt;
 
 use itertools::{Itertools as _, iproduct};
 
-use super::{Role, Roles};
+use super::{OwnFault, Role, Roles, STAND_IN};
 use crate::aim::route::Route;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::{Fault, Grudge};
+use crate::fault::{Fault, Grudge, Harm};
 use crate::ids::{Link, NodeId, Nodes};
 use crate::schedule::Step;
 use crate::schedule::moment::Moment;
@@ -26,6 +26,8 @@ pub(crate) struct Scope {
     pub(crate) role: String,
     /// For a partition: the nodes to cut off from all others, whatever its shape says.
     pub(crate) isolated: Option<Who>,
+    /// The name of the user's fault that the aim stands for.
+    pub(crate) own: Option<String>,
 }
 
 /// What a fault is aimed at.
@@ -34,6 +36,7 @@ pub(crate) enum Target {
     /// Some nodes of a role. If the name does not say which, the fault chooses.
     Role(String, Option<Who>),
     Links(BTreeSet<Link>),
+    Own(OwnFault),
 }
 
 impl Target {
@@ -46,12 +49,11 @@ impl Target {
             return roles.links_named(text).map(Target::Links);
         }
 
-        let (name, who) = text.split_once('.').map_or((text, None), |(name, who)| (name, Some(who)));
-        let role = roles.named(name)?;
+        let (role, who) = nodes_of_role(text, roles)?;
+        let name = &role.name;
         if !role.allows(kind) {
             return Err(BadTarget(format!("the role `{name}` does not allow the fault `{kind}`")));
         }
-        let who = who.map(|who| who_named(who, role)).transpose()?;
         if kind == Kind::Packets && matches!(who, Some(Who::Minority | Who::Majority)) {
             return Err(BadTarget(format!(
                 "`packets` can be aimed at {name}.leader, {name}.one or {name}.all"
@@ -65,6 +67,13 @@ impl Target {
         let (role, who) = match self {
             Target::Role(role, who) => (role.clone(), who.clone()),
             Target::Links(links) => return (on_links(aim, links.clone()), None),
+            Target::Own(OwnFault { name, role, who }) => {
+                let aim = match who {
+                    Who::These(nodes) => Aim::Exactly(Harm::Transfer.on(nodes.clone())),
+                    who => Aim::Harm { who: who.clone(), harm: Harm::Transfer },
+                };
+                return (aim, Some(Scope { role: role.clone(), isolated: None, own: Some(name.clone()) }));
+            }
         };
         let mut isolated = None;
         let aim = match (aim, who) {
@@ -84,7 +93,7 @@ impl Target {
             (Aim::Membership { .. }, Some(who)) => Aim::Membership { who },
             (aim, _) => aim,
         };
-        (aim, Some(Scope { role, isolated }))
+        (aim, Some(Scope { role, isolated, own: None }))
     }
 }
 
@@ -96,6 +105,13 @@ fn on_links(aim: Aim, links: BTreeSet<Link>) -> Aim {
         Aim::Packets { weather, .. } => Aim::Exactly(Fault::Packets { links, weather }),
         other => other,
     }
+}
+
+/// Parses `db` or `db.leader`.
+pub(super) fn nodes_of_role<'a>(text: &str, roles: &'a Roles) -> Result<(&'a Role, Option<Who>), BadTarget> {
+    let (name, who) = text.split_once('.').map_or((text, None), |(name, who)| (name, Some(who)));
+    let role = roles.named(name)?;
+    Ok((role, who.map(|who| who_named(who, role)).transpose()?))
 }
 
 fn who_named(name: &str, role: &Role) -> Result<Who, BadTarget> {
@@ -160,19 +176,25 @@ pub struct Targets {
     pub(crate) of_steps: BTreeMap<usize, Scope>,
     pub(crate) moments: BTreeMap<usize, Moment>,
     /// For random faults. The targets of one kind take turns.
-    of_kinds: Vec<(Kind, Option<Target>)>,
+    pub(super) of_kinds: Vec<(Kind, Option<Target>)>,
     /// The list of random faults as it was written, if it names a target.
     text: Option<String>,
 }
 
 impl Targets {
-    /// Parses a list of faults such as `partition,kill:etcd.majority`. Returns the list without its targets, too.
+    /// Parses a list of faults such as `partition,kill:etcd.majority`. Returns the list without its targets and
+    /// without the faults of the user, too.
     pub fn parse(text: &str, roles: &Roles) -> Result<(String, Targets), BadTarget> {
         let mut names = Vec::new();
         let mut of_kinds = Vec::new();
         for entry in text.split(',') {
             let (name, target) =
                 entry.split_once(':').map_or((entry, None), |(name, target)| (name, Some(target)));
+            if let Some(fault) = roles.own_fault(name.trim()) {
+                let aimed = target.map(|target| fault.aimed_at(target.trim(), roles)).transpose()?;
+                of_kinds.push((STAND_IN, Some(Target::Own(aimed.unwrap_or_else(|| fault.clone())))));
+                continue;
+            }
             names.push(name);
             match (name.trim().parse::<Kind>(), target) {
                 (Ok(kind), _) => {
@@ -187,8 +209,14 @@ impl Targets {
                 (Err(_), _) => {}
             }
         }
+        if text.trim() == "all" {
+            of_kinds.extend(roles.own.iter().map(|fault| (STAND_IN, Some(Target::Own(fault.clone())))));
+        }
+        if names.is_empty() {
+            names.push("none");
+        }
         of_kinds.dedup();
-        let text = text.contains(':').then(|| text.to_owned());
+        let text = of_kinds.iter().any(|(_, target)| target.is_some()).then(|| text.to_owned());
         let of_kinds = if text.is_some() { of_kinds } else { Vec::new() };
         Ok((names.join(","), Targets { of_kinds, text, ..Targets::default() }))
     }
@@ -217,6 +245,16 @@ impl Targets {
             .any(|(_, target)| matches!(target, Some(Target::Links(links)) if has_clients(links)))
     }
 
+    /// The links that random faults of this kind are aimed at. None if any of them is aimed at something else.
+    pub fn links(&self, kind: Kind) -> Option<BTreeSet<Link>> {
+        let mut all = BTreeSet::new();
+        for (_, target) in self.of_kinds.iter().filter(|(other, _)| *other == kind) {
+            let Some(Target::Links(links)) = target else { return None };
+            all.extend(links);
+        }
+        (!all.is_empty()).then_some(all)
+    }
+
     /// Aims each step at its target.
     pub(crate) fn apply(&self, steps: Vec<Step>) -> Vec<(Step, Option<Scope>)> {
         let mut turns: BTreeMap<Kind, usize> = BTreeMap::new();
@@ -240,10 +278,12 @@ impl Targets {
 impl fmt::Display for Targets {
     /// What tells two of them apart; empty if no fault names a role or a moment.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let of_steps = self.of_steps.iter().map(|(index, Scope { role, isolated })| match isolated {
-            Some(who) => format!("step {}: {role}.{who}", index + 1),
-            None => format!("step {}: {role}", index + 1),
-        });
+        let of_steps =
+            self.of_steps.iter().map(|(index, Scope { role, isolated, own })| match (own, isolated) {
+                (Some(name), _) => format!("step {}: {name}:{role}", index + 1),
+                (None, Some(who)) => format!("step {}: {role}.{who}", index + 1),
+                (None, None) => format!("step {}: {role}", index + 1),
+            });
         let moments = self.moments.iter().map(|(index, moment)| format!("step {}: {moment}", index + 1));
         write!(f, "{}", self.text.iter().cloned().chain(of_steps).chain(moments).format(", "))
     }

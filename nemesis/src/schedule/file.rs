@@ -79,11 +79,12 @@ use toml::Spanned;
 use crate::aim::Aim;
 use crate::fault::kind::{Kind, Kinds, guess};
 use crate::ids::{Nodes, Time};
-use crate::roles::{Roles, Scope, Targets};
+use crate::roles::{Roles, STAND_IN, Scope, Targets};
 use crate::schedule::random::{RandomFaults, Weights};
 use crate::schedule::{AppliedFault, End, Happening, Schedule, Start, Step};
 use crate::span::{Span, Wait};
 use reader::{Field, Reader, RoleOrList};
+pub(crate) use write::Note;
 
 /// An error in a schedule.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -245,6 +246,10 @@ impl Reader<'_> {
         let start = self.start(entry)?;
         let every = entry.get_ref().every.as_ref().map(|every| self.wait(every)).transpose()?;
         let end = self.end(entry, start, every)?;
+        if let Some(fault) = self.roles.own_fault(entry.get_ref().fault.get_ref()) {
+            let (aim, scope) = self.own_target(entry, fault)?.apply(Aim::telling(STAND_IN));
+            return Ok((Step { start, every, end, aim }, scope));
+        }
         let kind = self.kind(&entry.get_ref().fault)?;
         let target = self.target(entry, kind)?;
         let aim = self.aim(entry, kind)?;
@@ -305,16 +310,17 @@ impl Reader<'_> {
         let certain = without_moment.filter_map(|(entry, step)| Some((entry, certain(step)?)));
         let mut applied: Vec<(&Spanned<Entry>, AppliedFault)> = certain.collect();
         applied.sort_by_key(|(_, done)| done.at);
-        let mut lasting: Vec<&AppliedFault> = Vec::new();
+        let mut lasting: Vec<(&String, &AppliedFault)> = Vec::new();
         for (entry, done) in &applied {
-            lasting.retain(|other| other.until > done.at);
-            if let Some(other) = lasting.iter().find(|other| other.clashes_with(done)) {
-                let (kind, other_kind, at) = (done.fault.kind(), other.fault.kind(), other.at);
+            let kind = entry.get_ref().fault.get_ref();
+            lasting.retain(|(_, other)| other.until > done.at);
+            if let Some((other_kind, other)) = lasting.iter().find(|(_, other)| other.clashes_with(done)) {
+                let at = other.at;
                 let problem =
                     format!("this {kind} overlaps with the {other_kind} at {at} on the same node or link");
                 return Err(self.error(&entry.span(), problem));
             }
-            lasting.push(done);
+            lasting.push((kind, done));
         }
         Ok(())
     }
@@ -322,10 +328,17 @@ impl Reader<'_> {
     /// A single kind: `all` and `none` are valid only in lists.
     fn kind(&self, field: &Spanned<String>) -> Result<Kind, BadSchedule> {
         let name = field.get_ref();
-        name.parse().map_err(|_| {
-            let known = itertools::join(Kind::ALL, ", ");
-            self.error(&field.span(), format!("unknown fault `{name}`; {}known: {known}", guess(name)))
-        })
+        let problem = match name.parse() {
+            Ok(STAND_IN) if self.roles.own_faults().next().is_some() => {
+                format!("fault `{STAND_IN}` exists only in the simulator")
+            }
+            Ok(kind) => return Ok(kind),
+            Err(_) => {
+                let known = Kind::ALL.map(Kind::name).into_iter().chain(self.roles.own_faults());
+                format!("unknown fault `{name}`; {}known: {}", guess(name), itertools::join(known, ", "))
+            }
+        };
+        Err(self.error(&field.span(), problem))
     }
 
     fn aim(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Aim, BadSchedule> {

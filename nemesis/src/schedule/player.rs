@@ -18,8 +18,9 @@ use rand_chacha::ChaCha8Rng;
 use crate::aim::Aim;
 use crate::aim::shape::Impossible;
 use crate::fault::{Claim, Fault};
-use crate::ids::{NodeId, Nodes, Time};
+use crate::ids::{NodeId, Nodes, Time, list};
 use crate::roles::{Roles, Scope, Targets};
+use crate::schedule::file::Note;
 use crate::schedule::moment::Moment;
 use crate::schedule::{AppliedFault, End, Happening, Schedule, Start, Step};
 
@@ -106,6 +107,10 @@ pub struct Nemesis {
     applied: Vec<AppliedFault>,
     /// The aim of each of them.
     aims: Vec<Aim>,
+    /// The names of those that stand for a fault of the user, by their index.
+    own: BTreeMap<usize, String>,
+    /// The step that began or was skipped last.
+    latest: Option<usize>,
     /// For those that began at a moment, by their index: since when they had waited, and for what.
     moments: BTreeMap<usize, (Time, Moment)>,
     /// The faults of other nodes, by their index, that were active together with one of the same kind that was aimed at
@@ -128,6 +133,12 @@ struct Planned {
     started: bool,
     /// The number of leader changes when it first began or was skipped.
     settled: Option<u64>,
+}
+
+impl Planned {
+    fn own_fault(&self) -> Option<&str> {
+        self.scope.as_ref()?.own.as_deref()
+    }
 }
 
 /// A step that is due.
@@ -206,6 +217,8 @@ impl Nemesis {
             baseline: None,
             applied: Vec::new(),
             aims: Vec::new(),
+            own: BTreeMap::new(),
+            latest: None,
             moments: BTreeMap::new(),
             beside_leader: BTreeSet::new(),
             active: Vec::new(),
@@ -243,6 +256,16 @@ impl Nemesis {
     /// The kind of fault of a step with an [awaited moment](Nemesis::awaited_moments).
     pub fn kind_of_step(&self, step: usize) -> crate::Kind {
         self.steps[step].step.aim.kind()
+    }
+
+    /// The name of the user's fault that such a step stands for.
+    pub fn own_fault_of_step(&self, step: usize) -> Option<&str> {
+        self.steps[step].own_fault()
+    }
+
+    /// The name of the user's fault that the last [`Action::Inject`] or [`Action::Skip`] stands for.
+    pub fn own_fault(&self) -> Option<&str> {
+        self.own_fault_of_step(self.latest?)
     }
 
     /// Tells it that an [awaited moment](Nemesis::awaited_moments) has come.
@@ -311,10 +334,15 @@ impl Nemesis {
 
     /// Steps that have neither begun nor been skipped.
     pub fn waiting(&self) -> impl Iterator<Item = &Step> {
+        self.waiting_with_names().map(|(step, _)| step)
+    }
+
+    /// The same, each with the name of the user's fault that it stands for.
+    pub fn waiting_with_names(&self) -> impl Iterator<Item = (&Step, Option<&str>)> {
         let timed = self.timed.iter().map(|(_, index)| *index);
         let unmet = timed.chain(self.watched.iter().copied()).filter(|index| !self.steps[*index].started);
         let due = self.due.iter().map(|due| due.index);
-        due.chain(unmet).map(|index| &self.steps[index].step)
+        due.chain(unmet).map(|index| (&self.steps[index].step, self.own_fault_of_step(index)))
     }
 
     /// What was done so far, as a schedule that repeats it exactly.
@@ -335,9 +363,13 @@ impl Nemesis {
                 exactly.start = Start::At(*since);
             }
             let keeps_role = aim.follows_leader() || self.beside_leader.contains(&index);
-            let note = keeps_role.then(|| done.fault.to_string());
-            let moment = waited.map(|(_, moment)| moment);
-            (if keeps_role { Step { aim: aim.clone(), ..exactly } } else { exactly }, (note, moment))
+            let own = self.own.get(&index).map(String::as_str);
+            let comment = keeps_role.then(|| match own {
+                Some(name) => format!("{name} {}", list(done.fault.nodes())),
+                None => done.fault.to_string(),
+            });
+            let note = Note { comment, moment: waited.map(|(_, moment)| moment), own };
+            (if keeps_role { Step { aim: aim.clone(), ..exactly } } else { exactly }, note)
         });
         let (steps, notes): (Vec<Step>, Vec<_>) = steps.unzip();
         Schedule::from(steps).to_toml_noted(&notes)
@@ -461,6 +493,7 @@ impl Nemesis {
                     self.claimed.extend(fault.claims().into_iter().map(|claim| (claim, index)));
                     self.applied.push(AppliedFault { at: now, until, fault: fault.clone() });
                     self.aims.push(aim);
+                    self.own.extend(self.own_fault_of_step(due_index).map(|name| (index, name.to_owned())));
                     self.settle(turn, seen);
                     return Some(Action::Inject(fault));
                 }
@@ -515,12 +548,15 @@ impl Nemesis {
     /// A recorded schedule names no role, so "the leader" can only be kept for the default role.
     fn aim_to_repeat(&self, planned: &Planned, fault: &Fault) -> Aim {
         let role = self.roles.role_for(fault.kind(), planned.scope.as_ref());
-        let keeps_aim = role == self.roles.default_role() && role.has_leader();
+        let own = planned.own_fault().and_then(|name| self.roles.own_fault(name));
+        let is_usual = role == self.roles.default_role() && own.is_none_or(|own| own.role == role.name());
+        let keeps_aim = is_usual && role.has_leader();
         if keeps_aim { planned.step.aim.clone() } else { Aim::Exactly(fault.clone()) }
     }
 
     fn settle(&mut self, turn: usize, seen: &Seen) -> Option<Due> {
         let due = self.due.remove(turn)?;
+        self.latest = Some(due.index);
         self.steps[due.index].settled.get_or_insert(seen.leader_changes);
         Some(due)
     }

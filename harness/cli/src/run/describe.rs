@@ -24,7 +24,7 @@ const NOT_TESTED: &str = "not tested: ";
 
 /// A short title: system, workload and faults.
 pub(super) fn title(plan: &Plan, settings: &Settings) -> String {
-    format!("{}, {}, faults: {}", plan.system, settings.workload, plan.faults())
+    format!("{}, {}, faults: {}", plan.system, settings.workload, settings.overrides.faults_of(plan))
 }
 
 /// What is about to run.
@@ -115,13 +115,13 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
         settings.workload,
         count(plan.concurrency() as u64, "client"),
         plan.time_limit.as_secs_f64(),
-        plan.faults(),
+        overrides.faults_of(plan),
         left_out_of_all(&settings.left_out, plan.nodes),
     )
 }
 
 /// The report. Its last lines are the reason and the verdict.
-pub(super) fn report(report: &Report, leader: LeaderSource, writes: &Writes) -> String {
+pub(super) fn report(report: &Report, faults: &[String], leader: LeaderSource, writes: &Writes) -> String {
     let mut out = Lines::default();
     out.add(format_args!("tested: {}", report.program));
     let figures = &report.figures;
@@ -145,7 +145,7 @@ pub(super) fn report(report: &Report, leader: LeaderSource, writes: &Writes) -> 
     let lasting = count(figures.ok_under_fault, "ok op");
     let took = figures.check_seconds;
     out.add(format_args!("{lasting} during faults, {changes}, checked in {took:.2} s"));
-    for fault in &report.faults {
+    for fault in faults {
         out.add(fault);
     }
     // What a verdict does not cover stands next to it.
@@ -184,7 +184,7 @@ pub(super) fn report(report: &Report, leader: LeaderSource, writes: &Writes) -> 
     if !report.checks.is_empty() {
         out.add_whole(format_args!("check again: {}", commands.check));
     }
-    if let Some(same) = commands.same_faults.as_ref().filter(|_| !report.faults.is_empty()) {
+    if let Some(same) = commands.same_faults.as_ref().filter(|_| !faults.is_empty()) {
         out.add_whole(format_args!("same faults again: {same}"));
     }
     out.add_whole(format_args!("repeat: {}", commands.repeat));
@@ -229,7 +229,8 @@ mod tests {
         run.program.version = Some(forged());
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
-        let text = report(&run, LeaderSource::Observed, &Writes::default()) + &summary_line(&run);
+        let text =
+            report(&run, &[forged()], LeaderSource::Observed, &Writes::default()) + &summary_line(&run);
         let verdicts: Vec<&str> = text.lines().filter(|line| line.starts_with("verdict:")).collect();
         assert_eq!(verdicts, ["verdict: invalid"]);
         assert!(text.len() < 10_000 && text.contains("… and 968 more"), "{text}");

@@ -11,7 +11,7 @@ use runner::{Check, Plan, Report};
 use terminal::exit::{Exit, Refusal};
 use terminal::render;
 
-use super::{Runs, Settings, describe, with_seed};
+use super::{Runs, Settings, describe, left_by, with_seed};
 use crate::common::ENOUGH_RUNS;
 
 impl Runs {
@@ -20,15 +20,16 @@ impl Runs {
         let mut progress = Progress::open(&plan.out, search(plan, &self.settings, seeds), part)?;
         self.print(&(describe::announce_many(plan, &self.settings, seeds) + &progress.announce()))?;
         for seed in progress.unfinished() {
-            let report =
-                self.run(Plan { out: progress.folder().to_owned(), ..with_seed(plan, seed) }).0?.report;
+            let run = self.run(Plan { out: progress.folder().to_owned(), ..with_seed(plan, seed) }).0?;
+            let report = &run.report;
             let is_interrupted = self.cancel.is_cancelled();
             // An interrupted run is repeated at the next start, unless it has found something.
             if !is_interrupted || report.verdict == "invalid" {
-                let results = results(plan, &report, &progress);
+                let results = results(plan, &self.settings, &run, &progress);
                 progress.update(|all| all.add(results))?;
-                self.print(&describe::summary_line(&report))?;
+                self.print(&describe::summary_line(report))?;
             }
+            left_by(&run)?;
             if is_interrupted {
                 break;
             }
@@ -49,7 +50,7 @@ fn search(plan: &Plan, settings: &Settings, seeds: &Range<u64>) -> Search {
         Some(_) => "--schedule …".to_owned(),
         None => format!(
             "--nemesis {} --interval {},{}",
-            plan.nemesis,
+            overrides.faults_of(plan),
             plan.rhythm.on.as_secs_f64(),
             plan.rhythm.off.as_secs_f64()
         ),
@@ -71,7 +72,13 @@ fn search(plan: &Plan, settings: &Settings, seeds: &Range<u64>) -> Search {
     }
 }
 
-fn results(plan: &Plan, report: &Report, progress: &Progress) -> Results {
+fn results(plan: &Plan, settings: &Settings, run: &runner::Results, progress: &Progress) -> Results {
+    let report = &run.report;
+    let (built_in, own) = settings.overrides.targets.split(&plan.faults());
+    let own = own.into_iter().map(|name| {
+        let faults = run.own_faults.iter().filter(|fault| fault.took_effect && fault.fault == name);
+        (name.to_owned(), Tally::of_run(faults.count() as u64))
+    });
     let effective = |kind: &Kind| {
         let faults = report.faults.iter().filter(|fault| fault.took_effect && fault.fault.kind() == *kind);
         (kind.to_string(), Tally::of_run(faults.count() as u64))
@@ -81,7 +88,7 @@ fn results(plan: &Plan, report: &Report, progress: &Progress) -> Results {
         runs: 1,
         conclusive: (report.verdict != "unknown").into(),
         ops: ops.ok + ops.fail + ops.info,
-        faults: plan.faults().as_slice().iter().map(effective).collect(),
+        faults: built_in.as_slice().iter().map(effective).chain(own).collect(),
         situations: [("leader change".to_owned(), Tally::of_run(report.figures.leader_changes))].into(),
         ..Results::default()
     };
@@ -89,7 +96,7 @@ fn results(plan: &Plan, report: &Report, progress: &Progress) -> Results {
         seed: report.seed,
         sentence: report.reason.clone().unwrap_or_default(),
         ops: results.ops,
-        faults: report.faults.len() as u64,
+        faults: (report.faults.len() + run.own_faults.len()) as u64,
         minimized: false,
         evidence: report.checks.iter().map(|check| render::evidence(&check.verdict)).collect(),
         repeat: report.commands.repeat.clone(),

@@ -31,6 +31,7 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
     let system = runner::system::find_with(&args.common.system, &overrides).map_err(|error| {
         let near = did_you_mean(&args.common.system, &catalogue::names());
         let is_name = !runner::system::is_file(&args.common.system)
+            && !args.common.system.contains("://")
             && !catalogue::names().contains(&args.common.system);
         Refusal::wrong(format_args!("--system: {error}{}", if is_name { &near } else { "" }))
     })?;
@@ -216,17 +217,30 @@ fn faults(text: &str, system: &dyn System, layout: &Layout) -> Result<(Kinds, Ki
         return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
     }
     let (names, targets) = Targets::parse(text, layout.roles()).map_err(of("--nemesis"))?;
-    let hosts = layout.roles().nodes().len() + usize::from(targets.names_clients());
+    let has_client_links = targets.names_clients() || layout.has_running_nodes();
+    let hosts = layout.roles().nodes().len() + usize::from(has_client_links);
     if names.trim() == "all" {
         let (kinds, left_out) = Kinds::parse_for(&names, system.faults(), hosts).map_err(of("--nemesis"))?;
+        let kinds = targets.with_own_faults(&kinds);
+        if let Some(why) =
+            system.obstacle(Kind::Kill).filter(|_| kinds.is_empty() && layout.has_running_nodes())
+        {
+            return Err(Refusal::wrong(format_args!(
+                "--nemesis all: there is no fault to inject, since {why}"
+            )));
+        }
         return Ok((kinds, left_out, targets));
     }
 
+    let kinds = Kinds::parse(&names, &system.allowed_faults()).map_err(|error| {
+        let own = layout.roles().own_faults().join(", ");
+        let own = if own.is_empty() { own } else { format!("; the system file adds {own}") };
+        Refusal::wrong(format_args!("--nemesis: {error}{own}"))
+    })?;
     // Only a simulated node stays down after a flipped bit, so that the others must form a majority.
-    let kinds = Kinds::parse(&names, &system.allowed_faults()).map_err(of("--nemesis"))?;
     match kinds.as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts) {
         Some(&kind) => Err(of("--nemesis")(UnknownFault::TooFewNodes { kind, nodes: hosts })),
-        None => Ok((kinds, Kinds::default(), targets)),
+        None => Ok((targets.with_own_faults(&kinds), Kinds::default(), targets)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! `harness run --check`: tests whether a system can be tested.
 //!
-//! It starts the nodes, runs clients for a few seconds without faults, and reports each kind of op. It does
-//! not check the history.
+//! It starts the nodes, runs clients for a few seconds without faults, and reports each kind of op and each
+//! invariant. It gives no verdict on the history.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,6 +16,7 @@ use runner::{Keep, Plan, Results};
 use serde_json::Value;
 use terminal::exit::Exit;
 use terminal::flags::count;
+use workload::application::{Finding, Ruling};
 use workload::registry::Choice;
 
 /// The plan for a short run without faults.
@@ -40,7 +41,15 @@ pub(super) fn report(plan: &Plan, workload: &Choice, results: &Results) -> (Stri
         }
         out.push('\n');
     }
-    let works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
+    let mut works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
+    // An invariant that finds a violation works, too.
+    for Finding { name, verdict, reason, .. } in &results.invariants {
+        let is_decided = *verdict != Ruling::Unknown;
+        let state =
+            if is_decided { "works".to_owned() } else { format!("does not work: {}", printable(reason)) };
+        let _ = writeln!(out, "invariant \"{}\": {state}", printable(name));
+        works &= is_decided;
+    }
     let can = if works { "can" } else { "cannot" };
     let _ = writeln!(out, "{} {can} be tested with {workload}", plan.system);
     (out, if works { Exit::Valid } else { Exit::Wrong })

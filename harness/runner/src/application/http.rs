@@ -4,6 +4,7 @@
 //! its status. Any other status, a timeout or a broken connection leaves the outcome open.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -19,7 +20,6 @@ use hyper_util::rt::TokioIo;
 use nemesis::NodeId;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use workload::application::{self, text_of};
@@ -29,6 +29,7 @@ use super::fill;
 use crate::plan::Reads;
 use crate::probe::Listening;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::running::Transport;
 use crate::system::addresses::{Endpoints, Ports};
 
 /// The name of the protocol.
@@ -53,7 +54,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    fn with(&self, arguments: &Value, address: SocketAddr) -> Result<http::Request<Full<Bytes>>, AnyError> {
+    fn with(&self, arguments: &Value, host: impl Display) -> Result<http::Request<Full<Bytes>>, AnyError> {
         let in_path = |value: &Value| utf8_percent_encode(&text_of(value), RESERVED).to_string();
         let path = fill(&self.path, arguments, in_path);
         // No encoding keeps a server from resolving these.
@@ -66,7 +67,7 @@ impl Request {
             return Err(format!("{path} would lead to another path").into());
         }
         let mut request =
-            http::Request::builder().method(&self.method).uri(path).header(HOST, address.to_string());
+            http::Request::builder().method(&self.method).uri(path).header(HOST, host.to_string());
         let mut body = Bytes::new();
         if let Some(template) = &self.body {
             request = request.header(CONTENT_TYPE, "application/json");
@@ -101,11 +102,18 @@ pub(crate) struct Http {
     pub(crate) requests: Arc<BTreeMap<String, Request>>,
     /// The node that is assumed to lead.
     pub(crate) primary: NodeId,
+    pub(crate) transport: Transport,
 }
 
 impl Protocol for Http {
     fn client(&self, _: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
-        Box::new(Client { requests: Arc::clone(&self.requests), address: endpoints.client, connection: None })
+        let transport = self.transport.clone();
+        Box::new(Client {
+            requests: Arc::clone(&self.requests),
+            transport,
+            address: endpoints.client,
+            connection: None,
+        })
     }
 
     fn serves(&self, workload: &Entry) -> bool {
@@ -125,12 +133,13 @@ impl Protocol for Http {
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
-        Arc::new(Listening::new(node, Some(self.primary), endpoints.client))
+        Arc::new(Listening::new(node, Some(self.primary), endpoints.client).by(self.transport.clone()))
     }
 }
 
 struct Client {
     requests: Arc<BTreeMap<String, Request>>,
+    transport: Transport,
     address: SocketAddr,
     connection: Option<Connection>,
 }
@@ -196,14 +205,13 @@ impl Client {
         f: &str,
         arguments: &Value,
     ) -> Result<(Connection, http::Request<Full<Bytes>>), AnyError> {
-        let request = self.requests[f].with(arguments, self.address)?;
+        let request = self.requests[f].with(arguments, self.transport.host(self.address))?;
         if let Some(mut connection) = self.connection.take()
             && connection.sender.ready().await.is_ok()
         {
             return Ok((connection, request));
         }
-        let stream = TcpStream::connect(self.address).await?;
-        stream.set_nodelay(true)?;
+        let stream = self.transport.connect(self.address).await?;
         let (sender, task) = handshake(TokioIo::new(stream)).await?;
         Ok((Connection { sender, _task: AbortOnDropHandle::new(tokio::spawn(task)) }, request))
     }

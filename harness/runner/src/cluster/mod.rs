@@ -2,6 +2,7 @@
 //!
 //! Faults act on a cluster. All processes end when the cluster is dropped or the harness ends.
 
+pub(crate) mod claims;
 mod clocks;
 pub(crate) mod disks;
 pub(crate) mod faketime;
@@ -11,6 +12,7 @@ pub(crate) mod leaders;
 pub(crate) mod membership;
 mod mending;
 mod node_slots;
+pub(crate) mod own_faults;
 pub(crate) mod places;
 pub mod probe;
 pub(crate) mod programs;
@@ -37,15 +39,17 @@ use nemesis_net::{Launch, LaunchError, Process};
 use tokio::runtime::Handle;
 
 use crate::application::Invariant;
+use crate::cleanup::Cleanup;
 use crate::cluster::clocks::{Clocks, Folders};
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
 use crate::cluster::foreign_clock::ForeignClock;
 use crate::cluster::node_slots::NodeSlots;
+use crate::cluster::own_faults::OwnFault;
 use crate::cluster::places::Place;
 use crate::cluster::programs::Programs;
 use crate::cluster::upgrade::Upgrade;
-use crate::probe::Probes;
+use crate::probe::{MODEST_ROUND, Probes};
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
 use crate::system::layout::Layout;
@@ -71,6 +75,9 @@ pub struct Cluster {
     programs: Programs,
     /// Those of a system file, until the run takes them.
     pub(crate) invariants: Vec<Invariant>,
+    own_faults: BTreeMap<String, OwnFault>,
+    /// Records these faults while they are active, if they could outlive the nodes.
+    pub(crate) cleanup: Option<Cleanup>,
     pub(crate) runtime: Handle,
     /// Dropped before the members: a process that waits for its disk cannot end.
     pub(crate) mounted: MountedDisks,
@@ -155,7 +162,7 @@ impl Cluster {
             {
                 return missing;
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(if self.layout.has_running_nodes() { MODEST_ROUND } else { POLL }).await;
         }
     }
 

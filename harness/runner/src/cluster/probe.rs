@@ -17,11 +17,14 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::protocol::{NodeStatus, Probe};
+use crate::running::Transport;
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
 
 /// How often all nodes are asked.
-const ROUND: Duration = Duration::from_millis(100);
+pub(crate) const ROUND: Duration = Duration::from_millis(100);
+/// The same for nodes that already run. Each question may be a login, which their operators see in the log.
+pub(crate) const MODEST_ROUND: Duration = Duration::from_secs(1);
 /// How long a node may take to answer.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -94,7 +97,12 @@ impl Probes {
 
     /// Sends every change of leadership, until the receivers are dropped.
     pub async fn watch(self, changes_to: watch::Sender<Leadership>) {
-        let mut round = tokio::time::interval(ROUND);
+        self.watch_every(ROUND, changes_to).await;
+    }
+
+    /// The same, with this time from one question to the next.
+    pub(crate) async fn watch_every(self, interval: Duration, changes_to: watch::Sender<Leadership>) {
+        let mut round = tokio::time::interval(interval);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !changes_to.is_closed() {
             round.tick().await;
@@ -109,11 +117,17 @@ pub(crate) struct Listening {
     node: NodeId,
     assumed_leader: Option<NodeId>,
     address: SocketAddr,
+    transport: Transport,
 }
 
 impl Listening {
     pub(crate) fn new(node: NodeId, assumed_leader: Option<NodeId>, address: SocketAddr) -> Listening {
-        Listening { node, assumed_leader, address }
+        Listening { node, assumed_leader, address, transport: Transport::default() }
+    }
+
+    /// The same for a node that is reached in this way.
+    pub(crate) fn by(self, transport: Transport) -> Listening {
+        Listening { transport, ..self }
     }
 }
 
@@ -121,11 +135,21 @@ impl Probe for Listening {
     fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
         let leader = self.assumed_leader.map_or(0, |leader| leader.0.into());
         let status = NodeStatus { member: self.node.0.into(), term: 0, leader, version: String::new() };
-        listens(self.address).map(|listens| listens.then_some(status)).boxed()
+        self.serves().map(|listens| listens.then_some(status)).boxed()
     }
 
     fn serves(&self) -> BoxFuture<'_, bool> {
-        listens(self.address).boxed()
+        self.refusal().map(|refusal| refusal.is_none()).boxed()
+    }
+
+    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+        let limit = self.transport.probe_timeout();
+        let connected = timeout(limit, self.transport.connect(self.address));
+        let why = connected.map(move |connected| match connected {
+            Ok(connected) => connected.err().map(|error| error.to_string()),
+            Err(_elapsed) => Some(format!("no answer within {limit:?}")),
+        });
+        why.boxed()
     }
 }
 

@@ -1,12 +1,15 @@
 //! Programs of the user beside the nodes: clients, and commands that ask about the cluster.
 
-use std::io;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 
-use nemesis_net::process::LaunchError;
+use nemesis_net::process::{LaunchError, describe};
 use nemesis_net::{Launch, Process, Supervisor};
+
+use super::inquiries::last_line;
+use crate::again::quote;
 
 /// The interval of checks whether a program has ended.
 const POLL: Duration = Duration::from_millis(5);
@@ -29,6 +32,38 @@ impl Programs {
     pub(crate) async fn run(&self, launch: &Launch) -> io::Result<ExitStatus> {
         let process = self.supervisor().and_then(|supervisor| supervisor.spawn(launch.clone()));
         exit_status(process.map_err(io::Error::other)?).await
+    }
+
+    /// Runs a command of a user's fault, and returns the last line of its output. The error says how it has failed.
+    ///
+    /// What it starts in the background goes on: that may be a server which the fault has stopped.
+    pub(crate) async fn run_for_user(
+        &self,
+        launch: &Launch,
+        limit: Duration,
+    ) -> Result<Option<String>, String> {
+        // Only the output of this attempt counts. If there is no room for it, the command must still run.
+        drop(fs::write(&launch.stdout, ""));
+        let ended = async {
+            let mut process = self.supervisor()?.spawn(launch.clone())?;
+            loop {
+                if let Some(status) = process.ended_alone()? {
+                    return Ok::<_, Box<dyn std::error::Error + Send + Sync>>(status);
+                }
+                tokio::time::sleep(POLL).await;
+            }
+        };
+        let how = match tokio::time::timeout(limit, ended).await {
+            Ok(Ok(status)) if status.success() => return Ok(last_line(&launch.stdout)),
+            Ok(Ok(status)) => format!("ended with {}", describe(status)),
+            Ok(Err(error)) => format!("did not run: {error}"),
+            Err(_elapsed) => format!("did not end within {limit:?}"),
+        };
+        let words =
+            [launch.program.as_os_str()].into_iter().chain(launch.arguments.iter().map(AsRef::as_ref));
+        let command = itertools::join(words.map(|word| quote(&word.to_string_lossy())), " ");
+        let said = last_line(&launch.stdout).map_or_else(String::new, |line| format!(": {line:.300}"));
+        Err(format!("`{command}` {how}{said}"))
     }
 }
 

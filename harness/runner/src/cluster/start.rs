@@ -30,7 +30,7 @@ use crate::error::Error;
 use crate::folder::Folder;
 use crate::overrides::Overrides;
 use crate::plan::Plan;
-use crate::probe::Probes;
+use crate::probe::{MODEST_ROUND, Probes};
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
 use crate::system::layout::{Commands, Stage};
@@ -66,7 +66,7 @@ impl Cluster {
             MountedDisks::new(needs_mounts(plan, &*system, overrides).map(|_| overrides.disks), plan.seed);
         let (place, map) =
             places::open(places::Opening { system: &*system, layout: &layout, plan, folder }).await?;
-        let Commands { stages, agree, version, invariants } = system.commands(&map, plan)?;
+        let Commands { stages, agree, version, invariants, own_faults } = system.commands(&map, plan)?;
         let keeps_clocks = plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir();
         let member = |node: NodeId| {
             let endpoints = map.nodes[&node].clone();
@@ -97,6 +97,8 @@ impl Cluster {
             version: version.map(|launch| with_output(launch, folder.file("version"))),
             programs: Programs::default(),
             invariants,
+            own_faults,
+            cleanup: None,
             runtime,
             place,
             cut_from_clients: [].into(),
@@ -119,35 +121,66 @@ impl Cluster {
 
     async fn come_up(&mut self, stages: Vec<Stage>, folder: &Folder) -> Result<(), Error> {
         for stage in stages {
-            self.start_stage(stage, folder).await?;
+            if stage.nodes.iter().any(|node| self.layout.running_at(*node).is_some()) {
+                self.await_running(&stage.nodes).await?;
+                self.set_up(&stage, folder).await?;
+            } else {
+                self.start_stage(stage, folder).await?;
+            }
         }
         self.await_settled().await
     }
 
     /// Starts the nodes of one role, and waits until they serve.
     async fn start_stage(&mut self, stage: Stage, folder: &Folder) -> Result<(), Error> {
-        let Stage { nodes, prepare, setup } = stage;
-        for node in &nodes {
+        let Stage { nodes, prepare, setup } = &stage;
+        for node in nodes {
             // Not every program creates its data folder.
             let data = self.members[node].endpoints.data();
             DirBuilder::new().recursive(true).mode(0o700).create(&data).map_err(Error::file(&data))?;
         }
-        try_join_all(prepare.into_iter().map(|(node, launch)| self.prepare(node, launch))).await?;
+        try_join_all(prepare.iter().map(|(node, launch)| self.prepare(*node, launch.clone()))).await?;
 
         for (node, member) in self.members.iter_mut().filter(|(node, _)| nodes.contains(node)) {
             let opened = self.mounted.open(*node, &member.endpoints);
             opened.map_err(|source| Error::Machine { what: "the faulty disk of a node", source })?;
             member.start(*node, &*self.place, &mut self.mounted)?;
         }
-        if let Some(setup) = setup {
-            self.await_start(&nodes, Readiness::Listening).await?;
-            let first = *nodes.first().expect("a stage has a node");
-            let output = folder.file("setup");
-            if let Some(how) = self.run_on(first, setup, &output).await? {
-                return Err(Error::Setup { how, output: excerpt(&output) });
-            }
+        if setup.is_some() {
+            self.await_start(nodes, Readiness::Listening).await?;
+            self.set_up(&stage, folder).await?;
         }
-        self.await_start(&nodes, Readiness::Serving).await
+        self.await_start(nodes, Readiness::Serving).await
+    }
+
+    /// Nodes that already run must serve at once, unless there is a time limit for the start.
+    async fn await_running(&self, nodes: &Nodes) -> Result<(), Error> {
+        let deadline = Instant::now() + self.layout.timeouts.start.unwrap_or_default();
+        while let Some(&node) = self.probes.only(nodes).missing().await.first() {
+            if Instant::now() < deadline {
+                tokio::time::sleep(MODEST_ROUND).await;
+                continue;
+            }
+            let running = self.layout.running_at(node).expect("a role runs as a whole");
+            let host = running.login.transport.host(self.members[&node].endpoints.client);
+            let why = match self.probes.of(node).refusal().await {
+                Some(why) => running.explain(&why),
+                None => format!("it is not ready{}", self.last_answer(node, "ready")),
+            };
+            return Err(Error::Plan(format!("cannot use {host}: {}", history::printable(&why))));
+        }
+        Ok(())
+    }
+
+    /// Runs the command `setup` of a stage, if it has one.
+    async fn set_up(&self, stage: &Stage, folder: &Folder) -> Result<(), Error> {
+        let Some(setup) = stage.setup.clone() else { return Ok(()) };
+        let first = *stage.nodes.first().expect("a stage has a node");
+        let output = folder.file("setup");
+        match self.run_on(first, setup, &output).await? {
+            Some(how) => Err(Error::Setup { how, output: excerpt(&output) }),
+            None => Ok(()),
+        }
     }
 
     async fn prepare(&self, node: NodeId, launch: Launch) -> Result<(), Error> {

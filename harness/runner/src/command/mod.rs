@@ -80,7 +80,7 @@ impl Command {
 
 impl Protocol for Command {
     fn client(&self, node: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
-        let launch = self.launchers.of(node, endpoints).launch(&self.line);
+        let launch = self.launchers.of(node, endpoints).for_client().launch(&self.line);
         let stderr = endpoints.folder.join("clients");
         Box::new(Client {
             program: Arc::clone(&self.program),

@@ -18,6 +18,7 @@ mod members;
 pub(crate) mod membership;
 mod messages;
 mod probe;
+pub(crate) mod running;
 mod stores;
 pub mod systems;
 mod watch;
@@ -32,6 +33,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
 use tokio::time::{Instant, timeout_at};
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, ConnectError, Status};
 use wire::etcdserverpb::{CompactionRequest, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
@@ -81,11 +83,12 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     description: "the gRPC API of etcd v3",
     login: None,
     create: |_| Box::new(Etcd),
+    for_running: Some(|login, prefix| Box::new(running::RunningEtcd::new(login, prefix))),
 };
 
 impl Protocol for Etcd {
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
-        Box::new(Client { node: channel(endpoints.client), reads, watches: Vec::new() })
+        Box::new(Client { node: channel(endpoints.client), reads, watches: Vec::new(), namespace: None })
     }
 
     fn serves(&self, workload: &Entry) -> bool {
@@ -127,6 +130,8 @@ struct Client {
     reads: Reads,
     /// At most one for each group of keys.
     watches: Vec<watch::Stream>,
+    /// Present in a store that has other keys, too.
+    namespace: Option<Arc<running::Namespace>>,
 }
 
 /// A channel that connects when it is first used, and again after the connection was lost.
@@ -149,10 +154,18 @@ impl Client {
         // Only ops that are reads: a change must be based on a linearizable read, or the client refuses what
         // the node would do.
         let serializable = self.reads == Reads::Local && pending.asked().1.f == "read";
+        let token = match timeout_at(deadline, self.token()).await {
+            Ok(Ok(token)) => token,
+            refused => {
+                let why = refused.ok().and_then(Result::err).map(|status| root(&status));
+                pending.failed(format!("not logged in: {}", why.as_deref().unwrap_or("no answer in time")));
+                return Ok(());
+            }
+        };
         let mut next = Some(pending.request());
         while let Some(request) = next.take() {
             let changes = request.changes();
-            match timeout_at(deadline, self.call(request, serializable)).await {
+            match timeout_at(deadline, self.call_in_namespace(request, serializable, token.clone())).await {
                 Ok(Ok(reply)) => next = pending.replied(reply?)?,
                 Ok(Err(status)) => match answer_in(&status) {
                     Some(answer) => next = pending.replied(Reply { revision: Revision(0), answer })?,
@@ -164,35 +177,65 @@ impl Client {
         Ok(())
     }
 
+    async fn token(&self) -> Result<Option<AsciiMetadataValue>, Status> {
+        match &self.namespace {
+            Some(namespace) => namespace.token(&self.node).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn call_in_namespace(
+        &mut self,
+        request: Request,
+        serializable: bool,
+        token: Option<AsciiMetadataValue>,
+    ) -> Result<Result<Reply, InvalidResponse>, Status> {
+        let Some(namespace) = self.namespace.clone() else {
+            return self.call(request, serializable, token).await;
+        };
+        let request = namespace.confine(request).expect("a workload that needs the whole store is refused");
+        let mut result = self.call(request, serializable, token).await;
+        match &mut result {
+            Ok(Ok(reply)) => namespace.strip(&mut reply.answer),
+            Ok(Err(_)) => {}
+            Err(status) => namespace.notice(status),
+        }
+        result
+    }
+
     /// The outer error is that of the call; the inner one means that the response is invalid.
     async fn call(
         &mut self,
         request: Request,
         serializable: bool,
+        token: Option<AsciiMetadataValue>,
     ) -> Result<Result<Reply, InvalidResponse>, Status> {
         match request {
             Request::Range(keys) => {
                 let request = RangeRequest { serializable, ..messages::range_request(keys) };
-                let response = RANGE.call(&self.node, request).await?;
+                let response = RANGE.call_with(&self.node, token, request).await?;
                 Ok(Ok(messages::range_reply(response)))
             }
             Request::Put(put) => {
-                let response = PUT.call(&self.node, messages::put_request(put)).await?;
+                let response = PUT.call_with(&self.node, token, messages::put_request(put)).await?;
                 Ok(Ok(messages::put_reply(&response)))
             }
             Request::Txn(txn) => {
-                let response = TXN.call(&self.node, messages::txn_request(txn)).await?;
+                let response = TXN.call_with(&self.node, token, messages::txn_request(txn)).await?;
                 Ok(messages::txn_reply(response))
             }
             Request::Grant(lease, seconds) => {
                 let request = LeaseGrantRequest { id: lease.0, ttl: seconds.cast_signed() };
-                Ok(Ok(done(LEASE_GRANT.call(&self.node, request).await?.header)))
+                Ok(Ok(done(LEASE_GRANT.call_with(&self.node, token, request).await?.header)))
             }
-            Request::Revoke(lease) => {
-                Ok(Ok(done(LEASE_REVOKE.call(&self.node, LeaseRevokeRequest { id: lease.0 }).await?.header)))
-            }
+            Request::Revoke(lease) => Ok(Ok(done(
+                LEASE_REVOKE.call_with(&self.node, token, LeaseRevokeRequest { id: lease.0 }).await?.header,
+            ))),
             Request::Compact(Revision(revision)) => Ok(Ok(done(
-                COMPACT.call(&self.node, CompactionRequest { revision, physical: false }).await?.header,
+                COMPACT
+                    .call_with(&self.node, token, CompactionRequest { revision, physical: false })
+                    .await?
+                    .header,
             ))),
             Request::Watch(watch) => self.watch(&watch).await.map(Ok),
         }

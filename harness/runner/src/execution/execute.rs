@@ -29,11 +29,13 @@ mod final_reads;
 mod observer;
 
 use std::io;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use checker::{Verdict, proof};
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::{Nemesis, Time};
 use serde_json::{Value, json};
@@ -49,6 +51,7 @@ use workload::registry::Choice;
 use self::observer::{Observer, several_leaders};
 use crate::again::{Commands, flags_with};
 use crate::application::Evaluation;
+use crate::cleanup::{Cleanup, Item};
 use crate::cluster::Cluster;
 use crate::drive::{Drive, End};
 use crate::error::Error;
@@ -66,6 +69,7 @@ use crate::probe::Leadership;
 use crate::progress::{Live, Phase, Progress};
 use crate::recorder::Recorder;
 use crate::report::{Check, Program, Report, Results, Sent};
+use crate::running::Running;
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
 use crate::system::programs::is_file;
@@ -100,16 +104,24 @@ pub fn run_with(
 }
 
 async fn start(
-    plan: Plan,
-    overrides: Overrides,
+    mut plan: Plan,
+    mut overrides: Overrides,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
 ) -> Result<Results, Error> {
+    plan.move_password(&mut overrides);
     let system = plan.check_with(&overrides)?;
     let mut layout = plan.layout(&*system)?;
     let workload = overrides.workload_of(&plan).with_ops(Arc::clone(&layout.ops));
     layout.timeouts = overrides.timeouts.or(layout.timeouts);
-    let folder = Folder::create_for(&plan, &*system, workload.entry(), SystemTime::now())?;
+    let folder = Folder::create_for(
+        &plan,
+        &*system,
+        workload.entry(),
+        &overrides.faults_of(&plan),
+        SystemTime::now(),
+    )?;
+    let cleanup = Cleanup::new(folder.clone());
     let report = Report {
         program: Program { system: system.name().to_owned(), ..Program::default() },
         seed: plan.seed,
@@ -123,6 +135,7 @@ async fn start(
         online: OnlineCheck::new(cancel.child_token()),
         ending: Ending::default(),
         invariants: Evaluation::default(),
+        cleanup: cleanup.clone(),
         system,
         layout,
         overrides,
@@ -137,7 +150,20 @@ async fn start(
     for warning in run.layout.warnings.clone() {
         run.warn(warning);
     }
-    Box::pin(run.carry_out(plan)).await
+
+    // A run that has ended in order has cleaned up already.
+    let ended = AssertUnwindSafe(Box::pin(run.carry_out(plan))).catch_unwind().await;
+    match (ended, cleanup.finish().await) {
+        (Ok(Err(error)), Some(left)) => Err(Error::Machine {
+            what: "the run failed",
+            source: io::Error::other(format!("{error}\n{left}")),
+        }),
+        (Ok(ended), _) => ended,
+        (Err(panic), left) => {
+            left.inspect(|left| tracing::warn!("{left}"));
+            resume_unwind(panic)
+        }
+    }
 }
 
 /// A run under way.
@@ -156,13 +182,15 @@ struct Run {
     report: Report,
     ending: Ending,
     invariants: Evaluation,
+    cleanup: Cleanup,
 }
 
 impl Run {
     /// `requested` is the plan as the user gave it.
     async fn carry_out(mut self, mut requested: Plan) -> Result<Results, Error> {
         let timeouts = self.layout.timeouts;
-        let mut record = RunRecord::new(self.workload.clone(), timeouts);
+        let mut record =
+            RunRecord::new(self.workload.clone(), self.overrides.faults_of(&self.plan), timeouts);
         record.write(&self.plan, &self.folder)?;
         self.progress.phase(Phase::Starting);
         let mut cluster = tokio::select! {
@@ -174,6 +202,7 @@ impl Run {
             self.invariants = Evaluation::new(invariants, &self.layout.ops, timeouts.for_setup());
             record.nodes = table(cluster);
             record.write(&self.plan, &self.folder)?;
+            self.record_changes(cluster)?;
             if let Some(Err(error)) = self.cancel.run_until_cancelled(self.prepare(cluster)).await {
                 if let Err(left) = self.stop(cluster).await {
                     tracing::warn!("{left}");
@@ -213,7 +242,12 @@ impl Run {
         requested.time_limit += Duration::from_secs_f64(recorder.overtime().as_secs_f64().ceil());
         let flags = flags_with(&requested, &self.overrides, &self.layout);
         self.report.commands = Commands::with_flags(&requested, &flags, self.folder.path());
-        let run = Subject { plan: &self.plan, workload: &self.workload, layout: &self.layout };
+        let run = Subject {
+            plan: &self.plan,
+            workload: &self.workload,
+            layout: &self.layout,
+            targets: &self.overrides.targets,
+        };
         conclude(self.report, run, &self.folder, &recorder, self.ending, checked)
     }
 
@@ -221,6 +255,32 @@ impl Run {
     fn warn(&mut self, warning: String) {
         self.progress.warning(&warning);
         self.report.notes.push(warning);
+    }
+
+    /// Says what the run will change outside its own processes, and makes sure that it can be undone.
+    fn record_changes(&self, cluster: &mut Cluster) -> Result<(), Error> {
+        // The addresses of a private network mean other machines after the run, so no command may be repeated then.
+        let is_private = self.plan.is_private() || self.system.needs_private_network();
+        cluster.cleanup = (!is_private).then(|| self.cleanup.clone());
+        let (_, own_faults) = self.overrides.targets.split(&self.plan.faults());
+
+        let data = self.own_data();
+        if let Some(running) = data {
+            self.cleanup.add(Item::data(running))?;
+            self.progress
+                .announce(&format!("this run creates {}, and removes them at its end", running.data()));
+        }
+        if data.is_some() || (!is_private && !own_faults.is_empty()) {
+            self.progress.announce(&format!("if it is killed, clean up with: {}", self.cleanup.command()));
+        }
+        Ok(())
+    }
+
+    /// The system that already runs in which a built-in client creates tables or keys.
+    fn own_data(&self) -> Option<&Running> {
+        let running = self.layout.running_at(*self.layout.clients.first()?)?;
+        let is_built_in = self.layout.ops.is_empty() && !self.system.protocol().starts_programs();
+        is_built_in.then_some(running)
     }
 
     /// Finds out which version runs, and whether the leader is clear.
@@ -264,7 +324,11 @@ impl Run {
     /// Removes what would outlive the run, and stops the nodes. The error says what is left.
     async fn stop(&self, cluster: &mut Cluster) -> Result<(), String> {
         self.progress.phase(Phase::Stopping);
-        let cleaned = self.system.protocol().clean_up(&cluster.addresses(), self.folder.path()).await;
+        // Data in a system that already runs is removed later, when no proxy holds a connection any more.
+        let cleaned = match self.own_data() {
+            Some(_) => Ok(()),
+            None => self.system.protocol().clean_up(&cluster.addresses(), self.folder.path()).await,
+        };
         block_in_place(|| cluster.stop());
         cleaned
     }
@@ -279,6 +343,7 @@ impl Run {
     ) -> Result<(), Error> {
         let tested = self.layout.roles.default_role().nodes();
         let first = cluster.table().find(|started| tested.contains(&started.node));
+        let first = first.filter(|started| self.layout.running_at(started.node).is_none());
         let program = first.map(|node| self.system.program(node.launch));
         self.report.program.path = if is_file(&self.plan.system) {
             Some(PathBuf::from(&self.plan.system))
@@ -311,6 +376,7 @@ impl Run {
         self.ending.disk_failure = cluster.mounted.failure();
         let left = self.stop(&mut cluster).await.err();
         self.report.notes.extend(left);
+        self.ending.left = self.cleanup.finish().await;
         self.report.notes.append(&mut cluster.closing_notes);
         record.binary = binary.await.expect("reading a file does not panic");
         record.write(&self.plan, &self.folder)

@@ -8,10 +8,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use nemesis::{Fault, Grudge, Kind, NodeId, Nodes};
+use nemesis::{Fault, Grudge, NodeId, Nodes};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use super::own_faults::text_of;
 use super::play::Player;
 
 /// The interval of checks while the schedule stands still.
@@ -23,13 +24,13 @@ pub(crate) struct Failovers {
     /// None if faults keep their durations.
     waiting: Option<Waiting>,
     /// The kinds of fault that have had their failover.
-    done: BTreeSet<Kind>,
+    done: BTreeSet<String>,
     /// The active fault for which the schedule has waited.
     awaited: Option<Fault>,
     /// How long the schedule has stood still.
     pub(crate) waited: Duration,
     /// The first fault that took the leader away.
-    pub(crate) first_hit: Option<Fault>,
+    pub(crate) first_hit: Option<String>,
     /// A sentence for each failover that did not happen.
     pub(crate) missing: Vec<String>,
 }
@@ -49,16 +50,23 @@ impl Failovers {
     }
 
     /// Waits for a failover if this fault, which was just injected, is the first of its kind to take `leader` away.
+    /// `own` is the name of the user's fault that it stands for.
     pub(crate) fn after_injection(
         &mut self,
         player: &mut Player,
         stop: &CancellationToken,
         fault: &Fault,
+        own: Option<&str>,
         leader: Option<NodeId>,
     ) {
-        let Some(old) = leader.filter(|leader| takes_away(fault, *leader)) else { return };
-        self.first_hit.get_or_insert_with(|| fault.clone());
-        let Some(waiting) = self.waiting.filter(|_| self.done.insert(fault.kind())) else { return };
+        let is_taken_away = |leader: &NodeId| match own {
+            Some(name) => player.cluster.causes_failover(name) && fault.nodes() == Nodes::from([*leader]),
+            None => takes_away(fault, *leader),
+        };
+        let Some(old) = leader.filter(is_taken_away) else { return };
+        let (kind, text) = (own.unwrap_or(fault.kind().name()), text_of(fault, own));
+        self.first_hit.get_or_insert_with(|| text.clone());
+        let Some(waiting) = self.waiting.filter(|_| self.done.insert(kind.to_owned())) else { return };
         self.awaited = Some(fault.clone());
 
         // Only a write that is acknowledged after the change shows that the new leader works.
@@ -80,10 +88,10 @@ impl Failovers {
         match successor {
             Some((new, _)) if has_failed_over => player.report(&format!("failover: {new} has replaced {old}, and takes writes")),
             Some((new, _)) => self.missing.push(format!(
-                "{new} took over from {old} during `{fault}`, but no write succeeded within {seconds:.0} s; {remedy}"
+                "{new} took over from {old} during `{text}`, but no write succeeded within {seconds:.0} s; {remedy}"
             )),
             None => self.missing.push(format!(
-                "no other node took over from {old} within {seconds:.0} s of `{fault}`, so no failover was tested; {remedy}"
+                "no other node took over from {old} within {seconds:.0} s of `{text}`, so no failover was tested; {remedy}"
             )),
         }
     }

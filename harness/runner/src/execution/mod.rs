@@ -8,6 +8,7 @@ mod moments;
 mod online_check;
 pub(crate) mod open_op;
 pub(crate) mod ops;
+mod own_faults;
 pub mod play;
 pub mod recorder;
 mod run_record;

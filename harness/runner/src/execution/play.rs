@@ -7,7 +7,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use nemesis::{Action, Effect, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Seen, Time, effect_of};
+use nemesis::{
+    Action, Effect, Evidence, Fault, GivenUp, Kind, Met, Nemesis, NodeId, Nodes, Seen, Time, effect_of,
+};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -18,6 +20,7 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::execution::failover::Failovers;
 use crate::execution::moments::{self, Moments};
+use crate::execution::own_faults::{ActiveOwnFault, OwnFaults};
 use crate::folder::Folder;
 use crate::probe::Leadership;
 use crate::progress::Progress;
@@ -88,10 +91,27 @@ pub struct Played {
     /// Why the system may lose data and still keeps its promises, and from which line on.
     pub(crate) excuse: Option<(String, u64)>,
     pub(crate) failovers: Failovers,
+    pub(crate) own: OwnFaults,
     /// A line for each moment that a step has waited for in vain.
     pub(crate) missed_moments: Vec<String>,
     /// The faults of the steps whose moment has never come.
     without_moment: Vec<Kind>,
+}
+
+impl Played {
+    fn skip(&mut self, kind: Kind, own: Option<&str>, line: String) {
+        self.own.skipped.extend(own.map(str::to_owned));
+        self.skipped.push((kind, line));
+    }
+
+    fn explain(&self, why: &GivenUp) -> String {
+        if let GivenUp::Clash(other) = why
+            && let Some(position) = self.own.position(other)
+        {
+            return format!("`{}` was active on the same node", self.own.active[position].text());
+        }
+        why.to_string()
+    }
 }
 
 /// Whether the heal of a fault waits until no fault but wrong clocks is active. A new member needs a quorum of the
@@ -107,7 +127,7 @@ fn ends_nodes(fault: &Fault) -> bool {
 
 impl Player {
     /// Injects and heals faults until `stop`, then heals those that are active. If the whole run is cancelled,
-    /// they stay: the cluster is about to be stopped anyway. Returns the cluster.
+    /// they stay, except those of the user: the cluster is about to be stopped anyway. Returns the cluster.
     pub fn play(
         self,
         runtime: &Handle,
@@ -126,19 +146,23 @@ impl Player {
         stop: &CancellationToken,
         cancel: &CancellationToken,
     ) -> (Cluster, Result<Played, Error>) {
-        let played =
-            self.play_until(Played { failovers, ..Played::default() }, leaders, runtime, stop, cancel);
-        (self.cluster, played)
+        let mut played = Played { failovers, ..Played::default() };
+        let mut outcome = self.play_until(&mut played, leaders, runtime, stop, cancel);
+        // After an interruption or an error, the user's faults would outlive the run.
+        while let Some(last) = played.own.active.len().checked_sub(1) {
+            outcome = outcome.and(self.heal_own(last, &mut played.own, true));
+        }
+        (self.cluster, outcome.map(|()| played))
     }
 
     fn play_until(
         &mut self,
-        mut played: Played,
+        played: &mut Played,
         leaders: &[(String, watch::Receiver<Leadership>)],
         runtime: &Handle,
         stop: &CancellationToken,
         cancel: &CancellationToken,
-    ) -> Result<Played, Error> {
+    ) -> Result<(), Error> {
         self.keep_schedule()?;
         let mut moments = Moments::default();
         while !stop.is_cancelled() {
@@ -155,24 +179,33 @@ impl Player {
             };
             match self.nemesis.next_if(self.recorder.schedule_time(), &seen, &mut may_begin) {
                 Action::Inject(fault) => {
-                    self.inject(fault.clone(), &mut played)?;
+                    let own = self.nemesis.own_fault().map(str::to_owned);
+                    match &own {
+                        Some(name) => self.inject_own(name, fault.clone(), &mut played.own)?,
+                        None => self.inject(fault.clone(), played)?,
+                    }
+                    self.publish(played)?;
                     self.watch(&mut moments)?;
-                    played.failovers.after_injection(self, stop, &fault, seen.leader);
+                    played.failovers.after_injection(self, stop, &fault, own.as_deref(), seen.leader);
                 }
                 Action::Heal(fault) if heals_last(&fault) => {
                     played.postponed.push(fault);
-                    self.heal_postponed(&mut played)?;
+                    self.heal_postponed(played)?;
                 }
                 Action::Heal(fault) => {
-                    self.heal(&fault, &mut played)?;
-                    self.heal_postponed(&mut played)?;
+                    self.heal(&fault, played)?;
+                    self.heal_postponed(played)?;
                     played.failovers.after_heal(self, stop, runtime, &fault);
                 }
                 Action::Skip(aim, why) => {
-                    let why = moments.take_given_up(&self.nemesis).unwrap_or_else(|| why.to_string());
-                    let line = format!("{aim}: not injected, {why}");
+                    let why = moments.take_given_up(&self.nemesis).unwrap_or_else(|| played.explain(&why));
+                    let own = self.nemesis.own_fault();
+                    let line = format!(
+                        "{}: not injected, {why}",
+                        own.map_or_else(|| aim.to_string(), str::to_owned)
+                    );
                     self.report(&line);
-                    played.skipped.push((aim.kind(), line));
+                    played.skip(aim.kind(), own, line);
                 }
                 Action::Wait(until) => {
                     self.watch(&mut moments)?;
@@ -185,25 +218,30 @@ impl Player {
             }
         }
         if cancel.is_cancelled() {
-            return Ok(played);
+            return Ok(());
         }
-        played.without_moment = moments.never_come().map(|step| self.nemesis.kind_of_step(step)).collect();
+        for step in moments.never_come() {
+            played.without_moment.push(self.nemesis.kind_of_step(step));
+            played.own.without_moment.extend(self.nemesis.own_fault_of_step(step).map(str::to_owned));
+        }
         played.missed_moments.extend(moments.missed());
-        let late = self.nemesis.waiting();
-        let late = late.map(|step| {
-            let line = format!("{} {}: not injected, the run had ended", step.aim, step.start);
-            (step.aim.kind(), line)
-        });
-        played.skipped.extend(late);
+        for (step, own) in self.nemesis.waiting_with_names() {
+            let fault = own.map_or_else(|| step.aim.to_string(), str::to_owned);
+            played.skip(
+                step.aim.kind(),
+                own,
+                format!("{fault} {}: not injected, the run had ended", step.start),
+            );
+        }
         let (late, at_once): (Vec<Fault>, Vec<Fault>) =
             self.nemesis.stop(self.recorder.schedule_time()).into_iter().partition(heals_last);
         for fault in at_once {
-            self.heal(&fault, &mut played)?;
+            self.heal(&fault, played)?;
         }
         played.postponed.extend(late);
-        self.heal_postponed(&mut played)?;
+        self.heal_postponed(played)?;
         played.faults.sort_by_key(|fault| fault.began);
-        Ok(played)
+        Ok(())
     }
 
     /// Watches for the moments that steps wait for, and releases the nodes of steps that have begun.
@@ -254,11 +292,14 @@ impl Player {
         }
         self.report(&fault.to_string());
         played.active.push(ActiveFault { fault, began, confirmed, at_effect, evidence });
-        self.show(played);
-        self.keep_schedule()
+        Ok(())
     }
 
     fn heal(&mut self, fault: &Fault, played: &mut Played) -> Result<(), Error> {
+        if let Some(position) = played.own.position(fault) {
+            self.heal_own(position, &mut played.own, false)?;
+            return self.publish(played);
+        }
         let active = played.active.iter().position(|active| active.fault == *fault);
         let active = played.active.remove(active.expect("only what was injected is healed"));
         let name = fault.kind().heal_name();
@@ -290,8 +331,7 @@ impl Player {
             because: bite.because.clone(),
             bite,
         });
-        self.show(played);
-        self.keep_schedule()
+        self.publish(played)
     }
 
     /// Writes all faults so far, so that a run that was killed can be repeated up to there.
@@ -299,9 +339,12 @@ impl Player {
         self.folder.write("schedule.toml", self.nemesis.replay())
     }
 
-    fn show(&self, played: &Played) {
+    /// Updates the progress and the schedule after a fault has begun or ended.
+    fn publish(&self, played: &Played) -> Result<(), Error> {
         let active = played.active.iter().map(|active| active.fault.to_string());
-        self.active_faults.send_replace(active.collect());
+        self.active_faults
+            .send_replace(active.chain(played.own.active.iter().map(ActiveOwnFault::text)).collect());
+        self.keep_schedule()
     }
 
     pub(super) fn report(&self, line: &str) {
@@ -344,13 +387,18 @@ async fn pause(until: Instant, stop: &CancellationToken) {
 
 /// Why no fault had an effect although some were requested; none if one had.
 pub fn vacuous(asked: &[Kind], played: &Played) -> Option<String> {
-    if asked.is_empty() || played.faults.iter().any(|fault| fault.took_effect) {
+    let own = &played.own.reports;
+    if asked.is_empty()
+        || played.faults.iter().any(|fault| fault.took_effect)
+        || own.iter().any(|own| own.took_effect)
+    {
         return None;
     }
     let reasons: Vec<String> = played
         .faults
         .iter()
         .map(|fault| format!("{}: {}", fault.fault, fault.because))
+        .chain(own.iter().map(|own| format!("{}: {}", own.fault, own.because)))
         .chain(played.skipped.iter().map(|(_, line)| line.clone()))
         .collect();
     Some(match reasons.as_slice() {
@@ -363,17 +411,13 @@ pub fn vacuous(asked: &[Kind], played: &Played) -> Option<String> {
 /// about them.
 pub fn untested(asked: &[Kind], played: &Played) -> Vec<Untested> {
     let why = |kind: Kind| {
-        let mut injected = played.faults.iter().filter(|fault| fault.fault.kind() == kind).peekable();
-        if played.without_moment.contains(&kind) {
-            Some("was not injected by a step whose moment never came")
-        } else if injected.peek().is_some() {
-            let took_effect = injected.any(|fault| fault.took_effect);
-            (!took_effect).then_some("had no effect")
-        } else if played.skipped.iter().any(|(skipped, _)| *skipped == kind) {
-            Some("could not be injected")
-        } else {
-            Some("was not injected: the run was too short")
-        }
+        let injected = played.faults.iter().filter(|fault| fault.fault.kind() == kind);
+        let was_skipped = played.skipped.iter().any(|(skipped, _)| *skipped == kind);
+        Untested::why(
+            played.without_moment.contains(&kind),
+            injected.map(|fault| fault.took_effect),
+            was_skipped,
+        )
     };
     asked.iter().filter_map(|kind| Some(Untested { fault: kind.name(), why: why(*kind)? })).collect()
 }

@@ -18,6 +18,7 @@ use crate::system::programs::find_program_of;
 /// What is known of the nodes so far.
 pub(super) struct RunRecord {
     workload: Choice,
+    faults: String,
     timeouts: Timeouts,
     /// The addresses and the command of each.
     pub(super) nodes: Value,
@@ -29,8 +30,8 @@ pub(super) struct RunRecord {
 
 impl RunRecord {
     /// The record of a run whose nodes have not started yet.
-    pub(super) fn new(workload: Choice, timeouts: Timeouts) -> RunRecord {
-        RunRecord { workload, timeouts, nodes: Value::Null, versions: BTreeMap::new(), binary: None }
+    pub(super) fn new(workload: Choice, faults: String, timeouts: Timeouts) -> RunRecord {
+        RunRecord { workload, faults, timeouts, nodes: Value::Null, versions: BTreeMap::new(), binary: None }
     }
 
     /// Replaces the record.
@@ -47,7 +48,7 @@ impl RunRecord {
             "system": plan.system,
             "workload": self.workload.entry().name(),
             "workload_flags": flags,
-            "nemesis": plan.faults().to_string(),
+            "nemesis": self.faults,
             "nodes": self.nodes,
             "versions": self.versions,
             "binary": self.binary,

@@ -83,6 +83,7 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     description: "the streams of KurrentDB (EventStoreDB)",
     login: None,
     create: |_| Box::new(Kurrent::KURRENT),
+    for_running: None,
 };
 
 impl Protocol for Kurrent {

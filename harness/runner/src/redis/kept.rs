@@ -8,6 +8,9 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::{Buf as _, Bytes};
+use futures_util::FutureExt as _;
+use tokio::io::AsyncReadExt as _;
+use tokio::task::unconstrained;
 use workload::redis::{Answer, Command, Reply};
 
 use super::{Connection, resp};
@@ -81,16 +84,11 @@ fn key_of(command: &Command) -> Option<&Bytes> {
 }
 
 impl Connection {
-    /// Opens a connection over which the server says which values are outdated.
-    pub(super) async fn open_tracking(address: SocketAddr) -> io::Result<Connection> {
-        let mut connection = Connection::open(address).await?;
-        for words in [&["HELLO", "3"][..], &["CLIENT", "TRACKING", "ON"]] {
-            let words: Vec<Bytes> = words.iter().map(|word| Bytes::from_static(word.as_bytes())).collect();
-            if let Answer::Error(why) = connection.call(&words).await? {
-                return Err(io::Error::other(why));
-            }
-        }
-        Ok(connection)
+    /// From now on, the server says which values are outdated.
+    pub(super) async fn with_tracking(mut self) -> io::Result<Connection> {
+        self.configure(&["HELLO", "3"]).await?;
+        self.configure(&["CLIENT", "TRACKING", "ON"]).await?;
+        Ok(self)
     }
 
     /// As [`Connection::call`], with what the server says before the answer.
@@ -98,7 +96,7 @@ impl Connection {
         resp::send(&mut self.stream, words).await?;
         let mut pushes = Vec::new();
         loop {
-            self.stream.readable().await?;
+            self.read_more().await?;
             pushes.extend(self.take_pushes()?);
             if !self.read.is_empty() && self.read[0] != b'>' {
                 return Ok((pushes, resp::receive(&mut self.stream, &mut self.read).await?));
@@ -110,21 +108,24 @@ impl Connection {
     #[cfg(feature = "bench")]
     pub(super) async fn pushed(&mut self) -> io::Result<()> {
         while self.take_pushes()?.is_empty() {
-            self.stream.readable().await?;
+            self.read_more().await?;
         }
         Ok(())
+    }
+
+    async fn read_more(&mut self) -> io::Result<()> {
+        match self.stream.read_buf(&mut self.read).await? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(()),
+        }
     }
 
     /// Takes what the server has said unasked, as far as it has arrived.
     fn take_pushes(&mut self) -> io::Result<Vec<Push>> {
         let bad = |why| io::Error::new(io::ErrorKind::InvalidData, why);
-        loop {
-            match self.stream.try_read_buf(&mut self.read) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) => return Err(error),
-            }
+        // Otherwise the runtime could hide an invalidation that has arrived, to give other tasks their turn.
+        while let Some(read) = unconstrained(self.read_more()).now_or_never() {
+            read?;
         }
         let mut pushes = Vec::new();
         while self.read.first() == Some(&b'>')

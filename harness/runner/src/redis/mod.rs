@@ -10,6 +10,7 @@ mod kept;
 mod probe;
 mod replicas;
 pub(crate) mod resp;
+mod running;
 mod transaction;
 
 #[doc(hidden)]
@@ -27,14 +28,15 @@ use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
-use workload::redis::{Answer, Dialect, REDIRECTIONS, Reply, is_definite, moved};
+use workload::redis::{Answer, Command, Dialect, REDIRECTIONS, Reply, is_definite, moved};
 use workload::registry::Entry;
 
+use crate::login::Login;
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
 use crate::registry::ClientEntry;
+use crate::running::Stream;
 use crate::system::addresses::{Endpoints, Ports};
 use kept::Kept;
 
@@ -51,12 +53,12 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     description: "Redis, with Sentinel or as Redis Cluster",
     login: None,
     create: |_| Box::new(Redis(Dialect::Redis)),
+    for_running: Some(|login, prefix| Box::new(running::RunningRedis::new(login, prefix))),
 };
 
 impl Protocol for Redis {
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
-        let (address, connections) = (endpoints.client, BTreeMap::new());
-        Box::new(Client { address, dialect: self.0, reads, connections, kept: Kept::default() })
+        Box::new(Client::new(endpoints.client, self.0, reads))
     }
 
     fn serves(&self, workload: &Entry) -> bool {
@@ -79,7 +81,7 @@ impl Protocol for Redis {
         &'a self,
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
-        replicas::agreement(nodes).boxed()
+        async { replicas::agreement(nodes, &Login::default()).await }.boxed()
     }
 }
 
@@ -92,6 +94,9 @@ struct Client {
     connections: BTreeMap<SocketAddr, Connection>,
     /// The values that it keeps, in workloads of such clients.
     kept: Kept,
+    login: Login,
+    /// What all keys begin with, in a server that has other keys, too.
+    prefix: Option<String>,
 }
 
 impl protocol::Client for Client {
@@ -101,21 +106,38 @@ impl protocol::Client for Client {
 }
 
 impl Client {
+    fn new(address: SocketAddr, dialect: Dialect, reads: Reads) -> Client {
+        let (connections, kept, login) = Default::default();
+        Client { address, dialect, reads, connections, kept, login, prefix: None }
+    }
+
+    fn on_own_keys(&self, command: Command) -> Command {
+        match &self.prefix {
+            Some(prefix) => running::with_prefix(command, prefix),
+            None => command,
+        }
+    }
+
     /// Asks the client's node, and then the nodes that it redirects to.
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+        let command = self.on_own_keys(pending.command(self.dialect));
         if pending.keeps_values()
-            && let Some(reply) = self.kept.reply_to(&pending.command(self.dialect), &mut self.connections)
+            && let Some(reply) = self.kept.reply_to(&command, &mut self.connections)
         {
             return Ok(pending.redis_replied(reply)?);
         }
         let deadline = Instant::now() + pending.timeout();
         let mut address = self.address;
         for _ in 0..REDIRECTIONS {
-            match self.ask_at(address, deadline, pending).await? {
-                // The node executed nothing.
-                Some(Moved(to)) => address = to,
-                None => return Ok(()),
-            }
+            // A node that redirects has executed nothing.
+            let Some(Moved(to)) = self.ask_at(address, &command, deadline, pending).await? else {
+                return Ok(());
+            };
+            let Some(next) = self.login.transport.address_of(to) else {
+                pending.failed(format!("redirected to {to}, which is not one of the system's addresses"));
+                return Ok(());
+            };
+            address = next;
         }
         pending.failed(format!("redirected {REDIRECTIONS} times"));
         Ok(())
@@ -124,24 +146,20 @@ impl Client {
     async fn ask_at(
         &mut self,
         address: SocketAddr,
+        command: &Command,
         deadline: Instant,
         pending: &mut dyn PendingOp,
     ) -> Result<Option<Moved>, ClientError> {
         let keeps_values = pending.keeps_values();
         let limit = pending.timeout();
-        let open = async {
-            if keeps_values {
-                Connection::open_tracking(address).await
-            } else {
-                Connection::open(address).await
-            }
-        };
         let opened = match self.connections.remove(&address) {
             Some(connection) => Ok(connection),
-            None => match timeout_at(deadline, open).await {
-                Ok(opened) => opened.map_err(|error| error.to_string()),
-                Err(_elapsed) => Err(late(limit)),
-            },
+            None => {
+                match timeout_at(deadline, Connection::open_for(address, &self.login, keeps_values)).await {
+                    Ok(opened) => opened.map_err(|error| error.to_string()),
+                    Err(_elapsed) => Err(late(limit)),
+                }
+            }
         };
         let mut connection = match opened {
             Ok(connection) => connection,
@@ -150,7 +168,6 @@ impl Client {
                 return Ok(None);
             }
         };
-        let command = pending.command(self.dialect);
         // `cache-server` refuses reads on replicas itself.
         let may_be_replica = self.dialect == Dialect::Redis && self.reads == Reads::Linearizable;
         let watches = command.words[0] == "WATCH";
@@ -163,7 +180,7 @@ impl Client {
                     kept.handle(address, push);
                 }
                 if let Answer::Reply(reply) = &answer {
-                    kept.answered(&command, address, reply);
+                    kept.answered(command, address, reply);
                 }
                 Ok(answer)
             } else if only_at_primary {
@@ -216,15 +233,48 @@ fn redirected(error: &str) -> Option<Moved> {
 
 /// A connection without an open command.
 struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     read: BytesMut,
 }
 
 impl Connection {
+    #[cfg(feature = "bench")]
     async fn open(address: SocketAddr) -> io::Result<Connection> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        Ok(Connection { stream, read: BytesMut::new() })
+        Connection::open_as(address, &Login::default()).await
+    }
+
+    /// A connection for a client that may keep the values that it has read.
+    async fn open_for(address: SocketAddr, login: &Login, keeps_values: bool) -> io::Result<Connection> {
+        let connection = Connection::open_as(address, login).await?;
+        if keeps_values { connection.with_tracking().await } else { Ok(connection) }
+    }
+
+    async fn open_as(address: SocketAddr, login: &Login) -> io::Result<Connection> {
+        let Login { user, password, database, transport } = login;
+        let mut connection = Connection { stream: transport.connect(address).await?, read: BytesMut::new() };
+        if !user.is_empty() || !password.is_empty() {
+            let user = Some(user.as_str()).filter(|user| !user.is_empty());
+            let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password.expose()]).collect();
+            // A server that does not know the command repeats its arguments.
+            let without_password = |error: io::Error| match error.to_string() {
+                said if said.starts_with("ERR unknown") => io::Error::other("the server does not know AUTH"),
+                _ => error,
+            };
+            connection.configure(&words).await.map_err(without_password)?;
+        }
+        if !matches!(database.as_str(), "" | "0") {
+            connection.configure(&["SELECT", database]).await?;
+        }
+        Ok(connection)
+    }
+
+    /// Sends a command that changes the state of the connection.
+    async fn configure(&mut self, words: &[&str]) -> io::Result<()> {
+        let words: Vec<Bytes> = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
+        match self.call(&words).await? {
+            Answer::Reply(_) => Ok(()),
+            Answer::Error(why) => Err(io::Error::other(why)),
+        }
     }
 
     async fn call(&mut self, words: &[Bytes]) -> io::Result<Answer> {

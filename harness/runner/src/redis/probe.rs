@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use workload::redis::{Answer, Reply, moved};
 
 use super::Connection;
-use crate::probe::PROBE_TIMEOUT;
+use crate::login::Login;
 use crate::protocol::{self, NodeStatus};
 
 /// A probe of one node.
@@ -49,7 +49,7 @@ impl Probe {
         let version = info.get("valkey_version").or(info.get("redis_version"))?.to_owned();
         if info.get("cluster_enabled") == Some("1") {
             let member = member_id(text(&call(self.redis, &["CLUSTER", "MYID"]).await?)?);
-            let latest = primaries(self.redis).await?.pop_last();
+            let latest = primaries(self.redis, &Login::default()).await?.pop_last();
             let (term, leader) = latest.map_or((0, 0), |primary| (primary.epoch, member_id(primary.id)));
             return Some(NodeStatus { member, term, leader, version });
         }
@@ -114,14 +114,15 @@ pub(super) struct Primary {
 }
 
 /// The primaries that a node of Redis Cluster knows.
-pub(super) async fn primaries(address: SocketAddr) -> Option<BTreeSet<Primary>> {
+pub(super) async fn primaries(address: SocketAddr, login: &Login) -> Option<BTreeSet<Primary>> {
     let primary = |line: &str| match line.splitn(9, ' ').collect::<Vec<_>>()[..] {
         [id, _address, _flags, _primary, _ping, _pong, epoch, _link, slots] => {
             Some(Primary { epoch: epoch.parse().ok()?, id: id.to_owned(), slots: slots.to_owned() })
         }
         _ => None,
     };
-    Some(text(&call(address, &["CLUSTER", "NODES"]).await?)?.lines().filter_map(primary).collect())
+    let nodes = ask_as(address, login, ["CLUSTER", "NODES"]).await?.ok()?;
+    Some(text(&nodes)?.lines().filter_map(primary).collect())
 }
 
 async fn info(address: SocketAddr) -> Option<Fields> {
@@ -138,9 +139,18 @@ pub(super) async fn ask<'a>(
     address: SocketAddr,
     words: impl IntoIterator<Item = &'a str>,
 ) -> Option<Result<Reply, String>> {
+    ask_as(address, &Login::default(), words).await
+}
+
+/// The same with a login.
+pub(super) async fn ask_as<'a>(
+    address: SocketAddr,
+    login: &Login,
+    words: impl IntoIterator<Item = &'a str>,
+) -> Option<Result<Reply, String>> {
     let words: Vec<Bytes> = words.into_iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
-    let call = async { Connection::open(address).await?.call(&words).await };
-    match timeout(PROBE_TIMEOUT, call).await {
+    let call = async { Connection::open_as(address, login).await?.call(&words).await };
+    match timeout(login.transport.probe_timeout(), call).await {
         Ok(Ok(Answer::Reply(reply))) => Some(Ok(reply)),
         Ok(Ok(Answer::Error(why))) => Some(Err(why)),
         _ => None,

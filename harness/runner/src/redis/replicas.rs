@@ -8,13 +8,17 @@ use itertools::Itertools as _;
 use nemesis::NodeId;
 use workload::redis::Reply;
 
-use super::probe::{Fields, ask, call, primaries, text};
+use super::probe::{Fields, ask_as, primaries, text};
+use crate::login::Login;
 use crate::protocol::NoAgreement;
 
-pub(super) async fn agreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Result<(), NoAgreement> {
+pub(super) async fn agreement(
+    addresses: &BTreeMap<NodeId, SocketAddr>,
+    login: &Login,
+) -> Result<(), NoAgreement> {
     // Primaries send pings without any client. So replicas need only have what their primary had a moment before.
-    let before = states(addresses).await?;
-    let maps = addresses.iter().map(async |(node, address)| Some((*node, primaries(*address).await?)));
+    let before = states(addresses, login).await?;
+    let maps = addresses.iter().map(async |(node, address)| Some((*node, primaries(*address, login).await?)));
     let maps = join_all(maps).await;
     if let Some(((one, _), (other, _))) = maps.iter().flatten().tuple_windows().find(|(a, b)| a.1 != b.1) {
         return Err(NoAgreement::Difference(format!(
@@ -22,20 +26,23 @@ pub(super) async fn agreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Resul
         )));
     }
     let channels =
-        addresses.values().map(|address| call(*address, &["PUBSUB", "CHANNELS", "__sentinel__:*"]));
+        addresses.values().map(|address| ask_as(*address, login, ["PUBSUB", "CHANNELS", "__sentinel__:*"]));
     let has_sentinels = join_all(channels)
         .await
         .iter()
-        .any(|reply| matches!(reply, Some(Reply::List(all)) if !all.is_empty()));
-    difference(&before, &states(addresses).await?, has_sentinels)
+        .any(|reply| matches!(reply, Some(Ok(Reply::List(all))) if !all.is_empty()));
+    difference(&before, &states(addresses, login).await?, has_sentinels)
         .map(NoAgreement::Difference)
         .map_or(Ok(()), Err)
 }
 
 /// The `INFO` of each node; empty for a server that does not have this command.
-async fn states(addresses: &BTreeMap<NodeId, SocketAddr>) -> Result<Vec<(NodeId, Fields)>, NoAgreement> {
+async fn states(
+    addresses: &BTreeMap<NodeId, SocketAddr>,
+    login: &Login,
+) -> Result<Vec<(NodeId, Fields)>, NoAgreement> {
     let all = addresses.iter().map(async |(node, address)| {
-        let reply = ask(*address, ["INFO"])
+        let reply = ask_as(*address, login, ["INFO"])
             .await
             .ok_or_else(|| NoAgreement::Unreadable(*node, "no answer".to_owned()))?;
         Ok((*node, Fields::of_lines(&reply.ok().as_ref().and_then(text).unwrap_or_default())))

@@ -13,7 +13,8 @@ const LONGEST_LINE: usize = 64 << 10;
 pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), words: &[Bytes]) -> io::Result<()> {
     let mut out = BytesMut::new();
     encode(words, &mut out);
-    stream.write_all(&out).await
+    stream.write_all(&out).await?;
+    stream.flush().await
 }
 
 /// Encodes a command.

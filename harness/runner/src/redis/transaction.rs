@@ -30,7 +30,9 @@ impl Client {
             Err(why) => return Ok(not_executed(why, pending)),
         };
         let mut queued = vec![vec!["MULTI".into()]];
-        queued.extend(pending.transaction(&watched)?.into_iter().map(|command| command.words));
+        queued.extend(
+            pending.transaction(&watched)?.into_iter().map(|command| self.on_own_keys(command).words),
+        );
         for words in queued {
             if let Err(why) = connection.reply(&words, deadline, limit).await {
                 return Ok(not_executed(why, pending));

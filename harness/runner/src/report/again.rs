@@ -64,7 +64,7 @@ pub fn flags_with(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String
 
 fn flags_of_plan(plan: &Plan, workload: &Choice) -> String {
     let system =
-        if is_file(&plan.system) { quote(&absolute(Path::new(&plan.system))) } else { plan.system.clone() };
+        if is_file(&plan.system) { quote(&absolute(Path::new(&plan.system))) } else { quote(&plan.system) };
     let mut flags = format!(
         "--system {system} --workload {workload} --nodes {} --concurrency {} --time-limit {} --seed {}",
         plan.nodes,

@@ -8,6 +8,7 @@
 //! * `results.json`: the verdict, its evidence, and figures;
 //! * `report.html`: the same as a page for a browser;
 //! * `certificate.json`: an order of the ops that explains a valid history;
+//! * `cleanup.json`: what must still be healed or removed, while there is any;
 //! * `hosts`, `traffic.pcapng`: the addresses in a private network, and with `--capture` its packets;
 //! * `nodes/<node>/`: the output of each node, and if the run was not valid, its data and what power failures left.
 //!
@@ -23,7 +24,7 @@ use nemesis::NodeId;
 use serde::Serialize;
 
 use crate::error::Error;
-use crate::plan::Plan;
+use crate::plan::{Plan, title};
 use crate::report::KeptData;
 use crate::system::interface::System;
 
@@ -39,17 +40,18 @@ pub struct Folder {
 impl Folder {
     /// Creates a new folder for this plan, and links `latest` to it.
     pub fn create(plan: &Plan, system: &dyn System, started: SystemTime) -> Result<Folder, Error> {
-        Folder::create_for(plan, system, plan.workload.entry(), started)
+        Folder::create_for(plan, system, plan.workload.entry(), &plan.faults().to_string(), started)
     }
 
-    /// The same for any workload of the registry.
+    /// The same for any workload of the registry, and for faults with any names.
     pub(crate) fn create_for(
         plan: &Plan,
         system: &dyn System,
         workload: &workload::registry::Entry,
+        faults: &str,
         started: SystemTime,
     ) -> Result<Folder, Error> {
-        let group = plan.title_for(system.name(), workload);
+        let group = title(system.name(), workload, faults);
         Folder::named(&plan.out, &group, &format!("{}-{}", stamp(started), plan.seed))
     }
 
@@ -68,6 +70,18 @@ impl Folder {
             .expect("there is always another name")?;
         let path = fs::canonicalize(&path).map_err(Error::out(&path))?;
         link(out, &path)?;
+        Ok(Folder { path })
+    }
+
+    /// The folder of an earlier run.
+    pub(crate) fn open(path: &Path) -> Result<Folder, Error> {
+        let path = fs::canonicalize(path).map_err(Error::out(path))?;
+        if !path.join("run.json").exists() {
+            return Err(Error::Plan(format!(
+                "{}: this is not the folder of a run; it has no run.json",
+                path.display()
+            )));
+        }
         Ok(Folder { path })
     }
 

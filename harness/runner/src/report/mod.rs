@@ -18,7 +18,7 @@ use checker::{Verdict, Witness, WitnessOp};
 use nemesis::{Effect, Fault, Time};
 use serde::{Serialize, Serializer};
 
-pub use self::results::Results;
+pub use self::results::{OwnFaultReport, Results};
 use crate::again::Commands;
 use crate::cluster::leaders::LeaderChange;
 use crate::recorder::{Counts, Tally, Violation};
@@ -151,6 +151,23 @@ pub struct Untested {
     pub why: &'static str,
 }
 
+impl Untested {
+    /// Why a kind of fault is untested, if it is. `effects` tells for each injected one whether it had an effect.
+    pub(crate) fn why(
+        missed_moment: bool,
+        effects: impl Iterator<Item = bool>,
+        was_skipped: bool,
+    ) -> Option<&'static str> {
+        match effects.max() {
+            _ if missed_moment => Some("was not injected by a step whose moment never came"),
+            Some(true) => None,
+            Some(false) => Some("had no effect"),
+            None if was_skipped => Some("could not be injected"),
+            None => Some("was not injected: the run was too short"),
+        }
+    }
+}
+
 impl fmt::Display for Untested {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.fault, self.why)
@@ -183,11 +200,19 @@ pub struct FaultReport {
 impl fmt::Display for FaultReport {
     /// `2.003 s to 7.008 s: kill n1; took effect: n1 (process 81) ended by signal 9`
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = |time: Time| time.since(Time::default()).as_secs_f64();
-        let (from, to) = (seconds(self.began), seconds(self.heal_effective));
-        let effect = if self.took_effect { "took effect" } else { "no effect" };
-        write!(f, "{from:.3} s to {to:.3} s: {}; {effect}: {}", self.fault, self.because)
+        f.write_str(&fault_line(
+            [self.began, self.heal_effective],
+            &self.fault,
+            self.took_effect,
+            &self.because,
+        ))
     }
+}
+
+fn fault_line(times: [Time; 2], fault: &dyn fmt::Display, took_effect: bool, because: &str) -> String {
+    let [from, to] = times.map(|time| time.since(Time::default()).as_secs_f64());
+    let effect = if took_effect { "took effect" } else { "no effect" };
+    format!("{from:.3} s to {to:.3} s: {fault}; {effect}: {because}")
 }
 
 /// Each fault with a `text` for people.
@@ -280,7 +305,7 @@ impl Report {
     }
 
     /// What the report page shows of it, beside the history. `harness check FOLDER` reads the same from `results.json`.
-    pub(crate) fn summary(&self) -> RunSummary {
+    pub(crate) fn summary(&self, faults: Vec<String>) -> RunSummary {
         let Program { system, version, path } = self.program.clone();
         let path = path.map(|path| path.to_string_lossy().into_owned());
         let Commands { check, same_faults, repeat } = self.commands.clone();
@@ -300,7 +325,7 @@ impl Report {
                 .collect(),
             remarks: Vec::new(),
             leaders: leaders.collect(),
-            faults: self.faults.iter().map(|fault| html::RunFault { text: fault.to_string() }).collect(),
+            faults: faults.into_iter().map(|text| html::RunFault { text }).collect(),
             untested: untested
                 .map(|one| html::Untested { fault: one.fault.to_owned(), why: one.why.to_owned() })
                 .collect(),

@@ -56,6 +56,8 @@ pub trait Progress: Send + Sync {
     fn phase(&self, _phase: Phase) {}
     /// A fault was injected, healed or not possible, as a line for users.
     fn fault(&self, _time: Duration, _line: &str) {}
+    /// What the run is about to change outside its own processes.
+    fn announce(&self, _line: &str) {}
     /// Something that the user should know before the run ends. The report has it as a note, too.
     fn warning(&self, _line: &str) {}
     /// The run lasts this much longer than planned, since it has waited for failovers.

@@ -13,11 +13,12 @@ use workload::application::{self, text_of};
 use workload::registry::Entry;
 
 use super::dialect::Dialect;
-use super::session::{Answer, Failure, Login, Session};
+use super::session::{Answer, Failure, Session};
 use super::setup::within;
 use super::transaction::Transaction;
 use super::{Client, Sql, open};
 use crate::application::fill;
+use crate::login::Login;
 use crate::plan::Reads;
 use crate::protocol::{self, Protocol};
 use crate::system::addresses::{Endpoints, Ports};

@@ -44,10 +44,11 @@ use self::dialect::Dialect;
 use self::postgres::Connection;
 use self::probe::Probe;
 use self::session::{Failure, Session};
-pub(crate) use self::session::{GivenLogin, Login};
 use self::setup::{Server, within};
 use self::shared::Shared;
+use self::tables::Tables;
 use self::transaction::{Stop, Transaction};
+use crate::login::Login;
 use crate::plan::{Plan, Reads};
 use crate::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
 use crate::registry::ClientEntry;
@@ -74,11 +75,18 @@ pub(crate) struct Sql {
     login: Login,
     shared: Arc<Shared>,
     server: Mutex<Option<Server>>,
+    /// Whether the database ran before the harness did.
+    is_foreign: bool,
 }
 
 impl Sql {
     fn new(dialect: Dialect, login: Login) -> Sql {
-        Sql { dialect, login, shared: Arc::default(), server: Mutex::default() }
+        Sql { dialect, login, shared: Arc::default(), server: Mutex::default(), is_foreign: false }
+    }
+
+    fn for_running(dialect: Dialect, login: Login, prefix: &str) -> Sql {
+        let shared = Arc::new(Shared::with(Tables::with_prefix(prefix.to_owned())));
+        Sql { shared, is_foreign: true, ..Sql::new(dialect, login) }
     }
 
     fn client_of(&self, endpoints: &Endpoints) -> Client {
@@ -112,6 +120,7 @@ pub(crate) const POSTGRES: ClientEntry = ClientEntry {
     description: "PostgreSQL, and databases with its protocol",
     login: Some(("postgres", "postgres")),
     create: |login| Box::new(Sql::new(Dialect::Postgres, login)),
+    for_running: Some(|login, prefix| Box::new(Sql::for_running(Dialect::Postgres, login, prefix))),
 };
 
 pub(crate) const MYSQL: ClientEntry = ClientEntry {
@@ -119,6 +128,7 @@ pub(crate) const MYSQL: ClientEntry = ClientEntry {
     description: "MySQL and MariaDB, and databases with their protocol",
     login: Some(("root", "test")),
     create: |login| Box::new(Sql::new(Dialect::MySql, login)),
+    for_running: Some(|login, prefix| Box::new(Sql::for_running(Dialect::MySql, login, prefix))),
 };
 
 impl Protocol for Sql {

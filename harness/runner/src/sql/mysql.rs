@@ -7,7 +7,8 @@ use futures_util::future::BoxFuture;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error, IoError, OptsBuilder, Row, Value};
 
-use super::session::{Answer, Failure, Login, Session};
+use super::session::{Answer, Failure, Session};
+use crate::login::Login;
 
 impl Session for Conn {
     fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>> {
@@ -36,11 +37,13 @@ impl Session for Conn {
 
 /// Connects as this user.
 pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Conn, Failure> {
+    let destination = login.transport.destination(address);
     let options = OptsBuilder::default()
-        .ip_or_hostname(address.ip().to_string())
-        .tcp_port(address.port())
+        .ip_or_hostname(destination.name)
+        .tcp_port(destination.port)
+        .ssl_opts(login.transport.for_mysql(address))
         .user(Some(&login.user))
-        .pass(Some(&login.password).filter(|password| !password.is_empty()))
+        .pass(Some(login.password.expose()).filter(|password| !password.is_empty()))
         .db_name(Some(&login.database))
         .prefer_socket(false)
         // Otherwise a row that an update leaves as it was does not count.

@@ -17,16 +17,17 @@ use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, Scr
 use postgres_protocol::message::backend::{DataRowBody, ErrorFields, Header, Message};
 use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
-use super::session::{Answer, Failure, Login, Session};
+use super::session::{Answer, Failure, Session};
+use crate::login::Login;
+use crate::running::{Stream, Transport};
 
 /// The longest message that is read, in bytes.
 const LONGEST: i32 = 64 << 20;
 
 /// A connection without an open statement.
 pub(super) struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     read: BytesMut,
     /// The version that the server has reported.
     pub(super) version: String,
@@ -41,8 +42,7 @@ impl Session for Connection {
 impl Connection {
     /// Connects as this user.
     pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Connection, Failure> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        let stream = connect(&login.transport, address).await?;
         let mut connection = Connection { stream, read: BytesMut::new(), version: String::new() };
         let startup = [("user", &*login.user), ("database", &*login.database), ("client_encoding", "UTF8")];
         connection.send(|out| frontend::startup_message(startup, out)).await?;
@@ -65,14 +65,15 @@ impl Connection {
             match self.receive().await? {
                 Message::AuthenticationOk => return Ok(()),
                 Message::AuthenticationCleartextPassword => {
-                    self.send(|out| frontend::password_message(password.as_bytes(), out)).await?;
+                    self.send(|out| frontend::password_message(password.expose().as_bytes(), out)).await?;
                 }
                 Message::AuthenticationMd5Password(body) => {
-                    let hash = md5_hash(user.as_bytes(), password.as_bytes(), body.salt());
+                    let hash = md5_hash(user.as_bytes(), password.expose().as_bytes(), body.salt());
                     self.send(|out| frontend::password_message(hash.as_bytes(), out)).await?;
                 }
                 Message::AuthenticationSasl(_) => {
-                    let client = ScramSha256::new(password.as_bytes(), ChannelBinding::unsupported());
+                    let client =
+                        ScramSha256::new(password.expose().as_bytes(), ChannelBinding::unsupported());
                     self.send(|out| frontend::sasl_initial_response(SCRAM_SHA_256, client.message(), out))
                         .await?;
                     scram = Some(client);
@@ -136,7 +137,8 @@ impl Connection {
     async fn send(&mut self, write: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> io::Result<()> {
         let mut out = BytesMut::new();
         write(&mut out)?;
-        self.stream.write_all(&out).await
+        self.stream.write_all(&out).await?;
+        self.stream.flush().await
     }
 
     async fn receive(&mut self) -> io::Result<Message> {
@@ -152,6 +154,21 @@ impl Connection {
             }
         }
     }
+}
+
+/// A client must ask for TLS before it begins.
+async fn connect(transport: &Transport, address: SocketAddr) -> io::Result<Stream> {
+    let mut stream = transport.tcp(address).await?;
+    if transport.is_encrypted() {
+        let mut request = BytesMut::new();
+        frontend::ssl_request(&mut request);
+        stream.write_all(&request).await?;
+        // Only one byte is read: whatever follows it must not pass for encrypted data.
+        if stream.read_u8().await? != b'S' {
+            return Err(io::Error::other("the server does not offer TLS"));
+        }
+    }
+    transport.secure(stream, address, None).await
 }
 
 /// A server that closes the connection may say why. That does not tell what became of the request.

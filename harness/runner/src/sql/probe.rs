@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
-use tokio::time::timeout;
 
 use super::dialect::Dialect;
 use super::open;
 use super::postgres::Connection;
-use super::session::{Failure, Login, Session};
-use crate::probe::PROBE_TIMEOUT;
+use super::session::{Failure, Session};
+use super::setup::within;
+use crate::login::Login;
 use crate::protocol::{self, NodeStatus};
 
 /// The timeline of a primary, in hexadecimal. A replica that is promoted begins the next one.
@@ -28,8 +28,7 @@ pub(super) struct Probe {
 impl Probe {
     /// The status, if a client can log in and work.
     async fn ask(&self) -> Result<NodeStatus, Failure> {
-        let late = |_| Failure::Lost(format!("no answer within {PROBE_TIMEOUT:?}"));
-        let (version, term) = timeout(PROBE_TIMEOUT, self.version_and_term()).await.map_err(late)??;
+        let (version, term) = within(self.login.transport.probe_timeout(), self.version_and_term()).await?;
         let member = self.node.0.into();
         Ok(NodeStatus { member, term: term.unwrap_or(0), leader: term.map_or(0, |_| member), version })
     }

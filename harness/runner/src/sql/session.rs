@@ -10,33 +10,6 @@ pub(super) trait Session: Send + Sync {
     fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>>;
 }
 
-/// The user and the database of a connection.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Login {
-    pub(crate) user: String,
-    pub(crate) password: String,
-    pub(crate) database: String,
-}
-
-/// The parts of a login that a system file gives.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct GivenLogin {
-    pub(crate) user: Option<String>,
-    pub(crate) password: Option<String>,
-    pub(crate) database: Option<String>,
-}
-
-impl GivenLogin {
-    /// These parts, and the others of `usual`.
-    pub(crate) fn over(&self, usual: Login) -> Login {
-        Login {
-            user: self.user.clone().unwrap_or(usual.user),
-            password: self.password.clone().unwrap_or(usual.password),
-            database: self.database.clone().unwrap_or(usual.database),
-        }
-    }
-}
-
 /// The answer to a request. At most one of its statements reads or changes rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Answer {

@@ -176,20 +176,26 @@ impl Sql {
 
     /// Drops the tables, unless the database is in the folder of the run. There they may help to explain a verdict.
     pub(super) async fn drop_tables(&self, nodes: &Nodes, run_folder: &Path) -> Result<(), String> {
+        if self.is_foreign {
+            return self.drop_tables_at_primary(nodes).await;
+        }
         let Some(server) = self.server() else { return Ok(()) };
         let data_folder = server.data_folder.filter(|folder| folder.is_absolute());
         let data_folder = data_folder.and_then(|folder| folder.canonicalize().ok());
         if data_folder.is_some_and(|folder| folder.starts_with(run_folder)) {
             return Ok(());
         }
+        let dropped = self.drop_tables_at_primary(nodes).await;
+        dropped
+            .map_err(|why| format!("the tables {}* could not be dropped: {why}", self.shared.tables.prefix))
+    }
 
-        let tables = &self.shared.tables;
-        let left = |why| format!("the tables {}* could not be dropped: {why}", tables.prefix);
-        let (node, address) = self.primary(nodes).await.map_err(left)?;
-        let names = tables.definitions(self.dialect).map(|table| table.name).join(", ");
+    async fn drop_tables_at_primary(&self, nodes: &Nodes) -> Result<(), String> {
+        let (node, address) = self.primary(nodes).await?;
+        let names = self.shared.tables.definitions(self.dialect).map(|table| table.name).join(", ");
         let sql = self.dialect.with_long_timeout(&format!("DROP TABLE IF EXISTS {names}"));
         let dropped = within(CLUSTER_TIMEOUT, async { self.open(address).await?.run(&sql).await }).await;
-        dropped.map(drop).map_err(|failure| left(format!("{node}: {}", failure.why())))
+        dropped.map(drop).map_err(|failure| format!("{node}: {}", failure.why()))
     }
 
     /// Known from the moment when the first table may exist.

@@ -21,6 +21,10 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    pub(super) fn with(tables: Tables) -> Shared {
+        Shared { tables, ..Shared::default() }
+    }
+
     /// A transaction has committed.
     pub(super) fn committed(&self) {
         self.commits.send_modify(|commits| *commits += 1);

@@ -3,9 +3,8 @@
 //! Their names contain a random number. So a run never touches a table of the user, finds no rows of an earlier run, and
 //! can share a database with other runs. And no name is a reserved word in any version of any database.
 
-use std::hash::{BuildHasher as _, RandomState};
-
 use super::dialect::Dialect;
+use crate::running::new_prefix;
 
 /// The names of the tables of all workloads.
 pub(super) struct Tables {
@@ -29,10 +28,13 @@ pub(super) struct Definition<'a> {
 }
 
 impl Default for Tables {
-    /// New names. They do not depend on the seed, since a run that is repeated must not find its old rows.
     fn default() -> Tables {
-        let random = RandomState::new().hash_one(()) >> 32;
-        let prefix = format!("harness_{random:08x}_");
+        Tables::with_prefix(new_prefix())
+    }
+}
+
+impl Tables {
+    pub(super) fn with_prefix(prefix: String) -> Tables {
         let named = |name: &str| format!("{prefix}{name}");
         Tables {
             registers: named("registers"),
@@ -45,9 +47,7 @@ impl Default for Tables {
             prefix,
         }
     }
-}
 
-impl Tables {
     /// All tables.
     pub(super) fn definitions(&self, dialect: Dialect) -> [Definition<'_>; 7] {
         let number = "id VARCHAR(64) PRIMARY KEY, value BIGINT NOT NULL";

@@ -177,7 +177,7 @@ async fn rollback_by_the_client_has_no_error_code() {
 
 #[test]
 fn no_two_runs_share_a_table() {
-    let (one, other) = (tables::Tables::default(), tables::Tables::default());
+    let (one, other) = (Tables::default(), Tables::default());
     assert_ne!(one.prefix, other.prefix);
     assert!(one.definitions(Dialect::Postgres).iter().all(|table| table.name.starts_with(&one.prefix)));
 }

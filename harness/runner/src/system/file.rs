@@ -8,8 +8,8 @@ use nemesis::{Kind, NodeId};
 
 use super::described::{Check, Description, Runs};
 use crate::error::Error;
+use crate::login::Login;
 use crate::plan::NetworkKind;
-use crate::sql::Login;
 
 /// The content of a system file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -95,7 +95,7 @@ impl SystemFile {
         });
         let start = match role.runs {
             Runs::Command(command) => command.words,
-            Runs::System(_) => Vec::new(),
+            Runs::System(_) | Runs::Already(_) => Vec::new(),
         };
         Ok(SystemFile {
             name: file.name,

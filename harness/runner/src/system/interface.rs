@@ -77,6 +77,16 @@ pub trait System: Send + Sync {
         false
     }
 
+    /// The feature of this crate that it needs and that this build lacks.
+    fn missing_feature(&self) -> Option<&'static str> {
+        self.protocol().missing_feature()
+    }
+
+    /// Whether some of its nodes already run. No private network can reach these.
+    fn has_running_nodes(&self) -> bool {
+        false
+    }
+
     /// Whether each node needs an address of its own.
     fn needs_private_network(&self) -> bool {
         false

@@ -14,6 +14,8 @@ use workload::application::Ops;
 use super::addresses::Ports;
 use super::interface::System;
 use crate::application::Invariant;
+use crate::cluster::own_faults::OwnFault;
+use crate::running::Running;
 
 /// How long a cluster may take to start, unless its system or the user says otherwise.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -103,6 +105,8 @@ pub struct Layout {
     pub(crate) warnings: Vec<String>,
     /// The ops that it defines.
     pub(crate) ops: Arc<Ops>,
+    /// The roles whose nodes the harness does not start.
+    pub(crate) running: Vec<(Nodes, Running)>,
 }
 
 impl Layout {
@@ -122,7 +126,18 @@ impl Layout {
             defaults: BTreeMap::new(),
             warnings: Vec::new(),
             ops: Arc::default(),
+            running: Vec::new(),
         }
+    }
+
+    /// How this node is reached, if it already runs.
+    pub(crate) fn running_at(&self, node: NodeId) -> Option<&Running> {
+        self.running.iter().find(|(nodes, _)| nodes.contains(&node)).map(|(_, running)| running)
+    }
+
+    /// Whether some nodes already run, so that the harness does not start them.
+    pub fn has_running_nodes(&self) -> bool {
+        !self.running.is_empty()
     }
 
     pub(crate) fn stop_signal(&self, node: NodeId) -> Signal {
@@ -177,6 +192,8 @@ pub struct Commands {
     pub(crate) version: Option<Launch>,
     /// Those of an application.
     pub(crate) invariants: Vec<Invariant>,
+    /// Those of a system file, by name.
+    pub(crate) own_faults: BTreeMap<String, OwnFault>,
 }
 
 /// Nodes that start together.

@@ -17,7 +17,9 @@ use crate::plan::{NetworkKind, Plan};
 /// The part of a plan that is not possible with proxies.
 fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     let mut conditions = plan.schedule.iter().flat_map(Schedule::link_conditions);
-    if system.needs_private_network() {
+    if system.has_running_nodes() {
+        None
+    } else if system.needs_private_network() {
         Some(system.name().to_owned())
     } else if plan.capture {
         Some("--capture".to_owned())

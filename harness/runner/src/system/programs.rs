@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::Error;
 use crate::plan::Plan;
+use crate::running::is_url;
 
 /// Refuses a `--bin` that is no program, where a script would start it.
 pub(crate) fn refuses_missing_program(plan: &Plan) -> Result<(), Error> {
@@ -34,9 +35,11 @@ pub(crate) fn is_program(path: &Path) -> bool {
     path.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
 }
 
-/// Whether this is the path of a system file, existing or not, and not the name of a system.
+/// Whether this is the path of a system file, existing or not, and not the name or the URL of a system.
 pub fn is_file(system: &str) -> bool {
-    system.contains('/') || Path::new(system).extension().is_some_and(|ending| ending == "toml")
+    let is_path =
+        system.contains('/') || Path::new(system).extension().is_some_and(|ending| ending == "toml");
+    is_path && !is_url(system)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use crate::cluster::{disks, upgrade};
 use crate::error::Error;
 use crate::overrides::Overrides;
 use crate::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
+use crate::running::{is_url, split_password};
 use crate::system::described::{Described, Description};
 use crate::system::interface::System;
 use crate::system::layout::Layout;
@@ -25,7 +26,7 @@ pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
     [Arc::new(etcd::systems::Raft), Arc::new(redis::cache::Cache), Arc::new(kurrent::EventStore)]
 }
 
-/// The system with this name or file.
+/// The system with this name, file or URL.
 pub fn find(name: &str) -> Result<Arc<dyn System>, Error> {
     find_with(name, &Overrides::default())
 }
@@ -42,11 +43,13 @@ pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, E
     }
     let file = match catalogue::find(name) {
         Some(entry) => Description::built_in(entry),
+        None if is_url(name) => Description::of_url(name, overrides.password.clone())?,
         None if is_file(name) => Description::read(Path::new(name))?,
         None => {
             let known = catalogue::names().join(", ");
-            let why =
-                format!("unknown system `{name}`; known: {known}, or a system file such as ./system.toml");
+            let why = format!(
+                "unknown system `{name}`; known: {known}, or a system file such as ./system.toml, or a URL"
+            );
             return Err(Error::Plan(why));
         }
     };
@@ -86,6 +89,15 @@ impl Plan {
         Plan { expect, stay_open, settings, ..self }
     }
 
+    /// Takes the password out of the system's URL and out of the command line, since both are recorded.
+    pub(crate) fn move_password(&mut self, overrides: &mut Overrides) {
+        let (system, Some(password)) = split_password(&self.system) else { return };
+        for word in &mut self.argv {
+            *word = word.replace(&self.system, &system);
+        }
+        (self.system, overrides.password) = (system, Some(password));
+    }
+
     /// Refuses a plan that cannot be run, before anything is started.
     pub fn check(&self) -> Result<Arc<dyn System>, Error> {
         self.check_with(&Overrides::default())
@@ -95,6 +107,7 @@ impl Plan {
     pub fn check_with(&self, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
         let system = find_with(&self.system, overrides)?;
         let turn = self.rhythm.on.saturating_add(self.rhythm.off);
+        let (built_in, _) = overrides.targets.split(&self.faults());
         let in_the_way = if self.nodes == 0 || self.nodes > MOST_NODES {
             format!("{} nodes: the cluster size must be between 1 and {MOST_NODES}", self.nodes)
         } else if self.concurrency() == 0 || self.concurrency() > MOST_CLIENTS {
@@ -118,7 +131,7 @@ impl Plan {
         } else if let Some(why) = self.setting_without_nodes(&self.layout(&*system)?) {
             why
         } else if let Some(kind) =
-            self.faults().as_slice().iter().find(|kind| !system.allowed_faults().contains(kind))
+            built_in.as_slice().iter().find(|kind| !system.allowed_faults().contains(kind))
         {
             let known = itertools::join(system.allowed_faults(), ", ");
             if let Some(why) = system.obstacle(*kind) {
@@ -147,6 +160,9 @@ impl Plan {
     /// Refuses a workload that the system cannot run, and flags that are not for this workload.
     fn check_workload(&self, system: &dyn System, workload: &Choice) -> Result<(), String> {
         let all = registry::workloads().iter();
+        if let Some(why) = system.protocol().objection_to(workload.entry()) {
+            return Err(format!("the workload {workload} is refused on {}: {why}", self.system));
+        }
         if !system.protocol().serves(workload.entry()) {
             let known = all.filter(|entry| system.protocol().serves(entry)).join(", ");
             return Err(format!(

@@ -138,6 +138,10 @@ impl Progress for Screen {
         self.board.line(&format!("{:6.1} s  {line}", time.as_secs_f64()));
     }
 
+    fn announce(&self, line: &str) {
+        self.board.line(line);
+    }
+
     fn warning(&self, line: &str) {
         self.board.line(&format!("warning: {line}"));
     }

@@ -1,6 +1,7 @@
 //! Helpers to parse schedules: errors with line numbers, nodes and links.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::ops::Range;
 use std::str::FromStr;
 
@@ -16,7 +17,7 @@ use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge, Sever};
 use crate::ids::{Link, NodeId, Nodes};
-use crate::roles::{Roles, Target};
+use crate::roles::{OwnFault, Roles, STAND_IN, Target};
 
 /// A role, or a list of names.
 #[derive(Deserialize)]
@@ -83,7 +84,7 @@ impl Reader<'_> {
     pub(super) fn check_fields(
         &self,
         entry: &Spanned<Entry>,
-        kind: Kind,
+        kind: impl Display,
         fields: &[Field],
     ) -> Result<(), BadSchedule> {
         let others = Field::ALL.into_iter().filter(|field| !fields.contains(field));
@@ -275,6 +276,21 @@ impl Reader<'_> {
             return self.parse_target(&name, kind, &field.span());
         }
         Ok(None)
+    }
+
+    /// The target of a step with a fault of the user.
+    pub(super) fn own_target(&self, entry: &Spanned<Entry>, fault: &OwnFault) -> Result<Target, BadSchedule> {
+        self.check_fields(entry, &fault.name, &[Field::Nodes])?;
+        let Some(field) = &entry.get_ref().nodes else { return Ok(Target::Own(fault.clone())) };
+        let name = match field.get_ref() {
+            RoleOrList::List(_) => {
+                return Ok(Target::Own(OwnFault { who: self.who(entry, STAND_IN)?, ..fault.clone() }));
+            }
+            RoleOrList::Role(name) if self.roles.get(name).is_some() => format!("{name}.all"),
+            RoleOrList::Role(name) => name.clone(),
+        };
+        let aimed = fault.aimed_at(&name, self.roles);
+        aimed.map(Target::Own).map_err(|error| self.error(&field.span(), error.to_string()))
     }
 
     /// Whether this names a role of the cluster, and not only "leader", "all" or the like.

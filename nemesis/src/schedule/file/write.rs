@@ -8,14 +8,23 @@ use crate::schedule::moment::Moment;
 use crate::schedule::random::RandomFaults;
 use crate::schedule::{End, Schedule, Start, Step};
 
+/// What is written about a step beside its own fields.
+#[derive(Clone, Default)]
+pub(crate) struct Note<'a> {
+    pub(crate) comment: Option<String>,
+    pub(crate) moment: Option<&'a Moment>,
+    /// The name of the user's fault that the step stands for.
+    pub(crate) own: Option<&'a str>,
+}
+
 impl Schedule {
     /// Writes the schedule as TOML, which [`Schedule::parse`] reads back unchanged.
     pub fn to_toml(&self) -> String {
         self.to_toml_noted(&[])
     }
 
-    /// The same, with a comment or a moment for some of the steps.
-    pub(crate) fn to_toml_noted(&self, notes: &[(Option<String>, Option<&Moment>)]) -> String {
+    /// The same, with a note for some of the steps.
+    pub(crate) fn to_toml_noted(&self, notes: &[Note<'_>]) -> String {
         let mut text = String::from("# The faults of a run. To repeat them: harness run --schedule FILE\n");
         let mut line = |line: String| text.write_str(&(line + "\n")).expect("writing to a string succeeds");
         if let Some(until) = self.until {
@@ -24,10 +33,10 @@ impl Schedule {
         if let Some(random) = &self.random {
             line(section(random));
         }
-        let notes = notes.iter().cloned().chain(std::iter::repeat((None, None)));
-        for (step, (note, moment)) in self.steps.iter().zip(notes) {
-            let (timing, kind) = (timing(step), step.aim.kind());
-            let note = note.map_or_else(String::new, |note| format!(" # {note}"));
+        let notes = notes.iter().cloned().chain(std::iter::repeat(Note::default()));
+        for (step, Note { comment, moment, own }) in self.steps.iter().zip(notes) {
+            let (timing, kind) = (timing(step), own.unwrap_or(step.aim.kind().name()));
+            let note = comment.map_or_else(String::new, |comment| format!(" # {comment}"));
             let on = moment.map_or_else(String::new, |moment| format!("\non = {}", moment.to_toml()));
             line(format!("\n[[step]]{note}\n{timing}{on}\nfault = \"{kind}\"\n{}", fields(&step.aim)));
         }

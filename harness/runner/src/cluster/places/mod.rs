@@ -1,7 +1,9 @@
-//! The interface for a place where nodes run: behind [`proxies`] on loopback, or in a [`private`] network.
+//! The interface for a place where nodes run: behind [`proxies`] on loopback, in a [`private`] network, or on
+//! hosts where they are [`running`] already.
 
 pub(crate) mod private;
 pub(crate) mod proxies;
+mod running;
 mod toxiproxy;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,7 +78,12 @@ pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap
 
     let (nodes, dial, second_ports) = Default::default();
     let mut map = ClusterMap { token: token(run.folder), nodes, dial, second_ports };
-    let place = (entry.open)(run, &mut map).await?;
+    // No flag chooses the place of nodes that already run, so it is not in the registry.
+    let place = if run.layout.has_running_nodes() {
+        running::open(run, &mut map).await?
+    } else {
+        (entry.open)(run, &mut map).await?
+    };
     Ok((place, map))
 }
 

@@ -52,7 +52,8 @@ impl Run {
         self.ending.agreed_from = agree.then(|| recorder.next_index());
         self.progress.phase(Phase::FinalReads);
         self.read_all(drive).await?;
-        if outlive_all_nodes && !self.system.loses_data() && !self.ending.interrupted {
+        let can_restart = !self.system.loses_data() && !self.layout.has_running_nodes();
+        if outlive_all_nodes && can_restart && !self.ending.interrupted {
             restart_all(cluster, recorder)?;
             self.recover(cluster, recorder).await?;
             self.await_agreement(cluster).await;

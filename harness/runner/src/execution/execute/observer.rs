@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::Cluster;
 use crate::cluster::leaders::Leaders;
-use crate::probe::Leadership;
+use crate::probe::{Leadership, MODEST_ROUND, ROUND};
 use crate::recorder::Recorder;
 use crate::system::LeaderSource;
 
@@ -33,9 +33,10 @@ impl Observer {
         let mut tasks = Vec::new();
         let mut watch_role = |role: &Role| {
             let (sender, receiver) = watch::channel(Leadership::default());
-            tasks.push(AbortOnDropHandle::new(tokio::spawn(
-                cluster.probes().only(role.nodes()).watch(sender),
-            )));
+            let is_running = role.nodes().iter().any(|node| cluster.layout.running_at(*node).is_some());
+            let interval = if is_running { MODEST_ROUND } else { ROUND };
+            let watching = cluster.probes().only(role.nodes()).watch_every(interval, sender);
+            tasks.push(AbortOnDropHandle::new(tokio::spawn(watching)));
             receiver
         };
         let roles = &cluster.layout.roles;

@@ -70,8 +70,10 @@ pub fn invalidations<'a>(
         let mut pairs = Vec::new();
         for address in addresses {
             let open = async {
-                let (mut reader, mut writer) =
-                    (Connection::open_tracking(address).await?, Connection::open(address).await?);
+                let (mut reader, mut writer) = (
+                    Connection::open(address).await?.with_tracking().await?,
+                    Connection::open(address).await?,
+                );
                 // The first key that this node serves.
                 for number in 0.. {
                     let words: [Bytes; 3] = ["SET".into(), key(number).into(), "1".into()];

@@ -6,8 +6,9 @@ use super::description::{Check, CommandLine, RoleSpec, Runs};
 use super::installed::SearchPath;
 use super::placeholders::{names, node_number};
 use super::roster::{Role, Roster};
-use super::{Described, borrowed, invariants};
+use super::{Described, borrowed, invariants, running};
 use crate::application::{InvariantSpec, Rule};
+use crate::cluster::own_faults::FaultCommands;
 use crate::cluster::{faketime, foreign_clock};
 use crate::error::Error;
 use crate::plan::Plan;
@@ -17,6 +18,7 @@ use crate::system::programs::is_program;
 
 pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
     refuses_bugs_and_lossy_disks(system, plan)?;
+    running::check(roster, plan, &system.overrides).map_err(Error::Plan)?;
     let path = SearchPath::with(&roster.path);
     for role in &roster.roles {
         if let (Some(given), Some(found)) = (&role.program, role.program(&path))
@@ -99,7 +101,16 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Stri
     });
     let of_invariants =
         system.file.application.invariants.iter().filter_map(|invariant| invariant.rule.command());
-    for (key, command) in of_roles.chain(of_file).chain(of_invariants) {
+    // A fault that cannot be healed must not begin.
+    let (_, requested) = system.overrides.targets.split(&plan.faults());
+    let of_faults =
+        requested.into_iter().filter_map(|name| system.file.own_faults.get(name)).flat_map(|fault| {
+            let FaultCommands { begin, heal, effect } = &fault.commands;
+            [("begin", begin), ("heal", heal)]
+                .into_iter()
+                .chain(effect.iter().map(|effect| ("effect", effect)))
+        });
+    for (key, command) in of_roles.chain(of_file).chain(of_invariants).chain(of_faults) {
         path.find_program(command).map_err(|why| format!("`{key}`: {why}"))?;
     }
     for role in roster.roles.iter().filter(|role| role.program.is_none()) {

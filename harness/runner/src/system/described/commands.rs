@@ -7,10 +7,11 @@ use std::{env, fs};
 use nemesis::NodeId;
 use nemesis_net::Launch;
 
-use super::description::{CommandLine, Files};
+use super::description::{CommandLine, FaultSpec, Files};
 use super::launcher::{Launcher, config_folder, own_values, run_folder};
 use super::placeholders::Placeholders;
 use super::roster::{Role, Roster, Settings};
+use crate::cluster::own_faults::{FaultCommands, OwnFault};
 use crate::error::Error;
 use crate::system::addresses::ClusterMap;
 use crate::system::layout::Stage;
@@ -55,6 +56,25 @@ pub(super) fn stage(role: &Role, launchers: &BTreeMap<NodeId, Launcher>) -> Stag
     }
     stage.setup = role.spec.setup.as_ref().map(|setup| on_node(setup, role, &launchers[&role.first()]));
     stage
+}
+
+/// A fault of the file, with its commands for each node.
+pub(super) fn own_fault(
+    (name, spec): (&String, &FaultSpec),
+    map: &ClusterMap,
+    launchers: &BTreeMap<NodeId, Launcher>,
+) -> (String, OwnFault) {
+    let FaultCommands { begin, heal, effect } = &spec.commands;
+    let of_node = |(node, launcher): (&NodeId, &Launcher)| {
+        let launch = |command: &CommandLine, key: &str| {
+            let output = map.nodes[node].folder.join(format!("{name}.{key}"));
+            Launch { stdout: output.clone(), stderr: output, ..launcher.launch(command) }
+        };
+        let effect = effect.as_ref().map(|effect| launch(effect, "effect"));
+        (*node, FaultCommands { begin: launch(begin, "begin"), heal: launch(heal, "heal"), effect })
+    };
+    let commands = launchers.iter().map(of_node).collect();
+    (name.clone(), OwnFault { causes_failover: spec.causes_failover, commands })
 }
 
 /// How to start a node with this command, and with the settings that are passed on to it.

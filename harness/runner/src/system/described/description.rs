@@ -11,9 +11,11 @@ use super::node_limits::NodeLimits;
 use super::parse;
 use super::templates::Template;
 use crate::application::Application;
+use crate::cluster::own_faults::FaultCommands;
 use crate::error::Error;
+use crate::login::{GivenLogin, Login, Password};
 use crate::plan::NetworkKind;
-use crate::sql::{GivenLogin, Login};
+use crate::running::{Running, Url, split_password};
 use crate::system::catalogue::Entry;
 use crate::system::file::Speaks;
 use crate::system::layout::Timeouts;
@@ -30,6 +32,8 @@ pub(crate) struct Description {
     /// The queries of invariants log in with this, too.
     pub(crate) given_login: GivenLogin,
     pub(crate) application: Application,
+    /// The faults that it defines, by name.
+    pub(crate) own_faults: BTreeMap<String, FaultSpec>,
     /// None if the system runs in either network.
     pub(crate) network: Option<NetworkKind>,
     /// Why the system cannot have these faults.
@@ -63,6 +67,27 @@ impl Description {
         let text = history::read_text(&absolute).map_err(|error| refuse(error.to_string()))?;
         let folder = absolute.parent().unwrap_or(Path::new("/"));
         parse::description(&text, &Files::Folder(folder.to_owned())).map_err(refuse)
+    }
+
+    /// The description of a system that already runs: the smallest file that says so.
+    pub(crate) fn of_url(text: &str, password: Option<Password>) -> Result<Description, Error> {
+        let (text, in_url) = split_password(text);
+        let refuse = |why: String| Error::Plan(format!("{text}: {why}"));
+        let folder = std::env::current_dir().map_err(Error::file(Path::new(".")))?;
+        let url = Url::parse(&text).map_err(refuse)?.relative_to(&folder);
+        let protocol = url.protocol();
+        if crate::registry::client(protocol).is_none() {
+            return Err(refuse(
+                "a service needs a system file with its ops; give this URL as `addresses` there".to_owned(),
+            ));
+        }
+
+        let addresses = toml::Value::from(url.to_string());
+        let file = format!("name = '{protocol}'\nprotocol = '{protocol}'\naddresses = {addresses}");
+        let mut file = parse::description(&file, &Files::Folder(folder)).map_err(refuse)?;
+        let given = GivenLogin { password: in_url.or(password), ..GivenLogin::default() };
+        file.roles[0].runs = Runs::Already(Box::new(Running::new(url, &given)));
+        Ok(file)
     }
 
     /// The description of a system of the catalogue.
@@ -132,6 +157,25 @@ pub(crate) enum Runs {
     Command(CommandLine),
     /// A system of the catalogue, or the path of another system file.
     System(String),
+    /// Nothing that the harness starts.
+    Already(Box<Running>),
+}
+
+impl RoleSpec {
+    /// How its nodes are reached, if they already run.
+    pub(crate) fn running(&self) -> Option<&Running> {
+        if let Runs::Already(running) = &self.runs { Some(running) } else { None }
+    }
+}
+
+/// A table `[fault.NAME]`.
+#[derive(Clone, Debug)]
+pub(crate) struct FaultSpec {
+    pub(crate) commands: FaultCommands<CommandLine>,
+    /// Its default target, such as `db.one`.
+    pub(crate) nodes: Option<String>,
+    pub(crate) causes_failover: bool,
+    pub(crate) line: usize,
 }
 
 /// Where clients connect.

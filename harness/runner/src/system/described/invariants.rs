@@ -7,8 +7,9 @@ use super::description::{CommandLine, Description};
 use super::launcher::{Launcher, run_folder};
 use super::roster::{Role, Roster};
 use crate::application::{Invariant, InvariantSpec, Rule, Subject};
+use crate::login::Login;
 use crate::registry::{self, ClientEntry};
-use crate::sql::{Login, Query};
+use crate::sql::Query;
 use crate::system::addresses::ClusterMap;
 
 /// The invariants of a cluster whose roster was [checked](database). Programs get the placeholders of `launcher`.
@@ -52,9 +53,12 @@ pub(super) fn database<'a>(
         let of_clients = file.protocol.built_in().filter(|_| index == roster.client_role);
         let Some(protocol) = of_clients.or(role.spec.protocol) else { continue };
         let usual = registry::client(protocol).and_then(ClientEntry::default_login);
-        if let Some(login) = role.login.clone().or(usual) {
-            databases.push((role, protocol, file.given_login.over(login)));
-        }
+        let Some(usual) = usual else { continue };
+        let login = match role.running() {
+            Some(running) => running.login.clone(),
+            None => file.given_login.over(role.login.clone().unwrap_or(usual)),
+        };
+        databases.push((role, protocol, login));
     }
     let names = databases.iter().map(|(role, ..)| &role.spec.name).join(", ");
     databases.retain(|(role, ..)| on.is_none_or(|on| on == role.spec.name));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,6 +16,7 @@ use super::installed::SearchPath;
 use super::placeholders::Placeholders;
 use super::roster::{Role, Roster};
 use crate::plan::Plan;
+use crate::running::Host;
 use crate::system::addresses::{ClusterMap, Endpoints, Links};
 
 /// All that the commands for one node depend on.
@@ -23,6 +25,7 @@ pub(crate) struct Launcher {
     pub(super) values: Placeholders,
     pub(super) search_path: SearchPath,
     run_folder: PathBuf,
+    proxy: Option<SocketAddr>,
 }
 
 impl Launcher {
@@ -43,6 +46,7 @@ impl Launcher {
         let search_path = SearchPath::with(&roster.path);
 
         let mut values = own_values(role, node, map);
+        let proxy = role.running().and(Some(endpoints.client)).filter(|client| *client != endpoints.peer);
         values.set("advertised-address", advertised);
         values.set("advertised-host", advertised.ip());
         values.set("advertised-port", advertised.port());
@@ -56,7 +60,7 @@ impl Launcher {
         values.set("history", run_folder(map).join("history.jsonl").display());
         values.set("workload", workload);
         values.set("program", role.program(&search_path).unwrap_or_default().display());
-        values.set("first", first_endpoints(role, map).client.ip());
+        values.set("first", address_of(role, role.first(), map).name);
         values.set(
             "peers",
             view.members(role).filter(|(other, _)| *other != node).map(|(_, text)| text).join(","),
@@ -69,10 +73,7 @@ impl Launcher {
         let named_roles = roster.roles.iter().filter(|role| !role.spec.is_implicit);
         for (name, role) in named_roles.flat_map(|role| role.names().map(move |name| (name, role))) {
             let mut of_role = view.lists(role);
-            let first = first_endpoints(role, map).client;
-            of_role.set("address", first);
-            of_role.set("host", first.ip());
-            of_role.set("port", first.port());
+            of_role.set_address(&address_of(role, role.first(), map));
             values.add(&format!("{name}."), &of_role);
         }
 
@@ -80,7 +81,15 @@ impl Launcher {
         for (name, value) in options {
             values.set(&name, value);
         }
-        Launcher { values, search_path, run_folder: run_folder(map) }
+        Launcher { values, search_path, run_folder: run_folder(map), proxy }
+    }
+
+    /// The same for a client program, whose connections must pass the proxy of a node that already runs.
+    pub(crate) fn for_client(mut self) -> Launcher {
+        if let Some(proxy) = self.proxy {
+            self.values.set_address(&proxy.into());
+        }
+        self
     }
 
     /// How to start this command. A program with a path is relative to the folder of its system file.
@@ -139,7 +148,7 @@ struct View<'a> {
 
 impl View<'_> {
     /// Other nodes are reached through the proxies, if there are any.
-    fn reaches(&self, other: NodeId) -> std::net::SocketAddr {
+    fn reaches(&self, other: NodeId) -> SocketAddr {
         match self.links {
             Links::PerDestination => self.map.advertised(other),
             Links::PerPair => {
@@ -152,7 +161,10 @@ impl View<'_> {
     /// Each node of a role, written as its key `member` says.
     fn members<'r>(&'r self, role: &'r Role) -> impl Iterator<Item = (NodeId, String)> + 'r {
         role.nodes.iter().zip(1..).map(|(other, index)| {
-            let values = Placeholders::of_address(*other, index, self.reaches(*other));
+            let mut values = Placeholders::of_address(*other, index, self.reaches(*other));
+            if role.running().is_some() {
+                values.set_address(&address_of(role, *other, self.map));
+            }
             (*other, values.fill(&role.spec.member))
         })
     }
@@ -160,7 +172,7 @@ impl View<'_> {
     fn lists(&self, role: &Role) -> Placeholders {
         let mut values = Placeholders::default();
         values.set("members", self.members(role).map(|(_, text)| text).join(","));
-        values.set("addresses", role.nodes.iter().map(|node| self.map.nodes[node].client).join(","));
+        values.set("addresses", role.nodes.iter().map(|node| address_of(role, *node, self.map)).join(","));
         values.set("nodes", role.nodes.len());
         values
     }
@@ -171,13 +183,18 @@ pub(super) fn own_values(role: &Role, node: NodeId, map: &ClusterMap) -> Placeho
     let endpoints = &map.nodes[&node];
     let index = role.nodes.range(..=node).count();
     let mut values = Placeholders::of_address(node, index, endpoints.client);
+    values.set_address(&address_of(role, node, map));
     values.set("peer-address", endpoints.peer);
     values.set("peer-port", endpoints.peer.port());
     values
 }
 
-fn first_endpoints<'a>(role: &Role, map: &'a ClusterMap) -> &'a Endpoints {
-    &map.nodes[&role.first()]
+/// Where a node listens for clients. A node that already runs keeps the name that the file gives it.
+fn address_of(role: &Role, node: NodeId, map: &ClusterMap) -> Host {
+    match role.running() {
+        Some(running) => running.url.hosts[role.nodes.range(..node).count()].clone(),
+        None => map.nodes[&node].client.into(),
+    }
 }
 
 /// The folder for a node's templates. Its data folder will not do: some programs need that to be empty.

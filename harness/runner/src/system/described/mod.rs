@@ -8,7 +8,6 @@
 
 mod borrowed;
 mod check;
-mod claims;
 mod commands;
 mod data_folder;
 mod description;
@@ -21,6 +20,7 @@ mod placeholders;
 mod probe;
 mod question;
 mod roster;
+mod running;
 mod templates;
 
 use std::borrow::Cow;
@@ -34,7 +34,6 @@ use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Roles};
 use nemesis_net::Launch;
 
-use self::claims::Claims;
 pub(crate) use self::description::{Check, CommandLine, Description, Files, Runs};
 use self::launcher::Launcher;
 pub(crate) use self::launcher::Launchers;
@@ -47,6 +46,7 @@ use super::file::Speaks;
 use super::interface::System;
 use super::layout::{Commands, Layout, LeaderSource, ports_of};
 use crate::application::http::{self, Http};
+use crate::cluster::claims::Claims;
 use crate::cluster::disks::DISK_FAULTS;
 use crate::cluster::programs::Programs;
 use crate::command::Command;
@@ -56,6 +56,7 @@ use crate::plan::{NetworkKind, Plan};
 use crate::probe::Listening;
 use crate::protocol::{Probe, Protocol};
 use crate::registry::{self, ClientEntry};
+use crate::running::Running;
 use crate::sql;
 
 /// A system that a file describes.
@@ -83,12 +84,17 @@ struct Current {
     roster: Roster,
     /// By role.
     claims: BTreeMap<String, Arc<Mutex<Claims>>>,
+    /// The built-in client of each role that already runs. Its probes share what they know.
+    clients_of_running: BTreeMap<String, Option<Box<dyn Protocol>>>,
 }
 
 impl Current {
     fn of(roster: Roster, token: Option<String>) -> Arc<Current> {
         let claims = roster.roles.iter().map(|role| (role.spec.name.clone(), Arc::default())).collect();
-        Arc::new(Current { token, roster, claims })
+        let running =
+            roster.roles.iter().filter_map(|role| Some((role.spec.name.clone(), role.running()?.protocol())));
+        let clients_of_running = running.collect();
+        Arc::new(Current { token, roster, claims, clients_of_running })
     }
 }
 
@@ -115,20 +121,28 @@ impl Described {
         faults_by_name
             .retain(|kind| is_by_name(kind) && is_possible(kind) && !file.unsupported.contains_key(kind));
         faults_by_name.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
+        if roster.has_running_nodes() {
+            faults.retain(|kind| !running::LINK_FAULTS.contains(kind));
+            faults_by_name.extend(running::LINK_FAULTS);
+        }
 
         let programs = Programs::default();
         let launchers = Launchers::default();
-        let login = file.login.clone().unwrap_or_default();
+        let running = roster.roles[roster.client_role].running();
+        let login = running.map(|running| running.login.clone()).or(file.login.clone()).unwrap_or_default();
         let has_own_ops = !file.application.ops.is_empty();
         let protocol: Box<dyn Protocol> = match &file.protocol {
             Speaks::Known(http::NAME) => {
-                Box::new(Http { requests: Arc::clone(&file.application.requests), primary: file.primary })
+                let requests = Arc::clone(&file.application.requests);
+                Box::new(Http { requests, primary: file.primary, transport: login.transport })
             }
             Speaks::Known(name) if has_own_ops => {
                 let statements = Arc::clone(&file.application.statements);
                 sql::for_statements(name, login, statements).expect("the file was checked")
             }
-            Speaks::Known(name) => (client(name).create)(login),
+            Speaks::Known(name) => {
+                running.and_then(Running::protocol).unwrap_or_else(|| (client(name).create)(login))
+            }
             Speaks::Command(words) => {
                 let client = CommandLine { words: words.clone(), files: file.files.clone() };
                 let start_timeout = overrides.timeouts.or(file.timeouts).for_client();
@@ -206,6 +220,16 @@ impl Described {
     ) -> Arc<dyn Probe> {
         let is_client_role = role.nodes == roster.roles[roster.client_role].nodes;
         let speaks_known = self.file.protocol.built_in().is_some();
+        if let Some(running) = role.running() {
+            let assumed_leader = is_client_role.then_some(self.file.primary);
+            return match &self.current().clients_of_running[&role.spec.name] {
+                Some(protocol) => protocol.probe(node, endpoints),
+                None => Arc::new(
+                    Listening::new(node, assumed_leader, endpoints.client)
+                        .by(running.login.transport.clone()),
+                ),
+            };
+        }
         match (&role.system, role.spec.protocol.map(|name| client(name).protocol())) {
             (Some(system), _) => system.probe(node, endpoints),
             // The protocol of the file has its login.
@@ -241,7 +265,9 @@ impl System for Described {
     fn obstacle(&self, fault: Kind) -> Option<String> {
         let no_disk = self.no_disk.as_ref().filter(|_| DISK_FAULTS.contains(&fault));
         let no_clock = self.no_clock.as_ref().filter(|_| fault == Kind::Clock);
-        self.file.unsupported.get(&fault).or(no_clock).or(no_disk).cloned()
+        let is_not_ours = self.has_running_nodes() && !self.allowed_faults().contains(&fault);
+        let reason = self.file.unsupported.get(&fault).or(no_clock).or(no_disk).cloned();
+        reason.or_else(|| is_not_ours.then(|| running::NOT_OURS.to_owned()))
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
@@ -264,6 +290,15 @@ impl System for Described {
 
     fn is_user_defined(&self) -> bool {
         matches!(self.file.files, Files::Folder(_))
+    }
+
+    fn missing_feature(&self) -> Option<&'static str> {
+        let of_running = self.file.roles.iter().find_map(|role| role.running()?.missing_feature());
+        of_running.or(self.protocol.missing_feature())
+    }
+
+    fn has_running_nodes(&self) -> bool {
+        self.file.roles.iter().any(|role| role.running().is_some())
     }
 
     /// A node that tells the others its address has only one.
@@ -363,8 +398,16 @@ impl System for Described {
                 "{file}: `timeouts.failover` needs the key `leader`, to see a failover"
             )));
         }
+        let mut roles = Roles::new(roles, default);
+        for (name, fault) in &self.file.own_faults {
+            let added = roles.add_own_fault(name, fault.nodes.as_deref());
+            added.map_err(|why| Error::Plan(format!("{}: line {}: {why}", self.file.name, fault.line)))?;
+        }
+        let running =
+            roster.roles.iter().filter_map(|role| Some((role.nodes.clone(), role.running()?.clone())));
         Ok(Layout {
-            roles: Roles::new(roles, default),
+            roles,
+            running: running.collect(),
             clients: client_role.nodes.clone(),
             follows_leader: roster.follows_leader,
             leader: if is_observed {
@@ -402,11 +445,13 @@ impl System for Described {
         let version = self.file.version.as_ref().map(|version| about(roster.default_role(), version));
         let of_clients = &launchers[&roster.roles[roster.client_role].first()];
         let invariants = invariants::of_cluster(&self.file, &roster, map, of_clients);
+        let own_faults =
+            self.file.own_faults.iter().map(|fault| commands::own_fault(fault, map, &launchers)).collect();
 
         self.launchers.replace(launchers);
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) =
             Current::of(roster, Some(map.token.clone()));
-        Ok(Commands { stages, agree, version, invariants })
+        Ok(Commands { stages, agree, version, invariants, own_faults })
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
@@ -423,7 +468,11 @@ impl System for Described {
 
         let roster = self.roster_of(plan).expect("the plan was checked");
         let role = roster.role_of(node);
-        let Runs::Command(start) = &role.spec.runs else { return borrowed::launch(&roster, node, map, plan) };
+        let start = match &role.spec.runs {
+            Runs::Command(start) => start,
+            Runs::System(_) => return borrowed::launch(&roster, node, map, plan),
+            Runs::Already(_) => return Launch::default(),
+        };
         let (_, passed_on) = roster.settings_of(node, &plan.settings);
         commands::start(start, role, &self.launcher(node, &roster, map, plan), passed_on)
     }

@@ -19,6 +19,10 @@ impl Default for NodeLimits {
 }
 
 impl NodeLimits {
+    pub(super) fn exactly(count: u16, why: &str) -> NodeLimits {
+        NodeLimits { allowed: vec![count..=count], why: why.to_owned() }
+    }
+
     /// Parses numbers and ranges, separated by commas.
     pub(super) fn parse(text: &str, why: String) -> Result<NodeLimits, String> {
         let number = |text: &str| text.trim().parse().ok().filter(|number| (1..=MOST_NODES).contains(number));

@@ -9,6 +9,8 @@ use history::meant_by;
 use itertools::Itertools as _;
 use nemesis::NodeId;
 
+use crate::running::Host;
+
 /// The placeholders that need only a node and an address. `member` can have these.
 const OF_ADDRESS: [&str; 6] = ["address", "host", "index", "node", "number", "port"];
 /// Where all other nodes reach this one.
@@ -47,13 +49,17 @@ impl Placeholders {
     /// The values for a node at this address. `index` counts the nodes of its role, from 1.
     pub(crate) fn of_address(node: NodeId, index: usize, address: SocketAddr) -> Placeholders {
         let mut values = Placeholders::default();
-        values.set("address", address);
-        values.set("host", address.ip());
+        values.set_address(&address.into());
         values.set("index", index);
         values.set("node", node);
         values.set("number", node.0);
-        values.set("port", address.port());
         values
+    }
+
+    pub(super) fn set_address(&mut self, address: &Host) {
+        self.set("address", address);
+        self.set("host", &address.name);
+        self.set("port", address.port);
     }
 
     pub(crate) fn set(&mut self, name: &str, value: impl std::fmt::Display) {

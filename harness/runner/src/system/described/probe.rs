@@ -8,8 +8,8 @@ use futures_util::future::BoxFuture;
 use nemesis::NodeId;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::claims::Claims;
 use super::question::Question;
+use crate::cluster::claims::Claims;
 use crate::protocol::{NodeStatus, Probe};
 
 /// A node is asked whether it leads at most this often.

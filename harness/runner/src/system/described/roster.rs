@@ -13,10 +13,12 @@ use nemesis::{Kind, NodeId, Nodes};
 
 use super::description::{CommandLine, Description, Files, Need, OptionSpec, RoleSpec, Runs};
 use super::installed::SearchPath;
+use super::running::LINK_FAULTS;
 use crate::cluster::disks::DISK_FAULTS;
+use crate::login::Login;
 use crate::overrides::Overrides;
-use crate::plan::MOST_NODES;
-use crate::sql::Login;
+use crate::plan::{MOST_NODES, NetworkKind};
+use crate::running::Running;
 use crate::system::interface::System;
 use crate::system::layout::Timeouts;
 use crate::system::programs::is_program;
@@ -47,6 +49,8 @@ pub(super) struct Roster {
     /// The role whose placeholders `agree` gets, if it is from an included file.
     pub(super) agree_role: Option<String>,
     pub(super) timeouts: Timeouts,
+    /// The name of an included system that needs the private network.
+    needs_private: Option<String>,
 }
 
 /// A role with its nodes.
@@ -66,6 +70,10 @@ pub(super) struct Role {
 impl Role {
     pub(super) fn first(&self) -> NodeId {
         *self.nodes.first().expect("a role has a node")
+    }
+
+    pub(super) fn running(&self) -> Option<&Running> {
+        self.spec.running()
     }
 
     pub(super) fn faults(&self) -> &[Kind] {
@@ -125,9 +133,29 @@ impl Roster {
         for name in overrides.role_nodes.keys().chain(overrides.role_programs.keys()) {
             roster.check_role(name)?;
         }
+        if roster.has_running_nodes() {
+            roster.without_links()?;
+        }
         roster.number_nodes(nodes, overrides)?;
         roster.check_settings(settings)?;
         Ok(roster)
+    }
+
+    pub(super) fn has_running_nodes(&self) -> bool {
+        self.roles.iter().any(|role| role.running().is_some())
+    }
+
+    /// Beside nodes that already run, all others connect directly, so their links cannot have faults.
+    fn without_links(&mut self) -> Result<(), String> {
+        if let Some(name) = &self.needs_private {
+            return Err(format!("{name} needs a private network, which cannot reach nodes that already run"));
+        }
+        for RoleSpec { faults, faults_by_name, .. } in self.roles.iter_mut().map(|role| &mut role.spec) {
+            for kinds in faults.iter_mut().chain([faults_by_name]) {
+                kinds.retain(|kind| !LINK_FAULTS.contains(kind));
+            }
+        }
+        Ok(())
     }
 
     /// The roles of a file, still without nodes.
@@ -144,6 +172,7 @@ impl Roster {
             agree: file.agree.clone(),
             agree_role: None,
             timeouts: file.timeouts,
+            needs_private: None,
         };
         let value_of = |option: &String| settings.get(option).unwrap_or(&file.options[option].default);
         for spec in &file.roles {
@@ -210,6 +239,16 @@ impl Roster {
         inner_settings.extend(settings.clone());
         let mut inner = Roster::of_file(file, &inner_settings, depth + 1)
             .map_err(|why| format!("{}: {why}", file.name))?;
+
+        if inner.has_running_nodes() {
+            return Err(format!(
+                "{} has nodes that already run, so it cannot be included; use `addresses` here",
+                file.name
+            ));
+        }
+        if file.network == Some(NetworkKind::Private) {
+            self.needs_private = Some(file.name.clone());
+        }
 
         for (name, mut option) in inner.options {
             option.default = outer.set.get(&name).cloned().unwrap_or(option.default);

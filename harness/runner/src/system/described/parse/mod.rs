@@ -5,6 +5,7 @@ mod ops;
 mod order;
 mod reader;
 mod role;
+mod running;
 mod sql_text;
 #[cfg(test)]
 mod tests;
@@ -20,23 +21,25 @@ use workload::registry::{Flag, Form};
 use self::invariants::InvariantEntry;
 use self::reader::{Keys, Names, NeedEntry, Reader, Scalar};
 use self::role::{Context, NODE_KEYS, ROLE_KEYS, RoleEntry, SYSTEM_KEYS};
+use self::running::FaultEntry;
 use super::description::{Description, Destination, Files, OptionSpec, RoleSpec};
 use super::placeholders::Known;
 use crate::application::http;
+use crate::login::{GivenLogin, Password};
 use crate::plan::{MOST_NODES, NetworkKind};
 use crate::registry::{self, ClientEntry, PlaceEntry};
-use crate::sql::GivenLogin;
 use crate::system::file::Speaks;
 use crate::system::layout::Timeouts;
 
 /// The keys that describe the whole system.
-const FILE_KEYS: [&str; 22] = [
+const FILE_KEYS: [&str; 23] = [
     "about",
     "agree",
     "client",
     "connect-to",
     "database",
     "defaults",
+    "fault",
     "forgets",
     "invariant",
     "name",
@@ -58,6 +61,9 @@ const FILE_KEYS: [&str; 22] = [
 /// The flags of `harness run` for which a file can give a default, beside those of workloads.
 const FLAGS: [&str; 7] =
     ["concurrency", "expect", "isolation", "link-delay", "rate", "stay-open", "workload"];
+
+/// A system that already runs may have other users, and a transaction that stays open holds up their cleanup of old rows.
+const MODEST_DEFAULTS: [(&str, &str); 2] = [("rate", "100"), ("stay-open", "0")];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -92,6 +98,8 @@ struct Document {
     role: BTreeMap<Spanned<String>, RoleEntry>,
     #[serde(default)]
     invariant: Vec<InvariantEntry>,
+    #[serde(default)]
+    fault: BTreeMap<Spanned<String>, FaultEntry>,
 }
 
 #[derive(Deserialize)]
@@ -133,7 +141,10 @@ pub(super) fn description(text: &str, files: &Files) -> Result<Description, Stri
 
     let protocol = reader.protocol(&document.protocol, document.client)?;
     let usual_login = protocol.built_in().and_then(registry::client).and_then(ClientEntry::default_login);
-    let logs_in = usual_login.is_some() || document.invariant.iter().any(|entry| entry.sql.is_some());
+    let has_running_nodes = document.role.values().chain([&reader.toml()?]).any(RoleEntry::is_running);
+    let logs_in = usual_login.is_some()
+        || has_running_nodes
+        || document.invariant.iter().any(|entry| entry.sql.is_some());
     let given_login = reader.login(logs_in, [document.user, document.password, document.database])?;
     let login = usual_login.map(|usual| given_login.over(usual));
 
@@ -144,8 +155,34 @@ pub(super) fn description(text: &str, files: &Files) -> Result<Description, Stri
         defaults.insert("workload".to_owned(), workload::application::NAME.to_owned());
     }
 
-    let network = reader.network(document.network.as_ref(), !document.role.is_empty())?;
+    let network = match document.network.as_ref() {
+        Some(name) if has_running_nodes => {
+            return Err(reader.error(name.span(), "`network` is not possible with nodes that already run"));
+        }
+        None if has_running_nodes => Some(NetworkKind::Proxy),
+        name => reader.network(name, !document.role.is_empty())?,
+    };
+    if has_running_nodes {
+        for (flag, value) in MODEST_DEFAULTS {
+            defaults.entry(flag.to_owned()).or_insert(value.to_owned());
+        }
+    }
+    let client_role =
+        match document.connect_to.as_ref().map(|entry| (entry.get_ref().as_slice(), entry.span())) {
+            Some(([_, _, ..], span)) if has_running_nodes => {
+                return Err(
+                    reader.error(span, "with nodes that already run, `connect-to` can name only one role")
+                );
+            }
+            Some(([.., last], _)) => {
+                Some(last.trim_end_matches(".leader")).filter(|_| !document.role.is_empty())
+            }
+            _ => None,
+        };
     let context = Context {
+        protocol: document.protocol.get_ref(),
+        client_role,
+        login: &given_login,
         network,
         has_membership: protocol == Speaks::Known("etcd") && document.role.is_empty(),
         default_nodes: if login.is_some() { 1 } else { 3 },
@@ -161,6 +198,7 @@ pub(super) fn description(text: &str, files: &Files) -> Result<Description, Stri
         login,
         given_login,
         application,
+        own_faults: reader.own_faults(document.fault)?,
         network,
         unsupported: reader.unsupported(document.unsupported)?,
         connect_to: reader.destinations(document.connect_to.as_ref(), &roles)?,
@@ -183,7 +221,9 @@ impl Reader<'_> {
     /// Refuses unknown keys, and keys in the wrong table.
     fn check_keys(&self) -> Result<(), String> {
         let RoleKeys { role: roles } = self.toml()?;
-        for key in self.toml::<Keys>()?.keys() {
+        let top_level = self.toml::<Keys>()?;
+        self.check_keys_of_running(&top_level, &FILE_KEYS)?;
+        for key in top_level.keys() {
             let name = key.get_ref().as_str();
             if !roles.is_empty() && NODE_KEYS.contains(&name) {
                 return Err(self
@@ -194,7 +234,8 @@ impl Reader<'_> {
 
         let known = [&NODE_KEYS[..], &ROLE_KEYS].concat();
         for keys in roles.values() {
-            let is_system = keys.keys().any(|key| key.get_ref() == "system");
+            let is_running = self.check_keys_of_running(keys, &[])?;
+            let is_system = !is_running && keys.keys().any(|key| key.get_ref() == "system");
             for key in keys.keys() {
                 let name = key.get_ref().as_str();
                 if FILE_KEYS.contains(&name) && !known.contains(&name) {
@@ -412,7 +453,7 @@ impl Reader<'_> {
             );
         }
         let [user, password, database] = given.map(|part| part.map(Spanned::into_inner));
-        Ok(GivenLogin { user, password, database })
+        Ok(GivenLogin { user, password: password.map(Password::from), database })
     }
 
     /// None for `any`.

@@ -11,15 +11,18 @@ use toml::Spanned;
 
 use super::reader::{CheckEntry, Names, NeedEntry, Reader, Scalar};
 use crate::cluster::disks::DISK_FAULTS;
+use crate::login::GivenLogin;
 use crate::plan::{MOST_NODES, NetworkKind};
 use crate::registry::{self, ClientEntry};
+use crate::running::is_url;
 use crate::system::described::description::{Check, OptionSpec, RoleSpec, Runs};
 use crate::system::described::node_limits::NodeLimits;
 use crate::system::described::placeholders::Known;
 use crate::system::described::templates::Template;
 
 /// The keys that describe nodes. A file without roles has them at its top level.
-pub(super) const NODE_KEYS: [&str; 23] = [
+pub(super) const NODE_KEYS: [&str; 24] = [
+    "addresses",
     "environment",
     "faults",
     "faults-by-name",
@@ -58,7 +61,8 @@ pub(super) const DEFAULT_FAULTS: [Kind; 5] =
 #[serde(rename_all = "kebab-case")]
 pub(super) struct RoleEntry {
     start: Option<Spanned<Vec<String>>>,
-    system: Option<String>,
+    system: Option<Spanned<String>>,
+    addresses: Option<Spanned<Names>>,
     nodes: Option<Spanned<u16>>,
     node_limits: Option<Spanned<NodeLimitsEntry>>,
     program: Option<String>,
@@ -106,6 +110,10 @@ struct NodeLimitsEntry {
 }
 
 impl RoleEntry {
+    pub(super) fn is_running(&self) -> bool {
+        self.addresses.is_some() || self.system.as_ref().is_some_and(|system| is_url(system.get_ref()))
+    }
+
     /// Drops the keys that have another meaning at the top level of a file.
     pub(super) fn at_top_level(self) -> RoleEntry {
         RoleEntry { protocol: None, needs: BTreeMap::new(), ..self }
@@ -114,6 +122,10 @@ impl RoleEntry {
 
 /// What a role depends on in the rest of its file.
 pub(super) struct Context<'a> {
+    pub(super) protocol: &'a str,
+    /// None if the file has only one role.
+    pub(super) client_role: Option<&'a str>,
+    pub(super) login: &'a GivenLogin,
     pub(super) network: Option<NetworkKind>,
     /// Whether the harness can replace members, which it does through the API of etcd.
     pub(super) has_membership: bool,
@@ -129,11 +141,22 @@ impl Reader<'_> {
         entry: RoleEntry,
         context: &Context<'_>,
     ) -> Result<RoleSpec, String> {
-        let runs = match (entry.start, entry.system) {
-            (Some(start), _) => Runs::Command(self.command(start)?),
-            (None, Some(system)) => Runs::System(system),
-            (None, None) => {
-                return Err(self.error(span, "missing field `start`: the command that starts a node"));
+        let mut protocol = entry.protocol.map(|name| self.probed_protocol(&name)).transpose()?;
+        let has_clients = context.client_role.is_none_or(|role| role == name);
+        let spoken = if has_clients { Some(context.protocol) } else { protocol };
+        let running = |addresses: &Names, span| {
+            self.running(addresses, span, spoken, context).map(|running| Runs::Already(Box::new(running)))
+        };
+        let runs = match (entry.start, entry.system, entry.addresses) {
+            (Some(start), ..) => Runs::Command(self.command(start)?),
+            (None, _, Some(addresses)) => running(addresses.get_ref(), addresses.span())?,
+            (None, Some(url), None) if is_url(url.get_ref()) => {
+                running(&Names::One(url.get_ref().clone()), url.span())?
+            }
+            (None, Some(system), None) => Runs::System(system.into_inner()),
+            (None, None, None) => {
+                let why = "missing field `start`: the command that starts a node, or `addresses` if the nodes already run";
+                return Err(self.error(span, why));
             }
         };
 
@@ -143,11 +166,17 @@ impl Reader<'_> {
             .faults
             .map(|names| names.iter().map(|name| self.fault(name, context)).collect())
             .transpose()?;
-        let node_limits =
+        let mut node_limits =
             entry.node_limits.map(|limits| self.node_limits(limits)).transpose()?.unwrap_or_default();
         if matches!(runs, Runs::Command(_)) {
             nodes.get_or_insert(node_limits.or_first(context.default_nodes));
             faults.get_or_insert_with(|| DEFAULT_FAULTS.to_vec());
+        }
+        if let Runs::Already(running) = &runs {
+            let count = u16::try_from(running.url.hosts.len()).expect("a URL has few hosts");
+            node_limits = NodeLimits::exactly(count, "each node that already runs has one address");
+            (nodes, faults) = (Some(count), Some(Vec::new()));
+            protocol = registry::client(running.url.protocol()).map(ClientEntry::name);
         }
 
         let mut environment = BTreeMap::new();
@@ -177,7 +206,7 @@ impl Reader<'_> {
                 .only_if
                 .map(|condition| self.condition(&condition, context.options))
                 .transpose()?,
-            protocol: entry.protocol.map(|name| self.probed_protocol(&name)).transpose()?,
+            protocol,
             prepare: self.optional_command(entry.prepare)?,
             setup: self.optional_command(entry.setup)?,
             ready: entry.ready.map(|ready| self.check(ready)).transpose()?,

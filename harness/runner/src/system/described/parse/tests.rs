@@ -25,7 +25,7 @@ fn file_needs_protocol_start_and_client() {
 fn login_is_the_usual_one_unless_given() {
     let login = |text: &str| {
         let login = parse(&format!("start = [\"db\"]\n{text}")).unwrap().login.unwrap();
-        [login.user, login.password, login.database]
+        [login.user, login.password.expose().to_owned(), login.database]
     };
     assert_eq!(login("protocol = \"mysql\""), ["root", "", "test"]);
     let given = "protocol = \"postgres\"\nuser = \"root\"\npassword = \"p\"\ndatabase = \"defaultdb\"";

@@ -9,14 +9,14 @@ use nemesis::NodeId;
 
 /// The nodes of one role whose last answer was yes.
 #[derive(Debug, Default)]
-pub(super) struct Claims {
+pub(crate) struct Claims {
     terms: BTreeMap<NodeId, u64>,
     last_term: u64,
 }
 
 impl Claims {
     /// Takes the answer of a node. Returns the term of its claim, if it has one.
-    pub(super) fn update(&mut self, node: NodeId, leads: bool) -> Option<u64> {
+    pub(crate) fn update(&mut self, node: NodeId, leads: bool) -> Option<u64> {
         if leads {
             if !self.terms.contains_key(&node) {
                 self.claim(node);

@@ -1,0 +1,41 @@
+//! `harness heal`: undoes what a run has left behind.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use clap::Args;
+use terminal::exit::{Exit, Refusal};
+use terminal::render;
+
+use crate::run::{log_warnings, refusal};
+
+/// Heal your own faults and remove the test data that a killed run has left behind.
+///
+/// It runs the heal commands that are recorded in the run folder, so use it only on folders that you trust. A
+/// password is taken from the environment or the usual files, such as PGPASSWORD or ~/.pgpass.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit code: 0 nothing is left, 254 wrong arguments, 255 something is still left.
+Example:   harness heal histories/runs/latest")]
+pub(crate) struct HealArgs {
+    /// Folder of the run
+    #[arg(value_name = "RUN", default_value = "histories/runs/latest")]
+    folder: PathBuf,
+}
+
+/// Runs `harness heal`.
+pub(crate) fn heal(args: &HealArgs) -> Result<Exit, Refusal> {
+    log_warnings();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Refusal::broken)?;
+    let has_healed = AtomicBool::new(false);
+    let tell = |line: &str| {
+        has_healed.store(true, Ordering::Relaxed);
+        // Healing goes on even if the output is closed.
+        drop(render::text(&format!("{}\n", history::printable(line))));
+    };
+    runtime.block_on(runner::heal(&args.folder, &tell)).map_err(|error| refusal(&error))?;
+    if !has_healed.into_inner() {
+        render::text("nothing is left to heal or remove\n")?;
+    }
+    Ok(Exit::Valid)
+}

@@ -1,0 +1,161 @@
+//! Faults that a system file defines.
+
+use std::fs;
+use std::process::{Child, Command, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tempfile::TempDir;
+
+use super::cleanup::becomes_true;
+use super::running::heal;
+use super::{Run, check_again, command, folder, has_namespaces, is_installed, is_night, run, share_machine};
+
+/// A fault is a file with the name of the node. It cannot be healed while the file `stuck` exists.
+const FAULTS: &str = r#"
+[fault.mark]
+begin = ["sh", "-c", "touch {node}; [ ! -e refuse ] || { echo no route to host; exit 7; }"]
+heal = ["sh", "-c", "[ ! -e stuck ] && rm -f {node}"]
+effect = ["ls", "{node}"]
+[fault.nothing]
+begin = ["true"]
+heal = ["true"]
+"#;
+const NODE: &str = r#"protocol = "redis"
+nodes = 1
+start = ["redis-server", "--bind", "{host}", "--port", "{port}", "--dir", "{data}"]
+defaults = { rate = 100 }
+timeouts = { op = "20s" }"#;
+
+/// None if the machine cannot run it.
+fn system(files: &[&str], step: &str) -> Option<TempDir> {
+    let system = format!("{NODE}{FAULTS}");
+    let step = format!("[[step]]\nafter = 30\n{step}\n");
+    let mut all = vec![("system.toml", system.as_str()), ("schedule.toml", &step)];
+    all.extend(files.iter().map(|name| (*name, "")));
+    is_installed("redis-server").then(|| folder(&all))
+}
+
+const WITH_SCHEDULE: &str = "--system system.toml --schedule schedule.toml";
+
+fn is_marked(folder: &TempDir) -> bool {
+    folder.path().join("n1").exists()
+}
+
+/// A run whose fault is active, and would last for long.
+fn begin(folder: &TempDir) -> Child {
+    let mut harness = command(folder.path(), &format!("{WITH_SCHEDULE} --time-limit 600"));
+    let harness = harness.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    assert!(becomes_true(|| is_marked(folder)));
+    harness
+}
+
+/// Returns the exit code and the last line on standard error.
+fn end(harness: Child, signal: Signal) -> (Option<i32>, String) {
+    kill(Pid::from_raw(harness.id().cast_signed()), signal).unwrap();
+    let output = harness.wait_with_output().unwrap();
+    (
+        output.status.code(),
+        String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or_default().to_owned(),
+    )
+}
+
+#[test]
+fn fault_counts_only_with_evidence_and_is_repeated_by_name() {
+    let Some(folder) = system(&[], "") else { return };
+    let both =
+        run(&folder, "--system system.toml --nemesis mark,nothing --interval 0.5,0.5 --time-limit 4.5");
+    both.assert_correct();
+    let texts: Vec<&str> = both.faults().iter().map(|fault| fault["text"].as_str().unwrap()).collect();
+    if both.is_valid() && texts.len() > 1 {
+        assert!(texts[0].ends_with("mark n1; took effect: `effect` says: n1"), "{both}");
+    }
+    assert!(!both.to_string().contains("transfer") && !is_marked(&folder), "{both}");
+    assert!(!folder.path().join("latest/cleanup.json").exists());
+    check_again(&folder, both.code.unwrap());
+
+    fs::copy(folder.path().join("latest/schedule.toml"), folder.path().join("schedule.toml")).unwrap();
+    let again = run(&folder, WITH_SCHEDULE);
+    assert_eq!(again.faults().first().map(|fault| &fault["fault"]), Some(&"mark".into()), "{again}");
+
+    let idle = run(&folder, "--system system.toml --nemesis nothing --interval 0.5,0.5 --time-limit 3");
+    // On a busy machine, the node can be too slow for a probe, which looks like an effect.
+    if is_night() || idle.effective_faults().is_empty() {
+        idle.assert_verdict("unknown");
+        assert_eq!(idle.report["untested"][0]["fault"], "nothing", "{idle}");
+    }
+}
+
+#[test]
+fn fault_is_healed_after_an_error_an_interrupt_and_a_kill() {
+    let Some(folder) = system(&["refuse"], "lasting = '500s'\nfault = 'mark'") else { return };
+    let failed = run(&folder, WITH_SCHEDULE);
+    assert!(failed.code == Some(255) && failed.stderr.contains("exit 7: no route to host"), "{failed}");
+    assert!(!is_marked(&folder));
+    fs::remove_file(folder.path().join("refuse")).unwrap();
+
+    let _machine = share_machine();
+    assert_eq!(end(begin(&folder), Signal::SIGINT).0, Some(2));
+    assert!(!is_marked(&folder));
+
+    end(begin(&folder), Signal::SIGKILL);
+    assert!(is_marked(&folder));
+    assert_eq!((heal(folder.path(), "").code, is_marked(&folder)), (Some(0), false));
+}
+
+#[test]
+fn last_line_says_what_could_not_be_healed() {
+    let Some(folder) = system(&["stuck"], "lasting = '500s'\nfault = 'mark'") else { return };
+    let _machine = share_machine();
+    let (code, last) = end(begin(&folder), Signal::SIGTERM);
+    assert!(code == Some(255) && last.contains("left to heal or remove: the fault `mark n1`"), "{last}");
+    assert!(last.contains(" heal /"), "{last}");
+
+    assert_eq!(heal(folder.path(), "").code, Some(255));
+    fs::remove_file(folder.path().join("stuck")).unwrap();
+    assert_eq!((heal(folder.path(), "").code, is_marked(&folder)), (Some(0), false));
+}
+
+#[test]
+fn fault_that_cannot_work_is_refused() {
+    for (table, why) in [
+        ("[fault.kill]\nbegin = ['true']\nheal = ['true']", "line 6: the harness uses the name `kill`"),
+        ("[fault.cut]\nbegin = ['true']", "missing field `heal`"),
+        ("[fault.cut]\nbegin = ['true']\nheal = ['./missing']", "`heal`: "),
+        ("[fault.cut]\nbegin = ['true']\nheal = ['true']\nnodes = 'db.one'", "line 6: unknown role `db`"),
+        ("[fault.other]\nbegin = ['true']\nheal = ['true']", "the system file adds other"),
+    ] {
+        let text = format!("{}\n{table}", NODE.replace("redis-server", "true"));
+        let run = run(&folder(&[("system.toml", &text)]), "--system system.toml --nemesis cut");
+        assert!(run.code == Some(254) && run.stderr.contains(why), "{table}: {run}");
+    }
+}
+
+/// Interrupts a run while the primary is cut off, and prints what is left. Then it runs to a verdict.
+const IN_CLUSTER: &str = r#"set -e
+run() { exec "$HARNESS" run --json --out . --system examples/running-redis/system.toml --nemesis isolate "$@"; }
+routes() { for node in n1 n2 n3; do ip -n $node route; done | grep blackhole; }
+(run --time-limit 600 >/dev/null) &
+until routes >/dev/null; do kill -0 $!; sleep 0.05; done
+kill -s INT $!
+wait $! || [ $? = 2 ]
+echo "left: $(routes)$(for number in 1 2 3; do redis-cli -h 10.77.0.$number role | grep -q master && redis-cli -h 10.77.0.$number keys '*'; done)." >&2
+run --fail-fast --time-limit 60
+"#;
+
+#[test]
+fn redis_in_namespaces_is_healed_and_loses_writes() {
+    if !is_installed("redis-server") || !has_namespaces() {
+        return;
+    }
+    let folder = folder(&[("test.sh", IN_CLUSTER)]);
+    let _machine = share_machine();
+    let mut cluster = Command::new("sh");
+    cluster.args(["examples/running-redis/cluster.sh", "sh", "test.sh"]).current_dir(&folder);
+    let run = Run::of(cluster.env("HARNESS", env!("CARGO_BIN_EXE_harness")));
+    assert!(run.stderr.contains("\nleft: .\n"), "{run}");
+    // On a busy machine, the Sentinels may not fail over in time.
+    if is_night() || run.report["verdict"] != "unknown" {
+        run.assert_verdict("invalid");
+    }
+}

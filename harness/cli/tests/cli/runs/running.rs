@@ -1,0 +1,324 @@
+//! Systems that already run: the tests start them on loopback, with passwords, TLS and data of their own.
+
+use std::fs;
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use nemesis_net::{Launch, Port, Process, Supervisor};
+use tempfile::TempDir;
+
+use super::cleanup::becomes_true;
+use super::{Run, command, folder, has_namespaces, has_postgres, is_installed, run, share_machine};
+
+/// It has all that needs an escape in a URL, a shell or `.pgpass`.
+const PASSWORD: &str = "s3cr/et:p@ss";
+const IN_URL: &str = "s3cr%2Fet%3Ap%40ss";
+const SHORT: &str = "--time-limit 1.5";
+
+/// Makes the authority `ca`, a certificate from it for `localhost`, and the self-signed certificate `other`.
+const CERTIFICATES: &str = "set -e
+new() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -keyout $1.key -out $1.pem -subj /CN=$@; }
+new ca
+new other
+new server -CA ca.pem -CAkey ca.key -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE
+";
+
+/// A server with its folder. Scripts get `$PORT`, `$SECOND_PORT` and `$PASSWORD`.
+struct Server {
+    _process: Process,
+    ports: [Port; 2],
+    folder: TempDir,
+}
+
+impl Server {
+    /// Starts it, and waits until the script `ready` succeeds.
+    fn start(script: &str, ready: &str) -> Server {
+        let (folder, ports) = (folder(&[]), [Port::reserve().unwrap(), Port::reserve().unwrap()]);
+        let launch = Launch {
+            program: "sh".into(),
+            arguments: vec!["-c".into(), format!("{CERTIFICATES}{script}").into()],
+            folder: Some(folder.path().to_owned()),
+            environment: variables(&ports).map(|(name, value)| (name.into(), Some(value.into()))).into(),
+            stdout: folder.path().join("log"),
+            stderr: folder.path().join("log"),
+            refuses_root: true,
+            ..Launch::default()
+        };
+        let server = Server { _process: Supervisor::start().unwrap().spawn(launch).unwrap(), ports, folder };
+        let is_ready =
+            || TcpStream::connect(server.ports[0].address()).is_ok() && server.try_shell(ready).is_ok();
+        assert!((0..4).any(|_| becomes_true(is_ready)), "{}", server.shell("cat log"));
+        server
+    }
+
+    fn try_shell(&self, script: &str) -> Result<String, String> {
+        let mut shell = Command::new("sh");
+        let output = shell
+            .args(["-ec", script])
+            .current_dir(&self.folder)
+            .envs(variables(&self.ports))
+            .output()
+            .unwrap();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
+    #[track_caller]
+    fn shell(&self, script: &str) -> String {
+        self.try_shell(script).unwrap()
+    }
+
+    /// The flags with `HOST` for its name and port, and `PORT` for the port alone.
+    fn fill(&self, flags: &str) -> String {
+        flags.replace("HOST", "localhost:PORT").replace("PORT", &self.ports[0].address().port().to_string())
+    }
+
+    fn run(&self, flags: &str) -> Run {
+        self.run_with(&[], flags)
+    }
+
+    /// Carries out a run, and asserts that it has shown the password nowhere.
+    fn run_with(&self, variables: &[(&str, &str)], flags: &str) -> Run {
+        let _machine = share_machine();
+        let mut harness = command(self.folder.path(), &self.fill(flags));
+        let run = Run::of(harness.env("HOME", self.folder.path()).envs(variables.iter().copied()));
+        assert!(!run.to_string().contains("s3cr"), "{run}");
+        assert_eq!(self.shell("! [ -e latest ] || grep -rl s3cr latest/ || true"), "");
+        run
+    }
+
+    #[track_caller]
+    fn assert_refuses(&self, url: &str, why: &str) {
+        let run = self.run(&format!("--system {url}"));
+        let sentence = run.stderr.lines().last().unwrap_or_default();
+        assert!(
+            run.code == Some(254) && sentence.starts_with("harness: ") && sentence.contains(why),
+            "{run}"
+        );
+    }
+}
+
+fn variables(ports: &[Port; 2]) -> [(&'static str, String); 3] {
+    let [first, second] = ports.each_ref().map(|port| port.address().port().to_string());
+    [("PORT", first), ("SECOND_PORT", second), ("PASSWORD", PASSWORD.to_owned())]
+}
+
+const POSTGRES: &str = r#"for folder in /usr/lib/postgresql/*/bin; do PATH=$folder:$PATH; done
+initdb --no-sync --username postgres --auth trust data
+printf '%s\n' 'local all all trust' 'hostssl all all 127.0.0.1/32 scram-sha-256' >data/pg_hba.conf
+printf '%s\n' "CREATE USER tester PASSWORD '$PASSWORD'" 'CREATE DATABASE scratch OWNER tester' | postgres --single -D data
+exec postgres -D data -h 127.0.0.1 -p $PORT -k "$PWD" -c fsync=off -c deadlock_timeout=10ms \
+    -c ssl=on -c ssl_cert_file=../server.pem -c ssl_key_file=../server.key
+"#;
+const PSQL: &str = r#"psql -X -h "$PWD" -p $PORT -U tester scratch -tA"#;
+
+#[test]
+fn postgres_is_left_as_it_was_found() {
+    if !has_postgres() || !has_namespaces() {
+        return;
+    }
+    let server = Server::start(POSTGRES, &format!("{PSQL} -c 'CREATE TABLE lists AS SELECT 7 AS id'"));
+    // Newer versions begin and end a dump with a random key.
+    let dump = || server.shell(r#"pg_dump -h "$PWD" -p $PORT -U postgres scratch | grep -v 'restrict '"#);
+    let before = dump();
+    assert!(before.contains("COPY public.lists (id)"), "{before}");
+
+    let flags = "HOST/scratch?sslrootcert=ca.pem --isolation read-committed";
+    let first = server.run(&format!("--system postgres://tester:{IN_URL}@{flags} {SHORT}"));
+    first.assert_verdict("valid");
+    assert!(first.stderr.contains("this run creates the tables harness_"), "{first}");
+    server.shell(r"printf '%s\n' 'localhost:*:scratch:tester:s3cr/et\:p@ss' >.pgpass; chmod 600 .pgpass");
+    server.run(&format!("--system postgres://tester@{flags} {SHORT}")).assert_verdict("valid");
+    assert_eq!(dump(), before);
+
+    // Cutting the clients off leaves transactions open, which must not keep the tables alive.
+    let cut = server.run(&format!(
+        "--system postgres://tester@{flags} --nemesis partition:clients->node --interval 1,1 --time-limit 4"
+    ));
+    cut.assert_correct();
+    assert_eq!((cut.faults().len(), dump()), (1, before), "{cut}");
+
+    server.assert_refuses(
+        "postgres://tester:s3cr-wrong@HOST/scratch?ca=ca.pem",
+        "password authentication failed",
+    );
+    server.assert_refuses("postgres://tester@HOST/scratch?ca=other.pem", "not from a trusted authority");
+    server.assert_refuses("postgres://tester@127.0.0.1:PORT/scratch?ca=ca.pem", "not valid for name");
+    server.assert_refuses("postgres://tester@HOST/postgres?ca=ca.pem", "no password was found");
+    server.assert_refuses("postgres://tester@HOST/scratch?ca=missing.pem", "missing.pem");
+
+    // An application on this machine, whose invariant asks that database.
+    let file = server.fill(APPLICATION);
+    fs::write(server.folder.path().join("system.toml"), file).unwrap();
+    let mixed = server.run(&format!("--system system.toml {SHORT}"));
+    mixed.assert_verdict("invalid");
+    assert!(mixed.reason().contains("no seven"), "{mixed}");
+}
+
+const APPLICATION: &str = r#"
+protocol = "http"
+connect-to = "app"
+role.db.addresses = "postgres://tester@HOST/scratch?ca=ca.pem"
+role.app = { nodes = 1, after = "db", start = ["sh", "-c", "[ {db.host} = localhost ] && exec python3 -m http.server -b {host} {port}"] }
+op.get.request = "GET /ca.pem"
+invariant = [{ name = "no seven", sql = "SELECT id FROM lists WHERE id = 7" }]
+"#;
+
+const MARIADB: &str = r#"PATH=/usr/sbin:$PATH
+set -- --no-defaults --datadir="$PWD/data" --innodb-log-file-size=8M --skip-name-resolve
+mariadb-install-db "$@" --skip-test-db --auth-root-authentication-method=normal
+printf '%s\n' 'CREATE DATABASE scratch;' 'CREATE TABLE scratch.lists AS SELECT 7 AS id;' \
+    "GRANT ALL ON scratch.* TO tester IDENTIFIED BY '$PASSWORD' REQUIRE SSL;" >init.sql
+exec mariadbd "$@" --bind-address=127.0.0.1 --port=$PORT --socket="$PWD/socket" --init-file="$PWD/init.sql" \
+    --ssl-cert="$PWD/server.pem" --ssl-key="$PWD/server.key"
+"#;
+
+#[test]
+fn mariadb_is_left_as_it_was_found() {
+    if !is_installed("/usr/sbin/mariadbd") || !has_namespaces() {
+        return;
+    }
+    let tables = "mariadb --no-defaults -S socket -u root -BN scratch -e 'SHOW TABLES'";
+    let server = Server::start(MARIADB, tables);
+    fs::write(
+        server.folder.path().join(".my.cnf"),
+        format!("[client]\nuser=tester\npassword=\"{PASSWORD}\"\n"),
+    )
+    .unwrap();
+    server
+        .run(&format!("--system mysql://HOST/scratch?ssl-ca=ca.pem --workload set {SHORT}"))
+        .assert_verdict("valid");
+
+    // The user's own statements get no tables from the harness.
+    let file = "protocol = 'mysql'\naddresses = 'mysql://127.0.0.1:PORT/scratch?ca=ca.pem&sslmode=verify-ca'\n\
+        op.add = { sql = 'INSERT INTO lists VALUES ({n})', arguments.n = 'unique' }\n\
+        invariant = [{ name = 'ids differ', sql = 'SELECT id FROM lists GROUP BY id HAVING count(*) > 1' }]";
+    fs::write(server.folder.path().join("system.toml"), server.fill(file)).unwrap();
+    server.shell("mariadb --no-defaults -S socket -u root scratch -e 'DELETE FROM lists'");
+    server.run(&format!("--system system.toml {SHORT}")).assert_verdict("valid");
+    server.run(&format!("--system system.toml {SHORT}")).assert_verdict("invalid");
+    assert_eq!(server.shell(tables), "lists\n");
+
+    server.assert_refuses("mysql://tester:s3cr-wrong@HOST/scratch?ca=ca.pem", "Access denied");
+    server.assert_refuses("mysql://HOST/scratch?ca=other.pem", "not from a trusted authority");
+}
+
+/// With a self-signed certificate. Its user cannot touch other keys, so every workload shows that it needs none.
+const REDIS: &str = r#"exec redis-server --bind 127.0.0.1 --port $SECOND_PORT --tls-port $PORT --save '' \
+    --tls-cert-file other.pem --tls-key-file other.key --tls-auth-clients no \
+    --user tester on ">$PASSWORD" '~harness_*' +@all -config -flushall -flushdb"#;
+const REDIS_CLI: &str = "redis-cli -p $SECOND_PORT -n 2";
+
+#[test]
+fn redis_keeps_its_other_keys() {
+    if !is_installed("redis-server") || !has_namespaces() {
+        return;
+    }
+    let server =
+        Server::start(REDIS, &format!("{REDIS_CLI} mset k0 mine object mine harness_ mine | grep OK"));
+    let keys = || server.shell(&format!("{REDIS_CLI} keys '*' | sort"));
+    let before = keys();
+    let url = "rediss://tester@HOST/2?ca=other.pem";
+    let workloads =
+        "cas-register set counter unique-ids bank list-append cached-reads cache-transactions lock,--fencing";
+    for workload in workloads.split(' ') {
+        let flags = format!("--system {url} --time-limit 0.7 --workload {}", workload.replace(',', " "));
+        let run = server.run_with(&[("REDISCLI_AUTH", PASSWORD)], &flags);
+        run.assert_correct();
+        assert!(run.report["figures"]["ops"]["ok"].as_u64() > Some(0), "{run}");
+        assert!(!run.to_string().contains("NOPERM"), "{run}");
+        assert_eq!(keys(), before, "{workload}");
+    }
+    server.assert_refuses("rediss://tester:s3cr-wrong@HOST?ca=other.pem", "WRONGPASS");
+    server.assert_refuses("rediss://tester@HOST?ca=ca.pem", "certificate");
+
+    // A run that is killed leaves its keys, and one command removes them.
+    let mut harness =
+        command(server.folder.path(), &server.fill(&format!("--system {url} --time-limit 600")));
+    let mut killed = harness.env("REDISCLI_AUTH", PASSWORD).stderr(Stdio::null()).spawn().unwrap();
+    assert!(becomes_true(|| keys() != before));
+    assert!(heal(server.folder.path(), PASSWORD).stderr.contains("still going on"));
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    let refused = heal(server.folder.path(), "wrong");
+    assert!(
+        refused.code == Some(255) && refused.stderr.contains("left to heal or remove: the keys"),
+        "{refused}"
+    );
+    assert_eq!((heal(server.folder.path(), PASSWORD).code, keys()), (Some(0), before));
+}
+
+/// `harness heal` for the latest run in this folder, with a password for Redis.
+pub(super) fn heal(folder: &Path, password: &str) -> Run {
+    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    Run::of(harness.arg("heal").arg(folder.join("latest")).env("REDISCLI_AUTH", password))
+}
+
+const ETCD: &str = "exec etcd --data-dir data --bcrypt-cost 4 --cert-file server.pem --key-file server.key \
+    --listen-client-urls https://127.0.0.1:$PORT --advertise-client-urls https://localhost:$PORT \
+    --listen-peer-urls http://127.0.0.1:$SECOND_PORT --initial-advertise-peer-urls http://127.0.0.1:$SECOND_PORT \
+    --initial-cluster default=http://127.0.0.1:$SECOND_PORT";
+const ETCDCTL: &str = "ctl() { etcdctl --endpoints https://localhost:$PORT --cacert ca.pem \"$@\"; }; ";
+
+#[test]
+fn etcd_keeps_its_other_keys_leases_and_old_revisions() {
+    if !is_installed("etcd") || !has_namespaces() {
+        return;
+    }
+    let server = Server::start(ETCD, &format!("{ETCDCTL} ctl get k0"));
+    server.shell(&format!(
+        "{ETCDCTL} ctl put k0 old; ctl put k0 new; ctl user add root:root; ctl user grant-role root root
+        ctl user add tester --new-user-password \"$PASSWORD\"; ctl role add tester; ctl user grant-role tester tester
+        ctl role grant-permission tester --prefix readwrite harness_; ctl auth enable"
+    ));
+    let content = || {
+        server.shell(&format!(
+            "{ETCDCTL} ctl --user root:root get --prefix ''; ctl --user root:root get k0 --rev 2"
+        ))
+    };
+    assert_eq!(content(), "k0\nnew\nk0\nold\n");
+
+    let url = format!("etcds://tester:{IN_URL}@HOST?ca=ca.pem");
+    for workload in ["cas-register", "bank", "list-append", "set", "lock"] {
+        let run = server.run(&format!("--system {url} --workload {workload} --time-limit 1"));
+        run.assert_correct();
+        assert!(!run.to_string().contains("permission denied"), "{run}");
+        assert_eq!(content(), "k0\nnew\nk0\nold\n", "{workload}");
+    }
+    server.assert_refuses(&format!("{url} --workload watch"), "compacts the history of the whole store");
+    server.assert_refuses("etcds://tester:s3cr-wrong@HOST?ca=ca.pem", "invalid user ID or password");
+    server.assert_refuses(&url.replace("ca.pem", "other.pem"), "not from a trusted authority");
+}
+
+#[test]
+fn what_needs_control_of_the_nodes_is_refused_before_any_connection() {
+    let schedule = "[[step]]\nat = '1s'\nlasting = '1s'\nfault = 'partition'\nblocks = [['n1'], ['n2']]";
+    let folder = folder(&[
+        ("schedule.toml", schedule),
+        ("system.toml", "protocol = 'etcd'\naddresses = ['a']\nstart = ['b']"),
+    ]);
+    // Nothing listens there, so a run that began would fail for another reason.
+    let [one, other] = [Port::reserve().unwrap(), Port::reserve().unwrap()];
+    let url = format!("etcd://user:s3cr@{},{}", one.address(), other.address());
+    for (flags, why) in [
+        ("--nemesis kill", "did not start these nodes"),
+        ("--nemesis membership", "did not start these nodes"),
+        ("--nemesis power", "did not start these nodes"),
+        ("--nemesis all", "no fault to inject"),
+        ("--nemesis partition", "'partition:clients->node'"),
+        ("--nemesis packets:n1->n2", "'packets:clients->node'"),
+        ("--schedule schedule.toml", "only between the clients and"),
+        ("--nodes 3", "has one address"),
+        ("--set quota-backend-bytes=1", "--set is not possible"),
+        ("--network private", "--network private is not possible"),
+        ("--no-such-flag", "--no-such-flag"),
+        ("", "Connection refused"),
+    ] {
+        let run = run(&folder, &format!("--system {url} {flags}"));
+        assert!(run.code == Some(254) && run.stderr.contains(why), "{flags}: {run}");
+        assert!(!run.to_string().contains("s3cr"), "{run}");
+    }
+    let both = run(&folder, "--system system.toml");
+    assert!(both.stderr.contains("line 3: nodes that already run cannot have `start`"), "{both}");
+}

@@ -1,0 +1,87 @@
+//! Runs the commands of a user's faults. They run on the host of the clients, once for each node of the fault.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use futures_util::future::join_all;
+use itertools::Itertools as _;
+use nemesis::{NodeId, Nodes};
+use nemesis_net::Launch;
+
+use super::Cluster;
+use crate::cleanup::Item;
+
+/// A fault of a system file.
+#[derive(Debug)]
+pub(crate) struct OwnFault {
+    /// Whether it takes a leader away, so that a run waits for a failover.
+    pub(crate) causes_failover: bool,
+    pub(crate) commands: BTreeMap<NodeId, FaultCommands<Launch>>,
+}
+
+/// The commands of such a fault.
+#[derive(Clone, Debug)]
+pub(crate) struct FaultCommands<C> {
+    pub(crate) begin: C,
+    pub(crate) heal: C,
+    /// Exits with 0 while the fault has an effect.
+    pub(crate) effect: Option<C>,
+}
+
+/// These calls block, so they must not come from a thread of the async runtime.
+impl Cluster {
+    pub(crate) fn causes_failover(&self, name: &str) -> bool {
+        self.own_faults[name].causes_failover
+    }
+
+    /// If this fails, the fault must still be healed: a part of it may have begun.
+    pub(crate) fn begin_own_fault(&self, name: &str, nodes: &Nodes) -> io::Result<()> {
+        if let Some(cleanup) = &self.cleanup {
+            nodes
+                .iter()
+                .try_for_each(|node| cleanup.add(self.item(name, *node)))
+                .map_err(io::Error::other)?;
+        }
+        let results = self.run_on_each(name, nodes, |commands| Some(&commands.begin));
+        results.into_values().try_for_each(|result| result.map(drop)).map_err(io::Error::other)
+    }
+
+    /// Heals as many nodes as possible.
+    pub(crate) fn heal_own_fault(&self, name: &str, nodes: &Nodes) -> io::Result<()> {
+        let mut outcome = Ok(());
+        for (node, result) in self.run_on_each(name, nodes, |commands| Some(&commands.heal)) {
+            let healed = match (result, &self.cleanup) {
+                (Ok(_), Some(cleanup)) => cleanup.remove(&self.item(name, node)).map_err(io::Error::other),
+                (result, _) => result.map(drop).map_err(io::Error::other),
+            };
+            outcome = outcome.and(healed);
+        }
+        outcome
+    }
+
+    /// What the command `effect` has printed for the nodes, or how it has failed. None without that command.
+    pub(crate) fn effect_of_own_fault(&self, name: &str, nodes: &Nodes) -> Option<Result<String, String>> {
+        let results = self.run_on_each(name, nodes, |commands| commands.effect.as_ref());
+        let lines: Result<Vec<Option<String>>, String> = results.values().cloned().try_collect();
+        (!results.is_empty()).then(|| Ok(lines?.into_iter().flatten().unique().join("; ")))
+    }
+
+    fn item(&self, name: &str, node: NodeId) -> Item {
+        Item::fault(name, node, &self.own_faults[name].commands[&node].heal, self.layout.timeouts.for_setup())
+    }
+
+    /// Runs one of the commands for all nodes at once.
+    fn run_on_each(
+        &self,
+        name: &str,
+        nodes: &Nodes,
+        command: fn(&FaultCommands<Launch>) -> Option<&Launch>,
+    ) -> BTreeMap<NodeId, Result<Option<String>, String>> {
+        let limit = self.layout.timeouts.for_setup();
+        let launches =
+            nodes.iter().filter_map(|node| Some((*node, command(&self.own_faults[name].commands[node])?)));
+        let runs =
+            launches.map(async |(node, launch)| (node, self.programs.run_for_user(launch, limit).await));
+        self.wait_for(join_all(runs)).into_iter().collect()
+    }
+}

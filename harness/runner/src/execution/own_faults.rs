@@ -1,0 +1,163 @@
+//! Injects and heals the faults of a user, and decides whether they had an effect.
+//!
+//! A command that exits with 0 may have done nothing, such as a rule for the wrong interface. So the fault counts only if
+//! its command `effect` says so; without that command, only if the harness itself has noticed something.
+
+use std::collections::BTreeSet;
+
+use checker::proof::BY_COMMAND;
+use nemesis::{Effect, Fault, Nodes, Time};
+use serde_json::{Value, json};
+
+use super::play::Player;
+use crate::error::Error;
+use crate::recorder::ClientState;
+use crate::report::{OwnFaultReport, Standing, Untested};
+
+/// The user's faults of a run.
+#[derive(Default)]
+pub(crate) struct OwnFaults {
+    pub(super) active: Vec<ActiveOwnFault>,
+    /// All that were injected and healed.
+    pub(crate) reports: Vec<OwnFaultReport>,
+    /// The names of those that could not be injected.
+    pub(super) skipped: BTreeSet<String>,
+    /// The names of those whose moment has never come.
+    pub(super) without_moment: BTreeSet<String>,
+}
+
+pub(super) struct ActiveOwnFault {
+    name: String,
+    /// What the schedule knows it as.
+    stand_in: Fault,
+    began: Time,
+    /// The clients and the number of leader changes before it began.
+    clients: ClientState,
+    leader_changes: u64,
+}
+
+impl ActiveOwnFault {
+    pub(super) fn text(&self) -> String {
+        text_of(&self.stand_in, Some(&self.name))
+    }
+}
+
+/// A fault for people, such as `isolate n1`. `own` is the name of the user's fault that it stands for.
+pub(super) fn text_of(fault: &Fault, own: Option<&str>) -> String {
+    own.map_or_else(|| fault.to_string(), |name| format!("{name} {}", itertools::join(fault.nodes(), " ")))
+}
+
+impl OwnFaults {
+    /// The active one that this fault stands for.
+    pub(super) fn position(&self, fault: &Fault) -> Option<usize> {
+        self.active.iter().position(|active| active.stand_in == *fault)
+    }
+
+    /// Those of the requested ones that never had an effect.
+    pub(super) fn untested(&self, requested: &[&str]) -> Vec<Untested> {
+        let untested = requested.iter().filter_map(|name| {
+            let effects =
+                self.reports.iter().filter(|report| report.fault == *name).map(|report| report.took_effect);
+            let why =
+                Untested::why(self.without_moment.contains(*name), effects, self.skipped.contains(*name))?;
+            // The released type has a static name. This leaks a few bytes for each run.
+            Some(Untested { fault: String::from(*name).leak(), why })
+        });
+        untested.collect()
+    }
+}
+
+impl Player {
+    pub(super) fn inject_own(
+        &mut self,
+        name: &str,
+        stand_in: Fault,
+        own: &mut OwnFaults,
+    ) -> Result<(), Error> {
+        let nodes = stand_in.nodes();
+        let text = text_of(&stand_in, Some(name));
+        let began = self.recorder.nemesis(name, line_value(&nodes, None))?;
+        self.recorder.fault_began();
+        let (clients, leader_changes) = (self.recorder.client_state(&nodes), self.leader.borrow().changes);
+        own.active.push(ActiveOwnFault { name: name.to_owned(), stand_in, began, clients, leader_changes });
+
+        let begun = self.cluster.begin_own_fault(name, &nodes);
+        begun.map_err(|source| Error::Fault { fault: text.clone(), source })?;
+        self.recorder.nemesis(name, line_value(&nodes, Some("`begin` succeeded")))?;
+        self.report(&text);
+        Ok(())
+    }
+
+    /// Heals the active fault at this position. After an interruption or an error, its effect does not matter.
+    pub(super) fn heal_own(
+        &mut self,
+        position: usize,
+        own: &mut OwnFaults,
+        is_urgent: bool,
+    ) -> Result<(), Error> {
+        let active = own.active.remove(position);
+        let (name, nodes, text) = (&active.name, active.stand_in.nodes(), active.text());
+        let ops = self.recorder.client_state(&nodes).invoked - active.clients.invoked + active.clients.open;
+        let effect = match ops {
+            _ if is_urgent => Effect::NotObserved("the run ended before its effect was checked".to_owned()),
+            0 => Effect::NotObserved("no client was active while it lasted".to_owned()),
+            _ => self.effect(&active, &nodes),
+        };
+        let Standing { bit: took_effect, because } = effect.into();
+
+        // The fault is healed even if the history cannot be written.
+        let heal_name = format!("heal-{name}");
+        let requested = self.recorder.nemesis(&heal_name, line_value(&nodes, None));
+        self.recorder.fault_ended();
+        let healed = self.cluster.heal_own_fault(name, &nodes);
+        healed.map_err(|source| Error::Fault { fault: format!("healing {text}"), source })?;
+        let heal_effective = self.recorder.nemesis(&heal_name, line_value(&nodes, Some(&because)))?;
+        self.report(&format!("healed: {text}"));
+
+        let ActiveOwnFault { name: fault, began, .. } = active;
+        let heal_requested = requested?;
+        own.reports.push(OwnFaultReport {
+            fault,
+            nodes,
+            began,
+            heal_requested,
+            heal_effective,
+            ops,
+            took_effect,
+            because,
+        });
+        Ok(())
+    }
+
+    fn effect(&self, active: &ActiveOwnFault, nodes: &Nodes) -> Effect {
+        match self.cluster.effect_of_own_fault(&active.name, nodes) {
+            Some(Ok(said)) if said.is_empty() => return Effect::Observed("`effect` succeeded".to_owned()),
+            Some(Ok(said)) => return Effect::Observed(format!("`effect` says: {said:.200}")),
+            Some(Err(why)) => return Effect::NotObserved(why),
+            None => {}
+        }
+        if self.leader.borrow().changes > active.leader_changes {
+            return Effect::Observed("the leader changed".to_owned());
+        }
+        let unanswered = self.recorder.client_state(nodes).lost_here - active.clients.lost_here;
+        if unanswered > 0 {
+            return Effect::Observed(format!("ops at its nodes with an unknown outcome: {unanswered}"));
+        }
+        match self.cluster.wait_for(self.cluster.probes().only(nodes).missing()).first() {
+            Some(node) => Effect::Observed(format!("{node} did not serve clients")),
+            None => Effect::NotObserved(
+                "its nodes went on serving and the leader stayed; a command `effect` can show more"
+                    .to_owned(),
+            ),
+        }
+    }
+}
+
+/// The value of a history line. The second line of each pair has the evidence.
+fn line_value(nodes: &Nodes, evidence: Option<&str>) -> Value {
+    let mut value = json!({ "nodes": nodes, "by": BY_COMMAND });
+    if let Some(evidence) = evidence {
+        value["evidence"] = evidence.into();
+    }
+    value
+}

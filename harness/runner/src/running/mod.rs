@@ -1,0 +1,128 @@
+//! Systems that already run. The harness is only their client, so it must leave them as it found them.
+//!
+//! Such a system has a [`Url`]. Built-in clients use only tables or keys with a prefix that is new in each run, and
+//! [`cleanup`](crate::cleanup) removes these. The password is kept apart from the URL, which is printed and recorded.
+
+mod password;
+#[cfg_attr(not(feature = "tls"), path = "without_tls.rs")]
+mod tls;
+mod transport;
+mod url;
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::net::lookup_host;
+use tokio::time::timeout;
+
+pub(crate) use self::transport::{Stream, Transport};
+pub use self::url::split_password;
+pub(crate) use self::url::{Host, Url, is_url};
+use crate::login::{GivenLogin, Login};
+use crate::protocol::Protocol;
+use crate::registry::{self, ClientEntry};
+
+/// How long the lookup of a name may take.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The nodes of one role, which the harness has not started.
+#[derive(Clone, Debug)]
+pub(crate) struct Running {
+    /// It names the user and the database of `login`.
+    pub(crate) url: Url,
+    pub(crate) login: Login,
+    /// What the names of all tables or keys of the run begin with.
+    pub(crate) prefix: String,
+}
+
+/// A new prefix for tables or keys. It does not depend on the seed, since a run that is repeated must not find old data.
+pub(crate) fn new_prefix() -> String {
+    format!("harness_{:08x}_", RandomState::new().hash_one(()) >> 32)
+}
+
+/// Whether [`new_prefix`] can have returned this text.
+pub(crate) fn is_prefix(text: &str) -> bool {
+    let random = text.strip_prefix("harness_").and_then(|rest| rest.strip_suffix('_'));
+    random.is_some_and(|random| random.len() == 8 && random.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+impl Running {
+    /// `given` has the password, if the user gave one, and the parts of the login that the URL may lack.
+    pub(crate) fn new(mut url: Url, given: &GivenLogin) -> Running {
+        let usual = registry::client(url.protocol()).and_then(ClientEntry::default_login).unwrap_or_default();
+        let user =
+            url.user.take().or(given.user.clone()).or_else(|| password::user_for(&url)).unwrap_or(usual.user);
+        // PostgreSQL's own clients use the database that has the name of the user.
+        let usual_database = if url.protocol() == "postgres" { user.clone() } else { usual.database };
+        let database = url.database.take().or(given.database.clone()).unwrap_or(usual_database);
+        url.user = Some(user.clone()).filter(|user| !user.is_empty());
+        url.database = Some(database.clone()).filter(|database| !database.is_empty());
+
+        let password = given.password.clone().or_else(|| password::find(&url)).unwrap_or_default();
+        let login = Login { user, password, database, transport: Transport::remote(url.tls.clone()) };
+        Running { url, login, prefix: new_prefix() }
+    }
+
+    /// Its built-in client, if its protocol has one.
+    pub(crate) fn protocol(&self) -> Option<Box<dyn Protocol>> {
+        let create = registry::client(self.url.protocol())?.for_running?;
+        Some(create(self.login.clone(), &self.prefix))
+    }
+
+    /// What its built-in client creates, such as `the tables harness_0c1f44a2_* in postgres://tester@db:5432/scratch`.
+    pub(crate) fn data(&self) -> String {
+        let is_sql = registry::client(self.url.protocol()).is_some_and(|client| client.login.is_some());
+        format!(
+            "the {} {}* in {}",
+            if is_sql { "tables" } else { "keys" },
+            self.prefix,
+            self.url.without_parameters()
+        )
+    }
+
+    /// The feature of this crate that it needs and that this build lacks.
+    pub(crate) fn missing_feature(&self) -> Option<&'static str> {
+        let of_protocol = self.protocol().and_then(|protocol| protocol.missing_feature());
+        of_protocol.or((self.url.tls.is_some() && !cfg!(feature = "tls")).then_some("tls"))
+    }
+
+    /// Reads the certificates and looks up the hosts. From then on, clients can use the addresses that it returns.
+    pub(crate) async fn open(&self) -> Result<Vec<SocketAddr>, String> {
+        self.login.transport.load_certificates()?;
+        let mut addresses = Vec::new();
+        for host in &self.url.hosts {
+            let address =
+                look_up(host).await.map_err(|why| format!("cannot find the host {}: {why}", host.name))?;
+            if addresses.contains(&address) {
+                return Err(format!("{host} is the same node as an earlier address, {address}"));
+            }
+            self.login.transport.add_route(address, host, address);
+            addresses.push(address);
+        }
+        Ok(addresses)
+    }
+
+    /// The reason why a node does not serve, with the remedy if it is one of the usual ones.
+    pub(crate) fn explain(&self, why: &str) -> String {
+        let has = |words: &[&str]| words.iter().any(|word| why.to_lowercase().contains(word));
+        let is_about_login = has(&["password", "noauth", "access denied", "user name is empty"]);
+        let remedy = if has(&["unknownissuer", "badsignature"]) {
+            return "its certificate is not from a trusted authority; name the authority's file with ?ca=FILE".to_owned();
+        } else if is_about_login && self.login.password.is_empty() {
+            format!("; no password was found in the URL or in {}", password::sources(&self.url))
+        } else if has(&["does not offer tls", "does not have this capability"]) {
+            "; ?sslmode=disable connects without encryption".to_owned()
+        } else {
+            String::new()
+        };
+        format!("{}{remedy}", why.trim_end_matches('.'))
+    }
+}
+
+async fn look_up(host: &Host) -> Result<SocketAddr, String> {
+    let found = timeout(LOOKUP_TIMEOUT, lookup_host((host.name.as_str(), host.port))).await;
+    let found = found.map_err(|_| format!("no answer within {LOOKUP_TIMEOUT:?}"))?;
+    // Servers announce each other by their IPv4 addresses, if they have both kinds.
+    found.map_err(|error| error.to_string())?.min().ok_or_else(|| "it has no address".to_owned())
+}
