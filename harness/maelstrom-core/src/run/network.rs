@@ -82,7 +82,12 @@ impl Run<'_> {
             let line = self.directory.line(id, &message);
             self.observer.notice(self.now, Notice::Received(&line));
             match message.dest {
-                Address::Node(node) => self.write(node, line)?,
+                Address::Node(node) => match (&mut self.nodes[node].early, message.from) {
+                    (Some(early), Address::Node(_)) if early.len() < MAX_BACKLOG => {
+                        early.extend([&line, "\n"])
+                    }
+                    _ => self.write(node, line)?,
+                },
                 Address::Client(name) => self.on_client_message(name, &message)?,
                 Address::Service(service) => {
                     if let Some(body) = self.services.answer(service, message.src, &message.body) {
@@ -111,7 +116,7 @@ impl Run<'_> {
         }
     }
 
-    fn write(&mut self, node: usize, mut line: String) -> Result<(), Stop> {
+    pub(super) fn write(&mut self, node: usize, mut line: String) -> Result<(), Stop> {
         if self.place.backlog(node) > MAX_BACKLOG {
             let name = self.settings.nodes[node];
             return Err(self.storm(&format!(

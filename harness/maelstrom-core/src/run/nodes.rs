@@ -33,6 +33,9 @@ pub(super) struct Node {
     pub(super) paused: Option<u64>,
     /// The start of the last message that it was given.
     pub(super) last_input: String,
+    /// The lines from other nodes that wait until it has shown that it knows its name. A program that handles each
+    /// message in a thread would otherwise answer some before its `init`, whenever it starts later than the others.
+    pub(super) early: Option<String>,
     /// What it has written after the last line end.
     stdout: Vec<u8>,
     stderr: Vec<u8>,
@@ -42,7 +45,16 @@ pub(super) struct Node {
 impl Node {
     fn new(setup: Connection) -> Node {
         let (last_input, stdout, stderr, last_words) = Default::default();
-        Node { setup, is_down: false, paused: None, last_input, stdout, stderr, last_words }
+        Node {
+            setup,
+            is_down: false,
+            paused: None,
+            early: Some(String::new()),
+            last_input,
+            stdout,
+            stderr,
+            last_words,
+        }
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -130,6 +142,7 @@ impl Run<'_> {
                 for line in split(&complete_lines(&mut self.nodes[node].stdout, &bytes)) {
                     let message = self.directory.parse(node, line).map_err(Stop::Broken)?;
                     self.send(message)?;
+                    self.release_early(node)?;
                 }
                 if self.nodes[node].stdout.len() > MAX_LINE {
                     let sentence =
@@ -146,6 +159,13 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Gives a node the messages that have waited for it. Returns whether there were any.
+    fn release_early(&mut self, node: usize) -> Result<bool, Stop> {
+        let lines = self.nodes[node].early.take().unwrap_or_default();
+        lines.lines().try_for_each(|line| self.write(node, line.to_owned()))?;
+        Ok(!lines.is_empty())
     }
 
     fn on_stderr(&mut self, node: usize, bytes: &[u8]) {
@@ -174,7 +194,7 @@ impl Run<'_> {
         if last_words.len() == LAST_WORDS.0 {
             last_words.pop_front();
         }
-        last_words.push_back(json::start_of(&line, LAST_WORDS.1));
+        last_words.push_back(json::start_of(&line, LAST_WORDS.1).replace('\t', "    "));
     }
 
     /// Ends the run with a finding about a node, and the end of its log.
@@ -188,6 +208,11 @@ impl Run<'_> {
         let is_late = |node: &Node| node.deadline().is_some_and(|deadline| deadline <= self.now);
         let Some(node) = self.nodes.iter().position(is_late) else { return Ok(()) };
         let (request, _) = self.nodes[node].setup.waiting.take().expect("it has a deadline");
+        if self.release_early(node)? {
+            // It may have waited for one of these.
+            self.nodes[node].setup.waiting = Some((request, self.now + SETUP_TIMEOUT));
+            return Ok(());
+        }
         let (name, kind) = (self.settings.nodes[node], request.kind);
         let silence = format!("{name} did not answer `{kind}` within {} s", SETUP_TIMEOUT / SECOND);
 

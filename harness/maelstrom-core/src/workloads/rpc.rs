@@ -132,7 +132,17 @@ impl Request {
 
 impl Shape {
     fn read(self, text: &str) -> Option<Value> {
-        let value: Value = serde_json::from_str(text).ok()?;
+        let mut value: Value = serde_json::from_str(text).ok()?;
+        // Go writes an empty list as null, and Maelstrom's schemas accept that.
+        let lists = match (self, &mut value) {
+            (Shape::List | Shape::Steps, list) => vec![list],
+            (Shape::Messages, Value::Object(logs)) => logs.values_mut().collect(),
+            _ => Vec::new(),
+        };
+        for list in lists.into_iter().filter(|list| list.is_null()) {
+            *list = json!([]);
+        }
+
         let each =
             |list: &Value, fits: fn(&Value) -> bool| list.as_array().is_some_and(|all| all.iter().all(fits));
         let is_step =
@@ -155,7 +165,7 @@ impl Shape {
         match self {
             Shape::Any | Shape::Opaque => "JSON of less than 128 levels",
             Shape::Integer => "an integer",
-            Shape::List => "a list, which is [] if it is empty",
+            Shape::List => "a list",
             Shape::Steps => r#"a list of steps such as ["r", 1, null]"#,
             Shape::Offsets => r#"an object such as {"k1": 2}, which is {} if it is empty"#,
             Shape::Messages => {

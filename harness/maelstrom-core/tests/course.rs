@@ -1,0 +1,242 @@
+//! Whole runs of a small gossip protocol, at a place whose nodes are values and whose time jumps.
+#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+
+use std::collections::BTreeSet;
+use std::{io, mem};
+
+use checker::Budget;
+use history::NodeId;
+use maelstrom_core::{
+    Entry, Event, Fate, Fault, FaultKind, MILLISECOND, Place, PlannedFault, Record, Results, SECOND, Script,
+    Sent, Settings, Workload, check, run,
+};
+use serde_json::{Value, json};
+
+const GOSSIP_INTERVAL: u64 = 500 * MILLISECOND;
+
+/// Nodes that send each new value to all others once, and all their values regularly if they `retry`.
+#[derive(Default)]
+struct Gossip {
+    retry: bool,
+    /// When n0 begins to read its input.
+    slow_start: u64,
+    now: u64,
+    nodes: [Node; 3],
+    events: Vec<(usize, Event)>,
+}
+
+#[derive(Default)]
+struct Node {
+    values: BTreeSet<u64>,
+    inbox: Vec<Value>,
+    is_running: bool,
+}
+
+impl Gossip {
+    fn send(&mut self, node: usize, dest: &str, body: &Value) {
+        let line = format!("{}\n", json!({ "src": format!("n{node}"), "dest": dest, "body": body }));
+        // A pipe may return any part of a line.
+        self.events.extend(line.as_bytes().chunks(40).map(|part| (node, Event::Stdout(part.to_vec()))));
+    }
+
+    fn spread(&mut self, node: usize, values: &Value) {
+        for other in (0..self.nodes.len()).filter(|other| *other != node) {
+            self.send(node, &format!("n{other}"), &json!({ "type": "gossip", "values": values }));
+        }
+    }
+
+    fn handle(&mut self, node: usize, message: &Value) {
+        let (body, values) = (&message["body"], &mut self.nodes[node].values);
+        let kind = body["type"].as_str().unwrap();
+        let mut reply = json!({ "type": format!("{kind}_ok"), "in_reply_to": body["msg_id"] });
+        match kind {
+            "gossip" => {
+                return values.extend(body["values"].as_array().unwrap().iter().filter_map(Value::as_u64));
+            }
+            "read" => reply["messages"] = json!(values),
+            "broadcast" => {
+                values.extend(body["message"].as_u64());
+                self.spread(node, &json!([body["message"]]));
+            }
+            _ => {}
+        }
+        self.send(node, message["src"].as_str().unwrap(), &reply);
+    }
+}
+
+impl Place for Gossip {
+    fn now(&self) -> u64 {
+        self.now
+    }
+
+    fn start(&mut self, node: usize) -> io::Result<()> {
+        self.resume(node)
+    }
+
+    fn kill(&mut self, node: usize) -> io::Result<()> {
+        self.nodes[node] = Node::default();
+        Ok(())
+    }
+
+    fn pause(&mut self, node: usize) -> io::Result<()> {
+        self.nodes[node].is_running = false;
+        Ok(())
+    }
+
+    fn resume(&mut self, node: usize) -> io::Result<()> {
+        assert!(!mem::replace(&mut self.nodes[node].is_running, true));
+        Ok(())
+    }
+
+    fn write(&mut self, node: usize, line: &[u8]) -> io::Result<()> {
+        let is_starting = node == 0 && self.now < self.slow_start;
+        assert!(
+            !is_starting || self.nodes[node].inbox.is_empty(),
+            "only `init` is written to a node that is starting"
+        );
+        self.nodes[node].inbox.push(serde_json::from_slice(line)?);
+        Ok(())
+    }
+
+    fn backlog(&self, _: usize) -> usize {
+        0
+    }
+
+    fn close_input(&mut self, _: usize) {}
+
+    fn wait(&mut self, until: u64) -> io::Result<Vec<(usize, Event)>> {
+        let running: Vec<usize> = (0..self.nodes.len())
+            .filter(|node| self.nodes[*node].is_running && (*node > 0 || self.now >= self.slow_start))
+            .collect();
+        for &node in &running {
+            mem::take(&mut self.nodes[node].inbox).iter().for_each(|message| self.handle(node, message));
+        }
+        if self.events.is_empty() {
+            let tick = (self.now + 1).next_multiple_of(GOSSIP_INTERVAL);
+            self.now = until.clamp(self.now, tick);
+            if self.retry && self.now == tick {
+                running.into_iter().for_each(|node| self.spread(node, &json!(self.nodes[node].values)));
+            }
+        }
+        Ok(mem::take(&mut self.events))
+    }
+}
+
+fn settings(seed: u64, nemesis: &[FaultKind]) -> Settings {
+    let mut settings = Settings::new(Workload::Broadcast, 3);
+    (settings.seed, settings.nemesis) = (seed, nemesis.to_vec());
+    (settings.time_limit, settings.nemesis_interval, settings.rate) = (20 * SECOND, SECOND, 10.0);
+    settings
+}
+
+fn play(settings: &Settings, script: &Script, retry: bool) -> (Record, Results) {
+    let record = run(settings, script, &mut Gossip { retry, ..Gossip::default() }, &mut ()).unwrap();
+    let results = check(settings, &record, &Budget::default());
+    (record, results)
+}
+
+fn with_fault(fault: Fault) -> Script {
+    let mut script = Script::default();
+    script.faults.push(PlannedFault::new(5 * SECOND, 15 * SECOND, fault));
+    script
+}
+
+fn messages(record: &Record) -> impl Iterator<Item = &Sent> {
+    record
+        .journal
+        .entries
+        .iter()
+        .filter_map(|entry| if let Entry::Message(sent) = entry { Some(sent) } else { None })
+}
+
+#[test]
+fn retries_survive_all_faults_and_their_absence_does_not() {
+    for seed in 0..3 {
+        let mut settings = settings(seed, &[FaultKind::ALL, &[FaultKind::Duplicates]].concat());
+        settings.strict = true;
+        let verdict = |retry| play(&settings, &Script::draw(&settings), retry).1.verdict.word();
+        assert_eq!((verdict(true), verdict(false)), ("valid", "invalid"), "seed {seed}");
+    }
+}
+
+#[test]
+fn recorded_script_repeats_the_run() {
+    for seed in 0..5 {
+        let settings = settings(seed, &[FaultKind::ALL, &[FaultKind::Kill]].concat());
+        let (first, _) = play(&settings, &Script::draw_mixed(&settings), true);
+        let saved = serde_json::to_string(&first.script).unwrap();
+        let (second, _) = play(&settings, &serde_json::from_str(&saved).unwrap(), true);
+        assert!(first == second, "seed {seed}");
+    }
+}
+
+#[test]
+fn only_the_last_read_counts_unless_the_rules_are_strict() {
+    // n0 misses what n1 sends, but the last read asks n2.
+    let script = with_fault(Fault::Cut { links: vec![(NodeId(1), NodeId(0))] });
+    let (_, results) = play(&settings(1, &[]), &script, false);
+    assert_eq!(results.verdict.word(), "valid");
+    assert!(results.stricter[0].sentence.contains("read at n0"), "{:?}", results.stricter);
+}
+
+#[test]
+fn figures_are_those_of_the_protocol() {
+    let mut settings = settings(1, &[]);
+    (settings.latency, settings.rate) = (100 * MILLISECOND, 100.0);
+    let (record, results) = play(&settings, &Script::default(), false);
+    assert!((1900..2100).contains(&results.ops.count), "{:?}", results.ops);
+    assert_eq!(record.journal.servers.sent, 2 * results.by_f["broadcast"].count);
+    assert!((95..=100).contains(&results.set.unwrap().latency(100).unwrap()));
+}
+
+#[test]
+fn faults_of_messages_spare_clients_and_end_in_time() {
+    let late = |sent: &Sent| sent.arrived > Some(sent.time);
+    let cases: [(Fault, &dyn Fn(&Sent) -> bool); 4] = [
+        (Fault::Isolate, &|sent| sent.fate == Fate::Cut),
+        (Fault::Loss { percent: 30 }, &|sent| sent.fate == Fate::Lost),
+        (Fault::Duplicates { percent: 30, max_delay: SECOND }, &|sent| sent.fate == Fate::Duplicate),
+        (Fault::Late { percent: 30, max_delay: SECOND }, &late),
+    ];
+    for (fault, is_affected) in cases {
+        let (record, _) = play(&settings(1, &[]), &with_fault(fault.clone()), true);
+        let affected: Vec<&Sent> = messages(&record).filter(|sent| is_affected(sent)).collect();
+        assert!(affected.len() > 20, "{fault}");
+        assert!(
+            affected
+                .iter()
+                .all(|sent| &*sent.kind == "gossip" && (5 * SECOND..=15 * SECOND).contains(&sent.time))
+        );
+    }
+}
+
+#[test]
+fn killed_node_is_set_up_again_and_costs_availability() {
+    let mut settings = settings(1, &[]);
+    settings.availability = Some(1.0);
+    let (record, results) = play(&settings, &with_fault(Fault::Kill { node: NodeId(1) }), true);
+    let setups =
+        messages(&record).filter(|sent| &*sent.dest == "n1" && ["init", "topology"].contains(&&*sent.kind));
+    assert_eq!(setups.map(|sent| sent.time / SECOND).collect::<Vec<_>>(), [0, 0, 15, 15]);
+    assert!(results.verdict.reason().unwrap().contains("no reply within 5 s"), "{:?}", results.verdict);
+    assert_eq!(results.workload.word(), "valid");
+}
+
+#[test]
+fn gossip_waits_until_a_slow_node_knows_its_name() {
+    let mut place = Gossip { retry: true, slow_start: 3 * SECOND, ..Gossip::default() };
+    let settings = settings(1, &[]);
+    let record = run(&settings, &Script::default(), &mut place, &mut ()).unwrap();
+    assert!(
+        messages(&record)
+            .any(|sent| &*sent.kind == "gossip" && &*sent.dest == "n0" && sent.time < record.began)
+    );
+    assert_eq!(check(&settings, &record, &Budget::default()).verdict.word(), "valid");
+}
+
+#[test]
+fn run_without_ops_is_unknown() {
+    let mut settings = settings(1, &[]);
+    settings.rate = 0.0;
+    assert_eq!(play(&settings, &Script::default(), true).1.verdict.word(), "unknown");
+}
