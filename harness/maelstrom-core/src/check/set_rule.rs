@@ -74,7 +74,7 @@ pub(super) fn check(history: &PlainHistory) -> (Verdict, SetFigures) {
         let verb = if source.op.0.f == "read" { "showed" } else { "acknowledged" };
         let others = match figures.lost.len() - 1 {
             0 => String::new(),
-            more => format!(", and {more} more"),
+            more => format!(" and {more} more"),
         };
         let sentence =
             format!("{} {verb} {value}, but the last read, {}, lacks it{others}", named(source), named(read));
@@ -122,4 +122,62 @@ fn follow(history: &PlainHistory) -> Vec<Element<'_>> {
         }
     }
     elements
+}
+
+#[cfg(test)]
+mod tests {
+    use history::{Answered, Kind, Line, Observation, Pairing, Plain, Process};
+    use rand::RngExt as _;
+
+    use super::*;
+    use crate::random::Stream;
+    use crate::workloads::Op;
+
+    /// One add, and a few reads that overlap with it and with each other. Each line takes a millisecond.
+    fn random_history(seed: u64) -> PlainHistory {
+        let rng = &mut Stream::Ops.of(seed);
+        let (mut pairing, mut open) = (Pairing::default(), Vec::new());
+        for index in 0..12 {
+            let (process, kind) = if index == 2 || open.is_empty() || rng.random() {
+                open.push(index);
+                let op = if index == 2 { Op::new("add", 7) } else { Op::new("read", ()) };
+                (index, Kind::Invoke(Plain(op.asked)))
+            } else {
+                let value = if rng.random() { vec![7] } else { Vec::new() }.into();
+                (
+                    open.swap_remove(rng.random_range(0..open.len())),
+                    Kind::Ok(Answered { value, result: None }),
+                )
+            };
+            let (time, process) = (index * MILLISECOND, Process(process));
+            pairing.push(Line::Client(Observation { index, time, process, node: None, key: None, kind }));
+        }
+        pairing.finish()
+    }
+
+    #[test]
+    fn verdict_and_latency_follow_the_definition() {
+        let mut counts = BTreeMap::new();
+        for seed in 0..2000 {
+            let history = random_history(seed);
+            let end = |op: &PlainAttempt| op.completed.map(|at| at.index).filter(|end| *end > 2);
+            let shows = |op: &PlainAttempt| op.op.0.f == "add" || op.ret().unwrap().value[0] == 7;
+            let ended: Vec<_> = history.attempts.iter().filter(|op| end(op).is_some()).collect();
+            let known = ended.iter().filter(|op| shows(op)).filter_map(|op| end(op)).min();
+            let reads: Vec<_> = ended.into_iter().filter(|op| op.op.0.f == "read").collect();
+            let stale = reads.iter().filter(|read| !shows(read)).map(|read| read.invoked.index).max();
+
+            let expected = match (reads.last(), known) {
+                (Some(last), Some(known)) if shows(last) => {
+                    ("valid", Some(stale.unwrap_or(0).saturating_sub(known)))
+                }
+                (Some(last), Some(known)) if known < last.invoked.index => ("invalid", None),
+                _ => ("unknown", None),
+            };
+            let (verdict, figures) = check(&history);
+            assert_eq!((verdict.word(), figures.latency(50)), expected, "seed {seed}");
+            *counts.entry(expected.0).or_insert(0) += 1;
+        }
+        assert!(counts.len() == 3 && counts.values().all(|count| *count > 100), "{counts:?}");
+    }
 }

@@ -25,9 +25,9 @@ pub(super) fn page(
     report: &Report,
 ) -> String {
     let mut remarks: Vec<String> =
-        report.figures().into_iter().map(|(name, text)| format!("{name}: {text}.")).collect();
+        report.figures().into_iter().map(|(name, text)| format!("{name}: {text}")).collect();
     remarks.extend(
-        report.stricter.iter().map(|stricter| format!("by the stricter rules: {}.", stricter.sentence)),
+        report.stricter.iter().map(|stricter| format!("by the stricter rules: {}", stricter.sentence)),
     );
     remarks.extend(report.remarks.iter().cloned());
     let summary = RunSummary {

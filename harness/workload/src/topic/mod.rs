@@ -16,9 +16,9 @@ use self::op::{Op, Ret};
 use crate::generator::{Generator, Workload};
 use crate::registry::{Definition, Flag};
 
-const JEPSEN_RULES: Flag = Flag::new(
+const JEPSEN_RULES: Flag = Flag::guarantee(
     "jepsen-rules",
-    "Check a topic as Jepsen does: a message that is never polled is lost, and only the sends of one client are ordered",
+    "a topic is checked as Jepsen does: a message that is never polled is lost, and only the sends of one client are ordered",
 );
 
 pub(crate) fn definition() -> Definition<Topic> {

@@ -174,3 +174,16 @@ fn transactions_and_changed_steps_are_refused() {
             .contains("repeats those of its invocation")
     );
 }
+
+#[test]
+fn jepsens_rules_order_one_client_and_want_every_message_polled() {
+    let verdicts = |ops: &[&str]| {
+        let (history, budget) = (script(ops).unwrap(), checker::Budget::default());
+        (Topic.check(&history, &budget).word(), check::ByJepsen.check(&history, &budget).word())
+    };
+    let (first, poll) = (r#"0 send 1 -> ok 1 "offset":9"#, "2 poll null -> ok [[5,2],[9,1]]");
+    assert_eq!(verdicts(&[first, r#"1 send 2 -> ok 2 "offset":5"#, poll]), ("invalid", "valid"));
+    assert_eq!(verdicts(&[first, r#"0 send 2 -> ok 2 "offset":5"#, poll]), ("invalid", "invalid"));
+    assert_eq!(verdicts(&[first, poll]), ("invalid", "valid"));
+    assert_eq!(verdicts(&[first]), ("valid", "invalid"));
+}

@@ -1,0 +1,207 @@
+//! Node programs for Maelstrom, in real time. Faults and timeouts are tested in virtual time, in `maelstrom-core`.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::{fs, thread};
+
+use super::{Run, alone, folder, share_machine};
+
+const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
+const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../maelstrom/tests/node.py");
+const SHORT: &str =
+    "--node-count 2 --concurrency 2n --rate 150 --time-limit 1 --settle 0.01 --seed 1 --real-time";
+
+/// `harness maelstrom test` of the test node. `node` is its workload, and perhaps a bug.
+fn test_in(folder: &Path, node: &str, flags: &str) -> Run {
+    let workload = node.split(' ').next().unwrap();
+    let words = format!("maelstrom test --json -w {workload} {SHORT} {flags} {node}");
+    Run::of(Command::new(HARNESS).args(words.split_whitespace()).args(["--bin", NODE]).current_dir(folder))
+}
+
+fn test(node: &str, flags: &str) -> Run {
+    test_in(folder(&[]).path(), node, flags)
+}
+
+/// These runs mostly wait, so a few go side by side. They have only a second for their ops, so no other run does.
+fn side_by_side<T: Sync>(cases: &[T], test: impl Fn(&T) + Sync) {
+    alone(|| {
+        for some in cases.chunks(5) {
+            thread::scope(|scope| {
+                for case in some {
+                    scope.spawn(|| test(case));
+                }
+            });
+        }
+    });
+}
+
+#[track_caller]
+fn assert_reason(run: &Run, rule: &str, words: &str) {
+    run.assert_verdict("invalid");
+    assert!(
+        run.report["rule"] == rule && run.report["reason"].as_str().unwrap().contains(words),
+        "{}",
+        run.report
+    );
+}
+
+#[test]
+fn correct_node_passes_every_workload_with_three_seeds() {
+    let workloads =
+        "echo unique-ids broadcast g-set g-counter pn-counter lin-kv kafka txn-list-append txn-rw-register";
+    side_by_side(&workloads.split(' ').collect::<Vec<_>>(), |workload| {
+        let folder = folder(&[]);
+        let run = test_in(folder.path(), workload, "--strict --test-count 3");
+        run.assert_verdict("valid");
+        assert_eq!(run.report["seed"], 3);
+        if *workload != "echo" {
+            let checked =
+                Run::of(Command::new(HARNESS).args(["check", "--json", "store/latest"]).current_dir(&folder));
+            checked.assert_verdict("valid");
+        }
+    });
+}
+
+#[test]
+fn each_checker_finds_its_planted_bug() {
+    let cases = [
+        ("echo shouts", "mismatch"),
+        ("unique-ids local", "duplicate-id"),
+        ("broadcast local", "lost"),
+        ("g-set local", "lost"),
+        ("g-counter local", "wrong-sum"),
+        ("pn-counter local", "wrong-sum"),
+        ("lin-kv local", "linearizability"),
+        ("kafka skips", "logs"),
+        ("txn-list-append local", "isolation"),
+        ("txn-rw-register local", "isolation"),
+    ];
+    side_by_side(&cases, |(node, rule)| assert_reason(&test(node, ""), rule, ""));
+}
+
+#[test]
+fn stricter_rules_decide_only_on_request() {
+    let cases = [
+        ("broadcast invents", "eventual-set", "which no op has added"),
+        ("g-counter invents", "wrong-sum", "the adds so far give only"),
+        ("lin-kv forgets", "linearizability", ""),
+        ("txn-rw-register zero", "isolation", ""),
+        ("txn-list-append first-step", "mismatch", "does not match"),
+    ];
+    side_by_side(&cases, |(node, rule, words)| {
+        let flags = "--consistency-models read-committed";
+        let lenient = test(node, flags);
+        lenient.assert_verdict("valid");
+        assert_eq!(lenient.report["stricter"][0]["rule"], *rule);
+        assert_reason(&test(node, &format!("{flags} --strict")), rule, words);
+    });
+}
+
+#[test]
+fn mistakes_of_beginners_get_one_sentence() {
+    let cases = [
+        ("buffers", "not-flushed", "flush standard output after each message"),
+        ("anonymous", "no-in-reply-to", r#"expected `"in_reply_to": 1`"#),
+        ("prints", "not-json", "n0 wrote `got a request` to standard output"),
+        ("stranger", "unknown-address", r#"its `dest` `"n9"` is not an address"#),
+        ("extra", "malformed-reply", "must not have the field `extra`"),
+        ("crashes", "crash", "n0 exited with code 1"),
+    ];
+    let _machine = share_machine();
+    thread::scope(|scope| {
+        for (bug, rule, words) in cases {
+            scope.spawn(move || {
+                let run = test(&format!("echo {bug}"), "--node-count 1");
+                assert_reason(&run, rule, words);
+                assert_eq!(
+                    run.report["node_output"].to_string().contains("the planted crash"),
+                    bug == "crashes"
+                );
+            });
+        }
+    });
+}
+
+#[test]
+fn storm_ends_at_its_limit_and_names_its_type() {
+    let _machine = share_machine();
+    let run = test("echo storm", "--max-messages 3000 --time-limit 60");
+    run.assert_verdict("unknown");
+    let reason = run.report["reason"].as_str().unwrap();
+    assert!(reason.contains("more than 3000 messages") && reason.contains("`gossip`"), "{reason}");
+}
+
+#[test]
+fn paused_and_killed_nodes_come_back() {
+    let folder = folder(&[]);
+    // Each op is one swap of the whole state, so a kill loses nothing.
+    let flags = "--nemesis pause,kill --nemesis-interval 0.2 --time-limit 2 --concurrency 20 --settle 2";
+    alone(|| test_in(folder.path(), "g-set", flags)).assert_verdict("valid");
+    let log =
+        |node| fs::read_to_string(folder.path().join(format!("store/latest/node-logs/{node}.log"))).unwrap();
+    assert!((log("n0") + &log("n1")).matches("I am").count() > 2, "a node was initialized again");
+}
+
+#[test]
+fn under_its_name_it_leaves_what_scripts_expect() {
+    let folder = folder(&[]);
+    let maelstrom = folder.path().join("maelstrom");
+    std::os::unix::fs::symlink(HARNESS, &maelstrom).unwrap();
+    let mut command = Command::new(&maelstrom);
+    command
+        .args(["test", "-w", "broadcast", "--bin", NODE, "broadcast"])
+        .args(SHORT.split(' '))
+        .current_dir(&folder);
+    let printed = String::from_utf8(alone(|| command.output()).unwrap().stdout).unwrap();
+    assert!(printed.contains(":msgs-per-op ") && printed.ends_with("Everything looks good!\n"), "{printed}");
+
+    let read = |name: &str| fs::read_to_string(folder.path().join("store/latest").join(name)).unwrap();
+    let results = read("results.edn");
+    assert!(history::Edn::read_all(&results).is_ok() && results.ends_with(":valid? true}\n"), "{results}");
+    assert!(
+        [":ok-fraction ", ":stable-latencies {0 0, 0.5 0,"].iter().all(|key| results.contains(key)),
+        "{results}"
+    );
+    assert!(read("history.edn").contains(":f :broadcast"));
+    assert_eq!(read("node-logs/n1.log"), "I am </script>n1\n");
+    assert!(read("report.html").contains(r"I am \u003c/script>n1"), "a log stays text");
+
+    let mut server = Command::new(&maelstrom)
+        .args(["serve", "-p", "0"])
+        .current_dir(&folder)
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let announced = BufReader::new(server.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    let get = |path: &str, host: &str| {
+        let mut stream = TcpStream::connect(announced.split('/').nth(2).unwrap()).unwrap();
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    };
+    let [index, page, outside] =
+        ["/", "/latest/report.html", "/../examples/record.py"].map(|path| get(path, "localhost"));
+    let foreign = get("/", "other.invalid");
+    server.kill().and_then(|()| server.wait()).unwrap();
+    assert!(index.contains("broadcast/") && page.contains("No violation was found"), "{index}");
+    assert!(outside.starts_with("HTTP/1.1 404") && foreign.starts_with("HTTP/1.1 403"));
+}
+
+#[test]
+fn wrong_arguments_are_refused_with_a_remedy() {
+    let folder = folder(&[("node.py", "print()")]);
+    for (words, remedy) in [
+        ("maelstrom test -w echo", "--bin is missing"),
+        ("maelstrom test --bin node.py", "chmod +x node.py"),
+        ("maelstrom test --bin node.py --nemesis partitions", "did you mean `partition`"),
+        ("maelstrom test --bin node.py --concurrency 0n", "--concurrency must be"),
+        ("maelstrom test --bin node.py --nodes n1,c1", "not a client's name"),
+        ("challenge 7 --bin node.py", "known: 1, 2, 3a"),
+    ] {
+        let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&folder));
+        assert!(run.code == Some(254) && run.stderr.contains(remedy), "{words}: {}", run.stderr);
+    }
+}
