@@ -55,7 +55,7 @@ pub(crate) fn last_line(path: &Path) -> Option<String> {
     file.seek(SeekFrom::Start(length.saturating_sub(1 << 20))).ok()?;
     let mut end = Vec::new();
     file.read_to_end(&mut end).ok()?;
-    String::from_utf8_lossy(&end).lines().rfind(|line| !line.trim().is_empty()).map(str::to_owned)
+    String::from_utf8_lossy(&end).lines().map(str::trim_end).rfind(|line| !line.is_empty()).map(str::to_owned)
 }
 
 /// The first word that looks like a version, such as `3.8.0` in `Zookeeper version: 3.8.0, built on …`.

@@ -95,7 +95,6 @@ fn mysql_options(settings: &TlsSettings, trusted: &[CertificateDer<'_>]) -> mysq
         .with_disable_built_in_roots(true)
         .with_root_certs(trusted.iter().map(|certificate| certificate.to_vec().into()).collect())
         .with_client_identity(identity)
-        .with_danger_skip_domain_validation(settings.ignores_name)
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

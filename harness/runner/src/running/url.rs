@@ -236,6 +236,10 @@ fn tls_of(query: &str, scheme: &Scheme, hosts: &[Host]) -> Result<Option<TlsSett
     if settings.certificate.is_some() != settings.key.is_some() {
         return Err("a client certificate needs both `cert` and `key`".to_owned());
     }
+    // `mysql_async` 0.37 recognizes a wrong name by a text that `rustls` no longer writes.
+    if settings.ignores_name && scheme.protocol == "mysql" {
+        return Err("verify-ca is not available for MySQL: the certificate must name the host".to_owned());
+    }
     // Public authorities sign certificates for any owner of any name.
     if settings.ignores_name && settings.ca.is_none() {
         return Err("verify-ca needs the authority's file: ca=FILE".to_owned());
@@ -317,8 +321,8 @@ mod tests {
             ("postgresql://localhost", "postgresql://localhost:5432?sslmode=disable"),
             ("postgres://u%40x@db/my%20db", "postgres://u%40x@db:5432/my%20db?sslmode=verify-full"),
             (
-                "mysql://[::1]?ssl-mode=VERIFY_CA&ssl-ca=/a%20b",
-                "mysql://[::1]:3306?sslmode=verify-ca&ca=/a%20b",
+                "mysql://[::1]?ssl-mode=VERIFY_IDENTITY&ssl-ca=/a%20b",
+                "mysql://[::1]:3306?sslmode=verify-full&ca=/a%20b",
             ),
             ("etcds://a,b:1?cert=c&key=k", "etcds://a:2379,b:1?sslmode=verify-full&cert=c&key=k"),
             ("redis://10.0.0.1/3", "redis://10.0.0.1:6379/3?sslmode=disable"),

@@ -1,9 +1,10 @@
 //! Systems that already run: the tests start them on loopback, with passwords, TLS and data of their own.
 
-use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use nemesis_net::{Launch, Port, Process, Supervisor};
 use tempfile::TempDir;
@@ -26,7 +27,7 @@ new server -CA ca.pem -CAkey ca.key -addext subjectAltName=DNS:localhost -addext
 
 /// A server with its folder. Scripts get `$PORT`, `$SECOND_PORT` and `$PASSWORD`.
 struct Server {
-    _process: Process,
+    process: Process,
     ports: [Port; 2],
     folder: TempDir,
 }
@@ -45,10 +46,14 @@ impl Server {
             refuses_root: true,
             ..Launch::default()
         };
-        let server = Server { _process: Supervisor::start().unwrap().spawn(launch).unwrap(), ports, folder };
-        let is_ready =
-            || TcpStream::connect(server.ports[0].address()).is_ok() && server.try_shell(ready).is_ok();
-        assert!((0..4).any(|_| becomes_true(is_ready)), "{}", server.shell("cat log"));
+        let mut server =
+            Server { process: Supervisor::start().unwrap().spawn(launch).unwrap(), ports, folder };
+        let deadline = Instant::now() + Duration::from_mins(2);
+        while TcpStream::connect(server.ports[0].address()).is_err() || server.try_shell(ready).is_err() {
+            let is_starting = server.process.ended().unwrap().is_none() && Instant::now() < deadline;
+            assert!(is_starting, "{}", server.shell("cat log"));
+            thread::sleep(Duration::from_millis(100));
+        }
         server
     }
 
@@ -107,7 +112,7 @@ fn variables(ports: &[Port; 2]) -> [(&'static str, String); 3] {
 const POSTGRES: &str = r#"for folder in /usr/lib/postgresql/*/bin; do PATH=$folder:$PATH; done
 initdb --no-sync --username postgres --auth trust data
 printf '%s\n' 'local all all trust' 'hostssl all all 127.0.0.1/32 scram-sha-256' >data/pg_hba.conf
-printf '%s\n' "CREATE USER tester PASSWORD '$PASSWORD'" 'CREATE DATABASE scratch OWNER tester' | postgres --single -D data
+printf '%s\n' "CREATE USER tester PASSWORD '$PASSWORD'" 'CREATE DATABASE scratch OWNER tester' | postgres --single -D data postgres
 exec postgres -D data -h 127.0.0.1 -p $PORT -k "$PWD" -c fsync=off -c deadlock_timeout=10ms \
     -c ssl=on -c ssl_cert_file=../server.pem -c ssl_key_file=../server.key
 "#;
@@ -145,6 +150,9 @@ fn postgres_is_left_as_it_was_found() {
     );
     server.assert_refuses("postgres://tester@HOST/scratch?ca=other.pem", "not from a trusted authority");
     server.assert_refuses("postgres://tester@127.0.0.1:PORT/scratch?ca=ca.pem", "not valid for name");
+    let any_name = "postgres://tester:s3cr-wrong@127.0.0.1:PORT/scratch?ca=ca.pem&sslmode=verify-ca";
+    server.assert_refuses(any_name, "password authentication failed");
+    server.assert_refuses(&any_name.replace("ca.pem", "other.pem"), "not from a trusted authority");
     server.assert_refuses("postgres://tester@HOST/postgres?ca=ca.pem", "no password was found");
     server.assert_refuses("postgres://tester@HOST/scratch?ca=missing.pem", "missing.pem");
 
@@ -191,7 +199,7 @@ fn mariadb_is_left_as_it_was_found() {
         .assert_verdict("valid");
 
     // The user's own statements get no tables from the harness.
-    let file = "protocol = 'mysql'\naddresses = 'mysql://127.0.0.1:PORT/scratch?ca=ca.pem&sslmode=verify-ca'\n\
+    let file = "protocol = 'mysql'\naddresses = 'mysql://HOST/scratch?ca=ca.pem'\n\
         op.add = { sql = 'INSERT INTO lists VALUES ({n})', arguments.n = 'unique' }\n\
         invariant = [{ name = 'ids differ', sql = 'SELECT id FROM lists GROUP BY id HAVING count(*) > 1' }]";
     fs::write(server.folder.path().join("system.toml"), server.fill(file)).unwrap();
