@@ -21,13 +21,21 @@ struct Mix {
     /// The share of messages that each fault of messages affects.
     percent: u32,
     max_delay: u64,
+    /// Whether the nodes get time to recover between two faults.
+    has_calm: bool,
 }
 
 impl Script {
     /// Every kind of fault that the settings name, at its usual strength. The workload draws the ops.
     pub fn draw(settings: &Settings) -> Script {
         let kinds = settings.nemesis.clone();
-        let mix = Mix { kinds, interval: settings.nemesis_interval, percent: 10, max_delay: SECOND };
+        let mix = Mix {
+            kinds,
+            interval: settings.nemesis_interval,
+            percent: 10,
+            max_delay: SECOND,
+            has_calm: true,
+        };
         mix.script(settings, &mut Stream::Faults.of(settings.seed))
     }
 
@@ -43,6 +51,8 @@ impl Script {
             interval: settings.nemesis_interval >> rng.random_range(0..3),
             percent: [2, 10, 25][rng.random_range(0..3)],
             max_delay: [50 * MILLISECOND, 500 * MILLISECOND, 2 * SECOND][rng.random_range(0..3)],
+            // Some bugs need the next fault while a node is still behind from the last one.
+            has_calm: rng.random_ratio(2, 3),
         };
         mix.script(settings, rng)
     }
@@ -79,7 +89,7 @@ impl Mix {
                 _ => partition(&settings.nodes, rng),
             };
             faults.extend(fault.map(|fault| PlannedFault::new(from, until, fault)));
-            from = until + gap(rng);
+            from = until + if self.has_calm { gap(rng) } else { 0 };
         }
         Script { ops: None, faults }
     }

@@ -51,6 +51,9 @@ pub fn shrink(
     let Some(finding) = finding else { return Ok(None) };
 
     let case = Case { settings: case.settings.clone(), script: failed.record.script.clone() };
+    if case.size() == 0 {
+        return Ok(None);
+    }
     let run = case.run(subject)?;
     if run.finding().is_none_or(|again| again.rule != finding.rule) {
         return Ok(None);

@@ -6,6 +6,9 @@ import sys
 
 from echo import answer
 
-for line in sys.stdin:
-    request = json.loads(line)
-    print(json.dumps({"src": request["dest"], "dest": request["src"], "body": answer(request["body"])}))
+# This is what `sys.stdout` is, unless the variable PYTHONUNBUFFERED is set.
+with open(sys.stdout.fileno(), "w") as output:
+    for line in sys.stdin:
+        request = json.loads(line)
+        reply = {"src": request["dest"], "dest": request["src"], "body": answer(request["body"])}
+        print(json.dumps(reply), file=output)

@@ -12,6 +12,7 @@ class Log(Election):
             self.send(leader, "append_refused", term=self.term, committed=self.committed)
             return
         self.store_entries(body["previous_index"] + 1, body["entries"])
+        assert len(self.log) > self.committed, "a committed entry was removed from the log"
         # Beyond these entries, this log may still differ from the leader's.
         matched = body["previous_index"] + len(body["entries"])
         self.commit(min(body["committed"], matched))

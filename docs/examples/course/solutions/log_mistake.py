@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
-"""A follower checks that its log is long enough, and not the term of the entry."""
+"""A follower cuts its log at every append, even at one that comes late."""
 
 from log import Log
+from node import Message
 
 
 class Mistake(Log):
-    def has_entry(self, index: int, term: int) -> bool:
-        return index < len(self.log)
+    def store_entries(self, first: int, entries: list[Message]) -> None:
+        self.log[first:] = entries
 
 
 Mistake().run()

@@ -1,6 +1,6 @@
 //! `harness course`: grades the steps of the course in which learners write a node.
 //!
-//! A step is a test with fixed flags and seeds, so a program gets the same grade on any machine. `rules` has what a step
+//! A step is a test with fixed flags and seeds, so a program gets the same grade every time. `rules` has what a step
 //! requires beyond its workload. `raft_node` is the course's last example.
 
 mod raft_node;

@@ -16,13 +16,12 @@ use terminal::threads;
 const SELECTING: [&str; 5] = ["--seed", "--seeds", "--part", "--threads", "--test-count"];
 
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Virtual time")]
 pub(crate) struct SeedArgs {
     /// Run these seeds in virtual time, such as 0..200 (end excluded), up to the first that is invalid
     #[arg(long, value_name = "RANGE", conflicts_with = "seed", allow_hyphen_values = true)]
     pub(crate) seeds: Option<String>,
 
-    /// Run --seed in real time
+    /// Run the ops and faults of --seed in real time
     #[arg(long, conflicts_with_all = ["seeds", "replay", "part"])]
     real_time: bool,
 

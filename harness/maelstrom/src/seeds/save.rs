@@ -38,7 +38,14 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
     let mut lines = Lines::default();
     let mut remarks = Vec::new();
     if let Some(repetition) = trial.repetition {
-        lines.add(format_args!("seed {} is invalid, and {}", trial.seed, repetition.text()));
+        let sentence = format!("seed {} is invalid, and {}", trial.seed, repetition.text());
+        // Minimizing takes a while, so this is said first. The page has it only if it is a warning.
+        if trials.seeds.part.is_none() {
+            super::print(&test, &format!("{sentence}\n"))?;
+        }
+        if repetition != Repetition::Exact {
+            remarks.push(sentence);
+        }
     }
     let shrunk = shrink(trials, &trial)?;
     let folder = test.create_folder()?;
@@ -48,7 +55,13 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
         let limit = if is_finished { "" } else { ", until the search was stopped" };
         let (before, after) = (size(&run.record), size(&smaller.record));
         lines.add(format_args!("minimized from {before} to {after}{limit}:"));
-        timeline(&case).into_iter().take(MAX_LISTED).for_each(|line| lines.add(format_args!("  {line}")));
+        let timeline = timeline(&case);
+        for line in timeline.iter().take(MAX_LISTED) {
+            lines.add(format_args!("  {line}"));
+        }
+        if timeline.len() > MAX_LISTED {
+            lines.add(format_args!("  and {} more", timeline.len() - MAX_LISTED));
+        }
 
         folder.write_json(CASE_FILE, &CaseFile::of(&case)).map_err(Refusal::broken)?;
         let here = std::env::current_dir().unwrap_or_default();
@@ -78,10 +91,15 @@ fn shrink(trials: &Trials<'_>, trial: &Trial) -> Result<Option<Shrunk>, Refusal>
         return Ok(None);
     }
     let board = Board::new();
-    board.phase(&format!("minimizing seed {}; Ctrl-C keeps the smallest case so far", trial.seed));
     let mut progress = |case: &Case| {
         let (ops, faults) = (case.ops().len() as u64, case.script.faults.len() as u64);
-        board.state(|| format!("minimizing: {} and {} are left", count(ops, "op"), count(faults, "fault")));
+        board.state(|| {
+            format!(
+                "minimizing: {} and {} are left; Ctrl-C stops here",
+                count(ops, "op"),
+                count(faults, "fault")
+            )
+        });
     };
     let shrunk = trials
         .with_subject(|subject| maelstrom_search::shrink(subject, &trial.case, &trial.run, &mut progress));
@@ -100,7 +118,8 @@ pub(super) fn timeline(case: &Case) -> Vec<String> {
     let nodes = &case.settings.nodes;
     let mut events = Vec::new();
     for planned in &case.script.faults {
-        events.push((planned.from, format!("{}, until {:.3} s", planned.fault, seconds(planned.until))));
+        let length = seconds(planned.until - planned.from);
+        events.push((planned.from, format!("{}, for {length:.3} s", planned.fault)));
     }
     for op in case.ops() {
         let value = if op.value.is_null() { String::new() } else { format!(" {}", op.value) };
@@ -108,7 +127,9 @@ pub(super) fn timeline(case: &Case) -> Vec<String> {
         events.push((op.time, format!("{}{value}{key} at {}", op.f, nodes[op.client % nodes.len()])));
     }
     events.sort_by_key(|(time, _)| *time);
-    events.into_iter().map(|(time, text)| format!("{:7.3} s  {text}", seconds(time))).collect()
+    // As on the page, times count from the first event.
+    let first = events.first().map_or(0, |(time, _)| *time);
+    events.into_iter().map(|(time, text)| format!("{:7.3} s  {text}", seconds(time - first))).collect()
 }
 
 /// Writes the logs of the nodes, and prints what the flags `--log-…` ask for, as during a run in real time.

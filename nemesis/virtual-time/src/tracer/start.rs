@@ -1,8 +1,9 @@
 //! Starts the first process, and prepares each program that is executed.
 
+use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
-use std::{fs, io};
+use std::{env, fs, io};
 
 use nix::errno::Errno;
 use nix::libc;
@@ -40,8 +41,7 @@ impl Tracer {
         command.args(["-c", r#"exec "$0" "$@""#]).arg(&program.path).args(&program.arguments);
         command.current_dir(&program.directory).process_group(0);
         command.stdin(stdin_reader).stdout(stdout_writer).stderr(stderr_writer);
-        // Otherwise the first run would compile modules that the second only reads.
-        command.env("PYTHONDONTWRITEBYTECODE", "1");
+        forbid_lasting_files(&mut command);
         sys::trace_child(&mut command, filter::program());
         let group = command.spawn().map_err(explain)?.id().cast_signed();
 
@@ -112,6 +112,13 @@ impl Tracer {
             address += 2 * WORD;
         }
     }
+}
+
+/// Python and the JVM would write files that the next run finds: compiled modules, and statistics in `/tmp`.
+fn forbid_lasting_files(command: &mut Command) {
+    let mut java_options = OsString::from("-XX:-UsePerfData ");
+    java_options.push(env::var_os("JAVA_TOOL_OPTIONS").unwrap_or_default());
+    command.env("JAVA_TOOL_OPTIONS", java_options).env("PYTHONDONTWRITEBYTECODE", "1");
 }
 
 fn explain(error: io::Error) -> io::Error {

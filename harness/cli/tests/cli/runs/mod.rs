@@ -17,6 +17,7 @@ mod bench_cache;
 mod brokers;
 mod cache;
 mod cleanup;
+mod course;
 mod detections;
 mod disks;
 mod etcd;
@@ -36,6 +37,7 @@ mod sql;
 mod sql_deployments;
 mod system_files;
 mod upgrade;
+mod virtual_time;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples");
 

@@ -1,0 +1,159 @@
+//! `maelstrom test --seeds`: searching, repeating and minimizing in virtual time.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::cleanup::{becomes_true, children, runs};
+use super::{Run, folder, share_machine};
+
+const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
+/// Short runs of our Raft core.
+const RAFT: &str = "--node-count 3 --concurrency 2n --rate 20 --time-limit 5 --nemesis isolate,loss,pause";
+
+/// Answers `init` and `echo` in a shell. The placeholder is a command that runs before each reply.
+const ECHO: &str = r#"#!/bin/bash
+while read -r line; do
+    [[ $line =~ \"src\":\"(c[0-9]+)\" ]] && client=${BASH_REMATCH[1]}
+    [[ $line =~ \"msg_id\":([0-9]+) ]] && body="\"in_reply_to\":${BASH_REMATCH[1]},\"type\":\"init_ok\""
+    if [[ $line =~ \"echo\":(\"[^\"]*\") ]]; then
+        body="${body/init/echo},\"echo\":${BASH_REMATCH[1]}"
+        COMMAND
+    fi
+    echo "{\"src\":\"n0\",\"dest\":\"$client\",\"body\":{$body}}"
+done
+"#;
+
+fn raft(folder: &TempDir, flags: &str, bug: &str) -> Run {
+    let _machine = share_machine();
+    let words = format!("maelstrom test --json {RAFT} {flags} -- maelstrom example-node {bug}");
+    let mut words: Vec<&str> = words.split_whitespace().collect();
+    words.splice(2..2, ["--bin", HARNESS]);
+    Run::of(Command::new(HARNESS).args(words).current_dir(folder))
+}
+
+/// A folder with the echo node, and the command that tests it.
+fn echo(command: &str, flags: &str) -> (TempDir, Command) {
+    let folder = folder(&[("node.sh", &ECHO.replace("COMMAND", command))]);
+    fs::set_permissions(folder.path().join("node.sh"), fs::Permissions::from_mode(0o755)).unwrap();
+    let mut harness = Command::new(HARNESS);
+    harness.args("maelstrom test --json -w echo --node-count 1 --time-limit 1 --bin node.sh".split(' '));
+    harness.args(flags.split(' ')).current_dir(&folder);
+    (folder, harness)
+}
+
+fn checksum(run: &Run) -> &Value {
+    &run.report["search"]["results"]["checksum"]
+}
+
+fn size(run: &Run, what: &str) -> usize {
+    run.report["minimized"]["script"][what].as_array().unwrap().len()
+}
+
+#[test]
+fn seeds_give_the_same_messages_however_they_are_divided() {
+    let folder = folder(&[]);
+    let whole = raft(&folder, "--seeds 0..4 --threads 3", "");
+    whole.assert_verdict("valid");
+    let parts =
+        ["1/2", "2/2"].map(|part| raft(&folder, &format!("--seeds 0..4 --threads 1 --part {part}"), ""));
+    assert_ne!(parts[0].report["checksum"], parts[1].report["checksum"]);
+
+    let merged = Run::of(Command::new(HARNESS).args(["merge", "--json", "store"]).current_dir(&folder));
+    merged.assert_verdict("valid");
+    assert_eq!(merged.report["runs"], 4);
+    assert_eq!(merged.report["checksum"], *checksum(&whole));
+}
+
+#[test]
+fn failure_is_repeated_minimized_and_replayed() {
+    let (folder, bug) = (folder(&[]), "--bug skip-read-quorum");
+    let found = raft(&folder, "--seeds 0..100", bug);
+    found.assert_verdict("invalid");
+    assert_eq!(found.report["repetition"], "exact");
+    assert!(size(&found, "ops") <= 15 && size(&found, "faults") <= 5, "{found}");
+
+    fs::copy(folder.path().join("store/latest/case.json"), folder.path().join("case.json")).unwrap();
+    let replayed = raft(&folder, "--replay case.json", bug);
+    replayed.assert_verdict("invalid");
+    assert_eq!(replayed.reason(), found.reason());
+    assert_eq!(replayed.report["ops"]["count"], size(&found, "ops"));
+
+    let other = raft(&folder, "--replay case.json -w echo", bug);
+    assert!(other.code == Some(254) && other.stderr.contains("a case of the workload lin-kv"), "{other}");
+}
+
+#[test]
+fn failure_that_does_not_repeat_is_reported_as_such() {
+    // The working directory is new in each run, but the program's folder is not.
+    let (_folder, mut harness) = echo(r#"[ -e "$0.ran" ] || { : > "$0.ran"; exit 3; }"#, "--seed 0");
+    let run = Run::of(&mut harness);
+    run.assert_verdict("invalid");
+    assert_eq!(run.report["repetition"], "no-failure");
+    assert!(run.report["remarks"].to_string().contains("did not repeat"), "{run}");
+}
+
+#[test]
+fn call_that_lets_real_time_in_is_named() {
+    let (_folder, mut harness) = echo("python3 -c 'import socket; socket.socket()'", "--seed 0 --rate 1");
+    let run = Run::of(&mut harness);
+    run.assert_verdict("valid");
+    assert_eq!(run.report["search"]["results"]["situations"]["not repeatable: socket"]["runs"], 1);
+}
+
+#[test]
+#[ignore = "night: takes long"]
+fn endless_computation_names_the_node_and_its_message() {
+    let (_folder, mut harness) = echo("while :; do :; done", "--seed 0");
+    let run = Run::of(&mut harness);
+    run.assert_verdict("invalid");
+    assert!(
+        run.reason().starts_with("n0 computed for seconds") && run.reason().contains("Please echo"),
+        "{run}"
+    );
+}
+
+#[test]
+fn runs_are_in_real_time_where_tracing_is_forbidden() {
+    let (folder, harness) = echo(":", "--seeds 0..2");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/runs/without_ptrace.c");
+    let wrapper = folder.path().join("without-ptrace");
+    assert!(Command::new("cc").args([source, "-o"]).arg(&wrapper).status().unwrap().success());
+
+    let run = Run::of(Command::new(wrapper).arg(HARNESS).args(harness.get_args()).current_dir(&folder));
+    run.assert_verdict("valid");
+    assert_eq!(run.report["search"]["virtual_time"], false);
+    assert_eq!(run.stderr.matches("note: runs are in real time").count(), 1, "{run}");
+}
+
+#[test]
+fn killed_harness_leaves_no_traced_process() {
+    // The node's child ignores what it can, and tries to leave the process group.
+    let child = r#"setsid bash -c 'trap "" HUP TERM; : > "$0.began"; while :; do sleep 0.001; done' "$0""#;
+    let (folder, mut harness) = echo(child, "--seed 0 --time-limit 86400");
+    let mut harness = harness.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    assert!(becomes_true(|| folder.path().join("node.sh.began").exists()));
+    let nodes = children(harness.id());
+    let descendants: Vec<u32> = nodes.iter().flat_map(|node| children(*node)).collect();
+    harness.kill().unwrap();
+    harness.wait().unwrap();
+
+    assert!(!descendants.is_empty());
+    assert!(becomes_true(|| !nodes.iter().chain(&descendants).any(|process| runs(*process))));
+}
+
+#[test]
+#[ignore = "night: takes long"]
+fn raft_core_is_valid_and_its_bugs_are_found_from_outside() {
+    let folder = folder(&[]);
+    let flags = "--concurrency 4n --rate 30 --time-limit 20 --nemesis all";
+    raft(&folder, &format!("{flags} --seeds 0..500"), "").assert_verdict("valid");
+    for bug in ["ack-before-quorum", "skip-read-quorum", "vote-for-any-log"] {
+        let found = raft(&folder, &format!("{flags} --seeds 0..200"), &format!("--bug {bug}"));
+        found.assert_verdict("invalid");
+        assert!(size(&found, "ops") <= 15 && size(&found, "faults") <= 5, "{found}");
+    }
+}
