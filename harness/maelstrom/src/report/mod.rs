@@ -102,7 +102,7 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
         && results.verdict == Verdict::Valid
     {
         let sentence = format!(
-            "the answers are right, but a target is missed: {name} {value:.0}{unit}, not below {below}{unit}"
+            "the answers are right, but a target is missed: {name} {value:.1}{unit}, not below {below}{unit}"
         );
         results.verdict = Verdict::Invalid(Finding::new("target", sentence));
     }
@@ -120,8 +120,8 @@ pub(crate) fn conclude(
     let mut report = Report::new(test, folder, record, &results, targets);
 
     let history = results.strict_history.as_ref().unwrap_or(&record.history);
-    write(folder, "history.jsonl", |out| write_history(Writer::new(out), history))?;
-    write(folder, "history.edn", |out| write_history(Writer::edn(out), &record.history))?;
+    write(folder, "history.jsonl", |out| write_history(Writer::new(Unflushed(out)), history))?;
+    write(folder, "history.edn", |out| write_history(Writer::edn(Unflushed(out)), &record.history))?;
     write(folder, "messages.jsonl", |out| {
         record.journal.entries.iter().try_for_each(|entry| {
             serde_json::to_writer(&mut *out, entry)?;
@@ -214,6 +214,19 @@ fn write(
     written.map_err(|error| Refusal::broken(format_args!("{}: {error}", folder.file(name).display())))
 }
 
-fn write_history(mut writer: Writer<&mut dyn Write, Plain>, history: &PlainHistory) -> io::Result<()> {
+/// Ignores the flush after each line of a history, which is for one that is written during its run.
+struct Unflushed<'a>(&'a mut dyn Write);
+
+impl Write for Unflushed<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn write_history(mut writer: Writer<Unflushed<'_>, Plain>, history: &PlainHistory) -> io::Result<()> {
     maelstrom_core::lines(history).try_for_each(|line| writer.line(line)).map_err(io::Error::other)
 }
