@@ -155,7 +155,7 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
     let mut verdict = results
         .workload
         .clone()
-        .and(successes(record, &results))
+        .and(successes(settings, record, &results))
         .and(availability(settings, record, &results));
 
     // A mistake in the protocol is the likelier cause of ops without answers, and the easier one to mend.
@@ -173,10 +173,10 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
 
     match &strict {
         Verdict::Invalid(finding) if !matches!(results.workload, Verdict::Invalid(_)) => {
-            results.stricter.push(finding.clone())
+            results.stricter.push(finding.clone());
         }
         Verdict::Unknown(why) if verdict == Verdict::Valid => {
-            results.remarks.push(format!("the stricter rules cannot tell: {why}"))
+            results.remarks.push(format!("the stricter rules cannot tell: {why}"));
         }
         _ => {}
     }
@@ -189,7 +189,10 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
 }
 
 /// Each kind of op must succeed once.
-fn successes(record: &Record, results: &Results) -> Verdict {
+fn successes(settings: &Settings, record: &Record, results: &Results) -> Verdict {
+    if !settings.needs_successes {
+        return Verdict::Valid;
+    }
     let Some((f, counts)) = results.by_f.iter().find(|(f, counts)| counts.ok == 0 && *f != "crash") else {
         return Verdict::Valid;
     };

@@ -84,7 +84,7 @@ impl Run<'_> {
             match message.dest {
                 Address::Node(node) => match (&mut self.nodes[node].early, message.from) {
                     (Some(early), Address::Node(_)) if early.len() < MAX_BACKLOG => {
-                        early.extend([&line, "\n"])
+                        early.extend([&line, "\n"]);
                     }
                     _ => self.write(node, line)?,
                 },

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::{fs, thread};
 
-use super::{Run, alone, folder, share_machine};
+use super::{Run, alone, folder, is_night, share_machine};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../maelstrom/tests/node.py");
@@ -48,14 +48,15 @@ fn assert_reason(run: &Run, rule: &str, words: &str) {
 }
 
 #[test]
-fn correct_node_passes_every_workload_with_three_seeds() {
+fn correct_node_passes_every_workload() {
+    let seeds = if is_night() { 3 } else { 1 };
     let workloads =
         "echo unique-ids broadcast g-set g-counter pn-counter lin-kv kafka txn-list-append txn-rw-register";
     side_by_side(&workloads.split(' ').collect::<Vec<_>>(), |workload| {
         let folder = folder(&[]);
-        let run = test_in(folder.path(), workload, "--strict --test-count 3");
+        let run = test_in(folder.path(), workload, &format!("--strict --test-count {seeds}"));
         run.assert_verdict("valid");
-        assert_eq!(run.report["seed"], 3);
+        assert_eq!(run.report["seed"], seeds);
         if *workload != "echo" {
             let checked =
                 Run::of(Command::new(HARNESS).args(["check", "--json", "store/latest"]).current_dir(&folder));
