@@ -48,6 +48,8 @@ pub struct Settings {
     pub max_messages: Option<u64>,
     /// Whether the stricter rules decide the verdict, too.
     pub strict: bool,
+    /// Whether each kind of op must succeed once.
+    pub needs_successes: bool,
 }
 
 impl Settings {
@@ -73,6 +75,7 @@ impl Settings {
             max_writes_per_key: 16,
             max_messages: None,
             strict: false,
+            needs_successes: true,
         }
     }
 }
