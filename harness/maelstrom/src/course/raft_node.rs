@@ -21,6 +21,7 @@ const ELECTION_MS: u64 = 300;
 
 struct Node {
     raft: Raft,
+    config: Config,
     /// The names of all nodes. The core numbers them from 1.
     names: Vec<String>,
     started: Instant,
@@ -63,10 +64,11 @@ impl Node {
         let config = Config { bugs, election_min: Duration::from_millis(ELECTION_MS), ..Config::new(id) };
         let blank = Restored::blank(Membership::of(ids().map(|(id, _)| id)));
         let mut output = Output::default();
-        let raft = Raft::restart(config, blank, Now::default(), &mut output);
+        let raft = Raft::restart(config.clone(), blank, Now::default(), &mut output);
         let (timers, requests, reads, values) = Default::default();
         let started = Instant::now();
-        let mut node = Node { raft, names, started, timers, requests, request_count: 0, reads, values };
+        let mut node =
+            Node { raft, config, names, started, timers, requests, request_count: 0, reads, values };
         node.carry_out(output)?;
         reply(init, json!({ "type": "init_ok" }))?;
         Ok(node)
@@ -93,12 +95,21 @@ impl Node {
 
     fn step(&mut self, input: Input) -> io::Result<()> {
         let elapsed = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        let now = Now { mono: Mono(elapsed), wall: Wall(0) };
         let mut output = Output::default();
-        self.raft.step(Now { mono: Mono(elapsed), wall: Wall(0) }, input, &mut output);
+        self.raft.step(now, input, &mut output);
+
+        // Only with a bug does the core meet a contradiction. A server would stop for good. This node starts again from
+        // its log, so that it is up to the clients to notice.
+        if output.halt.is_some() {
+            let restored = Restored { hard: self.raft.hard(), log: self.raft.log().clone() };
+            output = Output::default();
+            self.raft = Raft::restart(self.config.clone(), restored, now, &mut output);
+            self.values.clear();
+        }
         self.carry_out(output)
     }
 
-    /// A server would also stop at `output.halt`. This node goes on, so that only its clients can tell of a bug.
     fn carry_out(&mut self, output: Output) -> io::Result<()> {
         for envelope in output.send_now.iter().chain(&output.send_after) {
             self.send(envelope)?;

@@ -13,13 +13,14 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
+use maelstrom_core::Verdict;
 use serde_json::{Value, json};
 use terminal::exit::{Exit, Refusal};
 use terminal::flags::count;
 use terminal::render::{self, Lines};
 
 pub(crate) use self::args::{SeedArgs, Seeds, without_flags};
-use self::trials::{Trial, Trials};
+use self::trials::{OVERWHELMED, Trial, Trials};
 use crate::report;
 use crate::test::Test;
 
@@ -69,7 +70,10 @@ fn search(trials: &Trials<'_>) -> Result<(Exit, Value), Refusal> {
     let all = seeds.range.end - seeds.range.start;
     let (mut totals, started) = (Totals::default(), Instant::now());
     let mut shown: Option<Trial> = None;
-    trials.run(seeds.range.clone(), |trial| {
+    trials.run(seeds.range.clone(), |mut trial| {
+        if all == 1 && trial.is_overwhelmed() && trial.run.results.verdict == Verdict::Valid {
+            trial.run.results.verdict = Verdict::Unknown(OVERWHELMED.to_owned());
+        }
         totals.results.add(trial.results(test));
         totals.virtual_time += trial.duration();
         totals.calls += trial.run.calls;
@@ -90,8 +94,8 @@ fn search(trials: &Trials<'_>) -> Result<(Exit, Value), Refusal> {
         object = saved.object;
         saved.exit
     } else {
-        let is_complete = totals.results.runs == all && totals.results.unknown.is_empty();
-        if is_complete { Exit::Valid } else { Exit::Unknown }
+        let parts::Results { runs, conclusive, unknown, .. } = &totals.results;
+        if *runs == all && *conclusive > 0 && unknown.is_empty() { Exit::Valid } else { Exit::Unknown }
     };
     object["verdict"] = json!(exit.verdict());
     object["search"] = json!({
@@ -141,9 +145,9 @@ impl Totals {
         if !idle.is_empty() && invalid == 0 && *runs > 1 {
             lines.add(format_args!("note: these faults had no effect in any run: {idle}"));
         }
-        for (leak, tally) in situations {
+        for (situation, tally) in situations {
             lines.add(format_args!(
-                "note: {leak}, {} in {}",
+                "note: {situation}: {} in {}",
                 count(tally.times, "time"),
                 count(tally.runs, "run")
             ));

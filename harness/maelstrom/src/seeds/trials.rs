@@ -23,6 +23,8 @@ use crate::test::Test;
 
 /// The width of the progress bar.
 const BAR: u64 = 24;
+pub(super) const OVERWHELMED: &str =
+    "some kind of op never succeeded under the faults, but does without them";
 
 /// What the runs of one test share.
 pub(super) struct Trials<'a> {
@@ -115,10 +117,26 @@ impl<'a> Trials<'a> {
         })
     }
 
+    /// Whether some kind of op never succeeded, and does without the faults. Among many mixes of faults, a few leave even
+    /// a correct program no chance. That is not the program's failure.
+    fn is_overwhelmed(&self, case: &Case, run: &Run) -> Result<bool, Refusal> {
+        let lacks_success = |run: &Run| run.finding().is_some_and(|finding| finding.rule == "no-success");
+        if !lacks_success(run) || case.script.faults.is_empty() {
+            return Ok(false);
+        }
+        let mut calm = case.clone();
+        calm.script.faults.clear();
+        Ok(!lacks_success(&self.run_case(&calm)?))
+    }
+
     /// Runs a seed, and once more if it is invalid. None if that was interrupted.
     pub(super) fn trial(&self, seed: u64) -> Result<Option<Trial>, Refusal> {
-        let case = self.seeds.case(&self.test.settings, seed);
-        let run = self.run_case(&case)?;
+        let mut case = self.seeds.case(&self.test.settings, seed);
+        let mut run = self.run_case(&case)?;
+        if self.is_overwhelmed(&case, &run)? {
+            case.settings.needs_successes = false;
+            run.results = self.check(&case.settings, &run.record);
+        }
         let mut repetition = None;
         if let Some(finding) = run.finding() {
             let again = self.run_case(&case)?;
@@ -185,6 +203,11 @@ fn progress(done: u64, all: u64) -> String {
 }
 
 impl Trial {
+    /// Whether its faults let some kind of op never succeed. Such a run proves little.
+    pub(super) fn is_overwhelmed(&self) -> bool {
+        !self.case.settings.needs_successes
+    }
+
     /// The time up to the last message.
     pub(super) fn duration(&self) -> Duration {
         Duration::from_nanos(self.run.record.journal.entries.last().map_or(0, Entry::time))
@@ -202,13 +225,16 @@ impl Trial {
             leaks.iter().map(|(name, times)| (format!("not repeatable: {name}"), Tally::of_run(*times)));
         let mut sums = parts::Results {
             runs: 1,
-            conclusive: (!matches!(results.verdict, Verdict::Unknown(_))).into(),
+            conclusive: (!self.is_overwhelmed() && !matches!(results.verdict, Verdict::Unknown(_))).into(),
             ops: results.ops.count,
             checksum: checksum(record),
             faults: faults.collect(),
             situations: leaks.collect(),
             ..parts::Results::default()
         };
+        if self.is_overwhelmed() {
+            sums.situations.insert(OVERWHELMED.to_owned(), Tally::of_run(1));
+        }
         let case = |sentence| parts::Case {
             seed: self.seed,
             sentence,

@@ -79,7 +79,7 @@ fn election_needs_one_vote_per_term() {
 
 #[test]
 fn log_must_survive_a_late_append() {
-    assert_step("log", &["crash", "no-success"]);
+    assert_step("log", &["crash"]);
 }
 
 #[test]

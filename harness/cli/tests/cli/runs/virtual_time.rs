@@ -87,6 +87,19 @@ fn failure_is_repeated_minimized_and_replayed() {
 }
 
 #[test]
+fn op_that_never_succeeds_is_a_failure_unless_faults_explain_it() {
+    let case = r#"{"workload": "lin-kv", "seed": 0, "time_limit": 5000000000, "script": {"ops": null, "faults": [
+        {"from": 0, "until": 5000000000, "fault": {"kind": "loss", "percent": 100}}]}}"#;
+    let overwhelmed = raft(&folder(&[("case.json", case)]), "--replay case.json", "");
+    overwhelmed.assert_verdict("unknown");
+
+    // No leader is elected in so short a time.
+    let hopeless = raft(&folder(&[]), "--seed 0 --time-limit 0.2 --nemesis-interval 0.01", "");
+    hopeless.assert_verdict("invalid");
+    assert_eq!(hopeless.report["rule"], "no-success");
+}
+
+#[test]
 fn failure_that_does_not_repeat_is_reported_as_such() {
     // The working directory is new in each run, but the program's folder is not.
     let (_folder, mut harness) = echo(r#"[ -e "$0.ran" ] || { : > "$0.ran"; exit 3; }"#, "--seed 0");
