@@ -141,11 +141,12 @@ impl Command {
         Command::read(from).map(|logged| logged.command)
     }
 
-    /// Fails if a command has a later version than this build reads.
-    pub(crate) fn check_version(command: &[u8]) -> Result<(), Malformed> {
-        match command.first() {
-            Some(&version) if version > WITH_LIMITS => Err(Malformed::Version(version)),
-            _ => Ok(()),
+    /// Fails if a command has a version, a kind or a field that this build does not know.
+    pub(crate) fn check_known(command: &Bytes) -> Result<(), Malformed> {
+        match Command::read(command.clone()) {
+            // No version can execute a truncated command, so all nodes refuse it alike.
+            Ok(_) | Err(Malformed::Short) => Ok(()),
+            Err(why) => Err(why),
         }
     }
 

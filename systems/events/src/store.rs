@@ -251,8 +251,7 @@ impl StateMachine for Store {
     type Frozen = Frozen;
 
     fn check(&self, command: &Bytes) -> Result<(), Unreadable> {
-        Command::check_version(command)
-            .map_err(|why| Unreadable(format!("a command of the event store {why}")))
+        Command::check_known(command).map_err(|why| Unreadable(format!("a command of the event store {why}")))
     }
 
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {

@@ -355,6 +355,14 @@ impl StateMachine for Store {
     type Reply = Reply;
     type Frozen = Frozen;
 
+    fn check(&self, command: &Bytes) -> Result<(), Unreadable> {
+        match codec::decode(command.clone()) {
+            // No version can execute a truncated command, so all nodes refuse it alike.
+            Ok(_) | Err(codec::Malformed::Short) => Ok(()),
+            Err(why) => Err(Unreadable(format!("a command of the key-value store {why}"))),
+        }
+    }
+
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {
         self.local.term = entry.id.term;
         match codec::decode(command.clone()) {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use axum::Router;
-use axum::extract::State;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::extract::{Request, State};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures_util::future::BoxFuture;
@@ -53,6 +54,7 @@ async fn serve(accept: Accept, shared: Arc<Shared>, owner: MoreFn, stop: Cancell
     let router = Router::new()
         .route("/health", get(health))
         .route("/metrics", get(metrics))
+        .layer(axum::middleware::from_fn_with_state(Arc::clone(&shared), extended))
         .with_state((shared, owner));
     // Few descriptors are reserved for this listener, so connections are not kept open.
     let router = router.layer(axum::middleware::map_response(close));
@@ -60,6 +62,17 @@ async fn serve(accept: Accept, shared: Arc<Shared>, owner: MoreFn, stop: Cancell
     if let Err(error) = served {
         tracing::error!(%error, "the listener for health and metrics has failed");
     }
+}
+
+/// Lets the server's extension answer first.
+async fn extended(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
+    let uri = request.uri().clone();
+    if let Some(extension) = shared.extension().filter(|_| request.method() == Method::GET)
+        && let Some((code, kind, body)) = extension.page(&uri).await
+    {
+        return (code, [(header::CONTENT_TYPE, kind)], body).into_response();
+    }
+    next.run(request).await
 }
 
 async fn close(mut response: Response) -> Response {

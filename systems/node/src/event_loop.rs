@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use raft::{Index, Membership, Now, Role, StateMachine};
-use replica::{Call, CallId, Effects, Event, Halt, Outcome, Replica};
+use raft::{Envelope, Index, Membership, Now, Role, StateMachine};
+use replica::{Call, CallId, Effects, Event, Failed, Halt, Outcome, Replica};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use wal::{Disk, Ticket};
 
 use crate::clock::Clock;
 use crate::handle::{Machine, Request};
+use crate::levels::Levels;
 use crate::shared::Shared;
 use crate::shutdown::End;
 use crate::timers::Timers;
@@ -37,6 +38,7 @@ pub(crate) struct EventLoop<M: StateMachine> {
     pub(crate) callers: Callers<M::Reply>,
     /// The memberships that the links follow: by the whole log, and by its executed part.
     pub(crate) followed: Option<(Arc<Membership>, Arc<Membership>)>,
+    pub(crate) levels: Levels,
     /// Called when more is applied than at the last call.
     pub(crate) applied: (Option<Index>, Applied<M>),
 }
@@ -160,7 +162,9 @@ impl<M: Machine> EventLoop<M> {
                     Event::Call(self.callers.add(caller), Call::Write { request, command })
                 }
             };
-            self.replica.step(now, event, effects);
+            if let Some(event) = self.admit(event, effects) {
+                self.replica.step(now, event, effects);
+            }
         }
         // Timers come last: a heartbeat that was waiting in the queue resets the election timer before that
         // is checked.
@@ -173,6 +177,35 @@ impl<M: Machine> EventLoop<M> {
             self.replica.step(now, Event::Timer(timer), effects);
         }
         self.replica.flush(now, effects);
+    }
+
+    /// Refuses the commands that a member cannot execute, and returns what is left of the event.
+    fn admit(
+        &mut self,
+        mut event: Event<M::Query>,
+        effects: &mut Effects<M::Reply>,
+    ) -> Option<Event<M::Query>> {
+        let (machine, raft) = (self.replica.machine(), self.replica.raft());
+        match &mut event {
+            Event::Call(id, Call::Write { command, .. }) => {
+                if let Err(why) = self.levels.admit(machine, command) {
+                    effects.reply.push((*id, Outcome::Failed(Failed::Refused(why))));
+                    return None;
+                }
+            }
+            Event::Peer(envelope) => {
+                if let Some(message) = self.levels.filter(machine, envelope) {
+                    effects.send.push(Envelope {
+                        from: raft.id(),
+                        to: envelope.from,
+                        term: raft.term(),
+                        message,
+                    });
+                }
+            }
+            _ => {}
+        }
+        Some(event)
     }
 
     /// Carries out effects. Returns the reason if the node must halt.
@@ -208,6 +241,7 @@ impl<M: Machine> EventLoop<M> {
             return;
         }
         self.shared.links.follow(latest, executed);
+        self.levels.follow(latest, self.replica.raft().id(), self.replica.machine().level());
         self.shared.publish_members(Arc::clone(executed), Arc::clone(latest));
         self.followed = Some((Arc::clone(latest), Arc::clone(executed)));
     }

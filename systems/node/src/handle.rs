@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use prost::Message as _;
 use raft::{
     Change, Command, Envelope, Membership, NodeId, Refusal, RequestId, StateMachine, Unchanged, Unfit,
@@ -16,6 +17,7 @@ use wire::peer::About;
 
 use crate::admin::{self, Figure};
 use crate::clock::Clock;
+use crate::extension::Extension;
 use crate::shared::{Shared, Status};
 use crate::shutdown::End;
 
@@ -78,6 +80,8 @@ impl<M: StateMachine> Clone for Handle<M> {
 
 impl<M: StateMachine> Handle<M> {
     /// Executes a command. With the id of a request, a client that has a session may safely repeat it.
+    ///
+    /// A command that a member's version cannot execute is refused with [`Unchanged::Behind`] and that member.
     pub async fn write(&self, command: Command, request: Option<RequestId>) -> Outcome<M::Reply> {
         self.shared.counters.writes.add(1);
         self.call(Call::Write { request, command }, Outcome::Unknown(Unknown::Halted)).await
@@ -126,6 +130,21 @@ impl<M: StateMachine> Handle<M> {
     /// The text of `/metrics`, with these further figures.
     pub fn metrics(&self, more: &[Figure]) -> String {
         admin::render(&self.shared, more)
+    }
+
+    /// Serves an extension on the node's ports, until the caller drops it. Only the first call has an effect.
+    pub fn extend(&self, extension: &Arc<dyn Extension>) {
+        self.shared.extension.get_or_init(|| Arc::downgrade(extension));
+    }
+
+    /// Asks the [`Extension`] of another member a question. The caller limits the wait.
+    ///
+    /// # Errors
+    /// The member's error; `Unimplemented` if its version does not know the topic; or that of the connection.
+    pub async fn ask_peer(&self, peer: NodeId, topic: &str, question: Bytes) -> Result<Bytes, tonic::Status> {
+        let link = self.shared.links.to(peer);
+        let link = link.ok_or_else(|| tonic::Status::unavailable(format!("no link to {peer}")))?;
+        link.ask(topic, question).await
     }
 
     /// The node's clocks, for all times that users or other nodes rely on.

@@ -24,7 +24,7 @@
 //! # Members
 //! The addresses of members are part of the membership in the log, and the links follow it (`peers`). A
 //! member publishes its own name and client addresses (`publish`), and finds out its number when it joins a
-//! running cluster ([`roster`]).
+//! running cluster ([`roster`]). Members of different versions work together (`levels`).
 //!
 //! # Left out
 //! There is no TLS; connections are plain TCP, also with a [`Password`].
@@ -36,9 +36,11 @@ mod clock;
 pub mod cluster;
 mod config;
 mod event_loop;
+mod extension;
 mod handle;
 mod http;
 mod joining;
+mod levels;
 pub mod logs;
 pub mod members;
 mod memory;
@@ -63,6 +65,7 @@ pub use accept::{
 pub use admin::{Figure, More};
 pub use clock::Clock;
 pub use config::{Config, DiskKind, Listeners, Retry};
+pub use extension::Extension;
 pub use handle::{Handle, Machine};
 pub use http::{Connections, Http};
 pub use memory::memory;

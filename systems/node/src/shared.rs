@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 
 use raft::{Membership, NodeId};
 use replica::{Halt, Outcome};
 use wal::SyncTimes;
 
 use crate::clock::Clock;
+use crate::extension::Extension;
 use crate::peers::Links;
 
 /// The state of a node at one moment.
@@ -77,6 +78,8 @@ pub(crate) struct Shared {
     pub(crate) counters: Counters,
     pub(crate) disk: DiskFigures,
     pub(crate) clock: Clock,
+    /// Weak, since the server holds a handle to its node.
+    pub(crate) extension: OnceLock<Weak<dyn Extension>>,
 }
 
 impl Shared {
@@ -88,7 +91,20 @@ impl Shared {
         clock: Clock,
     ) -> Shared {
         let (standing, members) = (RwLock::new((status, None)), RwLock::new([Arc::clone(&members), members]));
-        Shared { standing, members, links, counters: Counters::default(), disk, clock }
+        Shared {
+            standing,
+            members,
+            links,
+            counters: Counters::default(),
+            disk,
+            clock,
+            extension: OnceLock::new(),
+        }
+    }
+
+    /// The server's extension, while the server runs.
+    pub(crate) fn extension(&self) -> Option<Arc<dyn Extension>> {
+        self.extension.get()?.upgrade()
     }
 
     /// The members, as far as this node has executed the log.

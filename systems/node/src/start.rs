@@ -17,6 +17,7 @@ use crate::clock::Clock;
 use crate::config::{Config, DiskKind, Listeners};
 use crate::event_loop::{Callers, EventLoop};
 use crate::handle::{Handle, Machine};
+use crate::levels::Levels;
 use crate::operators::{Ids, Operators};
 use crate::password::Password;
 use crate::peers::{self, Incoming, Links};
@@ -117,6 +118,7 @@ pub(crate) async fn start_with_password<M: Machine>(
     let clock = Clock::open(config.fault_dir.as_deref()).map_err(StartError::FaultDir)?;
     let clock = if config.ignores_jumps { clock.without_jumps() } else { clock };
     let mut effects = Effects::default();
+    let level = machine.level();
     let replica = Replica::open(config.replica.clone(), machine, disk, clock.now(), &mut effects)?;
     let status = replica.status();
     tracing::info!(identity = %config.replica.identity, last = %status.last, term = %status.term, "opened");
@@ -137,6 +139,7 @@ pub(crate) async fn start_with_password<M: Machine>(
         stop: stop.clone(),
         callers: Callers::new(),
         followed: None,
+        levels: Levels::new(config.id()),
         applied: (None, hooks.applied),
     };
     let descriptors = raise_descriptor_limit();
@@ -163,7 +166,7 @@ pub(crate) async fn start_with_password<M: Machine>(
             stop.clone(),
         ));
     }
-    tasks.spawn(publish(handle.clone(), config.id(), config.about.clone()));
+    tasks.spawn(publish(handle.clone(), config.id(), config.about.clone(), level));
     tokio::spawn(supervise(event_loop.run(effects), tasks, ended));
     Ok(handle)
 }

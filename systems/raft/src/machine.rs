@@ -35,9 +35,20 @@ pub trait StateMachine {
     /// one wrote it.
     ///
     /// # Errors
-    /// The version of the command is unknown.
+    /// The command has a version, a kind or a field that this build does not know.
     fn check(&self, _command: &Command) -> Result<(), Unreadable> {
         Ok(())
+    }
+
+    /// The highest level of commands that this build executes. The first commands of a machine have level 0. A
+    /// release that adds a command, or changes what one does, gives it the next level.
+    fn level(&self) -> u32 {
+        0
+    }
+
+    /// The level that all members need before this command may enter the log.
+    fn level_of(&self, command: &Command) -> u32 {
+        if self.check(command).is_ok() { 0 } else { u32::MAX }
     }
 
     /// Applies a committed command; `entry` has its ID and stamp. An invalid command is answered with an

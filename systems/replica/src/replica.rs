@@ -558,7 +558,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             && let Err(why) = self.machine.check(command)
         {
             let index = entry.id.index;
-            return self.halt(Halt::Snapshot(format!("entry {index} cannot be executed: {why}")), effects);
+            let why = format!("this node needs an upgrade, since entry {index} cannot be executed: {why}");
+            return self.halt(Halt::Snapshot(why), effects);
         }
         self.applied = entry.id.index;
         self.snapshots.executed(entry.weight());

@@ -97,6 +97,20 @@ impl StateMachine for Machine {
     type Reply = Reply;
     type Frozen = std::option::IntoIter<Bytes>;
 
+    fn check(&self, command: &Bytes) -> Result<(), Unreadable> {
+        // No version can execute a truncated proposal, so all nodes ignore it alike.
+        let why = match command.split_first() {
+            None => return Ok(()),
+            Some((&VERSION, fields)) => match postcard::take_from_bytes::<Proposal>(fields) {
+                Ok((_, [])) | Err(postcard::Error::DeserializeUnexpectedEnd) => return Ok(()),
+                Ok((_, rest)) => format!("has {} bytes too many", rest.len()),
+                Err(_) => "is of an unknown kind".to_owned(),
+            },
+            Some((version, _)) => format!("has version {version}, this build reads {VERSION}"),
+        };
+        Err(Unreadable(format!("a change of the cache's map {why}")))
+    }
+
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {
         // An invalid proposal changes nothing, on any node.
         let changed = Proposal::decode(command).is_some_and(|proposal| {

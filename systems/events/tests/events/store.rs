@@ -165,6 +165,7 @@ fn command_of_a_later_version_is_refused() {
     let why = store.check(&Bytes::from_static(&[4, 0])).unwrap_err();
     assert_eq!(why.to_string(), "a command of the event store has version 4, which this build does not read");
     assert_eq!(store.check(&Bytes::from_static(&[3, 0])), Ok(()));
+    assert!(store.check(&Bytes::from_static(&[1, 99])).is_err(), "a later kind");
 }
 
 #[test]

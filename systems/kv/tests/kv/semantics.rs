@@ -340,6 +340,18 @@ fn txn_that_could_write_is_not_read_only() {
 }
 
 #[test]
+fn command_of_a_later_version_fails_the_check() {
+    let (store, known) = (Store::new(), codec::encode(&Command::Compact(Revision(1))));
+    assert_eq!(store.check(&known), Ok(()));
+    assert_eq!(store.check(&known.slice(..4)), Ok(()), "a truncated command is refused when it is applied");
+    let (version, kind, field) = ([&[2], &known[1..]].concat(), vec![1, 99], [&known[..], &[0]].concat());
+    let step = vec![1, 4, 0, 0, 0, 0, 1, 0, 0, 0, 99];
+    for later in [version, kind, field, step] {
+        assert!(store.check(&later.clone().into()).is_err(), "{later:?}");
+    }
+}
+
+#[test]
 fn invalid_command_in_the_log_is_skipped() {
     let mut store = Store::new();
     let noise = Bytes::from_static(b"\x01\x63noise");

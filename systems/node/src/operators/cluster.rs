@@ -25,7 +25,7 @@ use super::Operators;
 use super::refusal::{self, Rejected};
 use crate::handle::Machine;
 use crate::peers::{URL, URLS};
-use crate::urls;
+use crate::{levels, urls};
 
 impl<M: Machine> Operators<M> {
     /// Makes the change that `decide` returns for the current members, and returns the new members.
@@ -145,7 +145,8 @@ impl<M: Machine> Cluster for Operators<M> {
         let update = |members: &Membership| {
             let node = self.node(request.id, members)?;
             let peer_urls = peer_urls(&request.peer_urls, Some(node), members)?;
-            let context = Bytes::from(About { peer_urls, ..about(node, members) }.encode_to_vec());
+            let moved = About { peer_urls, ..about(node, members) };
+            let context = levels::describe(&moved, levels::published(members, node));
             Ok(Change::Describe { node, context })
         };
         let Members { header, list: members } = self.change(update).await?;

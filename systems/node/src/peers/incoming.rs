@@ -21,6 +21,7 @@ use wire::peer::peer_server::{Peer, PeerServer};
 use wire::peer::{About, Frames, Nothing, RosterMember, RosterRequest, RosterResponse};
 
 use super::link::REMOVED;
+use super::questions::Questions;
 use crate::accept::{Accept, Other, Sorted};
 use crate::config::Config;
 use crate::handle::{self, Machine, Queue};
@@ -296,8 +297,9 @@ pub(crate) async fn listen<M: Machine>(
         None => accept.into_stream(),
     };
     let check = require(password, Arc::clone(&incoming.shared));
+    let questions = InterceptedService::new(Questions(Arc::clone(&incoming.shared)), check.clone());
     let service = PeerServer::new(incoming).max_decoding_message_size(MAX_FRAME);
-    let mut routes = Routes::new(InterceptedService::new(service, check.clone()));
+    let mut routes = Routes::new(InterceptedService::new(service, check.clone())).add_service(questions);
     if let Some(operators) = operators {
         routes = routes.add_service(ClusterServer::with_interceptor(operators, check));
     }

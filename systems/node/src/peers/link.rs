@@ -6,15 +6,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::Stream;
 use raft::{Envelope, NodeId, SessionId, codec};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Endpoint, Uri};
+use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 use wire::peer::Frames;
 use wire::peer::peer_client::PeerClient;
 
+use super::questions;
 use super::queue::Queue;
 use crate::config::{Config, Retry};
 use crate::password::Password;
@@ -59,6 +61,8 @@ pub(crate) struct Link {
     dials: AtomicU64,
     sent: AtomicU64,
     waiting: Mutex<Waiting>,
+    /// The connection, while there is one.
+    channel: Mutex<Option<Channel>>,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +83,7 @@ impl Link {
             dials: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             waiting: Mutex::new(Waiting::default()),
+            channel: Mutex::new(None),
         }
     }
 
@@ -90,6 +95,18 @@ impl Link {
         if let Some(waker) = waiting.waker.take() {
             waker.wake();
         }
+    }
+
+    /// Asks the peer's server a question.
+    pub(crate) async fn ask(&self, topic: &str, question: Bytes) -> Result<Bytes, Status> {
+        let channel = self.channel().clone();
+        let channel =
+            channel.ok_or_else(|| Status::unavailable(format!("no connection to {}", self.peer)))?;
+        questions::ask(channel, topic, self.introduction.password.request(question)).await
+    }
+
+    fn channel(&self) -> MutexGuard<'_, Option<Channel>> {
+        self.channel.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the peer has accepted the link, and the connection is still open.
@@ -124,7 +141,7 @@ impl Link {
         FrameStream { link: Arc::clone(self), connection: waiting.connection, introduced: false }
     }
 
-    fn frame(&self, envelope: Vec<bytes::Bytes>) -> Frames {
+    fn frame(&self, envelope: Vec<Bytes>) -> Frames {
         let Introduction { cluster, from, boot, .. } = &self.introduction;
         let (cluster, from, boot) = (cluster.clone(), u32::from(from.0), *boot);
         Frames { cluster, from, boot, envelope, ..Frames::default() }
@@ -142,6 +159,7 @@ impl Link {
             .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(WINDOW);
         let channel = endpoint.connect().await.map_err(|error| Status::unavailable(chain(&error)))?;
+        *self.channel() = Some(channel.clone());
         let request = self.introduction.password.request(self.frames());
         let mut answers = PeerClient::new(channel).link(request).await?.into_inner();
         self.up.store(true, Ordering::Relaxed);
@@ -169,7 +187,9 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
     let mut last = String::new();
     for uri in link.uris.iter().cycle() {
         let begun = Instant::now();
-        match link.connect(uri).await {
+        let ended = link.connect(uri).await;
+        *link.channel() = None;
+        match ended {
             Ok(()) if begun.elapsed() > retry.longest => {
                 wait = retry.first;
                 last.clear();

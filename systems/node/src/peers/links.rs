@@ -196,6 +196,11 @@ impl Links {
         up.map(|(node, _)| *node).collect()
     }
 
+    /// The link to a peer, if one is open.
+    pub(crate) fn to(&self, peer: NodeId) -> Option<Arc<Link>> {
+        self.inner().open.get(&peer).map(|open| Arc::clone(&open.link))
+    }
+
     /// All open links.
     pub(crate) fn all(&self) -> Vec<(NodeId, Arc<Link>)> {
         self.inner().open.iter().map(|(node, open)| (*node, Arc::clone(&open.link))).collect()

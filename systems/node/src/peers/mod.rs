@@ -17,6 +17,7 @@
 mod incoming;
 mod link;
 mod links;
+mod questions;
 mod queue;
 
 pub(crate) use incoming::{Incoming, listen};

@@ -1,0 +1,102 @@
+//! Keeps commands out of the log that a member cannot execute, so that versions can be mixed during an upgrade.
+//!
+//! Each member publishes the [level](raft::StateMachine::level) of its build in its entry of the membership (`publish`).
+//! So the level is known while the member is down, and to every later leader. A command that needs more than the
+//! lowest level is refused: by the node that a client calls, and again by the leader, whose membership may be newer.
+//!
+//! Level 0 is not written. It is also the level of a member that has not started yet, and of releases that know no
+//! levels. They ignore the field.
+//!
+//! A member can still meet a command that it does not know: it was added later, or downgraded. Then it halts.
+
+use bytes::Bytes;
+use prost::Message;
+use raft::{Command, Envelope, Membership, NodeId, Proposal, Refusal, StateMachine, Unchanged, Wanted};
+use wire::peer::About;
+
+/// The field of a member's description that follows those of [`About`].
+#[derive(Clone, Copy, PartialEq, Message)]
+struct Published {
+    #[prost(uint32, tag = "5")]
+    level: u32,
+}
+
+/// The description of a member, as the membership stores it.
+pub(crate) fn describe(about: &About, level: u32) -> Bytes {
+    // Protobuf reads two concatenated messages as one.
+    [about.encode_to_vec(), Published { level }.encode_to_vec()].concat().into()
+}
+
+/// The level that a member has published.
+pub(crate) fn published(members: &Membership, node: NodeId) -> u32 {
+    let field = members.context(node).and_then(|context| Published::decode(&context[..]).ok());
+    field.map_or(0, |field| field.level)
+}
+
+/// Decides which commands may be proposed.
+#[derive(Debug)]
+pub(crate) struct Levels {
+    /// The lowest level, and a member that has it.
+    lowest: (u32, NodeId),
+    /// Whether a refusal has been logged since that changed.
+    has_warned: bool,
+}
+
+impl Levels {
+    /// For a node that knows no members yet.
+    pub(crate) fn new(own: NodeId) -> Levels {
+        Levels { lowest: (0, own), has_warned: false }
+    }
+
+    /// Takes the levels of the other members from a new membership.
+    pub(crate) fn follow(&mut self, members: &Membership, own: NodeId, own_level: u32) {
+        let others = members.nodes().into_iter().filter(|node| *node != own);
+        let lowest = others.map(|node| (published(members, node), node)).fold((own_level, own), Ord::min);
+        if lowest != self.lowest {
+            *self = Levels { lowest, has_warned: false };
+        }
+    }
+
+    /// Checks that all members can execute a command. The refusal names a member that cannot.
+    pub(crate) fn admit(&mut self, machine: &impl StateMachine, command: &Command) -> Result<(), Refusal> {
+        let (level, member) = self.lowest;
+        let needed = machine.level_of(command);
+        if needed <= level {
+            return Ok(());
+        }
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(%member, level, needed, "command refused until this member is upgraded or removed");
+        }
+        Err(self.refusal())
+    }
+
+    /// Removes the forwarded commands that a member cannot execute. Returns the message that refuses them.
+    pub(crate) fn filter(
+        &mut self,
+        machine: &impl StateMachine,
+        envelope: &mut Envelope,
+    ) -> Option<raft::Message> {
+        let raft::Message::Forward { proposals } = &mut envelope.message else { return None };
+        let is_refused = |proposal: &mut Proposal| match &proposal.wanted {
+            Wanted::Command(command) => self.admit(machine, command).is_err(),
+            Wanted::Change(_) | Wanted::Session => false,
+        };
+        let ids: Vec<_> = proposals.extract_if(.., is_refused).map(|refused| refused.request.id).collect();
+        (!ids.is_empty()).then(|| raft::Message::Refused { ids, why: self.refusal() })
+    }
+
+    /// Earlier releases must be able to decode the refusal, so it is one that they know.
+    fn refusal(&self) -> Refusal {
+        Refusal::Change(Unchanged::Behind(self.lowest.1))
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn description_stays_readable_for_releases_without_levels() {
+    let about = About { name: "n1".to_owned(), to_vote: true, ..About::default() };
+    assert_eq!(describe(&about, 0), about.encode_to_vec());
+    assert_eq!(About::decode(describe(&about, 7)), Ok(about.clone()));
+    let members = Membership::of([NodeId(1), NodeId(2)]).described(NodeId(1), describe(&about, 7));
+    assert_eq!([1, 2].map(|node| published(&members, NodeId(node))), [7, 0]);
+}

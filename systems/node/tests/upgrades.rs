@@ -1,0 +1,192 @@
+//! Nodes of two versions in one cluster. The later version has a made-up kind of command.
+#![expect(clippy::unwrap_used, reason = "a test may panic")]
+
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use nemesis_net::Port;
+use node::{Config, End, Handle, Listeners};
+use raft::machine::Unreadable;
+use raft::{Command, Entry, Membership, NodeId, Refusal, SessionId, StateMachine, Unchanged};
+use replica::{Failed, Outcome, Unknown};
+use tempfile::TempDir;
+use wal::Identity;
+
+const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+const SET_TO_ONE: Command = Bytes::from_static(b"set to 1");
+/// The command of the later version.
+const SET_TO_TWO: Command = Bytes::from_static(b"set to 2");
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Version {
+    Earlier,
+    Later,
+    /// A later version that forwards its new command without regard to the other members.
+    Careless,
+}
+
+struct Register(Version, u8);
+
+impl StateMachine for Register {
+    type Query = ();
+    type Reply = u8;
+    type Frozen = std::option::IntoIter<Bytes>;
+
+    fn check(&self, command: &Command) -> Result<(), Unreadable> {
+        let is_known = *command == SET_TO_ONE || self.0 != Version::Earlier;
+        if is_known { Ok(()) } else { Err(Unreadable("unknown kind".to_owned())) }
+    }
+
+    fn level(&self) -> u32 {
+        (self.0 != Version::Earlier).into()
+    }
+
+    fn level_of(&self, command: &Command) -> u32 {
+        (*command == SET_TO_TWO && self.0 != Version::Careless).into()
+    }
+
+    fn apply(&mut self, _: &Entry, command: &Command) -> u8 {
+        self.1 = if *command == SET_TO_TWO { 2 } else { 1 };
+        self.1
+    }
+
+    fn membership(&mut self, _: &Entry, _: &Membership) -> u8 {
+        self.1
+    }
+
+    fn query(&self, (): &()) -> u8 {
+        self.1
+    }
+
+    fn freeze(&self) -> Self::Frozen {
+        Some(vec![self.1].into()).into_iter()
+    }
+
+    fn restore(&mut self, pieces: &mut dyn Iterator<Item = Bytes>) -> Result<(), Unreadable> {
+        self.1 = pieces.next().unwrap()[0];
+        Ok(())
+    }
+
+    fn encode_reply(reply: &u8, out: &mut Vec<u8>) {
+        out.push(*reply);
+    }
+
+    fn decode_reply(from: &mut Bytes) -> Result<u8, Unreadable> {
+        Ok(from.get_u8())
+    }
+}
+
+struct Cluster {
+    folder: TempDir,
+    ports: BTreeMap<NodeId, Port>,
+    nodes: BTreeMap<NodeId, Handle<Register>>,
+}
+
+impl Cluster {
+    async fn of(versions: [Version; 3]) -> Cluster {
+        let ports = MEMBERS.into_iter().map(|id| (id, Port::reserve().unwrap())).collect();
+        let mut cluster = Cluster { folder: tempfile::tempdir().unwrap(), ports, nodes: BTreeMap::new() };
+        for (id, version) in MEMBERS.into_iter().zip(versions) {
+            cluster.restart(id, version).await;
+        }
+        cluster
+    }
+
+    async fn restart(&mut self, id: NodeId, version: Version) {
+        if let Some(running) = self.nodes.remove(&id) {
+            running.stop().await;
+        }
+        let identity =
+            Identity { cluster: "test".into(), name: id.to_string(), node: id, members: Vec::new() };
+        let mut replica = replica::Config::new(identity, Membership::of(MEMBERS), SessionId(rand::random()));
+        replica.log.segment_size = 1 << 20;
+        if version == Version::Careless {
+            // It stays a follower.
+            replica.election.1 = Duration::from_hours(100_000);
+        }
+        let urls = self.ports.iter().map(|(id, port)| (*id, format!("http://{}", port.address()))).collect();
+        let config = Config::new(replica, self.folder.path().join(id.to_string()), urls);
+        let listeners =
+            Listeners { peers: TcpListener::bind(self.ports[&id].address()).unwrap(), admin: None };
+        self.nodes.insert(id, node::start(config, listeners, Register(version, 0)).await.unwrap());
+    }
+
+    /// Repeats a write until it is executed.
+    async fn set(&self, id: NodeId, command: Command) {
+        until(async || matches!(self.nodes[&id].write(command.clone(), None).await, Outcome::Done(_))).await;
+    }
+
+    async fn has(&self, id: NodeId, value: u8) {
+        until(async || self.nodes[&id].read(()).await == Outcome::Done(value)).await;
+    }
+}
+
+async fn until(holds: impl AsyncFn() -> bool) {
+    let waiting = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_mins(2), waiting).await.expect("it happens within two minutes");
+}
+
+fn refusal(member: NodeId) -> Refusal {
+    Refusal::Change(Unchanged::Behind(member))
+}
+
+#[tokio::test]
+async fn later_command_is_refused_until_all_members_know_it() {
+    let [first, second, third] = MEMBERS;
+    let mut cluster = Cluster::of([Version::Later, Version::Later, Version::Earlier]).await;
+    cluster.set(first, SET_TO_ONE).await;
+    for node in cluster.nodes.values() {
+        // Until a node has published its level, the refusal may name that node.
+        let names_the_earlier = async || match node.write(SET_TO_TWO, None).await {
+            Outcome::Failed(Failed::Refused(why)) => why == refusal(third),
+            other => panic!("not refused: {other:?}"),
+        };
+        until(names_the_earlier).await;
+    }
+    cluster.has(third, 1).await;
+
+    cluster.restart(third, Version::Later).await;
+    cluster.set(first, SET_TO_TWO).await;
+    cluster.has(second, 2).await;
+
+    // The level of a member is known while it is down, also to a node that has restarted since.
+    cluster.nodes.remove(&third).unwrap().stop().await;
+    cluster.restart(second, Version::Later).await;
+    cluster.set(second, SET_TO_TWO).await;
+}
+
+#[tokio::test]
+async fn leader_refuses_a_later_command_that_is_forwarded() {
+    let [careless, _, earlier] = MEMBERS;
+    let cluster = Cluster::of([Version::Careless, Version::Later, Version::Earlier]).await;
+    cluster.set(careless, SET_TO_ONE).await;
+
+    let is_refused = async || match cluster.nodes[&careless].write(SET_TO_TWO, None).await {
+        Outcome::Done(_) => panic!("it was executed"),
+        Outcome::Unknown(Unknown::Refused(why)) => why == refusal(earlier),
+        _ => false,
+    };
+    until(is_refused).await;
+    cluster.has(earlier, 1).await;
+}
+
+#[tokio::test]
+async fn node_halts_at_a_later_command_and_resumes_when_upgraded() {
+    let [first, _, third] = MEMBERS;
+    let mut cluster = Cluster::of([Version::Later; 3]).await;
+    cluster.set(first, SET_TO_TWO).await;
+
+    cluster.restart(third, Version::Earlier).await;
+    let ended = tokio::time::timeout(Duration::from_mins(2), cluster.nodes[&third].ended()).await.unwrap();
+    assert!(matches!(ended, End::Halted(_)) && ended.to_string().contains("needs an upgrade"), "{ended}");
+    assert_eq!(ended.exit_code(), 3);
+
+    cluster.restart(third, Version::Later).await;
+    cluster.has(third, 2).await;
+}
