@@ -1,33 +1,66 @@
 //! `cjson`, with the settings that it has in Redis.
 
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
 use serde_json::Value as Json;
 
 use crate::MEMORY;
+use crate::library::may_go_on;
 use crate::values::{DEEPEST, number, with_digits};
 
 /// The longest text that is decoded. Meanwhile its values take many times as much, outside of the interpreter.
 const LONGEST: usize = MEMORY / 16;
+/// After a text of more bytes than this, the time limit is checked.
+const LONG: usize = 10_000;
 /// The character that stands for the byte 0 in a text that is not UTF-8.
 const ESCAPED: u32 = 0x10_fe00;
 
 pub(crate) fn functions(lua: &Lua) -> Result<Table> {
     let encode = lua.create_function(|lua, value: Value| {
         let mut out = Vec::new();
-        encode(&value, 0, &mut out).and_then(|()| lua.create_string(out))
+        encode(&value, 0, &mut out)?;
+        if out.len() > LONG {
+            may_go_on()?;
+        }
+        lua.create_string(out)
     })?;
-    let decode = lua.create_function(|lua, text: LuaString| match &*text.as_bytes() {
-        text if text.len() > LONGEST => Err(Error::runtime("cjson.decode takes 16 MiB at most")),
-        text => match str::from_utf8(text) {
-            Ok(text) => decoded(lua, serde_json::from_str(text).map_err(Error::runtime)?, false),
-            Err(_) => decoded(lua, serde_json::from_str(&escaped(text)).map_err(Error::runtime)?, true),
-        },
-    })?;
+    let decode = lua.create_function(|lua, text: LuaString| decode(lua, &text.as_bytes()))?;
     lua.create_table_from([
         ("encode", Value::Function(encode)),
         ("decode", Value::Function(decode)),
         ("null", Value::NULL),
     ])
+}
+
+fn decode(lua: &Lua, text: &[u8]) -> Result<Value> {
+    if text.len() > LONGEST {
+        return Err(Error::runtime("cjson.decode takes 16 MiB at most"));
+    }
+    if text.len() > LONG {
+        may_go_on()?;
+    }
+    let text = str::from_utf8(text).map_or_else(|_| Cow::Owned(escaped(text)), Cow::Borrowed);
+    let json = serde_json::from_str(&text)
+        .or_else(|error| serde_json::from_str(&with_escaped_controls(&text)).map_err(|_| error));
+    decoded(lua, json.map_err(Error::runtime)?, matches!(text, Cow::Owned(_)))
+}
+
+/// `cjson` accepts control characters within strings, such as a tab or a line break. JSON wants them escaped.
+fn with_escaped_controls(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    let (mut is_in_string, mut follows_backslash) = (false, false);
+    for character in text.chars() {
+        if is_in_string && !follows_backslash && ('\x01'..' ').contains(&character) {
+            let _ = write!(out, "\\u{:04x}", u32::from(character));
+        } else {
+            out.push(character);
+        }
+        is_in_string ^= character == '"' && !follows_backslash;
+        follows_backslash = character == '\\' && !follows_backslash;
+    }
+    out
 }
 
 /// Strings of Lua may hold any bytes, and the parser takes only UTF-8. So a byte above ASCII becomes a character for private use.

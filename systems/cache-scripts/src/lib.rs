@@ -2,13 +2,16 @@
 //!
 //! `sandbox.lua` builds all that a script can reach: no files, no system, and nothing that it could change for the next
 //! script. `library` has the functions of `redis` that are written in Rust, `json` those of `cjson`, `bits` those of `bit`, and `values` converts
-//! between Lua and replies.
+//! between Lua and replies. `interruptible.lua`, `strings` and `pattern` replace the functions of Lua that the time limit
+//! could not stop.
 //!
 //! Left out: the libraries `cmsgpack` and `struct`, and the debugger.
 
 mod bits;
 mod json;
 mod library;
+mod pattern;
+mod strings;
 mod values;
 
 use std::collections::VecDeque;
@@ -28,7 +31,7 @@ const MEMORY: usize = 256 << 20;
 /// How many texts are kept, and how many bytes of them. Some clients send a new script with each `EVAL`.
 const MOST_KEPT: (usize, usize) = (500, 16 << 20);
 /// The host is asked after this many instructions whether the script may go on.
-const INSTRUCTIONS: u32 = 10_000;
+const INSTRUCTIONS: u32 = 1000;
 /// The name of scripts in messages.
 const CHUNK: &str = "@user_script";
 
@@ -85,6 +88,9 @@ impl Scripts {
     pub fn new(seed: u32) -> Scripts {
         let build = || {
             let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
+            let may_go_on = lua.create_function(|_, ()| library::may_go_on())?;
+            let interruptible = lua.load(include_str!("interruptible.lua")).set_name("=library");
+            interruptible.call::<()>((strings::functions(&lua)?, may_go_on))?;
             let sandbox = lua.load(include_str!("sandbox.lua")).set_name("=sandbox");
             let (globals, enter) = sandbox.call((
                 library::functions(&lua)?,

@@ -2,8 +2,10 @@
 //!
 //! They are created once, and the host exists only during a run. So they find it in a variable of the thread.
 
+use std::time::Instant;
 use std::{fmt, mem};
 
+use cache::command::{Refused, table};
 use mlua::{BorrowedBytes, Error, Lua, LuaString, MultiValue, Result, Table, Value};
 use smallvec::SmallVec;
 
@@ -70,6 +72,7 @@ impl std::error::Error for Reply {}
 /// The functions that `sandbox.lua` needs.
 pub(crate) fn functions(lua: &Lua) -> Result<Table> {
     let sha1hex = |_: &Lua, text: Option<LuaString>| {
+        may_go_on()?;
         Ok(sha1(&text.ok_or(Error::runtime("wrong number of arguments"))?.as_bytes()))
     };
     let setresp = |_: &Lua, version: u8| {
@@ -80,7 +83,14 @@ pub(crate) fn functions(lua: &Lua) -> Result<Table> {
         with(|host, _| host.log(&line.to_string_lossy()));
         Ok(())
     };
+    let knows = |_: &Lua, name: LuaString| {
+        Ok(!matches!(table::find(&[&name.as_bytes()]), Err(Refused::Unknown { .. })))
+    };
+    let created = Instant::now();
     lua.create_table_from([
+        ("knows", lua.create_function(knows)?),
+        ("clock", lua.create_function(move |_, ()| Ok(created.elapsed().as_secs_f64()))?),
+        ("may_go_on", lua.create_function(|_, ()| may_go_on())?),
         ("call", lua.create_function(|lua, words| call(lua, &words, true))?),
         ("pcall", lua.create_function(|lua, words| call(lua, &words, false))?),
         ("sha1hex", lua.create_function(sha1hex)?),

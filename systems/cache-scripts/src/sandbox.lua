@@ -2,7 +2,7 @@
 local host, cjson, bit, seed = ...
 math.randomseed(seed)
 
-local visible, is_readonly = {}, {}
+local visible, is_readonly, shown_by = {}, {}, {}
 
 local function refuse_change()
     error("Attempt to modify a readonly table", 2)
@@ -15,7 +15,7 @@ is_readonly[locked] = true
 -- An empty table that shows another one.
 local function readonly(shown)
     local view = setmetatable({}, {__index = shown, __newindex = refuse_change, __metatable = locked})
-    is_readonly[view] = true
+    is_readonly[view], shown_by[view] = true, shown
     return view
 end
 
@@ -34,7 +34,7 @@ local function after_catch(ok, ...)
 end
 
 local globals = readonly(visible)
-for name in ("_VERSION assert error getmetatable ipairs next pairs rawequal rawget select tonumber tostring type"):gmatch("%S+") do
+for name in ("_VERSION assert error gcinfo getmetatable ipairs rawequal select tonumber tostring type"):gmatch("%S+") do
     visible[name] = _G[name]
 end
 visible._G = globals
@@ -43,8 +43,23 @@ visible.setmetatable = unless_readonly(setmetatable)
 table.insert = unless_readonly(table.insert)
 getmetatable("").__metatable = false
 
+-- These do not ask the metatable, so they look at what a read-only table shows.
+function visible.rawget(from, key)
+    return rawget(shown_by[from] or from, key)
+end
+
+function visible.next(of, key)
+    return next(shown_by[of] or of, key)
+end
+
+function visible.pairs(of)
+    if shown_by[of] then return visible.next, of, nil end
+    return pairs(of)
+end
+
 -- Options that would change the collector for later scripts do nothing.
 function visible.collectgarbage(option)
+    host.may_go_on()
     return (option == nil or option == "collect" or option == "count") and collectgarbage(option or "collect") or 0
 end
 
@@ -66,11 +81,21 @@ function coroutine.resume(...)
     return after_catch(resume(...))
 end
 
--- Lua 5.1 trusts bytecode, the range of `unpack`, and that a pattern fits the stack of C.
+-- Lua 5.1 trusts bytecode, and the range of `unpack`.
 function visible.loadstring(text, name)
+    host.may_go_on()
     if string.byte(text) == 27 then return nil, "attempt to load a binary chunk" end
     local loaded, why = loadstring(text, name)
     return loaded and setfenv(loaded, globals), why
+end
+
+function visible.load(read, name)
+    local pieces = {}
+    for piece in read do
+        if piece == "" then break end
+        pieces[#pieces + 1] = piece
+    end
+    return visible.loadstring(table.concat(pieces), name or "=(load)")
 end
 
 function visible.unpack(list, first, last)
@@ -79,17 +104,12 @@ function visible.unpack(list, first, last)
     return unpack(list, first, last)
 end
 
-for _, name in ipairs({"find", "gfind", "gmatch", "gsub", "match"}) do
-    local search = string[name]
-    string[name] = search and function(text, pattern, ...)
-        if string.len(pattern) > 4096 and not (name == "find" and select(2, ...)) then error("pattern too complex", 2) end
-        return search(text, pattern, ...)
-    end
-end
-
 local redis = {
     call = host.call, pcall = host.pcall, sha1hex = host.sha1hex, setresp = host.setresp,
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
+    REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
+    -- As the server reports in INFO.
+    REDIS_VERSION = "7.4.0", REDIS_VERSION_NUM = 0x070400,
 }
 local WRONG_ARGUMENTS = "ERR wrong number or type of arguments"
 
@@ -104,7 +124,13 @@ function redis.error_reply(text)
 end
 
 function redis.log(level, ...)
-    if level >= redis.LOG_NOTICE then host.log(table.concat({...}, " ")) end
+    if select("#", ...) == 0 then error("redis.log() requires two arguments or more.", 2) end
+    local words = {}
+    for index = 1, select("#", ...) do
+        local word = select(index, ...)
+        if type(word) == "string" or type(word) == "number" then words[#words + 1] = word end
+    end
+    if level >= redis.LOG_NOTICE then host.log(table.concat(words, " ")) end
 end
 
 -- Copies always get the effects.
@@ -112,7 +138,29 @@ function redis.replicate_commands()
     return true
 end
 
-for name, library in pairs({bit = bit, cjson = cjson, coroutine = coroutine, math = math, redis = redis, string = string, table = table}) do
+-- Copies get the effects whatever the flags are, or a failover would change the data.
+function redis.set_repl(flags)
+    flags = tonumber(flags)
+    if not (flags and flags >= redis.REPL_NONE and flags <= redis.REPL_ALL) then
+        error("Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.", 2)
+    end
+end
+
+-- There is one user, who may call all commands.
+function redis.acl_check_cmd(...)
+    return host.knows(...) or error("Invalid command passed to redis.acl_check_cmd()", 2)
+end
+
+-- As in Redis while no debugger is attached.
+function redis.breakpoint()
+    return false
+end
+
+function redis.debug() end
+
+local os = {clock = host.clock}
+
+for name, library in pairs({bit = bit, cjson = cjson, coroutine = coroutine, math = math, os = os, redis = redis, string = string, table = table}) do
     visible[name] = readonly(library)
 end
 setmetatable(visible, {__index = function(_, name)

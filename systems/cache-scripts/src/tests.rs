@@ -19,9 +19,14 @@ impl Host for Counting {
 }
 
 fn run(scripts: &mut Scripts, text: &str) -> String {
+    run_for(scripts, text, 1000)
+}
+
+/// Runs a script that is ended after so many questions.
+fn run_for(scripts: &mut Scripts, text: &str, questions: u32) -> String {
     let mut out = Vec::new();
     match scripts.load(text.as_bytes(), false) {
-        Ok(script) => scripts.run(&script, [&[], &[]], &mut Counting(100), false, &mut out),
+        Ok(script) => scripts.run(&script, [&[], &[]], &mut Counting(questions), false, &mut out),
         Err(why) => return why,
     }
     String::from_utf8(out).unwrap()
@@ -32,7 +37,16 @@ fn script_harms_neither_the_server_nor_the_next_script() {
     let scripts = &mut Scripts::new(1);
     let endless = "function() while true do end end";
     for (script, expected) in [
-        ("return os", "nonexistent global variable 'os'"),
+        ("return io", "nonexistent global variable 'io'"),
+        ("return os.execute('true')", "attempt to call field 'execute'"),
+        ("local _, shown = pairs(string) shown.len = nil", "readonly"),
+        ("rawget(_G, 'redis').call = nil", "readonly"),
+        (
+            "local text = '\\27Lua' return select(2, load(function() local t = text text = nil return t end))",
+            "binary chunk",
+        ),
+        ("table.insert({}, -2^31 + 1, 1)", "out of bounds"),
+        ("return #string.rep('', 2^31 - 1)", ":0"),
         ("return loadstring('return loadfile')()", "nonexistent global variable 'loadfile'"),
         ("return select(2, loadstring('\\27Lua'))", "binary chunk"),
         ("\x1bLua", "Error compiling"),
@@ -76,4 +90,74 @@ fn only_loaded_scripts_stay_for_ever() {
     assert_eq!([0, 1, 999].map(|n| scripts.get(shas[n].as_bytes()).is_some()), [true, false, true]);
     assert_eq!(scripts.count(), 1 + MOST_KEPT.0);
     assert_eq!(scripts.by_text.len(), MOST_KEPT.0, "their texts do not stay");
+}
+
+/// Each script has too few instructions for the hook to end it.
+#[test]
+fn slow_library_function_is_ended() {
+    let scripts = &mut Scripts::new(1);
+    let slow = "('1,'):rep(300), '(.-),(.-),(.-),(.-),(.-),(.-);'";
+    for script in [
+        &format!("string.match({slow})"),
+        &format!("string.find({slow})"),
+        &format!("string.gmatch({slow})()"),
+        &format!("string.gfind({slow})()"),
+        &format!("string.gsub({slow}, '')"),
+        &format!("string.gsub({slow}, {{}})"),
+        &format!("pcall(string.match, {slow})"),
+        "return ('a'):rep(40):match(('a?'):rep(40) .. ('a'):rep(40) .. 'b')",
+        "return ('('):rep(9000):find('%b()')",
+        "return ('a'):rep(9000):find('(a*)%1b')",
+        "return ('a'):rep(9000):gsub('', ('%0'):rep(4000))",
+        "local s = ('a'):rep(20000) for i = 1, 30 do s:upper() end",
+        "local s = ('a'):rep(20000) for i = 1, 30 do s:find('b', 1, true) end",
+        "local s = ('a'):rep(20000) for i = 1, 30 do cjson.encode(s) end",
+        "table.sort({('a'):rep(7000):byte(1, -1)})",
+    ] {
+        let reply = run_for(scripts, script, 20);
+        assert!(reply.starts_with("-ERR ended"), "{script}: {reply}");
+    }
+}
+
+/// The same script runs in the sandbox and in a plain interpreter, which has the matcher of Lua.
+#[test]
+fn patterns_match_as_in_lua() {
+    let script = include_str!("random_patterns.lua");
+    let expected: String = Lua::new().load(script).eval().unwrap();
+    let reply = run_for(&mut Scripts::new(1), script, u32::MAX);
+    let (_, found) = reply.trim_end().split_once("\r\n").expect(&reply);
+    for (found, expected) in found.lines().zip(expected.lines()) {
+        assert_eq!(found, expected);
+    }
+    assert_eq!(found.len(), expected.len());
+}
+
+#[test]
+fn scripts_have_what_redis_gives_them() {
+    let scripts = &mut Scripts::new(1);
+    for condition in [
+        "redis.REDIS_VERSION_NUM == 0x070400 and redis.REDIS_VERSION == '7.4.0'",
+        "redis.set_repl(redis.REPL_ALL) == nil and not pcall(redis.set_repl, 4)",
+        "redis.acl_check_cmd('get', 'a') and not pcall(redis.acl_check_cmd, 'nothing')",
+        "redis.breakpoint() == false and os.clock() >= 0 and gcinfo() > 0",
+        "redis.log(redis.LOG_WARNING, 'a', 1, true) == nil and not pcall(redis.log, redis.LOG_DEBUG)",
+        "rawget(_G, 'cjson') == cjson and rawget(_G, 'nothing') == nil and next(string) ~= nil",
+        "load(('return 7'):gmatch('.'))() == 7",
+        r#"cjson.decode('\t["a\tb\n", "\\"\t"]\n')[2] == '"\t'"#,
+        r#"not pcall(cjson.decode, '"a\\\t"')"#,
+        "select(2, pcall(string.gsub, 'a', 'a', function() error({code = 5}) end)).code == 5",
+    ] {
+        assert_eq!(run(scripts, &format!("return {condition}")), ":1\r\n", "{condition}");
+    }
+}
+
+#[test]
+fn json_keeps_numbers() {
+    let script = "local changed = 0
+        for i = 1, 1000 do
+            local time = 1700000000 + i / 1234.567
+            if cjson.decode(string.format('%.17g', time)) ~= time then changed = changed + 1 end
+        end
+        return changed";
+    assert_eq!(run(&mut Scripts::new(1), script), ":0\r\n");
 }

@@ -53,6 +53,13 @@ impl Transaction {
     }
 }
 
+/// Whether a command may need more memory. What a script does is only known when it runs, and by then the commands
+/// before it have run.
+fn may_grow(spec: &Spec) -> bool {
+    let is_writing_script = spec.has(table::COUNTED_KEYS) && !spec.has(table::READS);
+    spec.has(table::GROWS) || is_writing_script
+}
+
 impl Turn<'_> {
     pub(super) fn transaction_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
         match (spec.name, self.connection.transaction.is_open()) {
@@ -95,7 +102,7 @@ impl Turn<'_> {
             _ if spec.has(table::NO_MULTI) || changes_all_slots => {
                 Err(error("ERR Command not allowed inside a transaction"))
             }
-            Ok(unit) if unit.has_room == Some(false) && spec.has(table::GROWS) => Err(error(FULL)),
+            Ok(unit) if unit.has_room == Some(false) && may_grow(spec) => Err(error(FULL)),
             Ok(_) | Err(Refusal::Later) => self.reserve(words),
             Err(refusal) => Err(refusal),
         };
@@ -168,7 +175,7 @@ impl Turn<'_> {
             _ if transaction.is_spoiled => {
                 Err(error("EXECABORT Transaction discarded because of previous errors."))
             }
-            Ok(unit) if unit.has_room == Some(false) && any(table::GROWS) => {
+            Ok(unit) if unit.has_room == Some(false) && commands.iter().any(|(spec, _)| may_grow(spec)) => {
                 Err(self.spoil_transaction(b"exec", error(FULL)))
             }
             Err(Refusal::Later) => {

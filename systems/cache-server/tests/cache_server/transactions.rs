@@ -110,6 +110,30 @@ fn endless_script_is_killed_or_reaches_its_limit() {
     assert_eq!(other.ask("EVAL 'return 1' 0"), ":1");
 }
 
+#[test]
+fn slow_pattern_reaches_the_time_limit() {
+    let server = Running::start();
+    let mut client = Client::of(server.address);
+    let slow = r#"EVAL 'return ("12,"):rep(300):match("^(.-),(.-),(.-),(.-),(.-),(.-)!")' 0"#;
+    assert!(client.ask(&format!("CONFIG SET script-time-limit 50; {slow}")).contains("script-time-limit"));
+}
+
+#[test]
+fn transaction_with_a_script_is_refused_whole_at_full_memory() {
+    let server = Running::start();
+    let [mut client, mut other] = [server.address; 2].map(Client::of);
+    let set = r#"EVAL 'return redis.call("set", KEYS[1], "new")' 1 page"#;
+    client.ask("SET page 1; SETRANGE ballast 4000000 x");
+
+    // The memory becomes full before `EXEC`, and then is full from the start.
+    assert_eq!(client.ask(&format!("MULTI; DEL page; {set}")), "+QUEUED");
+    assert_eq!(other.ask("CONFIG SET maxmemory 2mb"), "+OK");
+    assert!(client.ask("EXEC").starts_with("-EXECABORT"));
+    assert!(client.ask(&format!("MULTI; RENAME page previous; {set}")).starts_with("-OOM"));
+    assert!(client.ask("EXEC").starts_with("-EXECABORT"));
+    assert_eq!(client.ask("EXISTS page"), ":1");
+}
+
 /// Else a lock that is taken behind the script expires early.
 #[test]
 fn time_goes_on_after_a_slow_script() {
