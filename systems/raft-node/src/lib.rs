@@ -42,6 +42,7 @@ pub mod members;
 mod metrics;
 mod outgoing;
 pub mod place;
+mod probes;
 pub mod recover;
 pub mod refusal;
 pub mod request_id;

@@ -27,6 +27,7 @@ use tonic::codegen::http::Extensions;
 use tonic::{Response, Status};
 
 use crate::refusal;
+use crate::services::LongCalls;
 
 /// Responses up to this size are not counted. A connection has at most a thousand streams, and so two
 /// megabytes of them.
@@ -103,6 +104,8 @@ fn held<M>(message: M, part: Part) -> Response<M> {
 pub(crate) struct Unsent {
     waiting: AtomicUsize,
     taken: AtomicUsize,
+    /// The calls whose responses may take any time.
+    pub(crate) long_calls: LongCalls,
 }
 
 impl Unsent {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use kv::Store;
-use node::{About, Accept, DiskKind, End, Hooks, Listeners, More, Names, Share, StartError};
+use node::{About, Accept, DiskKind, End, Extension, Hooks, Listeners, More, Names, Share, StartError};
 use raft::SessionId;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -40,7 +40,7 @@ use crate::watches::Watches;
 /// requests that are too large get etcd's error and not the library's.
 const MAX_MESSAGE: usize = MAX_REQUEST + 512 * 1024;
 /// How many requests of one connection are processed at the same time; the others wait in the client.
-const MAX_STREAMS: u32 = 1024;
+pub(crate) const MAX_STREAMS: u32 = 1024;
 /// How many requests of one connection may be cancelled before this node has looked at them, as during a pause. With
 /// more, the connection ends, and all its other calls with it.
 const MAX_CANCELLED: usize = 16 * MAX_STREAMS as usize;
@@ -119,6 +119,8 @@ pub async fn serve(plan: Plan) -> Result<End, ServeError> {
         started: CancellationToken::new(),
         closing: closing.clone(),
     });
+    let extension: Arc<dyn Extension> = Arc::new(services.clone());
+    handle.extend(&extension);
     tokio::spawn(upkeep::run(services.clone(), plan.retention));
     let mut open = open(clients, services)?;
     let end = tokio::select! {

@@ -1,4 +1,4 @@
-//! HTTP on the client port: etcd's JSON gateway at `/v3/…`, and `/version`, `/health` and `/metrics`.
+//! HTTP on the client port: etcd's JSON gateway at `/v3/…`, and `/version`, `/metrics` and the [probes].
 //!
 //! A request in JSON is translated into a call of the gRPC service behind this layer, and the response back. So both
 //! protocols have the same behaviour and limits. A stream has one JSON object a line.
@@ -25,8 +25,8 @@ use tonic::{Code, Status};
 use tower::{Layer, Service, ServiceExt as _};
 use wire::schema::{self, METHODS};
 
-use crate::metrics;
 use crate::services::{Services, VERSION};
+use crate::{metrics, probes};
 
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
@@ -108,9 +108,13 @@ where
             return Either::Left(self.0.call(request));
         }
         let (grpc, page) = (self.0.clone(), page(&self.1, &request));
-        let answer = async {
-            match page {
-                Some(page) => page,
+        let (api, uri) = (self.1.api.clone(), request.uri().clone());
+        let answer = async move {
+            if let Some(page) = page {
+                return page;
+            }
+            match probes::page(&api, &uri).await {
+                Some((code, kind, body)) => respond(code, kind, Body::new(body)),
                 None => translate(grpc, request).await.unwrap_or_else(|error| failure(&error)),
             }
         };
@@ -137,11 +141,8 @@ fn page(services: &Services, request: &Request) -> Option<Response> {
             failure(&Status::permission_denied("web pages may not call this port"))
         }
         "/version" => {
-            with_json(StatusCode::OK, json!({ "etcdserver": VERSION, "etcdcluster": VERSION }).to_string())
-        }
-        "/health" => {
-            let (is_healthy, text) = node.health(services.api.space().0.illness());
-            with_json(if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
+            let versions = json!({ "etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION });
+            with_json(StatusCode::OK, versions.to_string())
         }
         "/metrics" => {
             let text = node.metrics(&metrics::figures(services));

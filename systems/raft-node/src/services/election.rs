@@ -4,6 +4,8 @@
 //! other one watches the key before its own, so a change of leader wakes one candidate. etcd's client libraries do the same
 //! with the same keys, so they can compete with clients of these services.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::{TryStreamExt as _, stream};
 use kv::watch::{Notice, Watch};
@@ -12,17 +14,20 @@ use kv::{
     Range, Revision, Sort, SortBy, Step, Txn,
 };
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Response, Status};
+use tonic::{Extensions, Request, Response, Status};
 use wire::etcdserverpb::ResponseHeader;
 use wire::v3electionpb::{self as pb, LeaderKey, election_server::Election};
 use wire::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock};
 
-use super::{Responses, Services};
+use super::{Responses, Services, long_calls};
 use crate::api::EtcdApi;
 use crate::mapping;
 
 /// How long the lease of a candidate without one lasts, in seconds.
 const OWN_LEASE: i64 = 60;
+
+/// How long a node tries to delete the key of a call that has ended. After that, the key goes with its lease.
+const WITHDRAW_FOR: Duration = Duration::from_secs(30);
 
 /// A revision, and the key of the leader at that time.
 type State = (Revision, Option<KeyValue>);
@@ -81,15 +86,34 @@ impl EtcdApi {
     }
 }
 
-/// A key that a call has created. If the call ends before it leads, the key is deleted, unless a later call with the same
-/// lease has put it again: that one may lead by now.
-struct Waiting(Option<(EtcdApi, KeyValue)>);
+/// The transaction that deletes the key of a call that has ended without a response. `own` is what the call has put.
+///
+/// Each call puts the key, also one that repeats an earlier call with the same lease. So if the key has changed, a later
+/// call relies on it, perhaps on another node, and it stays.
+fn withdrawal(name: &[u8], own: &KeyValue) -> Txn {
+    let mut step = Step::DeleteRange(delete(own.key.clone()));
+    if own.version > 1 {
+        // An earlier call may have told its client that it leads. So the key only goes while an older one exists.
+        let none_is_older = Condition {
+            keys: candidates(name),
+            comparison: Comparison::Greater,
+            operand: Operand::Create(Revision(own.create.0 - 1)),
+        };
+        step = Step::Txn(Txn { conditions: vec![none_is_older], success: Vec::new(), failure: vec![step] });
+    }
+    only_if(&own.key, Operand::Mod(own.modified), step)
+}
+
+/// Executes the [`withdrawal`] of a call that ends before it leads.
+struct Waiting(Option<(Services, Txn)>);
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        if let Some((api, created)) = self.0.take() {
-            // If this fails, the key goes with its lease.
-            tokio::spawn(async move { api.delete_if(created.key, Operand::Mod(created.modified)).await });
+        if let Some((services, txn)) = self.0.take() {
+            // Clients often give up because there is no leader, so the first attempt may well fail.
+            tokio::spawn(
+                async move { services.retry(WITHDRAW_FOR, || services.api.decide(txn.clone())).await },
+            );
         }
     }
 }
@@ -99,10 +123,12 @@ impl Services {
     async fn lead(
         &self,
         metadata: &MetadataMap,
+        extensions: &Extensions,
         request: pb::CampaignRequest,
     ) -> Result<(ResponseHeader, LeaderKey), Status> {
+        let permit = long_calls::admit(extensions);
         // In a task of its own, so that a key is not left behind if the client goes while it is being put.
-        let entering = tokio::spawn(self.clone().enter(request));
+        let entering = tokio::spawn(self.clone().enter(request, permit.as_ref().err().cloned()));
         let (candidate, mut waiting) = entering.await.map_err(|_| crate::refusal::stopped())??;
         let header = tokio::select! {
             header = self.wait_for_turn(&candidate) => header?,
@@ -112,8 +138,13 @@ impl Services {
         Ok((header, candidate))
     }
 
-    /// Puts the candidate's key. If it has one, it keeps its place.
-    async fn enter(self, request: pb::CampaignRequest) -> Result<(LeaderKey, Waiting), Status> {
+    /// Puts the candidate's key. If it has one, it keeps its place. If the call must not wait, `refusal` is its error
+    /// in case there is any candidate.
+    async fn enter(
+        self,
+        request: pb::CampaignRequest,
+        refusal: Option<Status>,
+    ) -> Result<(LeaderKey, Waiting), Status> {
         let pb::CampaignRequest { name, mut lease, value } = request;
         if lease == 0 {
             lease = self.grant(&MetadataMap::new(), 0, OWN_LEASE).await?.1.map_or(0, |(lease, _)| lease.id.0);
@@ -122,12 +153,15 @@ impl Services {
         let key = Bytes::from([&name[..], format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat());
         let candidate = LeaderKey { name, key: key.clone(), rev: 0, lease };
         let success = vec![put(&candidate, value), Step::Range(Range::of(Keys::One(key)))];
-        let (_, _, own) = self.api.decide(Txn { success, ..Txn::default() }).await?;
-        let own = own.expect("a transaction reads its own put");
-        Ok((
-            LeaderKey { rev: own.create.0, ..candidate },
-            Waiting((own.version == 1).then_some((self.api, own))),
-        ))
+        let mut txn = Txn { success, ..Txn::default() };
+        if refusal.is_some() {
+            let (keys, operand) = (candidates(&candidate.name), Operand::Create(Revision(0)));
+            txn.conditions.push(Condition { keys, comparison: Comparison::Equal, operand });
+        }
+        let (_, _, own) = self.api.decide(txn).await?;
+        let own = own.ok_or_else(|| refusal.expect("a transaction without conditions reads its own put"))?;
+        let waiting = Waiting(Some((self, withdrawal(&candidate.name, &own))));
+        Ok((LeaderKey { rev: own.create.0, ..candidate }, waiting))
     }
 
     async fn wait_for_turn(&self, candidate: &LeaderKey) -> Result<ResponseHeader, Status> {
@@ -172,9 +206,10 @@ impl Services {
 #[tonic::async_trait]
 impl Lock for Services {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
-        let (metadata, _, LockRequest { name, lease }) = request.into_parts();
-        let (header, holder) =
-            self.lead(&metadata, pb::CampaignRequest { name, lease, value: Bytes::new() }).await?;
+        let (metadata, extensions, LockRequest { name, lease }) = request.into_parts();
+        let (header, holder) = self
+            .lead(&metadata, &extensions, pb::CampaignRequest { name, lease, value: Bytes::new() })
+            .await?;
         Ok(Response::new(LockResponse { header: Some(header), key: holder.key }))
     }
 
@@ -191,8 +226,8 @@ impl Election for Services {
         &self,
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
-        let (metadata, _, request) = request.into_parts();
-        let (header, leader) = self.lead(&metadata, request).await?;
+        let (metadata, extensions, request) = request.into_parts();
+        let (header, leader) = self.lead(&metadata, &extensions, request).await?;
         Ok(Response::new(pb::CampaignResponse { header: Some(header), leader: Some(leader) }))
     }
 
@@ -228,7 +263,7 @@ impl Election for Services {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let (metadata, _, pb::LeaderRequest { name }) = request.into_parts();
+        let (metadata, extensions, pb::LeaderRequest { name }) = request.into_parts();
         let states = stream::try_unfold((self.clone(), name, None), |(services, name, known)| async move {
             let (revision, leader) = services.state_after(&name, known.as_ref()).await?;
             let new = leader.clone().filter(|_| known.is_none_or(|(_, known)| known != leader));
@@ -237,7 +272,7 @@ impl Election for Services {
                 new.map(|leader| pb::LeaderResponse { header, kv: Some(mapping::key_value(leader)) });
             Ok(Some((response, (services, name, Some((revision, leader))))))
         });
-        self.respond(&metadata, states.try_filter_map(|response| async { Ok(response) })).await
+        self.respond(&metadata, &extensions, states.try_filter_map(|response| async { Ok(response) })).await
     }
 
     async fn resign(

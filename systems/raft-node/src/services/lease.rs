@@ -1,11 +1,15 @@
 //! etcd's `Lease` service. Any node serves it: grants, renewals and revocations are commands like any other.
+//!
+//! Only the leader knows how much time a lease has left, since its clock ends the lease. Other nodes ask it.
 
 use std::sync::PoisonError;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use kv::{Answer, Command, Lease, LeaseCommand, LeaseId, Query};
-use tokio::time::{Instant, sleep};
+use prost::Message as _;
+use replica::Failed;
+use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status, Streaming};
 use wire::etcdserverpb as pb;
@@ -13,6 +17,10 @@ use wire::etcdserverpb::lease_server;
 
 use super::{Responses, Services};
 use crate::api::Done;
+use crate::refusal;
+
+/// The topic of a follower's question to the leader. It has the messages of the method with this name.
+pub(super) const TIME_TO_LIVE: &str = "LeaseTimeToLive";
 
 /// How many renewals of one stream are under way at a time.
 const RENEWALS: usize = 256;
@@ -45,24 +53,48 @@ impl Services {
     /// An error would end the stream, and clients give up its leases. So a renewal, which is safe to repeat, waits for an
     /// election, as in etcd.
     async fn renew(self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
-        let deadline = Instant::now() + 3 * self.election;
-        let (header, lease) = loop {
+        let renew = || async {
             let renewal = Command::Lease(LeaseCommand::Renew(LeaseId(id)));
-            let is_passing =
-                |error: &Status| matches!(error.code(), Code::Unavailable | Code::ResourceExhausted);
-            match self.found(self.api.write(&MetadataMap::new(), renewal).await) {
-                Err(error) if is_passing(&error) && Instant::now() < deadline => {
-                    sleep(self.election / 10).await;
-                }
-                renewed => break renewed?,
-            }
+            self.found(self.api.write(&MetadataMap::new(), renewal).await)
         };
+        let (header, lease) = self.retry(3 * self.election, renew).await?;
         Ok(pb::LeaseKeepAliveResponse {
             header,
             id,
             ttl: lease.map_or(0, |(lease, _)| lease.seconds.cast_signed()),
         })
     }
+
+    /// Describes a lease, with the time left by this node's count. A follower that has restarted or lagged counts too much.
+    async fn own_time_to_live(
+        &self,
+        request: pb::LeaseTimeToLiveRequest,
+    ) -> Result<pb::LeaseTimeToLiveResponse, Status> {
+        let pb::LeaseTimeToLiveRequest { id, keys: with_keys } = request;
+        let (header, lease) =
+            self.found(self.api.read(Query::Lease { id: LeaseId(id), with_keys }, false).await)?;
+        let timers = self.timers.lock().unwrap_or_else(PoisonError::into_inner);
+        let (ttl, granted_ttl, keys) = lease.map_or((-1, 0, Vec::new()), |(lease, keys)| {
+            let left = timers.seconds_left(lease, self.api.handle().clock().now().mono);
+            (left.cast_signed(), lease.seconds.cast_signed(), keys)
+        });
+        Ok(pb::LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys })
+    }
+
+    /// Answers the question of a follower, if this node leads.
+    pub(super) async fn answer_time_to_live(&self, question: Bytes) -> Result<Bytes, Status> {
+        let request = pb::LeaseTimeToLiveRequest::decode(question).map_err(|why| invalid(&why))?;
+        let response = self.own_time_to_live(request).await?;
+        let status = self.api.handle().status().replica;
+        if status.leader != Some(status.id) {
+            return Err(refusal::failed(Failed::LeaderChanged));
+        }
+        Ok(response.encode_to_vec().into())
+    }
+}
+
+fn invalid(why: &prost::DecodeError) -> Status {
+    Status::internal(format!("invalid message from another node: {why}"))
 }
 
 #[tonic::async_trait]
@@ -92,24 +124,37 @@ impl lease_server::Lease for Services {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let ((metadata, _, requests), services) = (request.into_parts(), self.clone());
+        let ((metadata, extensions, requests), services) = (request.into_parts(), self.clone());
         let renewals = requests.map_ok(move |request| services.clone().renew(request.id));
-        self.respond(&metadata, renewals.try_buffered(RENEWALS)).await
+        self.respond(&metadata, &extensions, renewals.try_buffered(RENEWALS)).await
     }
 
     async fn lease_time_to_live(
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
-        let pb::LeaseTimeToLiveRequest { id, keys: with_keys } = request.into_inner();
-        let (header, lease) =
-            self.found(self.api.read(Query::Lease { id: LeaseId(id), with_keys }, false).await)?;
-        let timers = self.timers.lock().unwrap_or_else(PoisonError::into_inner);
-        let (ttl, granted_ttl, keys) = lease.map_or((-1, 0, Vec::new()), |(lease, keys)| {
-            let left = timers.seconds_left(lease, self.api.handle().clock().now().mono);
-            (left.cast_signed(), lease.seconds.cast_signed(), keys)
-        });
-        Ok(Response::new(pb::LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys }))
+        let request = request.into_inner();
+        let mut response = self.own_time_to_live(request).await?;
+        let status = self.api.handle().status().replica;
+        let leader = status.leader.ok_or_else(|| refusal::failed(Failed::NoLeader))?;
+        if leader == status.id || response.ttl < 0 {
+            return Ok(Response::new(response));
+        }
+        let question = pb::LeaseTimeToLiveRequest { keys: false, ..request }.encode_to_vec().into();
+        let asking = timeout(3 * self.election, self.api.handle().ask_peer(leader, TIME_TO_LIVE, question));
+        match asking.await.map_err(|_| refusal::failed(Failed::ReadTimeout))? {
+            Ok(answer) => {
+                let answer = pb::LeaseTimeToLiveResponse::decode(answer).map_err(|why| invalid(&why))?;
+                (response.ttl, response.granted_ttl) = (answer.ttl, answer.granted_ttl);
+                if answer.ttl < 0 {
+                    response.keys.clear();
+                }
+            }
+            // During an upgrade, a leader of an earlier release cannot be asked.
+            Err(error) if error.code() == Code::Unimplemented => {}
+            Err(_) => return Err(refusal::unknown(replica::Unknown::LeaderChanged)),
+        }
+        Ok(Response::new(response))
     }
 
     async fn lease_leases(

@@ -13,9 +13,9 @@ use crate::api::{Done, EtcdApi};
 use crate::refusal;
 use crate::saved;
 
-/// The version of etcd's API that clients see. Features of 3.5 and later are missing, and clients should not
-/// expect them.
-pub const VERSION: &str = "3.4.0";
+/// The version of etcd's API that clients see. They choose features by it: Kubernetes relies on
+/// progress requests of watches only from 3.5.13 on.
+pub const VERSION: &str = "3.6.0";
 
 impl EtcdApi {
     /// An image of this node's whole store.
@@ -62,6 +62,7 @@ impl Maintenance for EtcdApi {
         Ok(Response::new(pb::StatusResponse {
             errors,
             db_size_quota,
+            storage_version: VERSION.to_owned(),
             ..self.operators().standing(done.header, bytes)
         }))
     }

@@ -3,22 +3,27 @@
 mod auth;
 mod election;
 mod lease;
+mod long_calls;
 mod maintenance;
 mod watch;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
 use kv::LeaseTimers;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
-use tonic::{Response, Status};
+use tonic::{Code, Extensions, Response, Status};
 
 use crate::api::EtcdApi;
 use crate::watches::{WatchStream, Watches};
-use crate::{leader, refusal};
+use crate::{leader, probes, refusal};
+pub(crate) use long_calls::LongCalls;
 pub use maintenance::VERSION;
 
 /// The responses of a stream.
@@ -45,6 +50,24 @@ impl Services {
         self.watches.open(self.api.handle().clone())
     }
 
+    /// Repeats an attempt for up to `timeout` while there is no leader, or the node is overloaded. The attempt must be safe
+    /// to repeat.
+    async fn retry<T, F>(&self, timeout: Duration, attempt: impl Fn() -> F) -> Result<T, Status>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        let deadline = Instant::now() + timeout;
+        let is_passing = |error: &Status| matches!(error.code(), Code::Unavailable | Code::ResourceExhausted);
+        loop {
+            match attempt().await {
+                Err(error) if is_passing(&error) && Instant::now() < deadline => {
+                    sleep(self.election / 10).await
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Waits until a long call with this metadata has to end, and returns its error.
     fn interrupted(&self, metadata: &MetadataMap) -> impl Future<Output = Status> + use<> {
         let (services, needs_leader) = (self.clone(), leader::is_required(metadata.as_ref()));
@@ -61,13 +84,31 @@ impl Services {
     async fn respond<T: Send + 'static>(
         &self,
         metadata: &MetadataMap,
+        extensions: &Extensions,
         responses: impl Stream<Item = Result<T, Status>> + Send + 'static,
     ) -> Result<Response<Responses<T>>, Status> {
+        let permit = long_calls::admit(extensions)?;
         self.closing.run_until_cancelled(self.started.cancelled()).await.ok_or_else(refusal::stopped)?;
         let mut responses = responses.boxed().take_until(Box::pin(self.interrupted(metadata)));
         let next = move |context: &mut std::task::Context<'_>| {
+            let _held_by_the_stream = &permit;
             responses.poll_next_unpin(context).map(|next| next.or_else(|| responses.take_result().map(Err)))
         };
         Ok(Response::new(futures_util::stream::poll_fn(next).boxed()))
+    }
+}
+
+impl node::Extension for Services {
+    fn answer<'a>(&'a self, topic: &'a str, question: Bytes) -> BoxFuture<'a, Result<Bytes, Status>> {
+        Box::pin(async move {
+            match topic {
+                lease::TIME_TO_LIVE => self.answer_time_to_live(question).await,
+                _ => Err(Status::unimplemented(format!("raft-node answers no question about {topic}"))),
+            }
+        })
+    }
+
+    fn page<'a>(&'a self, uri: &'a http::Uri) -> BoxFuture<'a, Option<probes::Page>> {
+        Box::pin(probes::page(&self.api, uri))
     }
 }

@@ -30,7 +30,7 @@ impl watch_server::Watch for Services {
         &self,
         request: Request<Streaming<pb::WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let (metadata, _, requests) = request.into_parts();
+        let (metadata, extensions, requests) = request.into_parts();
         let mut progress = interval_at(Instant::now() + self.progress_every, self.progress_every);
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let session = Session {
@@ -43,7 +43,7 @@ impl watch_server::Watch for Services {
             responses: VecDeque::new(),
         };
         let next = |mut session: Session| async { Ok(Some((session.next().await?, session))) };
-        self.respond(&metadata, stream::try_unfold(session, next)).await
+        self.respond(&metadata, &extensions, stream::try_unfold(session, next)).await
     }
 }
 

@@ -4,11 +4,15 @@
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, Node};
+use crate::cluster::{Cluster, Node, eventually};
 
 /// Sends a request, and reads the response until it has the expected text.
 async fn ask(node: &Node, line: &str, header: &str, body: &str, expected: &str) {
-    let mut socket = TcpStream::connect(node.client_url.trim_start_matches("http://")).await.unwrap();
+    ask_at(&node.client_url, line, header, body, expected).await;
+}
+
+async fn ask_at(url: &str, line: &str, header: &str, body: &str, expected: &str) {
+    let mut socket = TcpStream::connect(url.trim_start_matches("http://")).await.unwrap();
     let request = format!(
         "{line} HTTP/1.1\r\nhost: n\r\nconnection: close\r\n{header}content-length: {}\r\n\r\n{body}",
         body.len()
@@ -31,8 +35,11 @@ async fn json_is_served_as_by_etcd() {
         r#"{"key":"YQ==","create_revision":"2","mod_revision":"2","version":"1","value":"MQ==","lease":"7"}"#;
     let txn = r#"{"compare":[{"key":"YQ==","target":"MOD","modRevision":2}],"success":[{"requestDeleteRange":{"key":"YQ=="}}]}"#;
     for (line, body, expected) in [
-        ("GET /version", "", r#""etcdcluster":"3.4.0""#),
+        ("GET /version", "", r#""etcdcluster":"3.6.0""#),
         ("GET /health", "", r#"{"health":"true"}"#),
+        ("GET /livez", "", "\r\n\r\nok\n"),
+        ("GET /readyz?verbose", "", "[+]linearizable_read ok\n[+]non_learner ok\nok\n"),
+        ("GET /livez/non_learner", "", "404 Not Found"),
         ("GET /metrics", "", "etcd_server_has_leader 1"),
         ("POST /v3/cluster/member/list", "", r#""name":"n1","peerURLs":["#),
         ("POST /v3/lease/grant", r#"{"ID":"7","TTL":600}"#, r#""ID":"7","TTL":"600"}"#),
@@ -56,6 +63,11 @@ async fn json_is_served_as_by_etcd() {
             r#""alarms":[{"alarm":"CORRUPT"}]"#,
         ),
         ("GET /health", "", "503 Service Unavailable"),
+        ("GET /health?exclude=NOSPACE&serializable=true", "", "503 Service Unavailable"),
+        ("GET /health?exclude=NOSPACE&exclude=CORRUPT", "", "200 OK"),
+        ("GET /readyz", "", "[-]data_corruption failed"),
+        ("GET /readyz?exclude=data_corruption", "", "200 OK"),
+        ("GET /livez", "", "200 OK"),
         ("POST /v3/election/observe", r#"{"name":"YQ=="}"#, "500 Internal Server Error"),
         ("POST /v3/kv/put", r#"{"key":"a b"}"#, "key: must be a string in base64"),
         ("POST /v3/kv/put", "key=a", "the request is not JSON"),
@@ -71,4 +83,25 @@ async fn web_page_changes_nothing() {
     let node = &cluster.nodes[0];
     ask(node, "POST /v3/kv/put", "origin: null\r\n", r#"{"key":"YQ=="}"#, "403 Forbidden").await;
     assert_eq!(crate::api::read(node, "a").await, None);
+}
+
+#[tokio::test]
+async fn node_without_a_quorum_is_live_but_not_ready() {
+    let (mut cluster, port) = (Cluster::new(3), nemesis_net::Port::reserve().unwrap());
+    let (node, metrics_url) = (&mut cluster.nodes[0], format!("http://{}", port.address()));
+    node.give("--listen-metrics-urls", &metrics_url);
+    node.start();
+    eventually("it serves clients", || node.status()).await;
+    for url in [&node.client_url, &metrics_url] {
+        for (line, expected) in [
+            ("GET /livez", "200 OK"),
+            ("GET /health?serializable=true", "200 OK"),
+            ("GET /health", "RAFT NO LEADER"),
+            ("GET /readyz", "503 Service Unavailable"),
+            ("GET /readyz/linearizable_read", "[-]linearizable_read failed: etcdserver: no leader"),
+            ("GET /readyz/serializable_read", "200 OK"),
+        ] {
+            ask_at(url, line, "", "", expected).await;
+        }
+    }
 }

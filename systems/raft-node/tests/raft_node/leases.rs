@@ -3,14 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use futures_util::stream;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt as _, stream};
 use tonic::Code;
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::lease_client::LeaseClient;
+use wire::etcdserverpb::watch_client::WatchClient;
 use wire::v3electionpb::election_client::ElectionClient;
 use wire::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
-use wire::v3lockpb::LockRequest;
 use wire::v3lockpb::lock_client::LockClient;
+use wire::v3lockpb::{LockRequest, UnlockRequest};
 
 use crate::api::put;
 use crate::cluster::{Cluster, Node, eventually};
@@ -40,6 +42,13 @@ async fn has_candidates(node: &Node, count: i64) {
     let counted =
         || async { node.kv().range(all.clone()).await.ok().filter(|found| found.get_ref().count == count) };
     eventually("the candidates have their keys", counted).await;
+}
+
+/// Waits until the node has so many watches. Each call that waits for a lock has two.
+async fn has_watches(node: &Node, count: &str) {
+    let counted =
+        || async { node.metric("etcd_debugging_mvcc_watcher_total").await.filter(|is| is == count) };
+    eventually("the calls have their watches", counted).await;
 }
 
 #[tokio::test]
@@ -115,21 +124,88 @@ async fn cancelled_call_leaves_the_key_of_its_repetition() {
         let mut client = LockClient::new(node.channel());
         tokio::spawn(async move { client.lock(LockRequest { name: name.into(), lease }).await })
     };
-    let watches = async |count: &str| {
-        let counted =
-            || async { node.metric("etcd_debugging_mvcc_watcher_total").await.filter(|is| is == count) };
-        eventually("each call that waits has two watches", counted).await
-    };
     let (holder, lease) = (grant(node, 600).await, grant(node, 600).await);
     lock(holder).await.unwrap().unwrap();
     let first = lock(lease);
-    watches("2").await;
+    has_watches(node, "2").await;
     let second = lock(lease);
-    watches("4").await;
+    has_watches(node, "4").await;
     first.abort();
-    watches("2").await;
+    has_watches(node, "2").await;
     LeaseClient::new(node.channel()).lease_revoke(pb::LeaseRevokeRequest { id: holder }).await.unwrap();
     second.await.unwrap().unwrap();
+}
+
+/// The first call has left its key behind, as when its node is killed.
+#[tokio::test]
+async fn cancelled_repetition_gives_up_its_place() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let (holder, lease) = (grant(node, 600).await, grant(node, 600).await);
+    LockClient::new(node.channel()).lock(LockRequest { name: "name".into(), lease: holder }).await.unwrap();
+    for is_election in [false, true] {
+        let left_behind =
+            pb::PutRequest { key: format!("name/{lease:x}").into(), lease, ..Default::default() };
+        node.kv().put(left_behind).await.unwrap();
+        let (channel, name) = (node.channel(), "name".into());
+        let repetition = tokio::spawn(async move {
+            if is_election {
+                let request = CampaignRequest { name, lease, value: "a".into() };
+                ElectionClient::new(channel).campaign(request).await.map(drop)
+            } else {
+                LockClient::new(channel).lock(LockRequest { name, lease }).await.map(drop)
+            }
+        });
+        has_watches(node, "2").await;
+        repetition.abort();
+        has_candidates(node, 1).await;
+    }
+}
+
+#[tokio::test]
+async fn waiters_leave_room_for_the_unlock_of_their_connection() {
+    const CALLS: usize = 1100;
+    const ADMITTED: usize = 1000;
+    let cluster = Cluster::steady(1).await;
+    let channel = cluster.nodes[0].channel();
+    let lock = async |name: &'static str, lease| {
+        LockClient::new(channel.clone()).lock(LockRequest { name: name.into(), lease }).await
+    };
+    let with_lease = async |name| {
+        let request = pb::LeaseGrantRequest { ttl: 600, id: 0 };
+        lock(name, LeaseClient::new(channel.clone()).lease_grant(request).await?.into_inner().id).await
+    };
+    let held = with_lease("name").await.unwrap().into_inner();
+    let mut calls: FuturesUnordered<_> = (0..CALLS).map(|_| with_lease("name")).collect();
+    let mut next =
+        async || tokio::time::timeout(Duration::from_mins(2), calls.next()).await.unwrap().unwrap();
+    for _ in ADMITTED..CALLS {
+        assert_eq!(next().await.unwrap_err().message(), "etcdserver: too many requests");
+    }
+
+    let watch = WatchClient::new(channel.clone()).watch(stream::pending()).await;
+    assert_eq!(watch.unwrap_err().code(), Code::ResourceExhausted);
+    with_lease("free").await.expect("a call that need not wait is served");
+    LockClient::new(channel.clone()).unlock(UnlockRequest { key: held.key }).await.unwrap();
+    next().await.expect("the first waiter gets the lock");
+}
+
+#[tokio::test]
+async fn restarted_follower_tells_the_time_left_by_the_leader() {
+    let mut cluster = Cluster::steady(3).await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    let request = pb::LeaseTimeToLiveRequest { id: grant(&cluster.nodes[leader], 600).await, keys: false };
+    let time_left = async |node: &Node| {
+        Some(LeaseClient::new(node.channel()).lease_time_to_live(request).await.ok()?.into_inner().ttl)
+    };
+    let has_aged = || async { time_left(&cluster.nodes[leader]).await.filter(|left| *left < 598) };
+    let by_leader = eventually("the lease has aged", has_aged).await;
+
+    cluster.nodes[follower].kill().await;
+    cluster.nodes[follower].start();
+    let by_follower = eventually("the follower answers", || time_left(&cluster.nodes[follower])).await;
+    assert!((0..=by_leader).contains(&by_follower), "{by_follower} s, after {by_leader} s by the leader");
 }
 
 #[tokio::test]

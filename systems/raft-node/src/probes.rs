@@ -1,0 +1,126 @@
+//! etcd's health endpoints, which the probes of Kubernetes call: `/livez`, `/readyz` and `/health`.
+//!
+//! A node is *live* if it answers from its own state; otherwise a restart may help. It is *ready* if it can serve
+//! clients. A store at its quota is ready, since clients must be able to delete keys.
+
+use std::fmt::Write as _;
+
+use http::{StatusCode, Uri};
+use kv::{Answer, Query, Trouble};
+use serde_json::json;
+
+use crate::api::EtcdApi;
+
+/// A status, a content type and a body.
+pub(crate) type Page = (StatusCode, &'static str, String);
+
+const TEXT: &str = "text/plain; charset=utf-8";
+const LIVE: &[Check] = &[Check::SerializableRead];
+const READY: &[Check] =
+    &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
+
+#[derive(Clone, Copy)]
+enum Check {
+    DataCorruption,
+    SerializableRead,
+    LinearizableRead,
+    NonLearner,
+}
+
+impl Check {
+    fn name(self) -> &'static str {
+        match self {
+            Check::DataCorruption => "data_corruption",
+            Check::SerializableRead => "serializable_read",
+            Check::LinearizableRead => "linearizable_read",
+            Check::NonLearner => "non_learner",
+        }
+    }
+
+    /// Returns the reason if the check fails.
+    async fn run(self, api: &EtcdApi) -> Result<(), String> {
+        let node = api.handle();
+        match self {
+            Check::SerializableRead => troubles(api, true).await.map(drop),
+            Check::LinearizableRead => troubles(api, false).await.map(drop),
+            Check::DataCorruption if troubles(api, true).await?.contains(&Trouble::Corrupt) => {
+                Err("alarm activated: CORRUPT".to_owned())
+            }
+            Check::NonLearner if node.known_members().learners().contains(&node.status().replica.id) => {
+                Err("this member is a learner".to_owned())
+            }
+            Check::DataCorruption | Check::NonLearner => Ok(()),
+        }
+    }
+}
+
+/// Reads the kinds of the active alarms.
+async fn troubles(api: &EtcdApi, stale_allowed: bool) -> Result<Vec<Trouble>, String> {
+    let done = api.read(Query::Alarms, stale_allowed).await.map_err(|error| error.message().to_owned())?;
+    let Answer::Alarms(alarms) = &done.answer else { return Err(done.mismatch().message().to_owned()) };
+    Ok(alarms.iter().map(|alarm| alarm.trouble).collect())
+}
+
+/// The values of a parameter of the query. A parameter without `=` has an empty value.
+fn values<'a>(uri: &'a Uri, name: &str) -> Vec<&'a str> {
+    let parameters = uri.query().unwrap_or_default().split('&');
+    let pairs = parameters.map(|parameter| parameter.split_once('=').unwrap_or((parameter, "")));
+    pairs.filter(|(key, _)| *key == name).map(|(_, value)| value).collect()
+}
+
+/// The response to a probe, or `None` if the path is not that of a probe.
+pub(crate) async fn page(api: &EtcdApi, uri: &Uri) -> Option<Page> {
+    let path = uri.path().strip_prefix('/')?;
+    let (endpoint, only) =
+        path.split_once('/').map_or((path, None), |(endpoint, name)| (endpoint, Some(name)));
+    let checks = match endpoint {
+        "livez" => LIVE,
+        "readyz" => READY,
+        "health" if only.is_none() => return Some(health(api, uri).await),
+        _ => return None,
+    };
+    let checks = match only {
+        Some(name) => std::slice::from_ref(checks.iter().find(|check| check.name() == name)?),
+        None => checks,
+    };
+    Some(run_all(api, checks, uri).await)
+}
+
+async fn run_all(api: &EtcdApi, checks: &[Check], uri: &Uri) -> Page {
+    let excluded = values(uri, "exclude");
+    let (mut report, mut has_failed) = (String::new(), false);
+    for check in checks.iter().filter(|check| !excluded.contains(&check.name())) {
+        let result = check.run(api).await;
+        has_failed |= result.is_err();
+        let _ = match result {
+            Ok(()) => writeln!(report, "[+]{} ok", check.name()),
+            Err(why) => writeln!(report, "[-]{} failed: {why}", check.name()),
+        };
+    }
+    if has_failed {
+        return (StatusCode::SERVICE_UNAVAILABLE, TEXT, report);
+    }
+    if values(uri, "verbose").is_empty() {
+        report.clear();
+    }
+    (StatusCode::OK, TEXT, report + "ok\n")
+}
+
+/// `exclude` names alarms to ignore. With `serializable=true`, a node needs no leader.
+async fn health(api: &EtcdApi, uri: &Uri) -> Page {
+    let excluded = values(uri, "exclude");
+    let counts = |trouble: &Trouble| {
+        !excluded.contains(&if *trouble == Trouble::NoSpace { "NOSPACE" } else { "CORRUPT" })
+    };
+    let illness = match troubles(api, true).await {
+        Ok(troubles) if troubles.iter().any(counts) => api.space().0.illness(),
+        Ok(_) => None,
+        Err(why) => Some(why),
+    };
+    let (is_healthy, body) = if illness.is_none() && values(uri, "serializable").contains(&"true") {
+        (true, json!({ "health": "true" }).to_string())
+    } else {
+        api.handle().health(illness)
+    };
+    (if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, "application/json", body)
+}

@@ -1,0 +1,33 @@
+//! Limits the calls of one connection that may last for ever: streams, and calls that wait for a lock.
+//!
+//! A client holds back its calls while [`MAX_STREAMS`] are open on the connection. If all of those waited for a lock, the
+//! holder's `Unlock` would never be sent. So some streams are reserved for short calls, and further long ones are refused.
+
+use std::sync::Arc;
+
+use replica::Failed;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::{Extensions, Status};
+
+use crate::outgoing::Unsent;
+use crate::refusal;
+use crate::serve::MAX_STREAMS;
+
+/// How many streams of a connection are reserved for short calls.
+const RESERVED: u32 = 24;
+
+/// The room for long calls on one connection.
+#[derive(Debug)]
+pub(crate) struct LongCalls(Arc<Semaphore>);
+
+impl Default for LongCalls {
+    fn default() -> LongCalls {
+        LongCalls(Arc::new(Semaphore::new((MAX_STREAMS - RESERVED) as usize)))
+    }
+}
+
+/// Takes room for a long call on the connection of a request, until the permit is dropped.
+pub(super) fn admit(request: &Extensions) -> Result<OwnedSemaphorePermit, Status> {
+    let room = Arc::clone(&Unsent::of(request).long_calls.0);
+    room.try_acquire_owned().map_err(|_| refusal::failed(Failed::Busy))
+}
