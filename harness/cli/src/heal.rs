@@ -1,7 +1,6 @@
 //! `harness heal`: undoes what a run has left behind.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Args;
 use terminal::exit::{Exit, Refusal};
@@ -27,15 +26,8 @@ pub(crate) fn heal(args: &HealArgs) -> Result<Exit, Refusal> {
     log_warnings();
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Refusal::broken)?;
-    let has_healed = AtomicBool::new(false);
-    let tell = |line: &str| {
-        has_healed.store(true, Ordering::Relaxed);
-        // Healing goes on even if the output is closed.
-        drop(render::text(&format!("{}\n", history::printable(line))));
-    };
+    // Healing goes on even if the output is closed.
+    let tell = |line: &str| drop(render::text(&format!("{}\n", history::printable(line))));
     runtime.block_on(runner::heal(&args.folder, &tell)).map_err(|error| refusal(&error))?;
-    if !has_healed.into_inner() {
-        render::text("nothing is left to heal or remove\n")?;
-    }
     Ok(Exit::Valid)
 }

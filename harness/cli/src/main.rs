@@ -115,18 +115,20 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
 
 /// Takes the password out of the URL of `--system`, before any message or record can repeat it.
 fn take_password(arguments: &mut [OsString]) -> Option<Password> {
-    let (mut password, mut follows_flag) = (None, false);
+    let is_run = arguments.get(1).is_some_and(|command| command == "run");
+    let (mut password, mut previous) = (None, String::new());
     for argument in arguments.iter_mut().take_while(|argument| *argument != "--") {
         let word = argument.to_string_lossy().into_owned();
-        let value = if follows_flag { Some(word.as_str()) } else { word.strip_prefix("--system=") };
-        if let Some(value) = value {
-            let (url, found) = split_password(value);
-            if found.is_some() {
-                *argument = word.replace(value, &url).into();
-            }
-            password = found;
+        // The error about a URL without its flag repeats the URL, too.
+        let is_system = previous == "--system"
+            || (is_run && !["--set", "--toxiproxy"].contains(&previous.as_str()) && word.contains("://"));
+        if let Some(value) = word.strip_prefix("--system=").or(is_system.then_some(word.as_str()))
+            && let (url, Some(found)) = split_password(value)
+        {
+            *argument = word.replace(value, &url).into();
+            password = Some(found);
         }
-        follows_flag = word == "--system";
+        previous = word;
     }
     password
 }

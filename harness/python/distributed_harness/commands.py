@@ -126,7 +126,8 @@ class Harness:
         except ValueError:
             report = {}
         if process.returncode not in VERDICTS or "verdict" not in report:
-            raise HarnessError(report.get("error") or f"the harness ended with the code {process.returncode}")
+            why = report.get("error") or report.get("left")
+            raise HarnessError(why or f"the harness ended with the code {process.returncode}")
         return VERDICTS[process.returncode], report
 
 

@@ -27,6 +27,9 @@ const FILE: &str = "cleanup.json";
 const FORMAT: u32 = 1;
 /// How long the end of a run tries to remove its data. The system may still be recovering from the last fault.
 const RECOVERY: Duration = Duration::from_secs(20);
+/// A node that was healed may still carry out writes that it got during the fault, and no request tells when it is done.
+/// So data is removed once more after this time.
+const LATE_WRITES: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Serialize, Deserialize)]
@@ -71,13 +74,8 @@ impl Item {
         }
     }
 
-    pub(crate) fn data(running: &Running) -> Item {
-        let password = Some(running.login.password.clone());
-        Item::Data { url: running.url.to_string(), prefix: running.prefix.clone(), password }
-    }
-
     /// Returns what was undone, or else what is left and why.
-    async fn undo(&self, run_folder: &Path, patience: Duration) -> Result<String, String> {
+    async fn undo(&self, run_folder: &Path, retry_for: Duration) -> Result<String, String> {
         match self {
             Item::Fault { name, command, folder, environment, timeout } => {
                 let output = run_folder.join("heal");
@@ -106,7 +104,7 @@ impl Item {
                     parsed.ok_or_else(|| format!("data whose URL or prefix in {FILE} is damaged"))?;
                 let given = GivenLogin { password: password.clone(), ..GivenLogin::default() };
                 let running = Running { prefix: prefix.clone(), ..Running::new(parsed, &given) };
-                match remove_data(&running, run_folder, patience).await {
+                match remove_data(&running, run_folder, retry_for).await {
                     Ok(()) => Ok(format!("removed {}", running.data())),
                     Err(why) => Err(format!("{} ({})", running.data(), running.explain(&why))),
                 }
@@ -115,10 +113,10 @@ impl Item {
     }
 }
 
-async fn remove_data(running: &Running, run_folder: &Path, patience: Duration) -> Result<(), String> {
+async fn remove_data(running: &Running, run_folder: &Path, retry_for: Duration) -> Result<(), String> {
     let protocol = running.protocol().ok_or("its protocol has no built-in client")?;
     let nodes = (1..).map(NodeId).zip(running.open().await?).collect();
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + retry_for;
     loop {
         let removed = protocol.clean_up(&nodes, run_folder).await;
         if removed.is_ok() || Instant::now() >= deadline {
@@ -138,6 +136,8 @@ pub(crate) struct Cleanup {
 #[derive(Default)]
 struct State {
     items: Vec<Item>,
+    /// Whether a fault of the user has ever begun.
+    had_fault: bool,
     /// Keeps [`heal`] away while the run goes on.
     lock: Option<File>,
     /// Each item that could not be undone, with the reason. None until that was tried.
@@ -151,7 +151,7 @@ impl Cleanup {
 
     /// The command that undoes what is left.
     pub(crate) fn command(&self) -> String {
-        format!("{} heal {}", program(), quote(&self.folder.path().to_string_lossy()))
+        command(self.folder.path())
     }
 
     /// Records an item that is about to be created.
@@ -160,8 +160,34 @@ impl Cleanup {
         if state.lock.is_none() {
             state.lock = Some(lock(self.folder.path())?);
         }
+        state.had_fault |= matches!(item, Item::Fault { .. });
         state.items.push(item);
         self.write(&state.items).inspect_err(|_| drop(state.items.pop()))
+    }
+
+    /// Records data that is about to be created, if an attempt shows that it can be removed again.
+    pub(crate) async fn add_data(&self, running: &Running) -> Result<(), Error> {
+        let password = Some(running.login.password.clone());
+        let item = Item::Data { url: running.url.to_string(), prefix: running.prefix.clone(), password };
+        let tried = item.undo(self.folder.path(), Duration::ZERO).await;
+        tried.map_err(|what| {
+            Error::Plan(format!("the run would not be able to remove {}", history::printable(&what)))
+        })?;
+        self.add(item)
+    }
+
+    /// A line for each other run in the same output folder that has ended and left something.
+    pub(crate) fn of_other_runs(&self) -> Vec<String> {
+        let within =
+            |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let groups = self.folder.path().ancestors().nth(2).into_iter().flat_map(within);
+        let runs = groups.filter(|group| !group.is_symlink()).flat_map(|group| within(&group));
+        let others =
+            runs.filter(|run| run != self.folder.path() && run.join(FILE).exists() && lock(run).is_ok());
+        others
+            .sorted()
+            .map(|run| format!("another run has left something behind; clean up with: {}", command(&run)))
+            .collect()
     }
 
     /// Deletes an item that has been undone.
@@ -169,6 +195,11 @@ impl Cleanup {
         let mut state = self.state();
         state.items.retain(|other| other != item);
         self.write(&state.items)
+    }
+
+    /// Whether a fault is not known to be healed.
+    pub(crate) fn has_faults(&self) -> bool {
+        self.state().items.iter().any(|item| matches!(item, Item::Fault { .. }))
     }
 
     /// Undoes all items, unless that was tried before. Returns a line that says what is left.
@@ -180,11 +211,16 @@ impl Cleanup {
     }
 
     /// The newest item comes first, so faults are healed before data is removed.
-    async fn undo_all(&self, patience: Duration, tell: &(dyn Fn(&str) + Sync)) {
+    async fn undo_all(&self, retry_for: Duration, tell: &(dyn Fn(&str) + Sync)) {
         let items = self.state().items.clone();
         let mut left = Vec::new();
         for item in items.iter().rev() {
-            match item.undo(self.folder.path(), patience).await {
+            let mut undone = item.undo(self.folder.path(), retry_for).await;
+            if undone.is_ok() && matches!(item, Item::Data { .. }) && self.state().had_fault {
+                tokio::time::sleep(LATE_WRITES).await;
+                undone = item.undo(self.folder.path(), retry_for).await;
+            }
+            match undone {
                 Ok(done) => {
                     tell(&done);
                     // A list that is too long does no harm: each item can be undone twice.
@@ -217,6 +253,10 @@ impl Cleanup {
     }
 }
 
+fn command(folder: &Path) -> String {
+    format!("{} heal {}", program(), quote(&folder.to_string_lossy()))
+}
+
 fn lock(folder: &Path) -> Result<File, Error> {
     let file = File::open(folder).map_err(Error::file(folder))?;
     match file.try_lock() {
@@ -228,7 +268,8 @@ fn lock(folder: &Path) -> Result<File, Error> {
     }
 }
 
-/// Heals the faults and removes the data that the run with this folder has left. `tell` gets a line for each.
+/// Heals the faults and removes the data that the run with this folder has left. `tell` gets a line for each, and
+/// for each run beside it that has left something, too.
 ///
 /// It runs the commands that are recorded in the folder.
 ///
@@ -251,8 +292,17 @@ pub async fn heal(run_folder: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(),
             Err(error) => return Err(Error::Plan(format!("{}: {error}", path.display()))),
         },
     };
-    let cleanup = Cleanup { folder, state: Arc::new(Mutex::new(State { items, lock, left: None })) };
+    let had_fault = items.iter().any(|item| matches!(item, Item::Fault { .. }));
+    let cleanup =
+        Cleanup { folder, state: Arc::new(Mutex::new(State { items, had_fault, lock, left: None })) };
+    if cleanup.state().items.is_empty() {
+        tell("this run has left nothing to heal or remove");
+    }
     cleanup.undo_all(Duration::ZERO, tell).await;
+    // `latest` may have moved on since the run that was killed.
+    for line in cleanup.of_other_runs() {
+        tell(&line);
+    }
     cleanup
         .left()
         .map_or(Ok(()), |left| Err(Error::Machine { what: "healing", source: io::Error::other(left) }))

@@ -1,4 +1,4 @@
-//! How a built-in client gets into a node.
+//! How a built-in client connects to a node and logs in.
 
 use std::fmt;
 

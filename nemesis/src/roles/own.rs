@@ -27,11 +27,9 @@ impl OwnFault {
         let is_bare = Who::ROLES.iter().any(|who| who.to_string() == text);
         let text = if is_bare { format!("{}.{text}", self.role) } else { text.to_owned() };
         let (role, who) = nodes_of_role(&text, roles)?;
-        Ok(OwnFault {
-            name: self.name.clone(),
-            role: role.name.clone(),
-            who: who.unwrap_or(self.who.clone()),
-        })
+        // The only node of a role need not be seen to lead.
+        let who = if role.nodes.len() == 1 { Who::All } else { who.unwrap_or(self.who.clone()) };
+        Ok(OwnFault { name: self.name.clone(), role: role.name.clone(), who })
     }
 }
 
@@ -40,11 +38,7 @@ impl Roles {
     pub fn add_own_fault(&mut self, name: &str, nodes: Option<&str>) -> Result<(), BadTarget> {
         let role = self.default_role().name.clone();
         let at_leader = OwnFault { name: name.to_owned(), role, who: Who::Leader };
-        let fault = match nodes {
-            Some(nodes) => at_leader.aimed_at(nodes, self)?,
-            None => at_leader,
-        };
-        self.own.push(fault);
+        self.own.push(at_leader.aimed_at(nodes.unwrap_or(&at_leader.role), self)?);
         Ok(())
     }
 

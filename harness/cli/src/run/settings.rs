@@ -226,7 +226,7 @@ fn faults(text: &str, system: &dyn System, layout: &Layout) -> Result<(Kinds, Ki
             system.obstacle(Kind::Kill).filter(|_| kinds.is_empty() && layout.has_running_nodes())
         {
             return Err(Refusal::wrong(format_args!(
-                "--nemesis all: there is no fault to inject, since {why}"
+                "--nemesis all: there is no fault to inject, except on the links of clients by name, since {why}"
             )));
         }
         return Ok((kinds, left_out, targets));

@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use hyper_util::rt::TokioIo;
+use itertools::Itertools as _;
 use nemesis::NodeId;
 use prost::Message;
 use tokio::time::timeout;
@@ -26,7 +27,7 @@ use workload::store::{Answer, Keys, Lease, Put, Request, Step};
 use super::{Client, Etcd, root};
 use crate::grpc::{AUTHENTICATE, DELETE_RANGE, Method, RANGE, STATUS};
 use crate::login::Login;
-use crate::plan::Reads;
+use crate::plan::{Plan, Reads};
 use crate::protocol::{self, NodeStatus, Protocol};
 use crate::system::addresses::{Endpoints, Ports};
 
@@ -181,21 +182,29 @@ impl RunningEtcd {
         RunningEtcd(Arc::new(Namespace { login, prefix, lease_offset, token: Mutex::default() }))
     }
 
-    /// One node is enough. The leases of the run end by themselves within seconds.
+    /// One node is enough, but all are asked, in case they are not one cluster. The leases of the run end by themselves within seconds.
     async fn delete_keys(&self, nodes: &BTreeMap<NodeId, SocketAddr>) -> Result<(), String> {
         let Namespace { prefix, login, .. } = &*self.0;
         let mut end = prefix.to_vec();
         *end.last_mut().expect("a prefix is not empty") += 1;
         let request = DeleteRangeRequest { key: prefix.clone(), range_end: end.into(), ..Default::default() };
 
-        let mut outcome = Ok(());
-        for address in nodes.values() {
-            match self.0.call(&DELETE_RANGE, &self.0.channel(*address), request.clone()).await {
-                Ok(_) => return Ok(()),
-                Err(why) => outcome = Err(format!("{}: {why}", login.transport.host(*address))),
-            }
-        }
-        outcome
+        let deletions = nodes.values().map(async |address| {
+            let deleted = self.0.call(&DELETE_RANGE, &self.0.channel(*address), request.clone()).await;
+            deleted.map(drop).map_err(|why| format!("{}: {why}", login.transport.host(*address)))
+        });
+        join_all(deletions).await.into_iter().reduce(Result::or).unwrap_or(Ok(()))
+    }
+
+    /// Nodes of two clusters would look like one cluster that loses writes.
+    async fn find_stranger(&self, nodes: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
+        let ids = nodes.values().map(async |address| {
+            let status = self.0.call(&STATUS, &self.0.channel(*address), StatusRequest {}).await.ok()?;
+            Some((self.0.login.transport.host(*address), status.header?.cluster_id))
+        });
+        let mut pairs = join_all(ids).await.into_iter().flatten().tuple_windows();
+        let ((one, _), (other, _)) = pairs.find(|((_, one), (_, other))| one != other)?;
+        Some(format!("{one} and {other} belong to different clusters"))
     }
 }
 
@@ -219,6 +228,14 @@ impl Protocol for RunningEtcd {
 
     fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
         Arc::new(Probe { node: self.0.channel(endpoints.client), namespace: Arc::clone(&self.0) })
+    }
+
+    fn obstacle<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        _: &'a Plan,
+    ) -> BoxFuture<'a, Option<String>> {
+        self.find_stranger(nodes).boxed()
     }
 
     fn clean_up<'a>(

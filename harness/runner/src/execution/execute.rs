@@ -51,7 +51,7 @@ use workload::registry::Choice;
 use self::observer::{Observer, several_leaders};
 use crate::again::{Commands, flags_with};
 use crate::application::Evaluation;
-use crate::cleanup::{Cleanup, Item};
+use crate::cleanup::Cleanup;
 use crate::cluster::Cluster;
 use crate::drive::{Drive, End};
 use crate::error::Error;
@@ -69,7 +69,7 @@ use crate::probe::Leadership;
 use crate::progress::{Live, Phase, Progress};
 use crate::recorder::Recorder;
 use crate::report::{Check, Program, Report, Results, Sent};
-use crate::running::Running;
+use crate::running::{Running, unique_offset};
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
 use crate::system::programs::is_file;
@@ -112,6 +112,12 @@ async fn start(
     plan.move_password(&mut overrides);
     let system = plan.check_with(&overrides)?;
     let mut layout = plan.layout(&*system)?;
+    if layout.has_running_nodes() {
+        let offset = unique_offset(SystemTime::now());
+        for op in Arc::make_mut(&mut layout.ops).values_mut() {
+            op.unique_offset = offset;
+        }
+    }
     let workload = overrides.workload_of(&plan).with_ops(Arc::clone(&layout.ops));
     layout.timeouts = overrides.timeouts.or(layout.timeouts);
     let folder = Folder::create_for(
@@ -147,13 +153,21 @@ async fn start(
     if plan.schedule.is_some() && plan.faults().is_empty() {
         run.warn("the schedule has no faults".to_owned());
     }
-    for warning in run.layout.warnings.clone() {
+    // What they have left may be why this run cannot start.
+    let reaches_outside = run.layout.has_running_nodes() || run.layout.roles.own_faults().next().is_some();
+    let left_by_others = if reaches_outside { cleanup.of_other_runs() } else { Vec::new() };
+    for warning in run.layout.warnings.clone().into_iter().chain(left_by_others) {
         run.warn(warning);
     }
 
     // A run that has ended in order has cleaned up already.
     let ended = AssertUnwindSafe(Box::pin(run.carry_out(plan))).catch_unwind().await;
+    let had_faults = cleanup.has_faults();
     match (ended, cleanup.finish().await) {
+        (Ok(Err(Error::Fault { fault, source })), None) if had_faults => {
+            let source = io::Error::other(format!("{source}; a second attempt has healed everything"));
+            Err(Error::Fault { fault, source })
+        }
         (Ok(Err(error)), Some(left)) => Err(Error::Machine {
             what: "the run failed",
             source: io::Error::other(format!("{error}\n{left}")),
@@ -202,7 +216,9 @@ impl Run {
             self.invariants = Evaluation::new(invariants, &self.layout.ops, timeouts.for_setup());
             record.nodes = table(cluster);
             record.write(&self.plan, &self.folder)?;
-            self.record_changes(cluster)?;
+            // The addresses of a private network mean other machines after the run, so no command may be repeated then.
+            let is_private = self.plan.is_private() || self.system.needs_private_network();
+            cluster.cleanup = (!is_private).then(|| self.cleanup.clone());
             if let Some(Err(error)) = self.cancel.run_until_cancelled(self.prepare(cluster)).await {
                 if let Err(left) = self.stop(cluster).await {
                     tracing::warn!("{left}");
@@ -258,21 +274,18 @@ impl Run {
     }
 
     /// Says what the run will change outside its own processes, and makes sure that it can be undone.
-    fn record_changes(&self, cluster: &mut Cluster) -> Result<(), Error> {
-        // The addresses of a private network mean other machines after the run, so no command may be repeated then.
-        let is_private = self.plan.is_private() || self.system.needs_private_network();
-        cluster.cleanup = (!is_private).then(|| self.cleanup.clone());
+    async fn record_changes(&self, cluster: &Cluster) -> Result<(), Error> {
         let (_, own_faults) = self.overrides.targets.split(&self.plan.faults());
-
         let data = self.own_data();
+        if data.is_none() && (cluster.cleanup.is_none() || own_faults.is_empty()) {
+            return Ok(());
+        }
         if let Some(running) = data {
-            self.cleanup.add(Item::data(running))?;
+            self.cleanup.add_data(running).await?;
             self.progress
                 .announce(&format!("this run creates {}, and removes them at its end", running.data()));
         }
-        if data.is_some() || (!is_private && !own_faults.is_empty()) {
-            self.progress.announce(&format!("if it is killed, clean up with: {}", self.cleanup.command()));
-        }
+        self.progress.announce(&format!("if it is killed, clean up with: {}", self.cleanup.command()));
         Ok(())
     }
 
@@ -304,6 +317,7 @@ impl Run {
 
     /// Creates what clients need, and refuses a cluster that cannot be tested.
     async fn prepare(&self, cluster: &Cluster) -> Result<(), Error> {
+        self.record_changes(cluster).await?;
         let (protocol, nodes) = (self.system.protocol(), cluster.addresses());
         let limit = self.layout.timeouts.for_setup().max(PREPARATION);
         let prepared = timeout(limit, protocol.prepare(&nodes)).await;

@@ -1,7 +1,7 @@
 //! Injects and heals the faults of a user, and decides whether they had an effect.
 //!
 //! A command that exits with 0 may have done nothing, such as a rule for the wrong interface. So the fault counts only if
-//! its command `effect` says so; without that command, only if the harness itself has noticed something.
+//! its command `effect` fails before it and succeeds during it; without that command, only if the harness itself has noticed something.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::play::Player;
 use crate::error::Error;
+use crate::probe::Leadership;
 use crate::recorder::ClientState;
 use crate::report::{OwnFaultReport, Standing, Untested};
 
@@ -31,9 +32,13 @@ pub(super) struct ActiveOwnFault {
     /// What the schedule knows it as.
     stand_in: Fault,
     began: Time,
-    /// The clients and the number of leader changes before it began.
+    /// The clients and the leader before it began.
     clients: ClientState,
-    leader_changes: u64,
+    leadership: Leadership,
+    /// Whether its command `effect` succeeded even then.
+    seemed_active: bool,
+    /// Whether another fault was active meanwhile, which may have caused all that the harness notices.
+    pub(super) overlaps: bool,
 }
 
 impl ActiveOwnFault {
@@ -76,10 +81,19 @@ impl Player {
     ) -> Result<(), Error> {
         let nodes = stand_in.nodes();
         let text = text_of(&stand_in, Some(name));
+        let seemed_active = matches!(self.cluster.effect_of_own_fault(name, &nodes), Some(Ok(_)));
         let began = self.recorder.nemesis(name, line_value(&nodes, None))?;
         self.recorder.fault_began();
-        let (clients, leader_changes) = (self.recorder.client_state(&nodes), self.leader.borrow().changes);
-        own.active.push(ActiveOwnFault { name: name.to_owned(), stand_in, began, clients, leader_changes });
+        let (clients, leadership) = (self.recorder.client_state(&nodes), *self.leader.borrow());
+        own.active.push(ActiveOwnFault {
+            name: name.to_owned(),
+            stand_in,
+            began,
+            clients,
+            leadership,
+            seemed_active,
+            overlaps: false,
+        });
 
         let begun = self.cluster.begin_own_fault(name, &nodes);
         begun.map_err(|source| Error::Fault { fault: text.clone(), source })?;
@@ -130,13 +144,25 @@ impl Player {
     }
 
     fn effect(&self, active: &ActiveOwnFault, nodes: &Nodes) -> Effect {
+        if active.seemed_active {
+            return Effect::NotObserved(
+                "`effect` succeeded even before `begin`, so it shows nothing".to_owned(),
+            );
+        }
         match self.cluster.effect_of_own_fault(&active.name, nodes) {
             Some(Ok(said)) if said.is_empty() => return Effect::Observed("`effect` succeeded".to_owned()),
             Some(Ok(said)) => return Effect::Observed(format!("`effect` says: {said:.200}")),
             Some(Err(why)) => return Effect::NotObserved(why),
             None => {}
         }
-        if self.leader.borrow().changes > active.leader_changes {
+        if active.overlaps {
+            return Effect::NotObserved(
+                "another fault was active too; a command `effect` can tell them apart".to_owned(),
+            );
+        }
+        let (before, now) = (active.leadership, *self.leader.borrow());
+        let is_involved = [before.leader, now.leader].iter().flatten().any(|leader| nodes.contains(leader));
+        if now.changes > before.changes && is_involved {
             return Effect::Observed("the leader changed".to_owned());
         }
         let unanswered = self.recorder.client_state(nodes).lost_here - active.clients.lost_here;

@@ -184,6 +184,9 @@ impl Player {
                         Some(name) => self.inject_own(name, fault.clone(), &mut played.own)?,
                         None => self.inject(fault.clone(), played)?,
                     }
+                    if played.active.len() + played.own.active.len() > 1 {
+                        played.own.active.iter_mut().for_each(|active| active.overlaps = true);
+                    }
                     self.publish(played)?;
                     self.watch(&mut moments)?;
                     played.failovers.after_injection(self, stop, &fault, own.as_deref(), seen.leader);

@@ -81,7 +81,7 @@ impl Protocol for Redis {
         &'a self,
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
-        async { replicas::agreement(nodes, &Login::default()).await }.boxed()
+        async { replicas::agreement(nodes, &Login::default(), &replicas::Marks::default()).await }.boxed()
     }
 }
 
@@ -133,7 +133,7 @@ impl Client {
             let Some(Moved(to)) = self.ask_at(address, &command, deadline, pending).await? else {
                 return Ok(());
             };
-            let Some(next) = self.login.transport.address_of(to) else {
+            let Some(next) = self.login.transport.address_of(&to) else {
                 pending.failed(format!("redirected to {to}, which is not one of the system's addresses"));
                 return Ok(());
             };
@@ -225,10 +225,10 @@ fn late(limit: Duration) -> String {
 }
 
 /// The address that a node redirects to.
-struct Moved(SocketAddr);
+struct Moved(String);
 
 fn redirected(error: &str) -> Option<Moved> {
-    moved(error)?.parse().ok().map(Moved)
+    moved(error).map(|address| Moved(address.to_owned()))
 }
 
 /// A connection without an open command.

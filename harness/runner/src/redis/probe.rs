@@ -184,6 +184,10 @@ impl Fields {
         self.0.get(name).map(String::as_str)
     }
 
+    pub(super) fn set(&mut self, name: &str, value: String) {
+        self.0.insert(name.to_owned(), value);
+    }
+
     pub(super) fn number(&self, name: &str) -> Option<u64> {
         self.get(name)?.parse().ok()
     }

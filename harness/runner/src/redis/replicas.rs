@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
 
 use futures_util::future::join_all;
 use itertools::Itertools as _;
@@ -12,12 +13,31 @@ use super::probe::{Fields, ask_as, primaries, text};
 use crate::login::Login;
 use crate::protocol::NoAgreement;
 
+/// The offset that each history of replication had when it was first seen. Other clients may keep a primary ahead of
+/// its replicas for ever, but all that the run has written lies before this mark.
+#[derive(Default)]
+pub(super) struct Marks(Mutex<BTreeMap<String, u64>>);
+
+impl Marks {
+    fn hold_back(&self, primary: &mut Fields) -> Option<()> {
+        let (history, offset) = (primary.get("master_replid")?, primary.number("master_repl_offset")?);
+        let mut marks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mark = *marks.entry(history.to_owned()).or_insert(offset);
+        primary.set("master_repl_offset", mark.to_string());
+        Some(())
+    }
+}
+
 pub(super) async fn agreement(
     addresses: &BTreeMap<NodeId, SocketAddr>,
     login: &Login,
+    marks: &Marks,
 ) -> Result<(), NoAgreement> {
     // Primaries send pings without any client. So replicas need only have what their primary had a moment before.
-    let before = states(addresses, login).await?;
+    let mut before = states(addresses, login).await?;
+    for (_, info) in before.iter_mut().filter(|(_, info)| info.get("role") == Some("master")) {
+        marks.hold_back(info);
+    }
     let maps = addresses.iter().map(async |(node, address)| Some((*node, primaries(*address, login).await?)));
     let maps = join_all(maps).await;
     if let Some(((one, _), (other, _))) = maps.iter().flatten().tuple_windows().find(|(a, b)| a.1 != b.1) {
@@ -75,6 +95,17 @@ fn difference(before: &[(NodeId, Fields)], now: &[(NodeId, Fields)], has_sentine
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn later_writes_of_others_do_not_move_the_mark() {
+        let marks = Marks::default();
+        let mark = |history: &str, offset: u32| {
+            let mut info = Fields::of_lines(&format!("master_replid:{history}\nmaster_repl_offset:{offset}"));
+            marks.hold_back(&mut info);
+            info.number("master_repl_offset")
+        };
+        assert_eq!([mark("a", 5), mark("a", 9), mark("b", 9)], [Some(5), Some(5), Some(9)]);
+    }
 
     #[test]
     fn replicas_must_have_caught_up_with_the_only_primary() {

@@ -19,19 +19,65 @@ use super::probe::{Fields, text};
 use super::{Client, Connection, PORTS, late, replicas, resp};
 use crate::cluster::claims::Claims;
 use crate::login::Login;
-use crate::plan::Reads;
+use crate::plan::{Plan, Reads};
 use crate::protocol::{self, NoAgreement, NodeStatus, Protocol};
 use crate::system::addresses::{Endpoints, Ports};
+
+/// The free memory that a run needs, in bytes. It is enough for an hour at the default rate.
+const ROOM: u64 = 64 << 20;
 
 pub(super) struct RunningRedis {
     login: Login,
     prefix: String,
     claims: Arc<Mutex<Claims>>,
+    marks: replicas::Marks,
 }
 
 impl RunningRedis {
     pub(super) fn new(login: Login, prefix: &str) -> RunningRedis {
-        RunningRedis { login, prefix: prefix.to_owned(), claims: Arc::default() }
+        RunningRedis {
+            login,
+            prefix: prefix.to_owned(),
+            claims: Arc::default(),
+            marks: replicas::Marks::default(),
+        }
+    }
+
+    async fn find_obstacle(&self, nodes: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
+        for address in nodes.values() {
+            // A node that does not answer is reported later.
+            if let Ok(Some(why)) = self.obstacle_at(*address, nodes.len()).await {
+                return Some(format!("{} {why}", self.login.transport.host(*address)));
+            }
+        }
+        None
+    }
+
+    async fn obstacle_at(&self, address: SocketAddr, listed: usize) -> Result<Option<String>, String> {
+        let mut session = Session::open(address, &self.login).await?;
+        let info = session.info().await?;
+
+        // A cache that is full makes room for each new key by deleting another one, of the run or of others.
+        let limit = info.number("maxmemory").filter(|limit| *limit > 0);
+        let policy = info.get("maxmemory_policy").filter(|policy| *policy != "noeviction");
+        if let (Some(limit), Some(policy), Some(used)) = (limit, policy, info.number("used_memory"))
+            && limit.saturating_sub(used) < ROOM
+        {
+            return Ok(Some(format!(
+                "has less than {} MiB free, so {policy} could evict other keys",
+                ROOM >> 20
+            )));
+        }
+
+        if info.get("cluster_enabled") != Some("1") {
+            return Ok(None);
+        }
+        let cluster = session.call(&["CLUSTER".into(), "INFO".into()]).await?;
+        let primaries = Fields::of_lines(&text(&cluster).unwrap_or_default()).number("cluster_size");
+        let too_many = primaries.filter(|primaries| *primaries > listed as u64);
+        Ok(too_many.map(|primaries| {
+            format!("belongs to a cluster with {primaries} primaries; list all of its nodes")
+        }))
     }
 
     /// In a cluster, each primary has some of the keys.
@@ -52,6 +98,11 @@ impl RunningRedis {
         let mut session = Session::open(address, &self.login).await?;
         if session.info().await?.get("role") == Some("slave") {
             return Ok(false);
+        }
+        // Before the run there is no key, and only this shows whether the user may delete one.
+        match session.call(&["DEL".into(), self.prefix.clone().into()]).await {
+            Err(why) if moved(&why).is_none() => return Err(why),
+            _ => {}
         }
         let pattern = Bytes::from(format!("{}*", self.prefix));
         let mut cursor = Bytes::from("0");
@@ -99,7 +150,15 @@ impl Protocol for RunningRedis {
         &'a self,
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
-        replicas::agreement(nodes, &self.login).boxed()
+        replicas::agreement(nodes, &self.login, &self.marks).boxed()
+    }
+
+    fn obstacle<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        _: &'a Plan,
+    ) -> BoxFuture<'a, Option<String>> {
+        self.find_obstacle(nodes).boxed()
     }
 
     fn clean_up<'a>(

@@ -11,7 +11,7 @@ mod url;
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::net::lookup_host;
 use tokio::time::timeout;
@@ -39,6 +39,14 @@ pub(crate) struct Running {
 /// A new prefix for tables or keys. It does not depend on the seed, since a run that is repeated must not find old data.
 pub(crate) fn new_prefix() -> String {
     format!("harness_{:08x}_", RandomState::new().hash_one(()) >> 32)
+}
+
+/// Where the unique arguments of a user's ops begin. Rows of an earlier run must not pass for writes of this one.
+///
+/// It grows by 1,000 a second, which is more than a modest run uses. It wraps after 23 days, to fit a 32-bit column.
+pub(crate) fn unique_offset(now: SystemTime) -> u64 {
+    let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+    (since_epoch.as_millis() % 2_000_000_000) as u64
 }
 
 /// Whether [`new_prefix`] can have returned this text.
@@ -72,7 +80,7 @@ impl Running {
 
     /// What its built-in client creates, such as `the tables harness_0c1f44a2_* in postgres://tester@db:5432/scratch`.
     pub(crate) fn data(&self) -> String {
-        let is_sql = registry::client(self.url.protocol()).is_some_and(|client| client.login.is_some());
+        let is_sql = self.url.is_sql();
         format!(
             "the {} {}* in {}",
             if is_sql { "tables" } else { "keys" },
@@ -107,12 +115,14 @@ impl Running {
     pub(crate) fn explain(&self, why: &str) -> String {
         let has = |words: &[&str]| words.iter().any(|word| why.to_lowercase().contains(word));
         let is_about_login = has(&["password", "noauth", "access denied", "user name is empty"]);
-        let remedy = if has(&["unknownissuer", "badsignature"]) {
-            return "its certificate is not from a trusted authority; name the authority's file with ?ca=FILE".to_owned();
+        let remedy = if has(&["unknownissuer", "badsignature", "causedasendentity"]) {
+            return "its certificate is not from a trusted authority; name that authority, or a self-signed certificate, with ?ca=FILE".to_owned();
         } else if is_about_login && self.login.password.is_empty() {
             format!("; no password was found in the URL or in {}", password::sources(&self.url))
         } else if has(&["does not offer tls", "does not have this capability"]) {
             "; ?sslmode=disable connects without encryption".to_owned()
+        } else if self.url.tls.is_none() && has(&["no encryption", "insecure transport"]) {
+            "; ?sslmode=verify-full or ?ca=FILE switches TLS on".to_owned()
         } else {
             String::new()
         };

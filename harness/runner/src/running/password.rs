@@ -34,8 +34,10 @@ pub(super) fn find(url: &Url) -> Option<Password> {
         "postgres" => variable("PGPASSWORD").or_else(|| in_pgpass(&pgpass()?, url)),
         "mysql" => variable("MYSQL_PWD").or_else(|| in_my_cnf(&my_cnf()?, "password")),
         "redis" => variable("REDISCLI_AUTH"),
-        "etcd" => variable("ETCDCTL_PASSWORD")
-            .or_else(|| Some(variable("ETCDCTL_USER")?.split_once(':')?.1.to_owned())),
+        "etcd" => variable("ETCDCTL_PASSWORD").or_else(|| {
+            let login = variable("ETCDCTL_USER")?;
+            Some(login.strip_prefix(url.user.as_ref()?)?.strip_prefix(':')?.to_owned())
+        }),
         _ => None,
     };
     password.map(Password::from)

@@ -112,7 +112,8 @@ fn unreadable(path: &Path, why: impl Display) -> String {
 #[derive(Debug)]
 struct Verifier {
     usual: Arc<WebPkiServerVerifier>,
-    /// The content of `ca`. A server may show one of these itself, as a self-signed PostgreSQL does.
+    /// The content of `ca`. A server may show one of these itself, as a self-signed PostgreSQL does. That
+    /// identifies the server, so the certificate need not name it.
     pinned: Vec<CertificateDer<'static>>,
     ignores_name: bool,
 }
@@ -134,8 +135,8 @@ impl ServerCertVerifier for Verifier {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 self.ignores_name
             }
-            // That is how an authority's certificate is refused as a server's.
-            CertificateError::Other(_) => is_pinned,
+            // `rustls` has no variant of its own for an authority's certificate in the place of a server's.
+            CertificateError::Other(why) => is_pinned && format!("{why:?}").contains("CaUsedAsEndEntity"),
             _ => false,
         };
         if is_excused { Ok(ServerCertVerified::assertion()) } else { result }

@@ -86,9 +86,12 @@ impl Transport {
     }
 
     /// The address for a node that another node has referred to. None if the user has not named that node.
-    pub(crate) fn address_of(&self, real: SocketAddr) -> Option<SocketAddr> {
-        let Some(routes) = self.routes() else { return Some(real) };
-        routes.iter().find(|(_, route)| route.real == real).map(|(address, _)| *address)
+    pub(crate) fn address_of(&self, named: &str) -> Option<SocketAddr> {
+        let real = named.parse().ok();
+        let Some(routes) = self.routes() else { return real };
+        let mut matching =
+            routes.iter().filter(|(_, route)| Some(route.real) == real || route.host.to_string() == named);
+        matching.next().map(|(address, _)| *address)
     }
 
     /// Connects, with TLS from the first byte if the URL asks for it.

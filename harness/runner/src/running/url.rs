@@ -74,52 +74,91 @@ pub(crate) struct TlsSettings {
     pub(crate) ignores_name: bool,
 }
 
-/// Whether this is meant as a URL, and not as a name or a path.
+/// The parameters, under the names that the usual clients have for them.
+const CA: [&str; 5] = ["ca", "sslrootcert", "ssl-ca", "ssl_ca_certs", "cacert"];
+const CERTIFICATE: [&str; 4] = ["cert", "sslcert", "ssl-cert", "ssl_certfile"];
+const KEY: [&str; 4] = ["key", "sslkey", "ssl-key", "ssl_keyfile"];
+const MODE: [&str; 2] = ["sslmode", "ssl-mode"];
+const PASSWORD: &str = "password";
+
+/// Whether this is meant as a URL, even a wrong one, and not as a name or a path.
 pub(crate) fn is_url(text: &str) -> bool {
-    let scheme = text.split_once("://").map(|(scheme, _)| scheme);
-    scheme.is_some_and(|scheme| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'+'))
+    let scheme = text.trim_start().split_once(":/").map(|(scheme, _)| scheme);
+    scheme.is_some_and(|scheme| {
+        scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+:".contains(&byte))
+    })
 }
 
-/// Takes the password out of the value of `--system`, so that the rest can be printed. It need not be a valid URL.
-///
-/// All from the first colon after the scheme to the last `@` counts as the password, whether it is encoded or not.
+/// Takes the password out of the value of `--system`, so that the rest can be printed. It need not be a valid URL, and
+/// the password need not be encoded.
 pub fn split_password(system: &str) -> (String, Option<Password>) {
-    let Some((scheme, rest)) = system.split_once("://").filter(|_| is_url(system)) else {
-        return (system.to_owned(), None);
+    let Some((scheme, rest)) = system.split_once(":/").filter(|_| is_url(system)) else {
+        // The other form that PostgreSQL's clients take is no system, and the error would repeat it.
+        let (before, password) =
+            system.split_once(" password=").map_or((system, None), |(before, rest)| (before, Some(rest)));
+        return (before.to_owned(), password.map(|password| password.to_owned().into()));
     };
-    let mut passwords = Vec::new();
+    let rest = rest.trim_start_matches('/');
+    let mut url = system[..system.len() - rest.len()].to_owned();
+    let Parts { login, place, query } = Parts::of(rest);
+
+    // As in `redis-cli`, a login without a colon is a password. So the colon after a user must stay.
+    let is_redis = ["redis", "valkey"].iter().any(|name| scheme.to_lowercase().contains(name));
+    let (user, in_login) = login.split_once(':').unwrap_or(if is_redis { ("", login) } else { (login, "") });
+    if !user.is_empty() {
+        url.extend([user, if is_redis { ":@" } else { "@" }]);
+    }
+    url.push_str(place);
 
     // PostgreSQL's clients also take it as a parameter.
-    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let mut kept = Vec::new();
+    let (mut kept, mut in_query) = (Vec::new(), None::<String>);
     for parameter in query.split('&').filter(|_| !query.is_empty()) {
-        match parameter.strip_prefix("password=") {
-            Some(password) => passwords.push(password),
-            None => kept.push(parameter),
+        match (parameter.split_once('='), &mut in_query) {
+            (Some((name, value)), _) if name.eq_ignore_ascii_case(PASSWORD) => {
+                in_query = Some(value.to_owned())
+            }
+            (_, Some(password)) if !is_parameter(parameter) => password.extend(["&", parameter]),
+            _ => kept.push(parameter),
         }
     }
-    let rest = if kept.is_empty() { rest.to_owned() } else { format!("{rest}?{}", kept.join("&")) };
-
-    let mut url = format!("{scheme}://{rest}");
-    if let Some((login, hosts)) = rest.rsplit_once('@')
-        && let Some((user, password)) = login.split_once(':')
-    {
-        passwords.push(password);
-        url = if user.is_empty() {
-            format!("{scheme}://{hosts}")
-        } else {
-            format!("{scheme}://{user}@{hosts}")
-        };
+    if !kept.is_empty() {
+        url.extend(["?", &kept.join("&")]);
     }
-    let password = passwords.into_iter().find(|password| !password.is_empty());
-    (url, password.map(|password| decode(password).into()))
+    let password = in_query.or(Some(in_login.to_owned())).filter(|password| !password.is_empty());
+    (url, password.map(|password| decode(&password).into()))
+}
+
+/// `LOGIN@PLACE?QUERY`. A missing part is empty.
+struct Parts<'a> {
+    login: &'a str,
+    /// The hosts and the database.
+    place: &'a str,
+    query: &'a str,
+}
+
+impl Parts<'_> {
+    /// A password may contain `?`, and the value of a parameter `@`. A known name after the `?` tells them apart.
+    fn of(text: &str) -> Parts<'_> {
+        let known = text.match_indices('?').map(|(at, _)| at).find(|at| is_parameter(&text[at + 1..]));
+        let at_sign = text[..known.unwrap_or(text.len())].rfind('@');
+        let (login, rest) = at_sign.map_or(("", text), |at| (&text[..at], &text[at + 1..]));
+        let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
+        Parts { login, place, query }
+    }
+}
+
+/// Whether this text begins with a known parameter.
+fn is_parameter(text: &str) -> bool {
+    let names = [&CA[..], &CERTIFICATE, &KEY, &MODE, &[PASSWORD]].concat();
+    text.split_once('=').is_some_and(|(name, _)| names.contains(&name.to_lowercase().as_str()))
 }
 
 impl Url {
-    /// Parses a URL whose [password was taken out](split_password).
+    /// Parses a URL whose [password was taken out](split_password). In a wrong URL, a password can stand anywhere, so
+    /// errors do not repeat its hosts or its path.
     pub(crate) fn parse(text: &str) -> Result<Url, String> {
         let (name, rest) =
-            text.split_once("://").ok_or("expected a URL such as postgres://USER@HOST/DATABASE")?;
+            text.trim().split_once("://").ok_or("expected a URL such as postgres://USER@HOST/DATABASE")?;
         let scheme =
             SCHEMES.iter().find(|scheme| scheme.name.eq_ignore_ascii_case(name)).ok_or_else(|| {
                 format!(
@@ -127,9 +166,9 @@ impl Url {
                     SCHEMES.iter().map(|scheme| scheme.name).join(", ")
                 )
             })?;
-        let (user, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (hosts, database) = rest.split_once('/').unwrap_or((rest, ""));
+        let Parts { login, place, query } = Parts::of(rest);
+        let user = login.trim_end_matches(':');
+        let (hosts, database) = place.split_once('/').unwrap_or((place, ""));
 
         let hosts: Vec<Host> =
             hosts.split(',').map(|host| Host::parse(host.trim(), scheme.port)).try_collect()?;
@@ -138,7 +177,7 @@ impl Url {
         }
         match scheme.protocol {
             "redis" if !database.bytes().all(|byte| byte.is_ascii_digit()) => {
-                return Err(format!("the database of Redis is a number, not `{database}`"));
+                return Err("the database of Redis is a number".to_owned());
             }
             "etcd" | "http" | "command" if !database.is_empty() => {
                 return Err(format!("a URL with {name}:// has no path"));
@@ -149,7 +188,8 @@ impl Url {
             _ => {}
         }
         let given = |part: &str| Some(decode(part)).filter(|part| !part.is_empty());
-        let tls = tls_of(query, scheme, &hosts)?;
+        let from_environment = (scheme.protocol == "postgres" && query.is_empty()).then(parameters_of_libpq);
+        let tls = tls_of(from_environment.as_deref().unwrap_or(query), scheme, &hosts)?;
         Ok(Url { scheme, user: given(user), hosts, database: given(database), tls })
     }
 
@@ -169,8 +209,17 @@ impl Url {
         self.scheme.protocol
     }
 
+    pub(crate) fn is_sql(&self) -> bool {
+        ["postgres", "mysql"].contains(&self.protocol())
+    }
+
     pub(crate) fn without_parameters(&self) -> String {
-        let user = self.user.iter().map(|user| format!("{}@", utf8_percent_encode(user, RESERVED))).join("");
+        let after_user = if self.protocol() == "redis" { ":@" } else { "@" };
+        let user = self
+            .user
+            .iter()
+            .map(|user| format!("{}{after_user}", utf8_percent_encode(user, RESERVED)))
+            .join("");
         let database =
             self.database.iter().map(|name| format!("/{}", utf8_percent_encode(name, RESERVED))).join("");
         format!("{}://{user}{}{database}", self.scheme.name, self.hosts.iter().join(","))
@@ -204,20 +253,30 @@ impl fmt::Display for Url {
     }
 }
 
-/// Reads the parameters, under the names that the usual clients have for them.
+/// What the environment says about TLS for PostgreSQL, as a query. A mode that leaves the choice to the client is none.
+fn parameters_of_libpq() -> String {
+    let given = ["sslmode", "sslrootcert", "sslcert", "sslkey"].into_iter().filter_map(|name| {
+        let value = std::env::var(format!("PG{}", name.to_uppercase())).ok()?;
+        let is_choice = ["", "allow", "prefer"].contains(&value.as_str());
+        (!is_choice).then(|| format!("{name}={}", utf8_percent_encode(&value, RESERVED)))
+    });
+    itertools::join(given, "&")
+}
+
+/// Reads the parameters. None if the URL is not one for TLS.
 fn tls_of(query: &str, scheme: &Scheme, hosts: &[Host]) -> Result<Option<TlsSettings>, String> {
     let mut settings = TlsSettings::default();
     let mut is_requested = None;
+    let mut has_files = false;
     for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
         let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
         let path = Some(PathBuf::from(decode(value)));
+        has_files |= !MODE.contains(&name);
         match name {
-            "ca" | "sslrootcert" | "ssl-ca" | "ssl_ca_certs" | "cacert" => {
-                settings.ca = path.filter(|_| value != "system");
-            }
-            "cert" | "sslcert" | "ssl-cert" | "ssl_certfile" => settings.certificate = path,
-            "key" | "sslkey" | "ssl-key" | "ssl_keyfile" => settings.key = path,
-            "sslmode" | "ssl-mode" => {
+            _ if CA.contains(&name) => settings.ca = path.filter(|_| value != "system"),
+            _ if CERTIFICATE.contains(&name) => settings.certificate = path,
+            _ if KEY.contains(&name) => settings.key = path,
+            _ if MODE.contains(&name) => {
                 let mode = value.to_lowercase().replace('_', "-");
                 settings.ignores_name = mode == "verify-ca";
                 is_requested = Some(match mode.as_str() {
@@ -246,7 +305,6 @@ fn tls_of(query: &str, scheme: &Scheme, hosts: &[Host]) -> Result<Option<TlsSett
     }
 
     // No password crosses a network unencrypted unless the URL says so.
-    let has_files = settings.ca.is_some() || settings.certificate.is_some();
     let is_local = hosts.iter().all(Host::is_loopback);
     let has_tls = scheme.has_tls.or(is_requested).unwrap_or(has_files || !is_local);
     if is_requested.is_some_and(|requested| requested != has_tls) || (has_files && !has_tls) {
@@ -264,7 +322,7 @@ fn decode(text: &str) -> String {
 impl Host {
     /// `db`, `db:5432` or `[::1]:5432`.
     fn parse(text: &str, usual_port: Option<u16>) -> Result<Host, String> {
-        let wrong = || format!("`{text}` is not an address such as db.example:5432");
+        let wrong = || "one of the hosts is not an address such as db.example:5432".to_owned();
         let (name, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
             Some((name, port)) => (name, port.parse().ok().filter(|port| *port != 0)),
             None => (text, usual_port),
@@ -305,7 +363,13 @@ mod tests {
             ("postgres://u:p%40ss@db/x", "postgres://u@db/x", Some("p@ss")),
             ("postgres://u:a@b/c?d#e:f@db:1/x?ca=c", "postgres://u@db:1/x?ca=c", Some("a@b/c?d#e:f")),
             ("postgres://u@db:1/x?password=p@q&ca=c", "postgres://u@db:1/x?ca=c", Some("p@q")),
+            ("postgres://u@db?Password=a&b&ca=c", "postgres://u@db?ca=c", Some("a&b")),
+            ("postgres://u:p@db/x?ca=/me@corp/ca", "postgres://u@db/x?ca=/me@corp/ca", Some("p")),
             ("redis://:secret@db", "redis://db", Some("secret")),
+            ("redis://secret@db", "redis://db", Some("secret")),
+            ("redis://u:secret@db", "redis://u:@db", Some("secret")),
+            ("redis://u:@db", "redis://u:@db", None),
+            (" jdbc:mysql:/u:secret@db", " jdbc:mysql:/u@db", Some("secret")),
             ("mongodb+srv://u:secret@db", "mongodb+srv://u@db", Some("secret")),
             ("postgres://u@db:5432/x", "postgres://u@db:5432/x", None),
             ("./a:b@c/system.toml", "./a:b@c/system.toml", None),
@@ -325,7 +389,9 @@ mod tests {
                 "mysql://[::1]:3306?sslmode=verify-full&ca=/a%20b",
             ),
             ("etcds://a,b:1?cert=c&key=k", "etcds://a:2379,b:1?sslmode=verify-full&cert=c&key=k"),
-            ("redis://10.0.0.1/3", "redis://10.0.0.1:6379/3?sslmode=disable"),
+            ("redis://u:@10.0.0.1/3", "redis://u:@10.0.0.1:6379/3?sslmode=disable"),
+            ("postgres://localhost?ca=system", "postgres://localhost:5432?sslmode=verify-full"),
+            ("etcds://a?ca=/me@b/ca", "etcds://a:2379?sslmode=verify-full&ca=/me%40b/ca"),
         ] {
             let url = Url::parse(given).unwrap();
             assert_eq!(url.to_string(), written);
@@ -340,7 +406,7 @@ mod tests {
             ("postgres://db?sslmode=prefer", "TLS is verified or off"),
             ("postgres://db?sslmode=verify-ca", "needs the authority's file"),
             ("postgres://db?options=x", "unknown parameter `options`"),
-            ("redis://db?ca=ca.pem", "contradict the scheme"),
+            ("redis://db?ca=system", "contradict the scheme"),
             ("rediss://db?cert=c", "both `cert` and `key`"),
             ("redis://db/main", "is a number"),
             ("etcd://-oProxyCommand", "is not an address"),

@@ -53,7 +53,7 @@ impl Clients {
             let value = match argument {
                 Argument::Unique => {
                     self.last_unique += 1;
-                    self.last_unique.into()
+                    (spec.unique_offset + self.last_unique).into()
                 }
                 Argument::Range(range) => self.rng.random_range(range.clone()).into(),
                 Argument::OneOf(values) => values.choose(&mut self.rng).cloned().unwrap_or_default(),

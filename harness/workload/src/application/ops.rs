@@ -20,6 +20,8 @@ pub struct OpSpec {
     pub only_reads: bool,
     /// Its arguments, by name.
     pub arguments: BTreeMap<String, Argument>,
+    /// What is added to its unique arguments, which otherwise count from 1. All ops of a run have the same.
+    pub unique_offset: u64,
 }
 
 /// Where the value of an argument comes from.

@@ -20,6 +20,10 @@ effect = ["ls", "{node}"]
 [fault.nothing]
 begin = ["true"]
 heal = ["true"]
+[fault.pretend]
+begin = ["true"]
+heal = ["true"]
+effect = ["true"]
 "#;
 const NODE: &str = r#"protocol = "redis"
 nodes = 1
@@ -66,10 +70,11 @@ fn fault_counts_only_with_evidence_and_is_repeated_by_name() {
     let both =
         run(&folder, "--system system.toml --nemesis mark,nothing --interval 0.5,0.5 --time-limit 4.5");
     both.assert_correct();
-    let texts: Vec<&str> = both.faults().iter().map(|fault| fault["text"].as_str().unwrap()).collect();
-    if both.is_valid() && texts.len() > 1 {
-        assert!(texts[0].ends_with("mark n1; took effect: `effect` says: n1"), "{both}");
-    }
+    let text = both.faults()[0]["text"].as_str().unwrap();
+    assert!(
+        text.ends_with("mark n1; took effect: `effect` says: n1") || text.contains("no client was active"),
+        "{both}"
+    );
     assert!(!both.to_string().contains("transfer") && !is_marked(&folder), "{both}");
     assert!(!folder.path().join("latest/cleanup.json").exists());
     check_again(&folder, both.code.unwrap());
@@ -78,11 +83,13 @@ fn fault_counts_only_with_evidence_and_is_repeated_by_name() {
     let again = run(&folder, WITH_SCHEDULE);
     assert_eq!(again.faults().first().map(|fault| &fault["fault"]), Some(&"mark".into()), "{again}");
 
-    let idle = run(&folder, "--system system.toml --nemesis nothing --interval 0.5,0.5 --time-limit 3");
+    let idle =
+        run(&folder, "--system system.toml --nemesis pretend,nothing --interval 0.5,0.5 --time-limit 4");
+    assert_eq!(idle.report["untested"][0]["fault"], "pretend", "{idle}");
     // On a busy machine, the node can be too slow for a probe, which looks like an effect.
-    if is_night() || idle.effective_faults().is_empty() {
-        idle.assert_verdict("unknown");
-        assert_eq!(idle.report["untested"][0]["fault"], "nothing", "{idle}");
+    match idle.effective_faults().first() {
+        Some(fault) => assert!(!is_night() && fault["because"] == "n1 did not serve clients", "{idle}"),
+        None => idle.assert_verdict("unknown"),
     }
 }
 
@@ -100,7 +107,7 @@ fn fault_is_healed_after_an_error_an_interrupt_and_a_kill() {
 
     end(begin(&folder), Signal::SIGKILL);
     assert!(is_marked(&folder));
-    assert_eq!((heal(folder.path(), "").code, is_marked(&folder)), (Some(0), false));
+    assert_eq!((heal(&folder.path().join("latest"), "").code, is_marked(&folder)), (Some(0), false));
 }
 
 #[test]
@@ -111,9 +118,9 @@ fn last_line_says_what_could_not_be_healed() {
     assert!(code == Some(255) && last.contains("left to heal or remove: the fault `mark n1`"), "{last}");
     assert!(last.contains(" heal /"), "{last}");
 
-    assert_eq!(heal(folder.path(), "").code, Some(255));
+    assert_eq!(heal(&folder.path().join("latest"), "").code, Some(255));
     fs::remove_file(folder.path().join("stuck")).unwrap();
-    assert_eq!((heal(folder.path(), "").code, is_marked(&folder)), (Some(0), false));
+    assert_eq!((heal(&folder.path().join("latest"), "").code, is_marked(&folder)), (Some(0), false));
 }
 
 #[test]

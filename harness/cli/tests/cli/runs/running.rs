@@ -198,13 +198,15 @@ fn mariadb_is_left_as_it_was_found() {
         .run(&format!("--system mysql://HOST/scratch?ssl-ca=ca.pem --workload set {SHORT}"))
         .assert_verdict("valid");
 
-    // The user's own statements get no tables from the harness.
+    // The user's own statements get no tables from the harness, and do not repeat the values of an earlier run.
     let file = "protocol = 'mysql'\naddresses = 'mysql://HOST/scratch?ca=ca.pem'\n\
         op.add = { sql = 'INSERT INTO lists VALUES ({n})', arguments.n = 'unique' }\n\
         invariant = [{ name = 'ids differ', sql = 'SELECT id FROM lists GROUP BY id HAVING count(*) > 1' }]";
     fs::write(server.folder.path().join("system.toml"), server.fill(file)).unwrap();
-    server.shell("mariadb --no-defaults -S socket -u root scratch -e 'DELETE FROM lists'");
-    server.run(&format!("--system system.toml {SHORT}")).assert_verdict("valid");
+    for _ in 0..2 {
+        server.run(&format!("--system system.toml {SHORT}")).assert_verdict("valid");
+    }
+    server.shell("mariadb --no-defaults -S socket -u root scratch -e 'INSERT INTO lists VALUES (7)'");
     server.run(&format!("--system system.toml {SHORT}")).assert_verdict("invalid");
     assert_eq!(server.shell(tables), "lists\n");
 
@@ -227,7 +229,7 @@ fn redis_keeps_its_other_keys() {
         Server::start(REDIS, &format!("{REDIS_CLI} mset k0 mine object mine harness_ mine | grep OK"));
     let keys = || server.shell(&format!("{REDIS_CLI} keys '*' | sort"));
     let before = keys();
-    let url = "rediss://tester@HOST/2?ca=other.pem";
+    let url = "rediss://tester:@HOST/2?ca=other.pem";
     let workloads =
         "cas-register set counter unique-ids bank list-append cached-reads cache-transactions lock,--fencing";
     for workload in workloads.split(' ') {
@@ -239,28 +241,46 @@ fn redis_keeps_its_other_keys() {
         assert_eq!(keys(), before, "{workload}");
     }
     server.assert_refuses("rediss://tester:s3cr-wrong@HOST?ca=other.pem", "WRONGPASS");
-    server.assert_refuses("rediss://tester@HOST?ca=ca.pem", "certificate");
+    server.assert_refuses("rediss://tester:@HOST?ca=ca.pem", "self-signed certificate");
+
+    // Neither a user who could not clean up nor a full cache gets a single key.
+    let with_password = format!("rediss://tester:{IN_URL}@HOST/2?ca=other.pem");
+    for (change, undo, why) in [
+        ("acl setuser tester -scan", "acl setuser tester +scan", "would not be able to remove"),
+        (
+            "config set maxmemory 20mb maxmemory-policy allkeys-lru",
+            "config set maxmemory 0",
+            "could evict other keys",
+        ),
+    ] {
+        server.shell(&format!("{REDIS_CLI} {change}"));
+        server.assert_refuses(&with_password, why);
+        server.shell(&format!("{REDIS_CLI} {undo}"));
+    }
 
     // A run that is killed leaves its keys, and one command removes them.
     let mut harness =
         command(server.folder.path(), &server.fill(&format!("--system {url} --time-limit 600")));
     let mut killed = harness.env("REDISCLI_AUTH", PASSWORD).stderr(Stdio::null()).spawn().unwrap();
     assert!(becomes_true(|| keys() != before));
-    assert!(heal(server.folder.path(), PASSWORD).stderr.contains("still going on"));
+    assert!(heal(&server.folder.path().join("latest"), PASSWORD).stderr.contains("still going on"));
     killed.kill().unwrap();
     killed.wait().unwrap();
-    let refused = heal(server.folder.path(), "wrong");
+    let killed = fs::canonicalize(server.folder.path().join("latest")).unwrap();
+    let next = server.run(&format!("--system {with_password} --time-limit 0.1"));
+    assert!(next.stderr.contains(&format!("heal {}\n", killed.display())), "{next}");
+    let refused = heal(&killed, "wrong");
     assert!(
         refused.code == Some(255) && refused.stderr.contains("left to heal or remove: the keys"),
         "{refused}"
     );
-    assert_eq!((heal(server.folder.path(), PASSWORD).code, keys()), (Some(0), before));
+    assert_eq!((heal(&killed, PASSWORD).code, keys()), (Some(0), before));
 }
 
-/// `harness heal` for the latest run in this folder, with a password for Redis.
+/// `harness heal` for the run with this folder, with a password for Redis.
 pub(super) fn heal(folder: &Path, password: &str) -> Run {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    Run::of(harness.arg("heal").arg(folder.join("latest")).env("REDISCLI_AUTH", password))
+    Run::of(harness.arg("heal").arg(folder).env("REDISCLI_AUTH", password))
 }
 
 const ETCD: &str = "exec etcd --data-dir data --bcrypt-cost 4 --cert-file server.pem --key-file server.key \
@@ -326,6 +346,12 @@ fn what_needs_control_of_the_nodes_is_refused_before_any_connection() {
         let run = run(&folder, &format!("--system {url} {flags}"));
         assert!(run.code == Some(254) && run.stderr.contains(why), "{flags}: {run}");
         assert!(!run.to_string().contains("s3cr"), "{run}");
+    }
+    for wrong in
+        ["redis://u:s3cr@localhost", "--system jdbc:mysql://u:s3cr@localhost", "--system redis://u:s3cr"]
+    {
+        let run = run(&folder, wrong);
+        assert!(run.code == Some(254) && !run.to_string().contains("s3cr"), "{run}");
     }
     let both = run(&folder, "--system system.toml");
     assert!(both.stderr.contains("line 3: nodes that already run cannot have `start`"), "{both}");

@@ -60,7 +60,9 @@ impl Observer {
 /// A warning if several nodes of a system file seem to lead although there is no fault. Faults at the leader may then
 /// miss it, as when each node has a proxy to the primary.
 pub(super) async fn several_leaders(cluster: &Cluster) -> Option<String> {
-    let expects_one = cluster.system.is_user_defined() || cluster.layout.needs_leader;
+    // A URL has no key to correct, and may name a cluster with several primaries.
+    let is_described = cluster.system.is_user_defined() && !cluster.layout.has_running_nodes();
+    let expects_one = is_described || cluster.layout.needs_leader;
     if !expects_one || cluster.layout.leader != LeaderSource::Observed {
         return None;
     }

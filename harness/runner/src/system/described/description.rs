@@ -72,7 +72,7 @@ impl Description {
     /// The description of a system that already runs: the smallest file that says so.
     pub(crate) fn of_url(text: &str, password: Option<Password>) -> Result<Description, Error> {
         let (text, in_url) = split_password(text);
-        let refuse = |why: String| Error::Plan(format!("{text}: {why}"));
+        let refuse = |why: String| Error::Plan(format!("this URL cannot be used: {why}"));
         let folder = std::env::current_dir().map_err(Error::file(Path::new(".")))?;
         let url = Url::parse(&text).map_err(refuse)?.relative_to(&folder);
         let protocol = url.protocol();

@@ -79,8 +79,15 @@ impl Reader<'_> {
             return Err(self.error(span, format!("this URL is not one of the protocol `{protocol}`")));
         }
 
-        let has_login = !["http", "command"].contains(&url.protocol());
+        // The file's login is that of its protocol, or else that of the database for its invariants.
+        let has_own_client = ["http", "command"].contains(&context.protocol);
+        let has_login = if has_own_client { url.is_sql() } else { url.protocol() == context.protocol };
         let mut given = if has_login { context.login.clone() } else { GivenLogin::default() };
+        if given.database.is_some() && !url.is_sql() {
+            return Err(
+                self.error(span, "`database` is only for SQL; the URL of Redis can end with a number")
+            );
+        }
         given.password = password.or(given.password);
         Ok(Running::new(url, &given))
     }
