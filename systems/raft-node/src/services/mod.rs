@@ -61,7 +61,7 @@ impl Services {
         loop {
             match attempt().await {
                 Err(error) if is_passing(&error) && Instant::now() < deadline => {
-                    sleep(self.election / 10).await
+                    sleep(self.election / 10).await;
                 }
                 result => return result,
             }

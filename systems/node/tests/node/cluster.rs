@@ -1,7 +1,7 @@
 //! Three nodes in one process, with real sockets and real disks.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "../../replica/tests/replicas/journal.rs"]
+#[path = "../../../replica/tests/replicas/journal.rs"]
 mod journal;
 
 use std::collections::BTreeMap;
