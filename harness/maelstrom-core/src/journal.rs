@@ -12,8 +12,10 @@ use crate::json;
 
 /// How much of a body or of a line of output is kept, in bytes.
 const MAX_TEXT: usize = 4096;
-/// The memory for all entries, in bytes. Later entries are left out.
-const BUDGET: usize = 256 << 20;
+/// The memory for all messages, in bytes. Later ones are left out.
+const MESSAGE_BUDGET: usize = 256 << 20;
+/// The same for lines of logs. It is separate, so that a flood of lines cannot displace the messages.
+const LOG_BUDGET: usize = 64 << 20;
 
 /// What went through the network, and what the nodes logged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -31,7 +33,8 @@ pub struct Journal {
     pub disturbed: u64,
     /// How many messages there were of each type.
     types: BTreeMap<Arc<str>, u64>,
-    bytes: usize,
+    message_bytes: usize,
+    log_bytes: usize,
 }
 
 /// Counts of messages.
@@ -136,13 +139,19 @@ impl Journal {
 
     /// Adds an entry that is made from the start of this text. Returns its position, if it fits.
     pub(crate) fn add(&mut self, text: &str, entry: impl FnOnce(String) -> Entry) -> Option<usize> {
-        if self.bytes >= BUDGET {
+        let text = json::start_of(text, MAX_TEXT);
+        let size = size_of::<Entry>() + text.len();
+        let entry = entry(text);
+        let (used, budget) = match entry {
+            Entry::Message(_) => (&mut self.message_bytes, MESSAGE_BUDGET),
+            Entry::Log(_) => (&mut self.log_bytes, LOG_BUDGET),
+        };
+        if *used >= budget {
             self.left_out += 1;
             return None;
         }
-        let text = json::start_of(text, MAX_TEXT);
-        self.bytes += size_of::<Entry>() + text.len();
-        self.entries.push(entry(text));
+        *used += size;
+        self.entries.push(entry);
         Some(self.entries.len() - 1)
     }
 

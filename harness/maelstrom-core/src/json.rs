@@ -7,6 +7,8 @@ use serde_json::Value;
 
 /// How much of a line a sentence quotes, in bytes.
 const QUOTED: usize = 160;
+/// An integer with fewer digits fits into 64 bits.
+const LONG_NUMBER: usize = 19;
 
 /// Tells which bytes of valid JSON belong to strings.
 #[derive(Default)]
@@ -83,9 +85,17 @@ pub(crate) fn canonical(json: &str) -> Cow<'_, str> {
     if !json.contains(['{', '\\']) {
         return json.into();
     }
+    // Parsing could round such a number, and so make different values equal.
+    if json.split(|letter: char| !letter.is_ascii_digit()).any(is_beyond_64_bits) {
+        return json.into();
+    }
     let Ok(mut value) = serde_json::from_str::<Value>(json) else { return json.into() };
     value.sort_all_objects();
     value.to_string().into()
+}
+
+fn is_beyond_64_bits(digits: &str) -> bool {
+    digits.len() >= LONG_NUMBER && digits.parse::<i64>().is_err()
 }
 
 /// A text, cut to about so many bytes.
@@ -126,8 +136,8 @@ mod tests {
     fn equal_values_have_one_spelling() {
         assert_eq!(canonical(r#"{"b":1,"a":"\u0041"}"#), canonical(r#"{"a":"A","b":1}"#));
         assert_ne!(
-            canonical("340282366920938463463374607431768211455"),
-            canonical("340282366920938463463374607431768211454")
+            canonical(r#"{"id":340282366920938463463374607431768211455}"#),
+            canonical(r#"{"id":340282366920938463463374607431768211454}"#)
         );
     }
 }

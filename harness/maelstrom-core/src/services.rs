@@ -35,10 +35,10 @@ impl Service {
 /// The state of all services. Keys and values are JSON as text.
 pub(crate) struct Services {
     rng: ChaCha8Rng,
-    linearizable: BTreeMap<String, String>,
+    linearizable: Store,
     sequential: Sequential,
     /// Maelstrom's two replicas never exchange their writes, and programs are written against that.
-    replicas: [BTreeMap<String, String>; 2],
+    replicas: [Store; 2],
     next_timestamp: u64,
 }
 
@@ -48,13 +48,20 @@ impl Services {
         Services { rng, linearizable, sequential, replicas, next_timestamp: 0 }
     }
 
+    /// The size of all keys and values that are kept.
+    pub(crate) fn bytes(&self) -> usize {
+        let of_replicas: usize = self.replicas.iter().map(|replica| replica.bytes).sum();
+        self.linearizable.bytes + self.sequential.bytes + of_replicas
+    }
+
     /// The body of the reply; none if the service has no such request.
     pub(crate) fn answer(&mut self, service: Service, sender: Address, body: &str) -> Option<String> {
         let fields = match service {
-            Service::LinKv => Request::read(body, true)?.apply(&mut self.linearizable),
+            Service::LinKv => self.linearizable.apply(&Request::read(body, true)?),
             Service::SeqKv => self.sequential.apply(&Request::read(body, true)?, sender, &mut self.rng),
             Service::LwwKv => {
-                Request::read(body, false)?.apply(&mut self.replicas[self.rng.random_range(0..2)])
+                let request = Request::read(body, false)?;
+                self.replicas[self.rng.random_range(0..2)].apply(&request)
             }
             Service::LinTso => {
                 json::member(body, "type").filter(|kind| *kind == r#""ts""#)?;
@@ -116,11 +123,24 @@ impl<'a> Request<'a> {
             (Action::Read | Action::Cas { .. }, None) => (error(20, "key does not exist"), None),
         }
     }
+}
 
-    fn apply(self, store: &mut BTreeMap<String, String>) -> String {
-        let (reply, written) = self.outcome(store.get(&self.key).map(String::as_str));
+/// A store with one state.
+#[derive(Default)]
+struct Store {
+    values: BTreeMap<String, String>,
+    bytes: usize,
+}
+
+impl Store {
+    fn apply(&mut self, request: &Request<'_>) -> String {
+        let key = &request.key;
+        let (reply, written) = request.outcome(self.values.get(key).map(String::as_str));
         if let Some(value) = written {
-            store.insert(self.key, value.to_owned());
+            self.bytes += key.len() + value.len();
+            if let Some(replaced) = self.values.insert(key.clone(), value.to_owned()) {
+                self.bytes -= key.len() + replaced.len();
+            }
         }
         reply
     }
@@ -131,6 +151,7 @@ impl<'a> Request<'a> {
 struct Sequential {
     /// The recent values of each key, each with the number of the first state that has it.
     versions: BTreeMap<String, VecDeque<(u64, String)>>,
+    bytes: usize,
     newest: u64,
     /// The last state that each sender has seen.
     positions: BTreeMap<Address, u64>,
@@ -153,8 +174,10 @@ impl Sequential {
         if let Some(value) = written {
             let versions = self.versions.entry(request.key.clone()).or_default();
             versions.push_back((self.newest, value.to_owned()));
+            self.bytes += request.key.len() + value.len();
             while versions.get(1).is_some_and(|(since, _)| *since <= oldest) {
-                versions.pop_front();
+                let (_, forgotten) = versions.pop_front().expect("there are two versions");
+                self.bytes -= request.key.len() + forgotten.len();
             }
         }
         reply
@@ -213,6 +236,27 @@ mod tests {
         // A write brings its sender up to date.
         ask(services, Service::SeqKv, 2, &json!({"type": "write", "key": "y", "value": 1}));
         assert_eq!(ask(services, Service::SeqKv, 2, &read)["value"], 199);
+    }
+
+    #[test]
+    fn size_grows_with_keys_and_not_with_overwrites() {
+        for service in [Service::LinKv, Service::SeqKv, Service::LwwKv] {
+            let services = &mut Services::new(Stream::Services.of(0));
+            let mut write_all = |key_of: fn(u32) -> u32| {
+                for value in 1000..1200 {
+                    ask(
+                        services,
+                        service,
+                        0,
+                        &json!({"type": "write", "key": key_of(value), "value": value}),
+                    );
+                }
+                services.bytes()
+            };
+            let of_one_key = write_all(|_| 0);
+            assert!(of_one_key < 200, "{service}");
+            assert_eq!(write_all(|value| value), of_one_key + 200 * 8, "{service}");
+        }
     }
 
     #[test]

@@ -20,6 +20,8 @@ struct Gossip {
     retry: bool,
     /// When n0 begins to read its input.
     slow_start: u64,
+    /// The type of request that no node answers.
+    ignored: &'static str,
     now: u64,
     nodes: [Node; 3],
     events: Vec<(usize, Event)>,
@@ -50,6 +52,7 @@ impl Gossip {
         let kind = body["type"].as_str().unwrap();
         let mut reply = json!({ "type": format!("{kind}_ok"), "in_reply_to": body["msg_id"] });
         match kind {
+            _ if kind == self.ignored => return,
             "gossip" => {
                 return values.extend(body["values"].as_array().unwrap().iter().filter_map(Value::as_u64));
             }
@@ -70,11 +73,13 @@ impl Place for Gossip {
     }
 
     fn start(&mut self, node: usize) -> io::Result<()> {
+        self.events.push((node, Event::Stderr(b"no line end".to_vec())));
         self.resume(node)
     }
 
     fn kill(&mut self, node: usize) -> io::Result<()> {
         self.nodes[node] = Node::default();
+        self.events.retain(|(other, _)| *other != node);
         Ok(())
     }
 
@@ -232,6 +237,22 @@ fn gossip_waits_until_a_slow_node_knows_its_name() {
             .any(|sent| &*sent.kind == "gossip" && &*sent.dest == "n0" && sent.time < record.began)
     );
     assert_eq!(check(&settings, &record, &Budget::default()).verdict.word(), "valid");
+}
+
+#[test]
+fn gossip_of_a_silent_node_is_not_blamed_on_a_buffer() {
+    let mut place = Gossip { retry: true, ignored: "topology", ..Gossip::default() };
+    let settings = settings(1, &[]);
+    let record = run(&settings, &Script::default(), &mut place, &mut ()).unwrap();
+    let verdict = check(&settings, &record, &Budget::default()).verdict;
+    assert!(verdict.reason().unwrap().contains("`topology` within 10 s: expected the line"), "{verdict:?}");
+}
+
+#[test]
+fn last_line_of_a_log_needs_no_line_end() {
+    let (record, _) = play(&settings(1, &[]), &Script::default(), false);
+    let is_kept = |entry: &&Entry| matches!(entry, Entry::Log(line) if line.text == "no line end");
+    assert_eq!(record.journal.entries.iter().filter(is_kept).count(), 3);
 }
 
 #[test]

@@ -94,7 +94,7 @@ impl Observer for Live<'_> {
                 }
             }
             Notice::Received(line) if self.logging.log_net_recv => {
-                self.print(time, format_args!("recv {line}"))
+                self.print(time, format_args!("recv {line}"));
             }
             Notice::Logged(node, line) => {
                 let logged = self.log(node, line);

@@ -18,6 +18,8 @@ use terminal::exit::{Exit, Refusal};
 use terminal::{render, signals};
 use tokio::net::TcpListener;
 
+use crate::report::{NODE_FILES, PAGE};
+
 const HEAD: &str = "<!doctype html><meta charset=utf-8><meta name=color-scheme content='light dark'><title>Runs</title>\
     <style>body{font:15px/1.5 sans-serif;margin:24px}td{padding:3px 18px 3px 0;vertical-align:top}\
     td:not(:last-child){white-space:nowrap}.valid{color:#2f9158}.invalid{color:#d9364f}</style>";
@@ -85,7 +87,8 @@ fn content(store: &Path, path: &Path) -> io::Result<Response> {
         return Err(io::ErrorKind::NotFound.into());
     }
     // What nodes have written stays text.
-    let kind = if path.ends_with(crate::report::PAGE) { "text/html" } else { "text/plain" };
+    let is_of_nodes = path.strip_prefix(store).unwrap_or(path).iter().any(|part| part == NODE_FILES);
+    let kind = if path.ends_with(PAGE) && !is_of_nodes { "text/html" } else { "text/plain" };
     let headers = [
         (header::CONTENT_TYPE, format!("{kind}; charset=utf-8")),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff".into()),
@@ -108,8 +111,7 @@ fn runs(store: &Path) -> io::Result<String> {
         let [verdict, reason] =
             ["verdict", "reason"].map(|key| in_xml(results[key].as_str().unwrap_or_default()));
         let title = run.strip_prefix(store).unwrap_or(&run).to_string_lossy();
-        let (report, files) =
-            (link(store, &run.join(crate::report::PAGE), &title), link(store, &run, "files"));
+        let (report, files) = (link(store, &run.join(PAGE), &title), link(store, &run, "files"));
         let class = if ["valid", "invalid"].contains(&&*verdict) { &*verdict } else { "" };
         let _ = writeln!(page, "<tr><td>{report}<td>{files}<td class=\"{class}\">{verdict}<td>{reason}");
     }

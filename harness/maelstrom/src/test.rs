@@ -130,7 +130,7 @@ pub(crate) fn command(tests: Vec<Test>) -> Result<Exit, Refusal> {
 
 fn run(test: &Test, folder: &Folder) -> Result<Record, Refusal> {
     let Test { settings, program, logging, .. } = test;
-    let (logs, files) = (folder.file("node-logs"), folder.file("node-files"));
+    let (logs, files) = (folder.file("node-logs"), folder.file(report::NODE_FILES));
     let unwritable = |error| Refusal::broken(format_args!("{}: {error}", folder.path().display()));
     fs::create_dir(&files).map_err(unwritable)?;
     let mut live =

@@ -61,6 +61,9 @@ impl Job<'_> {
             checker::Verdict::Unknown { .. } => {
                 Verdict::Unknown("the checker reached its limit of time or memory".to_owned())
             }
+            checker::Verdict::Valid { .. } if mismatch.is_some() && proof::unproven(&history).is_some() => {
+                Verdict::Unknown("too few answers match their requests".to_owned())
+            }
             checker::Verdict::Valid { .. } => {
                 let caveat = assessment.caveat.as_ref().map(ToString::to_string);
                 proof::unproven(&history).or(caveat).map_or(Verdict::Valid, Verdict::Unknown)

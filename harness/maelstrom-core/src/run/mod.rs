@@ -70,6 +70,9 @@ pub fn run(
         Err(Stop::Limit(why)) => Ending::Stopped(why),
         Err(Stop::Place(error)) => return Err(error),
     };
+    for node in 0..run.nodes.len() {
+        run.flush_log(node);
+    }
     let Run { history, journal, played, began, complaints, .. } = run;
     Ok(Record { history: history.finish(), journal, script: played, began, ending, complaints })
 }

@@ -9,12 +9,15 @@ use crate::json::{self, quoted};
 use crate::message::{Address, Message};
 use crate::place::Notice;
 use crate::router::Packet;
+use crate::services::Service;
 
 /// By default, a run may have so many messages, and so many more for each op.
 const MAX_MESSAGES: u64 = 500_000;
 const MAX_MESSAGES_PER_OP: u64 = 200;
 /// The most bytes that may be in flight, or wait for one node.
 const MAX_BACKLOG: usize = 64 << 20;
+/// The most bytes that all services together keep.
+const MAX_STORED: usize = 512 << 20;
 /// How much of its last message is kept for the case that a node crashes, in bytes.
 const LAST_INPUT: usize = 200;
 
@@ -89,21 +92,27 @@ impl Run<'_> {
                     _ => self.write(node, line)?,
                 },
                 Address::Client(name) => self.on_client_message(name, &message)?,
-                Address::Service(service) => {
-                    if let Some(body) = self.services.answer(service, message.src, &message.body) {
-                        self.send(Message::new(message.dest, message.src, body))?;
-                    } else {
-                        let (from, body) = (self.directory.name(message.from), quoted(&message.body));
-                        let sentence = format!(
-                            "{from} sent {body} to {service}, which answers only {}",
-                            service.requests()
-                        );
-                        self.complain("unknown-request", sentence);
-                    }
-                }
+                Address::Service(service) => self.on_service_request(service, &message)?,
             }
         }
         Ok(())
+    }
+
+    fn on_service_request(&mut self, service: Service, request: &Message) -> Result<(), Stop> {
+        let Some(reply) = self.services.answer(service, request.src, &request.body) else {
+            let (from, body) = (self.directory.name(request.from), quoted(&request.body));
+            let sentence =
+                format!("{from} sent {body} to {service}, which answers only {}", service.requests());
+            self.complain("unknown-request", sentence);
+            return Ok(());
+        };
+        if self.services.bytes() > MAX_STORED {
+            let limit = MAX_STORED >> 20;
+            return Err(Stop::Limit(format!(
+                "the services hold more than {limit} MiB: store less under each new key"
+            )));
+        }
+        self.send(Message::new(request.dest, request.src, reply))
     }
 
     /// A node that has just been restarted gets no ops before its setup is complete.

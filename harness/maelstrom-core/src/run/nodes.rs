@@ -8,7 +8,7 @@ use crate::SECOND;
 use crate::clients::Connection;
 use crate::journal::{Entry, LogLine};
 use crate::json::{self, quoted};
-use crate::message::Message;
+use crate::message::{Address, Message};
 use crate::place::{Event, Notice};
 use crate::record::Finding;
 use crate::workloads::Workload;
@@ -242,15 +242,18 @@ impl Run<'_> {
         Err(self.broken(node, finding))
     }
 
-    /// Closes the input of a node. Returns the first line that it then writes: a buffer has held that back.
+    /// Closes the input of a node. Returns the reply to its setup if it then writes one: a buffer has held that back.
     fn held_back(&mut self, node: usize) -> Result<Option<String>, Stop> {
         self.place.close_input(node);
         let deadline = self.now + FLUSH_TIMEOUT;
-        while self.place.now() < deadline {
+        while self.place.now() < deadline && self.nodes[node].stdout.len() <= MAX_LINE {
             for (_, event) in self.place.wait(deadline)?.into_iter().filter(|(other, _)| *other == node) {
                 match event {
                     Event::Stdout(bytes) => {
-                        return Ok(split(&bytes).next().map(|line| quoted(&String::from_utf8_lossy(line))));
+                        let lines = complete_lines(&mut self.nodes[node].stdout, &bytes);
+                        if let Some(line) = split(&lines).find(|line| self.is_setup_reply(node, line)) {
+                            return Ok(Some(quoted(&String::from_utf8_lossy(line))));
+                        }
                     }
                     Event::Stderr(bytes) => self.on_stderr(node, &bytes),
                     Event::Exited(_) => return Ok(None),
@@ -258,5 +261,11 @@ impl Run<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Other lines say nothing about a buffer: a node may gossip all the time, and never answer.
+    fn is_setup_reply(&self, node: usize, line: &[u8]) -> bool {
+        let client = Address::Client(self.nodes[node].setup.name);
+        self.directory.parse(node, line).is_ok_and(|message| message.dest == client)
     }
 }

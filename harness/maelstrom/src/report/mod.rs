@@ -28,6 +28,9 @@ use crate::test::Test;
 /// The name of the page in the folder of a run.
 pub(crate) const PAGE: &str = "report.html";
 
+/// The name of the working folder of the nodes in the folder of a run.
+pub(crate) const NODE_FILES: &str = "node-files";
+
 /// The percentiles of the stable latencies that Maelstrom reports.
 const PERCENTILES: [usize; 5] = [0, 50, 95, 99, 100];
 
@@ -157,7 +160,7 @@ impl Report {
         }
         if journal.left_out > 0 {
             remarks.push(format!(
-                "the journal lacks the last {} messages and lines, for their size",
+                "the journal is full, and lacks {} later messages or lines of logs",
                 journal.left_out
             ));
         }

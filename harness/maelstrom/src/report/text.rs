@@ -66,12 +66,14 @@ impl Report {
 
     fn add_verdict(&self, lines: &mut Lines) {
         match (&self.witness, &self.reason) {
-            (Some(witness), _) => {
-                lines.add_evidence_after("invalid: ", &checker::Verdict::Invalid { witness: witness.clone() })
+            // The drawing explains a wrong answer, so it would mislead about a missing one.
+            (Some(witness), _) if self.rule != Some("unanswered") => {
+                lines
+                    .add_evidence_after("invalid: ", &checker::Verdict::Invalid { witness: witness.clone() });
             }
-            (None, Some(reason)) => lines.add(format_args!("{}: {reason}", self.verdict)),
-            (None, None) if self.stricter.is_empty() => lines.add("valid"),
-            (None, None) => lines.add("valid by Maelstrom's rules"),
+            (_, Some(reason)) => lines.add(format_args!("{}: {reason}", self.verdict)),
+            (_, None) if self.stricter.is_empty() => lines.add("valid"),
+            (_, None) => lines.add("valid by Maelstrom's rules"),
         }
         if !self.node_output.is_empty() {
             lines.add("the end of its log:");
