@@ -12,7 +12,7 @@ use crate::messages::testing::run;
 
 fn op(weight: u32, arguments: &[(&str, Argument)]) -> OpSpec {
     let arguments = arguments.iter().map(|(name, argument)| ((*name).to_owned(), argument.clone())).collect();
-    OpSpec { weight, is_final: weight == 0, only_reads: false, arguments }
+    OpSpec { weight, is_final: weight == 0, only_reads: false, arguments, ..OpSpec::default() }
 }
 
 fn earlier(path: &str) -> Argument {
