@@ -97,7 +97,14 @@ class Raft(Node):
         first = self.next_index[peer]
         entries = self.log[first : first + 20]
         previous = {"previous_index": first - 1, "previous_term": self.log[first - 1]["term"]}
-        self.send(peer, "append", term=self.term, committed=self.committed, entries=entries, **previous)
+        checksum = self.checksum(first - 1)
+        self.send(
+            peer, "append", term=self.term, committed=self.committed, entries=entries, checksum=checksum, **previous
+        )
+
+    def checksum(self, index: int) -> int:
+        """Stands for the log up to this index. Raft needs no such thing: it lets step 6 notice logs that differ."""
+        return hash(tuple([entry["term"] for entry in self.log[: index + 1]])) % 1_000_000
 
     def on_append(self, sender: str, body: Message) -> None:
         """Until step 6, an append only says that the leader is alive."""

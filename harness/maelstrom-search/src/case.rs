@@ -5,11 +5,11 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use maelstrom_core::{Finding, Observer, Record, Results, Script, Settings, Verdict};
+use maelstrom_core::{Ending, Finding, Observer, Record, Results, Script, Settings, Verdict};
 use tempfile::TempDir;
-use virtual_time::Program;
+use virtual_time::{End, Program};
 
-use crate::place::VirtualPlace;
+use crate::place::{Ended, VirtualPlace};
 
 /// Starting an interpreter costs about as much as this many traced calls.
 const START_COST: u64 = 5_000;
@@ -58,8 +58,18 @@ pub struct Run {
     pub calls: u64,
     /// The work, in traced calls. Unlike seconds, that is the same on any machine.
     pub(crate) cost: u64,
-    /// Whether a node was killed at a limit of real time.
-    pub(crate) was_stuck: bool,
+    /// Whether a node was killed at a limit of virtual time. Such a run has no verdict, and takes seconds.
+    pub was_stuck: bool,
+    /// How the first node ended, if one did.
+    end: Option<End>,
+}
+
+/// What two runs have in common if they fail in the same way.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Failure {
+    rule: &'static str,
+    /// For a crash: the exit status, and the last line of the node's output without its digits.
+    crash: Option<(End, String)>,
 }
 
 impl Case {
@@ -75,19 +85,33 @@ impl Case {
         let directory = subject.working_directory()?;
         let program = subject.program.clone().in_directory(directory.path());
         let mut place = VirtualPlace::new(program, self.settings.seed, self.settings.nodes.len());
-        let record = maelstrom_core::run(&self.settings, &self.script, &mut place, &mut Stop(subject.stop))?;
+        let mut record =
+            maelstrom_core::run(&self.settings, &self.script, &mut place, &mut Stop(subject.stop))?;
         let usage = place.finish();
+
+        // The run takes a node that the tracer has killed for one that crashed. In real time, it might have worked.
+        let end = usage.ended.as_ref().map(|ended| ended.end);
+        let stuck = usage.ended.filter(|ended| !matches!(ended.end, End::Exited(_)));
+        let was_stuck = stuck.is_some();
+        if let Some(Ended { position, end, last_input }) = stuck {
+            let name = self.settings.nodes[position];
+            record.ending = Ending::Stopped(format!(
+                "{name} {end}, which virtual time cannot follow; its last input was `{last_input}`: try \
+                 `--seed {} --real-time`",
+                self.settings.seed
+            ));
+        }
 
         let results = (subject.check)(&self.settings, &record);
         let cost = usage.calls + usage.starts * START_COST;
-        Ok(Run { record, results, leaks: usage.leaks, calls: usage.calls, cost, was_stuck: usage.was_stuck })
+        Ok(Run { record, results, leaks: usage.leaks, calls: usage.calls, cost, was_stuck, end })
     }
 }
 
 impl Run {
     /// A run that was made in real time.
     pub fn untraced(record: Record, results: Results) -> Run {
-        Run { record, results, leaks: BTreeMap::new(), calls: 0, cost: 0, was_stuck: false }
+        Run { record, results, leaks: BTreeMap::new(), calls: 0, cost: 0, was_stuck: false, end: None }
     }
 
     /// Why the run is invalid, if it is.
@@ -96,6 +120,13 @@ impl Run {
             Verdict::Invalid(finding) => Some(finding),
             _ => None,
         }
+    }
+
+    pub(crate) fn failure(&self) -> Option<Failure> {
+        let Finding { rule, output, .. } = self.finding()?;
+        let last_line = output.last().map(|line| line.replace(char::is_numeric, "")).unwrap_or_default();
+        let crash = self.end.filter(|_| *rule == "crash").map(|end| (end, last_line));
+        Some(Failure { rule, crash })
     }
 }
 

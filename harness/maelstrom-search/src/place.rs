@@ -8,19 +8,30 @@ use std::time::Duration;
 use maelstrom_core::{Event, Place};
 use virtual_time::{End, OneCore, Process, Program, Stream};
 
+/// How many bytes of a node's last input are kept for a report.
+const INPUT_SHOWN: usize = 200;
+
+/// A node that ended by itself, or at a limit of virtual time.
+pub(crate) struct Ended {
+    pub(crate) position: usize,
+    pub(crate) end: End,
+    pub(crate) last_input: String,
+}
+
 /// What the tracers of a run have counted.
 #[derive(Default)]
 pub(crate) struct Usage {
     pub(crate) calls: u64,
     pub(crate) starts: u64,
     pub(crate) leaks: BTreeMap<&'static str, u64>,
-    /// Whether a node was killed at a limit of real time.
-    pub(crate) was_stuck: bool,
+    /// The first node whose end the run was told of.
+    pub(crate) ended: Option<Ended>,
 }
 
 struct Node {
     process: Process,
     is_paused: bool,
+    last_input: Vec<u8>,
     /// What the node did in its last step. That step took time, and others learn of it only when the time has passed.
     /// Otherwise they could read a timestamp from their future.
     held: Vec<Event>,
@@ -59,7 +70,6 @@ impl VirtualPlace {
     fn remove(&mut self, position: usize) {
         let Some(Node { process, .. }) = self.nodes[position].take() else { return };
         self.usage.calls += process.calls();
-        self.usage.was_stuck |= process.end().is_some_and(|end| !matches!(end, End::Exited(_)));
         for (name, count) in process.leaks() {
             *self.usage.leaks.entry(name).or_default() += count;
         }
@@ -115,7 +125,8 @@ impl Place for VirtualPlace {
         self.usage.starts += 1;
         self.remove(position);
         let process = Process::start(&self.program, seed, self.now)?;
-        self.nodes[position] = Some(Node { process, is_paused: false, held: Vec::new() });
+        self.nodes[position] =
+            Some(Node { process, is_paused: false, last_input: Vec::new(), held: Vec::new() });
         Ok(())
     }
 
@@ -137,6 +148,7 @@ impl Place for VirtualPlace {
     fn write(&mut self, position: usize, line: &[u8]) -> io::Result<()> {
         if let Some(node) = &mut self.nodes[position] {
             node.process.write(line);
+            line[..line.len().min(INPUT_SHOWN)].clone_into(&mut node.last_input);
         }
         Ok(())
     }
@@ -166,6 +178,10 @@ impl Place for VirtualPlace {
         if node.held.is_empty() {
             node.step(self.now)?;
             return Ok(Vec::new());
+        }
+        if let Some(end) = node.process.end() {
+            let last_input = String::from_utf8_lossy(&node.last_input).trim_end().to_owned();
+            self.usage.ended.get_or_insert(Ended { position, end, last_input });
         }
         Ok(node.held.drain(..).map(|event| (position, event)).collect())
     }

@@ -1,8 +1,8 @@
 //! Minimizes a failed run: which ops and faults does the failure need?
 //!
 //! The method is the simulator's. Ops and faults come from the record of the run. The search leaves something out, runs
-//! the rest, and keeps the smaller case if it breaks the same rule. Leaving something out changes later random choices,
-//! so a candidate gets several seeds, and the one that fails becomes the seed of the smaller case.
+//! the rest, and keeps the smaller case if it fails in the same way. Leaving something out changes later random
+//! choices, so a candidate gets several seeds, and the one that fails becomes the seed of the smaller case.
 //!
 //! Here a run costs a thousand times as much as a simulated one. So the steps that make runs shorter come first, and
 //! the first of them needs no luck: a run that ends earlier is the same run up to its end.
@@ -14,7 +14,7 @@ use delta_debugging::minimise;
 use maelstrom_core::{MILLISECOND, PlannedOp, SECOND};
 use rayon::prelude::*;
 
-use crate::case::{Case, Run, Subject};
+use crate::case::{Case, Failure, Run, Subject};
 
 /// The most work in all runs together, in traced calls. That is a few minutes on one core.
 const BUDGET: u64 = 15_000_000;
@@ -46,20 +46,20 @@ pub fn shrink(
     failed: &Run,
     progress: &mut dyn FnMut(&Case),
 ) -> io::Result<Option<Shrunk>> {
-    // Without ops, none succeeds. A stuck node costs seconds in each run, and its last message says enough.
-    let finding = failed.finding().filter(|finding| finding.rule != "no-success" && !failed.was_stuck);
-    let Some(finding) = finding else { return Ok(None) };
+    // Without ops, none succeeds.
+    if failed.finding().is_none_or(|finding| finding.rule == "no-success") {
+        return Ok(None);
+    }
 
     let case = Case { settings: case.settings.clone(), script: failed.record.script.clone() };
     if case.size() == 0 {
         return Ok(None);
     }
     let run = case.run(subject)?;
-    if run.finding().is_none_or(|again| again.rule != finding.rule) {
+    let Some(failure) = failed.failure().filter(|failure| run.failure().as_ref() == Some(failure)) else {
         return Ok(None);
-    }
-    let mut shrinker =
-        Shrinker { subject, rule: finding.rule, case, run, seeds: 1, spent: 0, error: None, progress };
+    };
+    let mut shrinker = Shrinker { subject, failure, case, run, seeds: 1, spent: 0, error: None, progress };
     shrinker.search();
     let is_finished = !shrinker.is_done();
     let Shrinker { case, run, error, .. } = shrinker;
@@ -116,7 +116,7 @@ impl Case {
 
 struct Shrinker<'a> {
     subject: Subject<'a>,
-    rule: &'static str,
+    failure: Failure,
     /// The smallest case so far, and its run.
     case: Case,
     run: Run,
@@ -128,6 +128,13 @@ struct Shrinker<'a> {
 
 impl Shrinker<'_> {
     fn search(&mut self) {
+        // A program that is not finished often crashes by itself, in a timer.
+        if self.run.finding().is_some_and(|finding| finding.rule == "crash") {
+            self.attempt(1, |case| {
+                case.ops_mut().clear();
+                case.script.faults.clear();
+            });
+        }
         for seeds in SEEDS_BY_ROUND {
             let size_before = self.case.size();
             self.seeds = seeds;
@@ -180,7 +187,7 @@ impl Shrinker<'_> {
         let Ok(run) = run.map_err(|error| self.error = Some(error)) else { return false };
         // The watchdog needs seconds to find a stuck node.
         self.spent += if run.was_stuck { BUDGET / 20 } else { run.cost };
-        if self.is_done() || run.finding().is_none_or(|finding| finding.rule != self.rule) {
+        if self.is_done() || run.failure().as_ref() != Some(&self.failure) {
             return false;
         }
         (self.progress)(case);

@@ -61,8 +61,10 @@ pub enum End {
     Exited(ExitStatus),
     /// It was killed because it computed for several seconds of CPU time without a system call that waits.
     Computing,
-    /// It was killed because it waited in the system call of this number, which has no virtual form.
-    Blocked(u64),
+    /// It was killed because it waited in this system call, in a way that has no virtual form.
+    Blocked(&'static str),
+    /// It was killed because it made too many system calls for the virtual time that passed.
+    Busy,
 }
 
 impl fmt::Display for End {
@@ -70,7 +72,8 @@ impl fmt::Display for End {
         match self {
             End::Exited(status) => write!(f, "ended with {status}"),
             End::Computing => f.write_str("computed for seconds without waiting"),
-            End::Blocked(call) => write!(f, "waited in system call {call}, which has no virtual form"),
+            End::Blocked(call) => write!(f, "waited for seconds of real time in {call}"),
+            End::Busy => f.write_str("made over half a million system calls with hardly a pause"),
         }
     }
 }

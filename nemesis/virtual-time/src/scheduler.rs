@@ -7,6 +7,9 @@
 //! sleep, for twice as long each time, until it gets input or waits by itself. A real kernel may do the same to any
 //! thread, so this adds no behaviour that a correct program could rule out.
 //!
+//! Naps do not slow threads that keep each other busy, or that compute. So all work adds to a load, which virtual time
+//! takes off again. That bounds the real time that a second of virtual time can cost.
+//!
 //! Threads are kept in the order of their creation. Their ids come from the kernel, and decide nothing.
 
 use std::ops::Range;
@@ -35,6 +38,12 @@ const EMPTY_POLL_WEIGHT: u32 = 250;
 const NAP_WEIGHT: u32 = 100;
 const SHORTEST_NAP: Time = 20_000;
 const LONGEST_NAP: Time = 4_000_000;
+
+/// The virtual time that takes off the load of one call. A program can keep up 250,000 calls a second.
+const CALL_LOAD: Time = 4_000;
+/// The same for a second of real time in which a thread made no traced call.
+const INTERRUPTION_LOAD: Time = 500_000_000;
+const MAX_LOAD: Time = 2_000_000_000;
 
 /// A word of memory that threads wait on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,13 +81,22 @@ pub(crate) struct Scheduler {
     /// The threads that wait on a futex, the longest waiting first.
     futex_queue: Vec<(Futex, ThreadId)>,
     calls_left: u32,
+    /// When the load will have been taken off.
+    loaded_until: Time,
 }
 
 impl Scheduler {
     pub(crate) fn new(seed: u64, now: Time) -> Scheduler {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let now = now + random.random_range(START_COST);
-        Scheduler { now, random, threads: Vec::new(), futex_queue: Vec::new(), calls_left: 0 }
+        Scheduler {
+            now,
+            random,
+            threads: Vec::new(),
+            futex_queue: Vec::new(),
+            calls_left: 0,
+            loaded_until: 0,
+        }
     }
 
     pub(crate) fn now(&self) -> Time {
@@ -133,6 +151,21 @@ impl Scheduler {
         self.now += self.random.random_range(CALL_COST);
         self.calls_left = self.calls_left.saturating_sub(1);
         self.thread(id).weight += 1;
+        self.add_load(CALL_LOAD);
+    }
+
+    /// Charges for a thread that had to be interrupted.
+    pub(crate) fn charge_interruption(&mut self) {
+        self.add_load(INTERRUPTION_LOAD);
+    }
+
+    /// Whether the program takes too much real time for the virtual time that passes.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.loaded_until.saturating_sub(self.now) > MAX_LOAD
+    }
+
+    fn add_load(&mut self, load: Time) {
+        self.loaded_until = self.loaded_until.max(self.now).saturating_add(load);
     }
 
     /// Whether the running thread has to stop before its next call. If it spins, it is put to sleep.
@@ -289,6 +322,30 @@ mod tests {
             }
         }
         assert!(calls < 30_000, "{calls}");
+    }
+
+    #[test]
+    fn calls_without_a_pause_overload() {
+        let mut scheduler = with_threads(0, &[1]);
+        let calls = (0..1_000_000).find(|_| {
+            scheduler.charge(1);
+            scheduler.is_overloaded()
+        });
+        assert!(calls > Some(500_000), "{calls:?}");
+    }
+
+    #[test]
+    fn interruptions_overload_only_in_quick_succession() {
+        let overloading = |distance: Time| {
+            let mut scheduler = with_threads(0, &[1]);
+            (1..100).find(|count| {
+                scheduler.advance_to(count * distance);
+                scheduler.charge_interruption();
+                scheduler.is_overloaded()
+            })
+        };
+        assert_eq!(overloading(SECOND / 100), Some(5));
+        assert_eq!(overloading(SECOND), None);
     }
 
     #[test]

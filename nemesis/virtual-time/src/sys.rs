@@ -73,6 +73,16 @@ pub(crate) fn signal(process: i32, thread: Option<i32>, signal: i32) -> Result<(
     Errno::result(result).map(drop)
 }
 
+/// Raises this process's limit of open files to `wanted`, or as far as is allowed.
+pub(crate) fn raise_file_limit(wanted: libc::rlim_t) -> Result<(), Errno> {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: `limit` is valid during the call.
+    Errno::result(unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) })?;
+    limit.rlim_cur = wanted.clamp(limit.rlim_cur, limit.rlim_max);
+    // SAFETY: as above.
+    Errno::result(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) }).map(drop)
+}
+
 /// A handle of a process, for [`copy_descriptor`].
 pub(crate) fn open_process(process: i32) -> Result<OwnedFd, Errno> {
     new_descriptor(libc::SYS_pidfd_open, process, 0)

@@ -2,9 +2,9 @@
 #![cfg(target_arch = "x86_64")]
 #![expect(clippy::unwrap_used, clippy::print_stderr, reason = "a test may panic, and shows why")]
 
-use std::fs;
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, io};
 
 use virtual_time::{End, OneCore, Process, Program, Stream, check_machine};
 
@@ -61,13 +61,20 @@ impl Run {
     }
 }
 
-#[test]
-fn this_machine_allows_tracing() {
-    check_machine().unwrap();
+/// Whether this machine refuses tracing. Any other failure of the check is the tracer's.
+#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
+fn is_skipped() -> bool {
+    let Err(why) = check_machine() else { return false };
+    assert_eq!(why.kind(), io::ErrorKind::Unsupported, "{why}");
+    println!("skipped: {why}");
+    true
 }
 
 #[test]
 fn script_with_children_and_pipes_sleeps_in_virtual_time() {
+    if is_skipped() {
+        return;
+    }
     let run = Run::whole(&shell("sleep 7200 & wait; date -u +%FT%R | cat; seq 100000 | tail -n 1"), 0);
     assert_eq!(run.stdout, "2030-01-01T02:00\n100000\n");
     assert_eq!(run.now.as_secs(), 7200);
@@ -76,6 +83,9 @@ fn script_with_children_and_pipes_sleeps_in_virtual_time() {
 
 #[test]
 fn seed_decides_threads_random_bytes_ids_and_addresses() {
+    if is_skipped() {
+        return;
+    }
     let program = python(
         "import os, random, threading, time
 def work(name):
@@ -99,6 +109,9 @@ print(id(object()))",
 
 #[test]
 fn every_way_to_wait_takes_its_time() {
+    if is_skipped() {
+        return;
+    }
     let program = python(
         "import asyncio, select, signal, subprocess, threading, time
 def alarm():
@@ -129,6 +142,9 @@ for wait in (alarm, poll, spin, kill, lambda: select.select([0], [], [], 60), la
 
 #[test]
 fn timer_file_and_cycle_counter_follow_virtual_time() {
+    if is_skipped() {
+        return;
+    }
     let folder = tempfile::tempdir().unwrap();
     let executable = folder.path().join("timers");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/timers.c");
@@ -140,6 +156,9 @@ fn timer_file_and_cycle_counter_follow_virtual_time() {
 
 #[test]
 fn input_larger_than_a_pipe_arrives_whole() {
+    if is_skipped() {
+        return;
+    }
     let mut run = Run::start(&shell("head -n 1 | wc -c"), 0);
     run.until(HOUR);
     assert_eq!(run.process.next_wakeup(), None);
@@ -152,6 +171,9 @@ fn input_larger_than_a_pipe_arrives_whole() {
 
 #[test]
 fn crash_of_one_thread_ends_the_program() {
+    if is_skipped() {
+        return;
+    }
     let program =
         python("import os, threading, time; threading.Thread(target=os.abort).start(); time.sleep(9)");
     let mut run = Run::start(&program, 0);
@@ -161,6 +183,9 @@ fn crash_of_one_thread_ends_the_program() {
 
 #[test]
 fn missing_program_exits_as_in_a_shell() {
+    if is_skipped() {
+        return;
+    }
     let mut run = Run::start(&Program::new("/no/such/program", [""; 0]), 0);
     run.until(HOUR);
     assert!(matches!(run.process.end(), Some(End::Exited(status)) if status.code() == Some(127)));
@@ -168,19 +193,119 @@ fn missing_program_exits_as_in_a_shell() {
 
 #[test]
 fn endless_computation_is_ended() {
+    if is_skipped() {
+        return;
+    }
     let mut run = Run::start(&shell("while :; do :; done"), 0);
     run.until(HOUR);
     assert_eq!(run.process.end(), Some(End::Computing));
 }
 
 #[test]
+fn signal_just_before_a_wait_ends_it() {
+    if is_skipped() {
+        return;
+    }
+    let program = python(
+        "import os, signal
+signal.signal(signal.SIGALRM, lambda *_: None)
+reader, writer = os.pipe()
+os.set_blocking(writer, False)
+signal.set_wakeup_fd(writer)
+for turn in range(1000):
+    signal.setitimer(signal.ITIMER_REAL, 0.000_002 * (1 + turn % 8))
+    for _ in range(10): os.getpid()
+    os.read(reader, 1)",
+    );
+    Run::whole(&program, 0);
+}
+
+#[test]
+fn signal_reaches_the_main_thread_a_group_and_a_masked_wait() {
+    if is_skipped() {
+        return;
+    }
+    let program = python(
+        "import ctypes, os, signal, subprocess, threading, time
+signal.signal(signal.SIGUSR1, signal.default_int_handler)
+threading.Timer(1, os.kill, (os.getpid(), signal.SIGUSR1)).start()
+try: os.read(0, 1)
+except KeyboardInterrupt: print('main')
+
+child = subprocess.Popen('sleep 999999 | cat', shell=True, start_new_session=True, stdout=subprocess.PIPE)
+time.sleep(1)
+os.killpg(child.pid, signal.SIGTERM)
+print(child.communicate()[0], child.returncode)
+
+signal.signal(signal.SIGALRM, lambda *_: print('unblocked'))
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGALRM])
+signal.alarm(1)
+ctypes.CDLL(None).ppoll(None, ctypes.c_ulong(0), None, bytes(128))
+time.sleep(1)",
+    );
+    assert_eq!(Run::whole(&program, 0).stdout, "main\nb'' -15\nunblocked\n");
+}
+
+#[test]
+fn socket_times_out_and_closed_pipe_is_not_urgent() {
+    if is_skipped() {
+        return;
+    }
+    let program = python(
+        "import os, select, socket, struct, time
+start = time.time()
+near, far = socket.socketpair()
+near.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack('ll', 60, 0))
+try: near.recv(1)
+except BlockingIOError: print(round(time.time() - start))
+reader, writer = os.pipe()
+os.close(writer)
+print(select.select([], [], [reader], 60), round(time.time() - start))",
+    );
+    assert_eq!(Run::whole(&program, 0).stdout, "60\n([], [], []) 120\n");
+}
+
+#[test]
+fn reading_at_the_end_of_a_file_counts_as_spinning() {
+    if is_skipped() {
+        return;
+    }
+    let program =
+        python("import os, tempfile\nfile = tempfile.TemporaryFile()\nwhile True: os.read(file.fileno(), 1)");
+    let mut run = Run::start(&program, 0);
+    run.until(Duration::from_secs(1));
+    assert_eq!(run.process.end(), None);
+    assert!(run.process.calls() < 200_000, "{}", run.process.calls());
+}
+
+#[test]
+#[ignore = "night: takes long"]
+fn endless_calls_are_ended() {
+    if is_skipped() {
+        return;
+    }
+    let program = python(
+        "import os\nreader, writer = os.pipe()\nwhile True: os.write(writer, b'x'); os.read(reader, 1)",
+    );
+    let mut run = Run::start(&program, 0);
+    run.until(Duration::from_secs(2));
+    assert_eq!(run.process.end(), Some(End::Busy));
+}
+
+#[test]
 fn socket_counts_as_a_leak() {
+    if is_skipped() {
+        return;
+    }
     let run = Run::whole(&python("import socket; socket.socket().close()"), 0);
     assert_eq!(run.process.leaks().get("socket"), Some(&1));
 }
 
 #[test]
 fn drop_ends_the_descendants() {
+    if is_skipped() {
+        return;
+    }
     let mut run = Run::start(&shell("setsid sleep 99999 & echo $!; wait"), 0);
     run.until(HOUR);
     let path = format!("/proc/{}/cmdline", run.stdout.trim());

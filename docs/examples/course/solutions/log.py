@@ -11,6 +11,7 @@ class Log(Election):
         if not self.has_entry(body["previous_index"], body["previous_term"]):
             self.send(leader, "append_refused", term=self.term, committed=self.committed)
             return
+        assert self.checksum(body["previous_index"]) == body["checksum"], "an append was accepted after other entries"
         self.store_entries(body["previous_index"] + 1, body["entries"])
         assert len(self.log) > self.committed, "a committed entry was removed from the log"
         # Beyond these entries, this log may still differ from the leader's.

@@ -1,7 +1,7 @@
 //! `harness course`: grades the steps of the course in which learners write a node.
 //!
-//! A step is a test with fixed flags and seeds, so a program gets the same grade every time. `rules` has what a step
-//! requires beyond its workload. `raft_node` is the course's last example.
+//! A step is a test with fixed flags and seeds, so on one machine a program gets the same grade every time. `rules` has
+//! what a step requires beyond its workload. `raft_node` is the course's last example.
 
 mod raft_node;
 mod rules;
@@ -92,7 +92,7 @@ const STEPS: [Step; 9] = [
         title: "elect at most one leader per term",
         flags: "-w echo --node-count 3 --rate 1 --time-limit 20 --latency 40 --latency-dist uniform --nemesis all",
         seeds: "0..30",
-        rules: &[rules::one_leader_per_term, rules::majority_has_a_leader],
+        rules: &[rules::one_leader_per_term, rules::leader_was_elected, rules::majority_has_a_leader],
     },
     Step {
         name: "log",

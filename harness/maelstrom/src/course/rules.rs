@@ -1,8 +1,8 @@
 //! What the steps require beyond their workloads. Clients cannot see these things, so the rules read the messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use maelstrom_core::{Entry, Fault, Finding, MILLISECOND, Record, SECOND, Sent};
+use maelstrom_core::{Entry, Fate, Fault, Finding, MILLISECOND, Record, SECOND, Sent};
 use serde_json::Value;
 
 /// A majority that is on its own for this long must get on without the other nodes.
@@ -79,11 +79,36 @@ pub(crate) fn copies_answer_reads(record: &Record) -> Option<Finding> {
 pub(crate) fn one_leader_per_term(record: &Record) -> Option<Finding> {
     let mut leaders = BTreeMap::new();
     of_type(record, "append").find_map(|append| {
-        let term = body(append)["term"].as_u64()?;
+        let body = body(append);
+        let Some(term) = body["term"].as_u64() else {
+            let sentence = format!("{} sent `append` without a number as its `term`", append.from);
+            return body.is_object().then(|| Finding::new("no-term", sentence));
+        };
         let first = leaders.entry(term).or_insert(&append.from);
         let sentence =
             || format!("{first} and {} both sent `append` as the leader of term {term}", append.from);
         (**first != append.from).then(|| Finding::new("two-leaders", sentence()))
+    })
+}
+
+/// A vote may have any type. So this only requires that a majority has spoken to the leader in its term.
+pub(crate) fn leader_was_elected(record: &Record) -> Option<Finding> {
+    let nodes: BTreeSet<&str> = of_type(record, "init").map(|init| &*init.dest).collect();
+    let mut terms = BTreeSet::new();
+    of_type(record, "append").find_map(|append| {
+        let term = body(append)["term"].as_u64().filter(|term| terms.insert(*term))?;
+        let leader = &*append.from;
+        let heard = messages(record).filter(|message| {
+            *message.dest == *leader
+                && matches!(message.fate, Fate::Delivered | Fate::Duplicate)
+                && message.arrived.is_some_and(|time| time <= append.time)
+                && body(message)["term"] == term
+        });
+        let voters: BTreeSet<&str> = heard.map(|message| &*message.from).chain([leader]).collect();
+        let sentence = format!(
+            "{leader} sent `append` as the leader of term {term}, before a majority had sent it a vote with that `term`"
+        );
+        (2 * voters.len() <= nodes.len()).then(|| Finding::new("not-elected", sentence))
     })
 }
 

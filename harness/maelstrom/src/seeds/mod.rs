@@ -20,7 +20,7 @@ use terminal::flags::count;
 use terminal::render::{self, Lines};
 
 pub(crate) use self::args::{SeedArgs, Seeds, without_flags};
-use self::trials::{OVERWHELMED, Trial, Trials};
+use self::trials::{OVERWHELMED, Trial, Trials, is_interrupted};
 use crate::report;
 use crate::test::Test;
 
@@ -62,9 +62,11 @@ struct Totals {
     results: parts::Results,
     virtual_time: Duration,
     calls: u64,
+    /// The runs that broke no rule, but in which some kind of op never succeeded.
+    overwhelmed: u64,
 }
 
-/// Runs the seeds up to the first invalid one. Returns the verdict, and the object for `--json`.
+/// Runs the seeds up to the first that is invalid or stuck. Returns the verdict, and the object for `--json`.
 fn search(trials: &Trials<'_>) -> Result<(Exit, Value), Refusal> {
     let Trials { test, seeds, .. } = *trials;
     let all = seeds.range.end - seeds.range.start;
@@ -77,11 +79,16 @@ fn search(trials: &Trials<'_>) -> Result<(Exit, Value), Refusal> {
         totals.results.add(trial.results(test));
         totals.virtual_time += trial.duration();
         totals.calls += trial.run.calls;
-        let is_invalid = trial.run.finding().is_some();
-        if is_invalid || all == 1 {
-            shown = Some(trial);
+        totals.overwhelmed +=
+            u64::from(trial.is_overwhelmed() && trial.run.results.verdict == Verdict::Valid);
+
+        // A node that gets stuck would mostly do so again, at seconds for each seed.
+        let is_last = all == 1 || trial.run.finding().is_some() || trial.run.was_stuck;
+        if !is_last {
+            return Ok(ControlFlow::Continue(()));
         }
-        Ok(if is_invalid { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        shown = Some(trial);
+        Ok(ControlFlow::Break(()))
     })?;
     let took = started.elapsed();
     print(test, &totals.text(trials, took))?;
@@ -94,14 +101,19 @@ fn search(trials: &Trials<'_>) -> Result<(Exit, Value), Refusal> {
         object = saved.object;
         saved.exit
     } else {
-        let parts::Results { runs, conclusive, unknown, .. } = &totals.results;
-        if *runs == all && *conclusive > 0 && unknown.is_empty() { Exit::Valid } else { Exit::Unknown }
+        let parts::Results { runs, unknown, .. } = &totals.results;
+        if *runs == all && unknown.is_empty() && !totals.is_mostly_overwhelmed() {
+            Exit::Valid
+        } else {
+            Exit::Unknown
+        }
     };
     object["verdict"] = json!(exit.verdict());
     object["search"] = json!({
         "seeds": seeds.range,
         "virtual_time": trials.is_virtual,
         "results": totals.results,
+        "overwhelmed": totals.overwhelmed,
         "seconds": took.as_secs_f64(),
         "seconds_of_runs": totals.virtual_time.as_secs_f64(),
         "traced_calls": totals.calls,
@@ -115,16 +127,24 @@ fn search(trials: &Trials<'_>) -> Result<(Exit, Value), Refusal> {
 }
 
 impl Totals {
+    fn is_mostly_overwhelmed(&self) -> bool {
+        2 * self.overwhelmed > self.results.runs
+    }
+
     fn text(&self, trials: &Trials<'_>, took: Duration) -> String {
         let parts::Results { runs, ops, checksum, faults, situations, unknown, .. } = &self.results;
         let invalid = self.results.invalid();
         let undecided: u64 = unknown.values().map(|finding| finding.seeds.len() as u64).sum();
-        let valid = runs - invalid - undecided;
+        let valid = runs - invalid - undecided - self.overwhelmed;
+        let overwhelmed = match self.overwhelmed {
+            0 => String::new(),
+            runs => format!(", {runs} overwhelmed by their faults"),
+        };
         let (seconds, simulated) = (took.as_secs_f64(), self.virtual_time.as_secs_f64());
 
         let mut lines = Lines::default();
         lines.add(format_args!(
-            "{}: {valid} valid, {invalid} invalid, {undecided} unknown",
+            "{}: {valid} valid, {invalid} invalid, {undecided} unknown{overwhelmed}",
             count(*runs, "run")
         ));
         if trials.is_virtual {
@@ -133,8 +153,13 @@ impl Totals {
                 "{ops} and {simulated:.0} s of virtual time in {seconds:.1} s; checksum {checksum:08x}"
             ));
         }
-        if trials.seeds.range.start + runs < trials.seeds.range.end && invalid == 0 {
+        if trials.seeds.range.start + runs < trials.seeds.range.end && is_interrupted() {
             lines.add("the search was interrupted");
+        }
+        if self.is_mostly_overwhelmed() && invalid == 0 {
+            lines.add(
+                "no verdict, since most runs were overwhelmed: name fewer faults, or raise --time-limit",
+            );
         }
         for finding in unknown.values() {
             let seeds = finding.seeds.iter().take(SEEDS_SHOWN).join(", ");

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use maelstrom_core::{Entry, Fate, Notice, Observer as _, Record};
-use maelstrom_search::{Case, Shrunk};
+use maelstrom_search::{Case, Run, Shrunk};
 use runner::folder::Folder;
 use serde_json::{Value, json};
 use terminal::exit::{Exit, Refusal};
@@ -47,21 +47,15 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
             remarks.push(sentence);
         }
     }
+    if trials.is_virtual {
+        remarks.extend(doubts(&trial));
+    }
     let shrunk = shrink(trials, &trial)?;
     let folder = test.create_folder()?;
 
     let (mut run, mut minimized) = (trial.run, None);
     if let Some(Shrunk { case, run: smaller, is_finished, .. }) = shrunk {
-        let limit = if is_finished { "" } else { ", until the search was stopped" };
-        let (before, after) = (size(&run.record), size(&smaller.record));
-        lines.add(format_args!("minimized from {before} to {after}{limit}:"));
-        let timeline = timeline(&case);
-        for line in timeline.iter().take(MAX_LISTED) {
-            lines.add(format_args!("  {line}"));
-        }
-        if timeline.len() > MAX_LISTED {
-            lines.add(format_args!("  and {} more", timeline.len() - MAX_LISTED));
-        }
+        describe_minimizing(&mut lines, &run, &case, &smaller, is_finished);
 
         folder.write_json(CASE_FILE, &CaseFile::of(&case)).map_err(Refusal::broken)?;
         let here = std::env::current_dir().unwrap_or_default();
@@ -82,6 +76,50 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
     Ok(Saved { exit: report.exit(), folder: folder.path().to_owned(), text, object, minimized })
 }
 
+/// What else may explain a node that crashed or stayed silent.
+fn doubts(Trial { seed, run, .. }: &Trial) -> Vec<String> {
+    let Some(finding) = run.finding() else { return Vec::new() };
+    let mut doubts = Vec::new();
+    if finding.rule == "crash" {
+        doubts.push("a node's last message need not be the cause of its crash: a timer may be".to_owned());
+    }
+    if ["crash", "setup", "no-success", "unanswered", "availability"].contains(&finding.rule) {
+        doubts.push(format!(
+            "if the program shows no cause, try `--seed {seed} --real-time`: virtual time does not emulate everything"
+        ));
+    }
+    doubts
+}
+
+fn describe_minimizing(lines: &mut Lines, whole: &Run, case: &Case, smaller: &Run, is_finished: bool) {
+    // Leaving things out can lead to another failure of the same rule, so the reader gets to compare.
+    if let (Some(before), Some(after)) = (whole.finding(), smaller.finding())
+        && before.sentence != after.sentence
+    {
+        lines.add(format_args!("before minimizing: {}", before.sentence));
+    }
+
+    let (before, after) = (size(&whole.record), size(&smaller.record));
+    let timeline = timeline(case);
+    if timeline.is_empty() {
+        lines.add(format_args!("minimized from {before}: the failure needs none of them"));
+    } else {
+        let limit = if is_finished { "" } else { ", until the search was stopped" };
+        lines.add(format_args!("minimized from {before} to {after}{limit}:"));
+    }
+    for line in timeline.iter().take(MAX_LISTED) {
+        lines.add(format_args!("  {line}"));
+    }
+    if timeline.len() > MAX_LISTED {
+        lines.add(format_args!("  and {} more", timeline.len() - MAX_LISTED));
+    }
+    let final_reads = smaller.results.ops.count.saturating_sub(case.ops().len() as u64);
+    if final_reads > 0 {
+        let reads = count(final_reads, "final read");
+        lines.add(format_args!("  then time to settle, and {reads}, which every run of this workload has"));
+    }
+}
+
 fn shrink(trials: &Trials<'_>, trial: &Trial) -> Result<Option<Shrunk>, Refusal> {
     // A missed target is an average over all ops.
     let has_cause = trial.run.finding().is_some_and(|finding| finding.rule != "target");
@@ -91,9 +129,15 @@ fn shrink(trials: &Trials<'_>, trial: &Trial) -> Result<Option<Shrunk>, Refusal>
         return Ok(None);
     }
     let board = Board::new();
+    let mut shown = None;
     let mut progress = |case: &Case| {
         let (ops, faults) = (case.ops().len() as u64, case.script.faults.len() as u64);
+        // A case may also get smaller by getting shorter.
+        if shown == Some((ops, faults)) {
+            return;
+        }
         board.state(|| {
+            shown = Some((ops, faults));
             format!(
                 "minimizing: {} and {} are left; Ctrl-C stops here",
                 count(ops, "op"),

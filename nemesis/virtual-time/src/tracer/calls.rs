@@ -81,6 +81,20 @@ pub(super) const LEAKS: &[(c_long, &str)] = &[
     (libc::SYS_timerfd_gettime, "timerfd_gettime"),
 ];
 
+/// Names a call that has blocked in the kernel.
+pub(super) fn blocking_name(number: c_long) -> &'static str {
+    match number {
+        libc::SYS_write | libc::SYS_writev => "`write`",
+        libc::SYS_sendto | libc::SYS_sendmsg => "`send`",
+        libc::SYS_recvfrom | libc::SYS_recvmsg => "`recv`",
+        libc::SYS_open | libc::SYS_openat => "`open`",
+        libc::SYS_connect => "`connect`",
+        libc::SYS_flock => "`flock`",
+        libc::SYS_fcntl => "`fcntl`",
+        _ => LEAKS.iter().find(|(leak, _)| *leak == number).map_or("a system call", |(_, name)| name),
+    }
+}
+
 /// The cores that every program sees, as a mask. With fewer, a pool of threads might have no worker to spare.
 const CORES: u64 = 0b1111;
 /// The most random bytes that one call gets.

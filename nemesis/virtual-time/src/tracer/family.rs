@@ -67,6 +67,17 @@ impl Tracer {
         self.members.iter().find(|member| member.id == id || member.virtual_id == id).map(|member| member.id)
     }
 
+    pub(super) fn with_descendants(&self, process: ThreadId) -> Vec<ThreadId> {
+        // A parent comes before its children.
+        let mut family = vec![process];
+        for member in &self.members {
+            if member.parent.is_some_and(|parent| family.contains(&parent)) {
+                family.push(member.id);
+            }
+        }
+        family
+    }
+
     pub(super) fn add_thread(&mut self, id: ThreadId, process: ThreadId, join_address: u64) {
         let thread =
             Thread { id, process, stopped_in: None, is_signalled: false, is_exiting: false, join_address };

@@ -6,12 +6,16 @@ use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use nix::poll::PollFlags;
+use nix::sys::socket::{getsockopt, sockopt};
 use nix::sys::stat::{FileStat, fstat, makedev};
+use nix::unistd::{Whence, lseek};
 
 use super::call::{Answer, Call, Reply, int, size};
+use super::clocks::{MICROSECOND, SECOND};
 use super::polling::{FileWait, Question, Watched};
 use super::{MAX_OUTPUT, Tracer};
 use crate::process::{Output, Stream};
+use crate::scheduler::Time;
 use crate::sys;
 
 /// `/dev/random` and `/dev/urandom`.
@@ -35,6 +39,14 @@ impl From<&FileStat> for FileId {
     }
 }
 
+/// The option `SO_RCVTIMEO` of a socket, if it is set.
+fn receive_timeout(socket: &OwnedFd) -> Result<Option<Time>, Errno> {
+    let timeout = getsockopt(socket, sockopt::ReceiveTimeout)?;
+    let whole = timeout.tv_sec().unsigned_abs().saturating_mul(SECOND);
+    let length = whole.saturating_add(timeout.tv_usec().unsigned_abs() * MICROSECOND);
+    Ok((length > 0).then_some(length))
+}
+
 impl Tracer {
     pub(super) fn copy_descriptor(&self, call: &Call, descriptor: i32) -> Result<OwnedFd, Errno> {
         sys::copy_descriptor(&self.member(call.process).handle, descriptor)
@@ -47,7 +59,10 @@ impl Tracer {
         let status = fstat(&file)?;
         match status.st_mode & libc::S_IFMT {
             libc::S_IFREG | libc::S_IFDIR => {
-                self.scheduler.got_input(call.thread);
+                // A thread that keeps reading at the end of a file spins.
+                if lseek(&file, 0, Whence::SeekCur).is_ok_and(|position| position < status.st_size) {
+                    self.scheduler.got_input(call.thread);
+                }
                 return Ok(Reply::Kernel);
             }
             libc::S_IFCHR if RANDOM_DEVICES.contains(&status.st_rdev) => {
@@ -64,7 +79,12 @@ impl Tracer {
             libc::SYS_read if third == 0 => return Ok(Reply::Kernel),
             _ => 0,
         };
-        self.transfer(call, Watched { file, events: PollFlags::POLLIN }, flags & libc::MSG_DONTWAIT != 0)
+        let timeout = match status.st_mode & libc::S_IFMT {
+            libc::S_IFSOCK if flags & libc::MSG_DONTWAIT != 0 => Some(0),
+            libc::S_IFSOCK => receive_timeout(&file)?,
+            _ => None,
+        };
+        self.transfer(call, file, PollFlags::POLLIN, timeout)
     }
 
     pub(super) fn write_file(&mut self, call: &Call) -> Answer {
@@ -82,14 +102,14 @@ impl Tracer {
             libc::S_IFIFO | libc::S_IFSOCK => {}
             _ => return Ok(Reply::Kernel),
         }
-        self.transfer(call, Watched { file, events: PollFlags::POLLOUT }, false)
+        self.transfer(call, file, PollFlags::POLLOUT, None)
     }
 
     /// Passes a read or write to the kernel as soon as its file is ready.
-    fn transfer(&mut self, call: &Call, watched: Watched, never_waits: bool) -> Answer {
-        let never_waits = never_waits || fcntl(&watched.file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
-        let wait = FileWait::new(Question::Transfer, vec![watched]);
-        self.wait_for_files(call, wait, never_waits.then_some(0))
+    fn transfer(&mut self, call: &Call, file: OwnedFd, events: PollFlags, timeout: Option<Time>) -> Answer {
+        let never_waits = fcntl(&file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
+        let wait = FileWait::new(Question::Transfer, vec![Watched::new(file, events)]);
+        self.wait_for_files(call, wait, if never_waits { Some(0) } else { timeout })
     }
 
     /// Takes the bytes of a write to an output from the program's memory. So the write never blocks, and the order

@@ -45,8 +45,17 @@ use crate::sys;
 const MAX_LEAD: Time = 1_000_000;
 /// A program that has written this many bytes stops until the caller has taken them.
 const MAX_OUTPUT: usize = 1 << 20;
-/// The program is killed when the watchdog has interrupted it this often.
-const MAX_INTERRUPTIONS: u32 = 5;
+/// The errors with which calls are answered. Any other is the tracer's own, such as a lack of descriptors.
+const PROGRAM_ERRORS: [Errno; 8] = [
+    Errno::EAGAIN,
+    Errno::EBADF,
+    Errno::EFAULT,
+    Errno::EINTR,
+    Errno::EINVAL,
+    Errno::ENOSYS,
+    Errno::ESRCH,
+    Errno::ETIMEDOUT,
+];
 
 pub(crate) struct Tracer {
     /// The id of the first process, and of the process group.
@@ -66,7 +75,6 @@ pub(crate) struct Tracer {
     outputs: [(Stream, FileId, io::PipeReader); 2],
     output_size: usize,
     watchdog: Watchdog,
-    interruptions: u32,
     record: Record,
 }
 
@@ -126,6 +134,9 @@ impl Tracer {
                 None => {}
             }
             look_at_files = turn.is_none();
+            if self.scheduler.is_overloaded() {
+                self.record.end.get_or_insert(End::Busy);
+            }
         }
         self.kill_all();
         Ok(())
@@ -142,8 +153,14 @@ impl Tracer {
 
     fn try_turn(&mut self, id: ThreadId, wakeup: Wakeup) -> Result<(), Errno> {
         if let Some((call, wait)) = self.thread(id).stopped_in.take() {
+            let process = call.process;
+            let was_signalled_early = matches!(wait, Wait::Turn) && self.thread(id).is_signalled;
             let reply = self.end_wait(&call, wait, wakeup);
             if !self.carry_out(call, reply)? {
+                // A signal that came before the call was looked at ends the wait that has just begun.
+                if was_signalled_early {
+                    self.interrupt_wait(process, Some(id));
+                }
                 return Ok(());
             }
         }
@@ -206,12 +223,13 @@ impl Tracer {
         self.carry_out(call, reply)
     }
 
-    /// Returns whether the thread goes on. An error in `reply` is the result of its call.
+    /// Returns whether the thread goes on. An error of the program in `reply` is the result of its call.
     fn carry_out(&mut self, call: Call, reply: Result<Reply, Errno>) -> Result<bool, Errno> {
         match reply {
             Ok(Reply::Kernel) => {}
             Ok(Reply::Value(value)) => call.skip(value)?,
-            Err(error) => call.skip((-(error as i64)).cast_unsigned())?,
+            Err(error) if PROGRAM_ERRORS.contains(&error) => call.skip((-(error as i64)).cast_unsigned())?,
+            Err(error) => return Err(error),
             Ok(Reply::Wait(wait)) => {
                 let id = call.thread;
                 self.thread(id).stopped_in = Some((call, wait));
@@ -223,16 +241,16 @@ impl Tracer {
 
     /// Handles a thread that the watchdog has stopped. Another thread may hold what it spins or waits for.
     fn on_interruption(&mut self, id: ThreadId) -> Result<(), Errno> {
-        let call = ptrace::getregs(Pid::from_raw(id))?.orig_rax;
-        let (leak, end) = if call.cast_signed() < 0 {
+        let call = ptrace::getregs(Pid::from_raw(id))?.orig_rax.cast_signed();
+        let (leak, end) = if call < 0 {
             ("a second of computing without a system call", End::Computing)
         } else {
-            ("a system call that waits in real time", End::Blocked(call))
+            ("a system call that waits in real time", End::Blocked(calls::blocking_name(call)))
         };
         self.count_leak(leak);
         self.scheduler.nap(id, 10 * MAX_LEAD);
-        self.interruptions += 1;
-        if self.interruptions >= MAX_INTERRUPTIONS {
+        self.scheduler.charge_interruption();
+        if self.scheduler.is_overloaded() {
             self.record.end = Some(end);
         }
         Ok(())

@@ -18,12 +18,23 @@ use crate::scheduler::{ThreadId, Time, Wakeup};
 
 /// The most files in one call. The tracer needs a descriptor for each.
 const MAX_FILES: usize = 1024;
-/// What makes a file count in each of the three sets of `select`.
-const SELECT_EVENTS: [PollFlags; 3] = [PollFlags::POLLIN, PollFlags::POLLOUT, PollFlags::POLLPRI];
+/// For each of the three sets of `select`: what it asks for, and what `poll` reports unasked that does not count for it.
+const SELECT_EVENTS: [(PollFlags, PollFlags); 3] = [
+    (PollFlags::POLLIN, PollFlags::empty()),
+    (PollFlags::POLLOUT, PollFlags::POLLHUP),
+    (PollFlags::POLLPRI, PollFlags::POLLHUP.union(PollFlags::POLLERR)),
+];
 
 pub(super) struct Watched {
-    pub(super) file: OwnedFd,
-    pub(super) events: PollFlags,
+    file: OwnedFd,
+    events: PollFlags,
+    ignored: PollFlags,
+}
+
+impl Watched {
+    pub(super) fn new(file: OwnedFd, events: PollFlags) -> Watched {
+        Watched { file, events, ignored: PollFlags::empty() }
+    }
 }
 
 /// The kind of call, with what is needed to write its result.
@@ -45,18 +56,21 @@ pub(super) struct FileWait {
     question: Question,
     files: Vec<Watched>,
     deadline: Option<Time>,
+    /// The mask of signals that replaces the thread's own.
+    pub(super) blocked: Option<u64>,
 }
 
 impl FileWait {
     pub(super) fn new(question: Question, files: Vec<Watched>) -> FileWait {
-        FileWait { question, files, deadline: None }
+        FileWait { question, files, deadline: None, blocked: None }
     }
 }
 
 /// The events of each file.
 fn events<'a>(files: impl IntoIterator<Item = &'a Watched>) -> Result<Vec<PollFlags>, Errno> {
     let entry = |watched: &'a Watched| PollFd::new(watched.file.as_fd(), watched.events);
-    let mut entries: Vec<PollFd<'_>> = files.into_iter().map(entry).collect();
+    let files: Vec<&Watched> = files.into_iter().collect();
+    let mut entries: Vec<PollFd<'_>> = files.iter().copied().map(entry).collect();
     while !entries.is_empty() {
         match poll(&mut entries, PollTimeout::ZERO) {
             Ok(_) => break,
@@ -65,7 +79,23 @@ fn events<'a>(files: impl IntoIterator<Item = &'a Watched>) -> Result<Vec<PollFl
         }
     }
     // `nix` has no flags for some events, such as the end of a socket's input.
-    Ok(entries.iter().map(|entry| entry.revents().unwrap_or(PollFlags::POLLHUP)).collect())
+    let reported = entries.iter().map(|entry| entry.revents().unwrap_or(PollFlags::POLLHUP));
+    Ok(reported.zip(files).map(|(events, watched)| events.difference(watched.ignored)).collect())
+}
+
+/// The mask of signals that a call sets for the time of its wait.
+fn signal_mask(call: &Call) -> Result<Option<u64>, Errno> {
+    let [_, _, _, fourth, fifth, sixth] = call.arguments();
+    let address = match call.number() {
+        libc::SYS_ppoll => fourth,
+        libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2 => fifth,
+        libc::SYS_pselect6 if sixth != 0 => call.read_words::<1>(sixth)?[0],
+        _ => 0,
+    };
+    if address == 0 {
+        return Ok(None);
+    }
+    Ok(Some(call.read_words::<1>(address)?[0]))
 }
 
 fn any_ready(events: &[PollFlags]) -> bool {
@@ -93,8 +123,7 @@ impl Tracer {
             libc::SYS_epoll_pwait2 => read_time(call, timeout, NANOSECOND)?,
             _ => milliseconds(timeout),
         };
-        let watched =
-            Watched { file: self.copy_descriptor(call, int(descriptor))?, events: PollFlags::POLLIN };
+        let watched = Watched::new(self.copy_descriptor(call, int(descriptor))?, PollFlags::POLLIN);
         self.wait_for_files(call, FileWait::new(Question::Epoll, vec![watched]), timeout)
     }
 
@@ -116,9 +145,12 @@ impl Tracer {
             let events = PollFlags::from_bits_retain(i16::from_ne_bytes([entry[4], entry[5]]));
             entry[6..].fill(0);
             if descriptor >= 0 {
-                // The kernel reports a closed descriptor without waiting.
-                let Ok(file) = self.copy_descriptor(call, descriptor) else { return Ok(Reply::Kernel) };
-                files.push(Watched { file, events });
+                let file = match self.copy_descriptor(call, descriptor) {
+                    // The kernel reports a closed descriptor without waiting.
+                    Err(Errno::EBADF) => return Ok(Reply::Kernel),
+                    copy => copy?,
+                };
+                files.push(Watched::new(file, events));
                 positions.push(position);
             }
         }
@@ -138,7 +170,8 @@ impl Tracer {
             for (descriptor, bit) in (0..int(count)).zip(0..8 * bits.len()) {
                 if bits[bit / 8] & (1 << (bit % 8)) != 0 {
                     let file = self.copy_descriptor(call, descriptor)?;
-                    files.push(Watched { file, events: SELECT_EVENTS[set] });
+                    let (events, ignored) = SELECT_EVENTS[set];
+                    files.push(Watched { file, events, ignored });
                     members.push((set, bit));
                 }
             }
@@ -158,6 +191,11 @@ impl Tracer {
             return self.report(call, wait, &events);
         }
         if timeout != Some(0) {
+            // A signal that the call unblocks ends it at once.
+            wait.blocked = signal_mask(call)?;
+            if wait.blocked.is_some() && has_signal(call.thread, wait.blocked) {
+                return Ok(Reply::Kernel);
+            }
             self.scheduler.wait(call.thread, wait.deadline);
         } else if self.scheduler.polled_in_vain(call.thread) {
             // Input still ends this nap at once.
@@ -196,9 +234,10 @@ impl Tracer {
         if any_ready(&events) || wakeup == Wakeup::TimedOut {
             return self.report(call, wait, &events);
         }
-        if is_signalled && has_signal(call.thread, None) {
-            // The kernel knows whether the handler wants a read to be restarted. It does not block with a signal pending.
-            return if matches!(wait.question, Question::Transfer) {
+        if is_signalled && has_signal(call.thread, wait.blocked) {
+            // The kernel knows whether the handler wants a read to be restarted, and only it can change the mask. It does
+            // not block with a signal pending.
+            return if matches!(wait.question, Question::Transfer) || wait.blocked.is_some() {
                 Ok(Reply::Kernel)
             } else {
                 Err(Errno::EINTR)

@@ -22,23 +22,41 @@ const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
 }
 
+/// The sets of signals that the kernel reports for a thread.
+struct Status(String);
+
+impl Status {
+    fn of(thread: ThreadId) -> Status {
+        Status(fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default())
+    }
+
+    fn set(&self, name: &str) -> u64 {
+        let digits = self.0.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+        u64::from_str_radix(digits.trim(), 16).unwrap_or_default()
+    }
+}
+
 /// Whether a signal is pending that would end a wait of this thread. `blocked` replaces the thread's own mask.
 pub(super) fn has_signal(thread: ThreadId, blocked: Option<u64>) -> bool {
-    let status = fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
-    let mask = |name: &str| {
-        let digits = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-        u64::from_str_radix(digits.trim(), 16).unwrap_or_default()
-    };
-    let pending = mask("SigPnd:") | mask("ShdPnd:");
-    let ignored = mask("SigIgn:") | (HARMLESS & !mask("SigCgt:"));
-    pending & !ignored & !blocked.unwrap_or_else(|| mask("SigBlk:")) != 0
+    let status = Status::of(thread);
+    let pending = status.set("SigPnd:") | status.set("ShdPnd:");
+    let ignored = status.set("SigIgn:") | (HARMLESS & !status.set("SigCgt:"));
+    pending & !ignored & !blocked.unwrap_or_else(|| status.set("SigBlk:")) != 0
 }
 
 impl Tracer {
     pub(super) fn kill(&mut self, call: &Call) -> Answer {
-        let [target, signal, ..] = call.arguments();
-        let Some(process) = self.real_id(int(target)) else { return Ok(Reply::Kernel) };
-        self.send_signal(process, None, int(signal))?;
+        let [target, signal, ..] = call.arguments().map(int);
+        let named = if target == 0 { Some(self.group) } else { self.real_id(target.saturating_abs()) };
+        let Some(named) = named else { return Ok(Reply::Kernel) };
+
+        // No process can really start a group, so its descendants stand for the group that it would lead.
+        let processes = if target > 0 { vec![named] } else { self.with_descendants(named) };
+        for process in processes {
+            if self.is_traced(process) {
+                self.send_signal(process, None, signal)?;
+            }
+        }
         SUCCESS
     }
 
@@ -76,6 +94,7 @@ impl Tracer {
         thread: Option<ThreadId>,
         signal: i32,
     ) -> Result<(), Errno> {
+        let thread = thread.or_else(|| self.receiver(process, signal));
         sys::signal(process, thread, signal)?;
         if signal == libc::SIGKILL {
             // This signal alone acts on a stopped process, and does so in real time.
@@ -85,6 +104,24 @@ impl Tracer {
         Ok(())
     }
 
+    /// The thread that gets a signal for its process: as in Linux, the main thread unless that blocks it. Left to the
+    /// kernel, the signal would go to whichever thread is resumed first.
+    fn receiver(&self, process: ThreadId, signal: i32) -> Option<ThreadId> {
+        if !(1..=64).contains(&signal) {
+            return None;
+        }
+        let mut threads = self.threads.iter().filter(|thread| thread.process == process);
+        let receiver = threads.find(|thread| {
+            let blocked = match &thread.stopped_in {
+                Some((call, _)) if call.number() == libc::SYS_exit => return false,
+                Some((_, wait)) => wait.blocked_signals(),
+                None => None,
+            };
+            blocked.unwrap_or_else(|| Status::of(thread.id).set("SigBlk:")) & bit(signal) == 0
+        });
+        receiver.map(|thread| thread.id)
+    }
+
     /// Wakes the first thread of a process that waits and can take a pending signal, or only this one.
     pub(super) fn interrupt_wait(&mut self, process: ThreadId, only: Option<ThreadId>) {
         for thread in &mut self.threads {
@@ -92,9 +129,8 @@ impl Tracer {
                 continue;
             }
             let blocked = match &thread.stopped_in {
-                None | Some((_, Wait::Turn | Wait::Yield | Wait::LastThread)) => continue,
-                Some((_, Wait::Signal { blocked })) => *blocked,
-                Some(_) => None,
+                None | Some((_, Wait::Yield | Wait::LastThread)) => continue,
+                Some((_, wait)) => wait.blocked_signals(),
             };
             if has_signal(thread.id, blocked) {
                 thread.is_signalled = true;

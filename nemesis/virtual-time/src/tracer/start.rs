@@ -23,9 +23,13 @@ use crate::sys;
 
 const SHELL: &str = "/bin/sh";
 const WORD: u64 = 8;
+/// A tracer needs about ten descriptors, and there is one for each node of each run in progress.
+const OPEN_FILES: libc::rlim_t = 65_536;
 
 impl Tracer {
     pub(crate) fn start(program: &Program, seed: u64, now: Time) -> io::Result<Tracer> {
+        // If this is refused, the present limit may still do.
+        let _ = sys::raise_file_limit(OPEN_FILES);
         let (stdin_reader, stdin) = io::pipe()?;
         let (stdout, stdout_writer) = io::pipe()?;
         let (stderr, stderr_writer) = io::pipe()?;
@@ -60,7 +64,6 @@ impl Tracer {
             outputs,
             output_size: 0,
             watchdog,
-            interruptions: 0,
             record: Record::default(),
         };
         tracer.add_thread(group, group, 0);

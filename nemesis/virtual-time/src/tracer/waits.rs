@@ -29,6 +29,17 @@ pub(super) enum Wait {
     LastThread,
 }
 
+impl Wait {
+    /// The mask that replaces the thread's own during this wait.
+    pub(super) fn blocked_signals(&self) -> Option<u64> {
+        match self {
+            Wait::Signal { blocked } => *blocked,
+            Wait::Files(wait) => wait.blocked,
+            _ => None,
+        }
+    }
+}
+
 impl Tracer {
     /// Ends the call of a thread whose turn has come, or lets it wait again.
     pub(super) fn end_wait(&mut self, call: &Call, wait: Wait, wakeup: Wakeup) -> Answer {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -26,6 +27,20 @@ while read -r line; do
     echo "{\"src\":\"n0\",\"dest\":\"$client\",\"body\":{$body}}"
 done
 "#;
+
+/// Whether this machine refuses tracing. Then the test is skipped with a message.
+#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
+pub(super) fn is_skipped() -> bool {
+    static REFUSAL: LazyLock<Option<String>> = LazyLock::new(|| {
+        let (_folder, mut harness) = echo(":", "--seed 0");
+        let run = Run::of(&mut harness);
+        run.stderr.lines().find(|line| line.contains("runs are in real time")).map(str::to_owned)
+    });
+    if let Some(why) = &*REFUSAL {
+        println!("skipped: {why}");
+    }
+    REFUSAL.is_some()
+}
 
 fn raft(folder: &TempDir, flags: &str, bug: &str) -> Run {
     let _machine = share_machine();
@@ -55,6 +70,9 @@ fn size(run: &Run, what: &str) -> usize {
 
 #[test]
 fn seeds_give_the_same_messages_however_they_are_divided() {
+    if is_skipped() {
+        return;
+    }
     let folder = folder(&[]);
     let whole = raft(&folder, "--seeds 0..4 --threads 3", "");
     whole.assert_verdict("valid");
@@ -70,6 +88,9 @@ fn seeds_give_the_same_messages_however_they_are_divided() {
 
 #[test]
 fn failure_is_repeated_minimized_and_replayed() {
+    if is_skipped() {
+        return;
+    }
     let (folder, bug) = (folder(&[]), "--bug skip-read-quorum");
     let found = raft(&folder, "--seeds 0..100", bug);
     found.assert_verdict("invalid");
@@ -88,6 +109,9 @@ fn failure_is_repeated_minimized_and_replayed() {
 
 #[test]
 fn op_that_never_succeeds_is_a_failure_unless_faults_explain_it() {
+    if is_skipped() {
+        return;
+    }
     let case = r#"{"workload": "lin-kv", "seed": 0, "time_limit": 5000000000, "script": {"ops": null, "faults": [
         {"from": 0, "until": 5000000000, "fault": {"kind": "loss", "percent": 100}}]}}"#;
     let overwhelmed = raft(&folder(&[("case.json", case)]), "--replay case.json", "");
@@ -101,6 +125,9 @@ fn op_that_never_succeeds_is_a_failure_unless_faults_explain_it() {
 
 #[test]
 fn failure_that_does_not_repeat_is_reported_as_such() {
+    if is_skipped() {
+        return;
+    }
     // The working directory is new in each run, but the program's folder is not.
     let (_folder, mut harness) = echo(r#"[ -e "$0.ran" ] || { : > "$0.ran"; exit 3; }"#, "--seed 0");
     let run = Run::of(&mut harness);
@@ -111,6 +138,9 @@ fn failure_that_does_not_repeat_is_reported_as_such() {
 
 #[test]
 fn call_that_lets_real_time_in_is_named() {
+    if is_skipped() {
+        return;
+    }
     let (_folder, mut harness) = echo("python3 -c 'import socket; socket.socket()'", "--seed 0 --rate 1");
     let run = Run::of(&mut harness);
     run.assert_verdict("valid");
@@ -120,13 +150,92 @@ fn call_that_lets_real_time_in_is_named() {
 #[test]
 #[ignore = "night: takes long"]
 fn endless_computation_names_the_node_and_its_message() {
+    if is_skipped() {
+        return;
+    }
     let (_folder, mut harness) = echo("while :; do :; done", "--seed 0");
     let run = Run::of(&mut harness);
-    run.assert_verdict("invalid");
+    run.assert_verdict("unknown");
     assert!(
         run.reason().starts_with("n0 computed for seconds") && run.reason().contains("Please echo"),
         "{run}"
     );
+}
+
+#[test]
+fn wait_without_a_virtual_form_ends_the_search_as_unknown() {
+    if is_skipped() {
+        return;
+    }
+    let (_folder, mut harness) = echo("mkfifo fifo; : > fifo", "--seeds 0..100 --threads 1");
+    let run = Run::of(&mut harness);
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("in `open`") && run.reason().contains("--seed 0 --real-time"), "{run}");
+    assert_eq!(run.report["search"]["results"]["runs"], 1);
+}
+
+#[test]
+fn lack_of_descriptors_is_not_blamed_on_the_node() {
+    if is_skipped() {
+        return;
+    }
+    let (folder, harness) = echo(":", "--seed 0 --threads 1");
+    let code_with = |limit: &str| {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!(r#"ulimit {limit} && exec "$0" "$@""#), HARNESS]);
+        shell.args(harness.get_args()).current_dir(&folder).output().unwrap().status.code()
+    };
+    let codes: Vec<_> = (12..32).map(|limit| code_with(&format!("-n {limit}"))).collect();
+    assert!(codes.contains(&Some(255)) && !codes.contains(&Some(1)), "{codes:?}");
+    assert_eq!(code_with("-S -n 16"), Some(0));
+}
+
+#[test]
+fn minimizing_does_not_trade_one_crash_for_another() {
+    if is_skipped() {
+        return;
+    }
+    // Without its first op, the run would end sooner, and in another way.
+    let command = r#"[ -e "$0.first" ] || echo "${BASH_REMATCH[1]}" > "$0.first"
+        (( ++count > 1 )) || [ "${BASH_REMATCH[1]}" = "$(< "$0.first")" ] || exit 4
+        (( count < 3 )) || exit 3"#;
+    let (_folder, mut harness) = echo(command, "--seed 0 --rate 10");
+    let run = Run::of(&mut harness);
+    assert!(run.reason().contains("code 3") && size(&run, "ops") == 3, "{run}");
+    assert!(run.report["remarks"].to_string().contains("--seed 0 --real-time"), "{run}");
+}
+
+#[test]
+fn search_is_unknown_if_most_runs_are_overwhelmed() {
+    if is_skipped() {
+        return;
+    }
+    // The node keeps its keys in files, and refuses `cas` for a while after each start.
+    let folder = folder(&[(
+        "node.py",
+        r#"#!/usr/bin/env python3
+import json, pathlib, sys
+for count, line in enumerate(sys.stdin):
+    message = json.loads(line)
+    request = message["body"]
+    body = {"type": request["type"] + "_ok", "in_reply_to": request["msg_id"]}
+    file = pathlib.Path(str(request.get("key")))
+    value = int(file.read_text()) if file.exists() else None
+    if request["type"] == "read":
+        body["value"] = value
+    elif request["type"] == "cas" and (count < 50 or value != request["from"]):
+        body.update(type="error", code=11)
+    elif "key" in request:
+        file.write_text(str(request.get("value", request.get("to"))))
+    print(json.dumps({"src": "n0", "dest": message["src"], "body": body}), flush=True)
+"#,
+    )]);
+    fs::set_permissions(folder.path().join("node.py"), fs::Permissions::from_mode(0o755)).unwrap();
+    let words = "maelstrom test --json -w lin-kv --node-count 1 --bin node.py --time-limit 1 --rate 200 \
+                 --concurrency 4 --nemesis kill --nemesis-interval 0.4 --seeds 0..8";
+    let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&folder));
+    run.assert_verdict("unknown");
+    assert!(run.report["search"]["overwhelmed"].as_u64() > Some(4), "{run}");
 }
 
 #[test]
@@ -144,6 +253,9 @@ fn runs_are_in_real_time_where_tracing_is_forbidden() {
 
 #[test]
 fn killed_harness_leaves_no_traced_process() {
+    if is_skipped() {
+        return;
+    }
     // The node's child ignores what it can, and tries to leave the process group.
     let child = r#"setsid bash -c 'trap "" HUP TERM; : > "$0.began"; while :; do sleep 0.001; done' "$0""#;
     let (folder, mut harness) = echo(child, "--seed 0 --time-limit 86400");
@@ -161,6 +273,9 @@ fn killed_harness_leaves_no_traced_process() {
 #[test]
 #[ignore = "night: takes long"]
 fn raft_core_is_valid_and_its_bugs_are_found_from_outside() {
+    if is_skipped() {
+        return;
+    }
     let folder = folder(&[]);
     let flags = "--concurrency 4n --rate 30 --time-limit 20 --nemesis all";
     raft(&folder, &format!("{flags} --seeds 0..500"), "").assert_verdict("valid");
