@@ -31,6 +31,8 @@ pub struct Journal {
     pub servers: Traffic,
     /// How many messages a fault has dropped, delayed or duplicated.
     pub disturbed: u64,
+    /// How many messages the servers sent in the second half of their time to settle.
+    pub(crate) unsettled: u64,
     /// How many messages there were of each type.
     types: BTreeMap<Arc<str>, u64>,
     message_bytes: usize,
@@ -127,6 +129,14 @@ impl Entry {
 }
 
 impl Journal {
+    /// The entries that are messages.
+    pub fn messages(&self) -> impl Iterator<Item = &Sent> {
+        self.entries.iter().filter_map(|entry| match entry {
+            Entry::Message(sent) => Some(sent),
+            Entry::Log(_) => None,
+        })
+    }
+
     /// The most frequent type of message, and its count.
     pub fn most_frequent(&self) -> Option<(&str, u64)> {
         self.types.iter().map(|(kind, count)| (&**kind, *count)).max_by_key(|(_, count)| *count)

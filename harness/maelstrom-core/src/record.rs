@@ -1,5 +1,7 @@
 //! All that is known of a run when it has ended.
 
+use std::collections::BTreeSet;
+
 use checker::Witness;
 use history::{Answered, History, Line, Plain};
 
@@ -74,6 +76,8 @@ pub struct Complaint {
     pub sentence: String,
     /// How many cases there were.
     pub count: u64,
+    /// The ops whose replies had this mistake, by the index of their invocation.
+    pub(crate) ops: BTreeSet<u64>,
 }
 
 /// The lines of a history, in their order.

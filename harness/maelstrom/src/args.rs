@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -192,6 +193,7 @@ impl TestArgs {
             targets: None,
             seeds,
             rules: &[],
+            broke_stricter_rule: Arc::default(),
         })
     }
 

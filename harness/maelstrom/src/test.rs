@@ -3,6 +3,8 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use checker::Budget;
@@ -41,6 +43,8 @@ pub(crate) struct Test {
     pub(crate) rules: &'static [Rule],
     /// The runs in virtual time; none for a test in real time.
     pub(crate) seeds: Option<Seeds>,
+    /// Whether any of its runs, on any thread, has broken one of the stricter rules.
+    pub(crate) broke_stricter_rule: Arc<AtomicBool>,
 }
 
 /// What is printed while a run goes on.
@@ -93,12 +97,25 @@ impl Test {
 }
 
 /// Runs these tests, each as often as it asks for, until one is not valid.
-pub(crate) fn command(tests: Vec<Test>) -> Result<Exit, Refusal> {
-    if tests.iter().any(|test| test.seeds.is_some()) {
-        return seeds::command(&tests);
+pub(crate) fn command(tests: impl AsRef<[Test]>) -> Result<Exit, Refusal> {
+    let tests = tests.as_ref();
+    let has_seeds = tests.iter().any(|test| test.seeds.is_some());
+    let exit = if has_seeds { seeds::command(tests)? } else { in_real_time(tests)? };
+
+    // The verdict follows Maelstrom, but a learner must not leave with the belief that the program is right.
+    let is_for_people = tests.iter().all(|test| !test.json && !test.is_drop_in);
+    let is_wrong = tests.iter().any(|test| test.broke_stricter_rule.load(Ordering::Relaxed));
+    if exit == Exit::Valid && is_wrong && is_for_people {
+        render::text(
+            "but the program is wrong, although Maelstrom would pass it: add --strict to see the evidence\n",
+        )?;
     }
+    Ok(exit)
+}
+
+fn in_real_time(tests: &[Test]) -> Result<Exit, Refusal> {
     let json = tests.iter().any(|test| test.json);
-    let repeated = tests.into_iter().flat_map(|test| {
+    let repeated = tests.iter().flat_map(|test| {
         (0..test.count).map(move |repetition| test.with_seed(test.settings.seed.wrapping_add(repetition)))
     });
 
@@ -115,6 +132,9 @@ pub(crate) fn command(tests: Vec<Test>) -> Result<Exit, Refusal> {
         let report = last.insert(report::conclude(&test, &folder, &record, results)?);
         if !json {
             render::text(&report.text())?;
+            if !test.is_drop_in {
+                render::text(&format!("verdict: {}\n", report.exit().verdict()))?;
+            }
         }
         if report.exit() != Exit::Valid {
             break;

@@ -100,7 +100,7 @@ class Node:
         return dict(message["body"])
 
     def execute(self, body: Json) -> Json:
-        if BUG == "local":
+        if BUG == "local" or (BUG == "blind" and self.name == "n0" and body["type"] == "read"):
             return apply(self.own_state, body)
         while True:
             before = self.ask({"type": "read"}).get("value", {})
@@ -120,6 +120,10 @@ class Node:
         elif BUG == "storm":
             while True:
                 self.send(self.name, {"type": "gossip"})
+        elif BUG == "refuses":
+            self.send("lin-kv", {"type": "hello"})
+            sys.stderr.write("Traceback (most recent call last):\n  File\nKeyError: 7\n")
+            reply.update(type="error", code=11)
         elif BUG == "extra":
             reply["extra"] = 1
         elif BUG == "anonymous":
@@ -128,6 +132,8 @@ class Node:
     def run(self) -> None:
         for request in self.requests():
             body = request["body"]
+            if request["src"] == self.name:
+                continue
             reply = {"type": body["type"] + "_ok", "in_reply_to": body["msg_id"]}
             if body["type"] == "init":
                 self.name = body["node_id"]
@@ -135,7 +141,7 @@ class Node:
             elif body["type"] != "topology":
                 reply.update(self.execute(body))
                 self.misbehave(reply)
-            self.send(request["src"], reply)
+            self.send(request["dest" if BUG == f"keeps-{body['type']}" else "src"], reply)
 
 
 # It has a buffer, whatever PYTHONUNBUFFERED says.

@@ -6,6 +6,7 @@
 //!
 //! One rule is ours at both levels: a run that could not have shown a violation is *unknown*, never *valid*.
 
+pub(crate) mod hints;
 mod rules;
 mod set_rule;
 mod typed;
@@ -17,8 +18,9 @@ use history::Outcome;
 use serde::Serialize;
 
 pub use self::set_rule::SetFigures;
+use self::typed::PlainAttempt;
 use crate::random::real;
-use crate::record::{Ending, Finding, PlainHistory, Record};
+use crate::record::{Complaint, Ending, Finding, PlainHistory, Record};
 use crate::settings::Settings;
 
 /// Whether the nodes have kept the rules.
@@ -147,6 +149,10 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
     };
     if let Some(verdict) = early {
         results.workload = Verdict::Unknown("the run ended early".to_owned());
+        // A finding about one node already comes with the end of its log.
+        if !matches!(&verdict, Verdict::Invalid(finding) if !finding.output.is_empty()) {
+            results.remarks.extend(hints::stack_trace(&record.journal));
+        }
         results.verdict = verdict;
         return results;
     }
@@ -158,17 +164,19 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         .and(successes(settings, record, &results))
         .and(availability(settings, record, &results));
 
-    // A mistake in the protocol is the likelier cause of ops without answers, and the easier one to mend.
-    let mut complaints = record.complaints.iter().map(|complaint| {
-        let times =
-            if complaint.count > 1 { format!(" ({} such messages)", complaint.count) } else { String::new() };
-        Finding::new(complaint.rule, format!("{}{times}", complaint.sentence))
-    });
-    if let Verdict::Invalid(finding) = &mut verdict
-        && ["no-success", "availability", "unanswered"].contains(&finding.rule)
-        && let Some(cause) = complaints.next()
-    {
-        *finding = cause;
+    // A mistake in the protocol is easier to mend than the ops without answers that it causes.
+    let mut complaints: Vec<&Complaint> = record.complaints.iter().collect();
+    if let Verdict::Invalid(finding) = &mut verdict {
+        let failed = failed_ops(finding, record, &results);
+        let explains_most = |complaint: &&Complaint| {
+            2 * failed.iter().filter(|op| complaint.ops.contains(&op.invoked.index)).count() > failed.len()
+        };
+        if let Some(position) = complaints.iter().position(explains_most) {
+            *finding = finding_of(complaints.remove(position));
+        } else if let Some(op) = failed.first() {
+            let hint = hints::misaddressed_reply(&record.journal, |sent| sent.op == Some(op.invoked.index));
+            results.remarks.extend(hint);
+        }
     }
 
     match &strict {
@@ -180,12 +188,41 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         }
         _ => {}
     }
-    results.stricter.extend(complaints);
+    results.stricter.extend(complaints.into_iter().map(finding_of));
     if settings.strict {
         verdict =
             results.stricter.iter().cloned().map(Verdict::Invalid).fold(verdict, Verdict::and).and(strict);
     }
+    results.remarks.extend(hints::endless_messages(settings, &record.journal));
+    if verdict != Verdict::Valid || !results.stricter.is_empty() {
+        results.remarks.extend(hints::stack_trace(&record.journal));
+    }
     Results { verdict, ..results }
+}
+
+fn finding_of(Complaint { rule, sentence, count, .. }: &Complaint) -> Finding {
+    let times = if *count > 1 { format!(" ({count} such messages)") } else { String::new() };
+    Finding::new(rule, format!("{sentence}{times}"))
+}
+
+/// The ops whose lack of success a finding is about.
+fn failed_ops<'a>(finding: &Finding, record: &'a Record, results: &Results) -> Vec<&'a PlainAttempt> {
+    let unsuccessful = kind_without_success(results).map(|(f, _)| f);
+    let is_meant = |op: &&PlainAttempt| match finding.rule {
+        "availability" => true,
+        "no-success" => Some(&op.op.0.f) == unsuccessful,
+        "unanswered" => finding
+            .witness
+            .iter()
+            .flat_map(|witness| &witness.ops)
+            .any(|shown| shown.invoked == op.invoked.index),
+        _ => false,
+    };
+    record.history.attempts.iter().filter(|op| op.ret().is_none()).filter(is_meant).collect()
+}
+
+fn kind_without_success(results: &Results) -> Option<(&String, &Counts)> {
+    results.by_f.iter().find(|(f, counts)| counts.ok == 0 && *f != "crash")
 }
 
 /// Each kind of op must succeed once.
@@ -193,7 +230,7 @@ fn successes(settings: &Settings, record: &Record, results: &Results) -> Verdict
     if !settings.needs_successes {
         return Verdict::Valid;
     }
-    let Some((f, counts)) = results.by_f.iter().find(|(f, counts)| counts.ok == 0 && *f != "crash") else {
+    let Some((f, counts)) = kind_without_success(results) else {
         return Verdict::Valid;
     };
     let example = first_failure(record, |other| other == f);

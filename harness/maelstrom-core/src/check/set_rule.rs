@@ -76,8 +76,11 @@ pub(super) fn check(history: &PlainHistory) -> (Verdict, SetFigures) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let sentence =
-            format!("{} {verb} {value}, but the last read, {}, lacks it{others}", named(source), named(read));
+        let sentence = format!(
+            "{} {verb} the value {value}, but the last read, {}, lacks it{others}",
+            named(source),
+            named(read)
+        );
         Verdict::Invalid(finding("lost", sentence, &[source, read]))
     } else if figures.latencies.is_empty() {
         Verdict::Unknown("no element was added and then read".to_owned())

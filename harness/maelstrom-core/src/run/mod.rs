@@ -21,7 +21,7 @@ use self::nodes::Node;
 use self::ops::Source;
 use crate::clients::Client;
 use crate::journal::Journal;
-use crate::message::Directory;
+use crate::message::{Directory, Message};
 use crate::place::{Notice, Observer, Place};
 use crate::random::Stream;
 use crate::record::{Complaint, Ending, Finding, Record};
@@ -206,10 +206,16 @@ impl Run<'_> {
     }
 
     /// Counts a mistake that does not end the run. Only the first of its kind is described.
-    fn complain(&mut self, rule: &'static str, sentence: String) {
+    fn complain(&mut self, rule: &'static str, sentence: String, message: &Message) {
+        let op = self.op_of(message);
         match self.complaints.iter_mut().find(|complaint| complaint.rule == rule) {
-            Some(complaint) => complaint.count += 1,
-            None => self.complaints.push(Complaint { rule, sentence, count: 1 }),
+            Some(complaint) => {
+                complaint.count += 1;
+                complaint.ops.extend(op);
+            }
+            None => {
+                self.complaints.push(Complaint { rule, sentence, count: 1, ops: op.into_iter().collect() })
+            }
         }
     }
 

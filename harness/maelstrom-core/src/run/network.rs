@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::{Run, Stop};
+use super::{Phase, Run, Stop};
 use crate::journal::{Entry, Fate, Sent, Traffic};
 use crate::json::{self, quoted};
 use crate::message::{Address, Message};
@@ -28,6 +28,11 @@ impl Run<'_> {
         let kind = message.kind();
         self.traffic(&message).sent += 1;
         self.journal.count_type(&kind);
+        if let Phase::Settle { until } = self.phase
+            && self.now + self.settings.settle / 2 >= until
+        {
+            self.journal.unsettled += 1;
+        }
         self.observer.notice(self.now, Notice::Sent(&self.directory.line(id, &message)));
 
         let (time, op) = (self.now, self.op_of(&message));
@@ -103,7 +108,7 @@ impl Run<'_> {
             let (from, body) = (self.directory.name(request.from), quoted(&request.body));
             let sentence =
                 format!("{from} sent {body} to {service}, which answers only {}", service.requests());
-            self.complain("unknown-request", sentence);
+            self.complain("unknown-request", sentence, request);
             return Ok(());
         };
         if self.services.bytes() > MAX_STORED {
@@ -143,7 +148,7 @@ impl Run<'_> {
     }
 
     /// The op that a client has open while this message goes to it or comes from it.
-    fn op_of(&self, message: &Message) -> Option<u64> {
+    pub(super) fn op_of(&self, message: &Message) -> Option<u64> {
         let ((Address::Client(name), _) | (_, Address::Client(name))) = (message.src, message.dest) else {
             return None;
         };

@@ -5,8 +5,9 @@ use std::mem;
 
 use super::{Run, Stop};
 use crate::SECOND;
+use crate::check::hints;
 use crate::clients::Connection;
-use crate::journal::{Entry, LogLine};
+use crate::journal::{Entry, LogLine, Sent};
 use crate::json::{self, quoted};
 use crate::message::{Address, Message};
 use crate::place::{Event, Notice};
@@ -153,8 +154,9 @@ impl Run<'_> {
             Event::Stderr(bytes) => self.on_stderr(node, &bytes),
             Event::Exited(how) => {
                 let input = quoted(&self.nodes[node].last_input);
-                let sentence =
-                    format!("{name} {how} after it was sent {input}: a node must run until it is stopped");
+                let sentence = format!(
+                    "{name} {how}, but a node must run until it is stopped; its last input was {input}"
+                );
                 return Err(self.broken(node, Finding::new("crash", sentence)));
             }
         }
@@ -216,7 +218,13 @@ impl Run<'_> {
         let (name, kind) = (self.settings.nodes[node], request.kind);
         let silence = format!("{name} did not answer `{kind}` within {} s", SETUP_TIMEOUT / SECOND);
 
-        let finding = if let Some(complaint) = self.complaints.first() {
+        let Connection { name: client, last_msg_id, .. } = self.nodes[node].setup;
+        let client = format!("c{client}");
+        let is_request = |sent: &Sent| *sent.from == *client && *sent.kind == *kind;
+
+        let finding = if let Some(mistake) = hints::misaddressed_reply(&self.journal, is_request) {
+            Finding::new("misaddressed-reply", format!("{silence}: {mistake}"))
+        } else if let Some(complaint) = self.complaints.first() {
             Finding::new(complaint.rule, format!("{silence}: {}", complaint.sentence))
         } else if !self.nodes[node].stdout.is_empty() {
             let line = quoted(&String::from_utf8_lossy(&self.nodes[node].stdout));
@@ -231,9 +239,8 @@ impl Run<'_> {
                 format!("{silence}, and wrote {line} only when its input was closed: {remedy}"),
             )
         } else {
-            let Connection { name: client, last_msg_id, .. } = self.nodes[node].setup;
             let body = format!(r#"{{"type":"{kind}_ok","in_reply_to":{last_msg_id}}}"#);
-            let expected = format!(r#"{{"src":"{name}","dest":"c{client}","body":{body}}}"#);
+            let expected = format!(r#"{{"src":"{name}","dest":"{client}","body":{body}}}"#);
             Finding::new(
                 "setup",
                 format!("{silence}: expected the line `{expected}` on standard output, flushed"),

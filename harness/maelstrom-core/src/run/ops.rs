@@ -265,7 +265,7 @@ impl Run<'_> {
         let (from, body) = (self.directory.name(message.from), quoted(&message.body));
         let expected =
             format!(r#"expected `"in_reply_to": {expected}` in the body, the `msg_id` of the request"#);
-        self.complain(rule, format!("{from} sent {body} to c{name}, {mistake}: {expected}"));
+        self.complain(rule, format!("{from} sent {body} to c{name}, {mistake}: {expected}"), message);
         Ok(())
     }
 
@@ -290,6 +290,7 @@ impl Run<'_> {
                 self.complain(
                     "malformed-reply",
                     format!("{from} answered `{}` with {body}, but {why}", request.kind),
+                    message,
                 );
                 self.complete(client, Outcome::Info(format!("malformed reply: {why}")));
             }

@@ -12,6 +12,7 @@ mod text;
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use checker::Witness;
@@ -60,6 +61,9 @@ pub(crate) struct Report {
     set: Option<SetFigures>,
     /// By percentile.
     stable_latencies_ms: BTreeMap<usize, u64>,
+    /// How many values of a set the final read of some node lacks.
+    #[serde(skip)]
+    missing_values: usize,
     faults: Vec<FaultText>,
     folder: PathBuf,
     commands: Commands,
@@ -92,8 +96,11 @@ struct Commands {
     repeat: String,
 }
 
-/// Applies the targets of a challenge and the rules of a step to the verdict. Returns the figures for the targets.
+/// Applies the targets of a challenge and the rules of a step to the verdict, and notes in the test if a stricter rule
+/// is broken. Returns the figures for the targets.
 pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<Grade> {
+    test.broke_stricter_rule.fetch_or(!results.stricter.is_empty(), Ordering::Relaxed);
+
     // A broken rule of a step is nearer to the mistake than what clients see of it.
     if record.ending == Ending::Complete
         && let Some(finding) = test.rules.iter().find_map(|rule| rule(record))
@@ -151,12 +158,17 @@ impl Report {
         });
 
         let mut remarks = results.remarks.clone();
-        let affects_node =
-            script.faults.iter().any(|planned| ["pause", "kill"].contains(&planned.fault.name()));
-        if !test.settings.nemesis.is_empty() && journal.disturbed == 0 && !affects_node && finding.is_none() {
-            remarks.push(
-                "no fault affected a message between nodes, so this run says nothing about faults".to_owned(),
-            );
+        if finding.is_none() {
+            remarks.extend(idle_faults(test, record).map(str::to_owned));
+        }
+        let lost = results.set.as_ref().map(|set| set.lost.len());
+        let lost_anywhere = results.fates.as_ref().map_or(0, |fates| fates.lost.len());
+        let missing_values = lost.map_or(0, |lost| lost.max(lost_anywhere));
+        if let Some(lost) = lost.filter(|lost| (1..missing_values).contains(lost)) {
+            remarks.push(format!(
+                "{missing_values} values are missing from the final read of at least one node; \
+                 Maelstrom's rule and :lost-count consider only the very last read, which lacks {lost}"
+            ));
         }
         if journal.left_out > 0 {
             remarks.push(format!(
@@ -189,6 +201,7 @@ impl Report {
             },
             set: results.set.clone(),
             stable_latencies_ms: PERCENTILES.into_iter().filter_map(latency).collect(),
+            missing_values,
             faults: faults.collect(),
             folder: folder.path().to_owned(),
             commands: Commands { repeat: test.repeat() },
@@ -198,6 +211,21 @@ impl Report {
 
     pub(crate) fn exit(&self) -> Exit {
         Exit::of_verdict(self.verdict)
+    }
+}
+
+/// The remark on a run whose faults had no effect.
+fn idle_faults(test: &Test, Record { journal, script, .. }: &Record) -> Option<&'static str> {
+    let affects_node = script.faults.iter().any(|planned| ["pause", "kill"].contains(&planned.fault.name()));
+    if test.settings.nemesis.is_empty() || journal.disturbed > 0 || affects_node {
+        return None;
+    }
+    let nodes: Vec<String> = test.settings.nodes.iter().map(ToString::to_string).collect();
+    let is_node = |name: &str| nodes.iter().any(|node| node == name);
+    if journal.messages().any(|sent| is_node(&sent.from) && is_node(&sent.dest)) {
+        Some("no fault affected a message between nodes, so this run says nothing about faults")
+    } else {
+        Some("the nodes sent each other no messages, which is fine: faults of the network cannot harm them")
     }
 }
 

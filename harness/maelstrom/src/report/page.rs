@@ -8,7 +8,7 @@ use history::printable;
 use maelstrom_core::{Ending, Entry, PlainHistory, Record, Results};
 use serde_json::{Value, json};
 
-use super::Report;
+use super::{Report, seconds};
 use crate::test::Test;
 
 /// How many entries of the journal are drawn.
@@ -30,6 +30,13 @@ pub(super) fn page(
         report.stricter.iter().map(|stricter| format!("by the stricter rules: {}", stricter.sentence)),
     );
     remarks.extend(report.remarks.iter().cloned());
+    if let Some(first) = history.attempts.first() {
+        remarks.push(format!(
+            "times on this page count from the first op; the progress lines and messages.jsonl count from the start \
+             of the nodes, {:.3} s earlier",
+            seconds(first.invoked.time)
+        ));
+    }
     let summary = RunSummary {
         verdict: report.verdict.to_owned(),
         reason: report.reason.clone(),

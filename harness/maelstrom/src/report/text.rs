@@ -4,6 +4,7 @@ use std::path::Path;
 
 use itertools::Itertools as _;
 use maelstrom_core::Counts;
+use terminal::flags::count as counted;
 use terminal::render::Lines;
 
 use super::{PAGE, Report, seconds};
@@ -13,8 +14,8 @@ use crate::test::Test;
 /// What is printed before the runs of these seeds.
 pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
     let settings = &test.settings;
-    let counted = |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-    let (nodes, clients) = (counted(settings.nodes.len(), "node"), counted(settings.concurrency, "client"));
+    let nodes = counted(settings.nodes.len() as u64, "node");
+    let clients = counted(settings.concurrency as u64, "client");
     let faults =
         if settings.nemesis.is_empty() { "none".to_owned() } else { settings.nemesis.iter().join(", ") };
     let (workload, time) = (settings.workload, seconds(settings.time_limit));
@@ -88,7 +89,11 @@ impl Report {
             vec![("ops", format!("{count} invoked: {ok} ok, {fail} failed, {info} without a known outcome"))];
         let per_op = self.messages.per_op.map(|per_op| format!(", {per_op:.1} per op")).unwrap_or_default();
         figures.push(("messages", format!("{} between servers{per_op}", self.messages.servers.sent)));
-        if let (Some(median), Some(maximum)) =
+        if self.missing_values > 0 {
+            // The stable latency of such a value only tells how long the run went on.
+            let values = counted(self.missing_values as u64, "value");
+            figures.push(("latency", format!("not measured, since {values} never reached every node")));
+        } else if let (Some(median), Some(maximum)) =
             (self.stable_latencies_ms.get(&50), self.stable_latencies_ms.get(&100))
         {
             figures.push((

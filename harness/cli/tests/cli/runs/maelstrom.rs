@@ -26,6 +26,17 @@ fn test(node: &str, flags: &str) -> Run {
     test_in(folder(&[]).path(), node, flags)
 }
 
+/// What a run of the test node prints for people, and its exit code.
+fn printed(node: &str, flags: &str) -> (String, Option<i32>) {
+    let (folder, _machine) = (folder(&[]), share_machine());
+    let workload = node.split(' ').next().unwrap();
+    let words = format!("maelstrom test -w {workload} {flags} --bin");
+    let mut command = Command::new(HARNESS);
+    command.args(words.split_whitespace()).arg(NODE).args(node.split(' ')).current_dir(&folder);
+    let output = command.output().unwrap();
+    (String::from_utf8(output.stdout).unwrap(), output.status.code())
+}
+
 #[track_caller]
 fn assert_reason(run: &Run, rule: &str, words: &str) {
     run.assert_verdict("invalid");
@@ -89,6 +100,42 @@ fn stricter_rules_decide_only_on_request() {
         assert_eq!(lenient.report["stricter"][0]["rule"], rule);
         assert_reason(&test(node, &format!("{flags} --strict")), rule, words);
     }
+}
+
+#[test]
+fn wrong_program_that_maelstrom_passes_is_told_so_last() {
+    // n0 shows no value, but the last read asks n1.
+    for flags in [SHORT.to_owned(), SHORT.replace("--seed 1", "--seeds 1..3")] {
+        let (text, code) = printed("broadcast blind", &flags);
+        assert!(code == Some(0) && text.lines().last().unwrap().contains("the program is wrong"), "{text}");
+    }
+    let (text, _) = printed("echo", &format!("{SHORT} --time-limit 0.1 --real-time"));
+    assert!(text.lines().last().unwrap().starts_with("verdict: "), "{text}");
+}
+
+#[test]
+fn values_that_never_arrive_have_no_latency() {
+    for node in ["broadcast local", "broadcast blind"] {
+        let (text, _) = printed(node, SHORT);
+        assert!(text.contains("never reached every node") && !text.contains("median"), "{text}");
+        assert!(text.contains("acknowledged the value "), "{text}");
+    }
+}
+
+#[test]
+fn reply_to_the_wrong_address_is_named() {
+    let flags = "--node-count 1 --rate 5";
+    assert_reason(&test("echo keeps-init", flags), "misaddressed-reply", "sent `init_ok` to n0, not to c0");
+    let run = test("echo keeps-echo", flags);
+    assert!(run.report["remarks"].to_string().contains("sent `echo_ok` to n0, not to c"), "{run}");
+}
+
+#[test]
+fn unrelated_mistakes_are_mentioned_beside_the_reason() {
+    let run = test("unique-ids refuses", "--node-count 1 --rate 5");
+    assert_reason(&run, "no-success", "no `generate` succeeded");
+    assert_eq!(run.report["stricter"][0]["rule"], "unknown-request");
+    assert!(run.report["remarks"].to_string().contains("may have died: `KeyError: 7`"), "{run}");
 }
 
 #[test]

@@ -1,0 +1,85 @@
+//! What the journal suggests about the cause of a failure. A hint never changes a verdict.
+
+use std::collections::BTreeSet;
+
+use crate::SECOND;
+use crate::journal::{Entry, Journal, LogLine, Sent};
+use crate::json::{self, quoted};
+use crate::settings::Settings;
+
+/// How many messages a second one node may send to another without a remark, once all is calm. Regular gossip every
+/// 100 ms, with replies, stays below it.
+const MAX_CALM_RATE: u64 = 25;
+
+/// What common runtimes log when an error ends a thread or a task.
+const STACK_TRACES: [&str; 7] = [
+    "Traceback (most recent call last)",
+    "Exception in thread",
+    "panicked at",
+    "panic: ",
+    "terminated with exception",
+    "Unhandled exception",
+    "UnhandledPromiseRejection",
+];
+
+/// Says where the reply to the first wanted request went, if that was an address that never asked for it.
+pub(crate) fn misaddressed_reply(journal: &Journal, is_wanted: impl Fn(&Sent) -> bool) -> Option<String> {
+    let request = journal.messages().find(|sent| is_wanted(sent))?;
+    let (id, kind) = (field(request, "msg_id")?, format!("{}_ok", request.kind));
+
+    // Each sender numbers its own requests, so others may be owed a reply that looks the same.
+    let is_alike = |sent: &&Sent| {
+        sent.dest == request.dest && sent.kind == request.kind && field(sent, "msg_id") == Some(id)
+    };
+    let owed: BTreeSet<&str> =
+        journal.messages().filter(is_alike).flat_map(|sent| [&*sent.from, &*sent.src]).collect();
+
+    let mut replies = journal.messages().filter(|sent| sent.id > request.id && sent.from == request.dest);
+    let stray = replies.find(|sent| {
+        *sent.kind == *kind && !owed.contains(&*sent.dest) && field(sent, "in_reply_to") == Some(id)
+    })?;
+    Some(format!(
+        "{} sent `{kind}` to {}, not to {}, the `src` of the request",
+        stray.from, stray.dest, request.src
+    ))
+}
+
+/// A field of a body, unless the journal has only the start of that body.
+fn field<'a>(sent: &'a Sent, name: &str) -> Option<&'a str> {
+    if sent.body.ends_with('}') { json::member(&sent.body, name) } else { None }
+}
+
+/// Remarks on nodes that keep sending at a high rate long after the last op.
+pub(super) fn endless_messages(settings: &Settings, journal: &Journal) -> Option<String> {
+    if settings.settle < SECOND {
+        return None;
+    }
+    let rate = journal.unsettled.saturating_mul(2 * SECOND) / settings.settle;
+    let links = (settings.nodes.len() as u64).pow(2);
+    (rate > MAX_CALM_RATE * links).then(|| {
+        format!(
+            "the messages never die down: long after the last op, the nodes still sent {rate} a second. \
+             Do they pass on what they already know, or answer a reply?"
+        )
+    })
+}
+
+/// Remarks on the first stack trace in any log.
+pub(super) fn stack_trace(journal: &Journal) -> Option<String> {
+    let lines = journal.entries.iter().filter_map(|entry| match entry {
+        Entry::Log(line) => Some(line),
+        Entry::Message(_) => None,
+    });
+    let begins_trace = |line: &LogLine| STACK_TRACES.iter().any(|start| line.text.contains(start));
+    let mut trace = lines.skip_while(|line| !begins_trace(line)).peekable();
+    let first = *trace.peek()?;
+
+    // Headings end with a colon, and frames are indented. What is left names the error.
+    let names_error = |text: &str| !text.starts_with([' ', '\t']) && !text.ends_with(':');
+    let error = trace.find(|line| line.node == first.node && names_error(&line.text)).unwrap_or(first);
+    Some(format!(
+        "the log of {} has a stack trace, so one of its threads may have died: {}",
+        first.node,
+        quoted(&error.text)
+    ))
+}
