@@ -98,7 +98,7 @@ const STEPS: [Step; 9] = [
         name: "log",
         title: "keep the logs equal",
         flags: RAFT,
-        seeds: "0..30",
+        seeds: "0..50",
         rules: &[rules::one_leader_per_term],
     },
     Step {

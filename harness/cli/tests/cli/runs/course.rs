@@ -7,15 +7,14 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::{env, fs};
 
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::virtual_time::is_skipped;
 use super::{Run, folder, is_night, share_machine};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
-/// One node is cut off for the whole of a short run.
-const PARTITION: &str =
-    r#"{"from": 0, "until": 5000000000, "fault": {"kind": "partition", "blocks": [["n0"], ["n1", "n2"]]}}"#;
+const SECOND: u64 = 1_000_000_000;
 
 /// `PATH` with the interpreter's own folder first. A wrapper such as pyenv's would run at each start of each node.
 static PATH: LazyLock<String> = LazyLock::new(|| {
@@ -70,10 +69,54 @@ fn assert_step(step: &str, rules: &[&str]) {
 
     let seed = if is_night() { String::new() } else { format!("--seed {}", mistake.report["seed"]) };
     let solution = grade(&course, &format!("{step} --bin solutions/{step}.py {seed}"));
-    // The faults of a single seed may leave even the solution no chance.
+    assert_passes(&solution);
+}
+
+#[track_caller]
+fn assert_passes(solution: &Run) {
+    // The faults of a single run may leave even the solution no chance.
     if !solution.reason().contains("never succeeded under the faults") {
         solution.assert_verdict("valid");
     }
+}
+
+/// The same for a step of Raft, whose runs cost more. By day, it gets faults that mostly show the mistake at once.
+fn assert_raft_step(step: &str, rules: &[&str], seconds: u64, faults: &Value) {
+    if is_night() {
+        return assert_step(step, rules);
+    }
+    if is_skipped() {
+        return;
+    }
+    let course = course();
+    let words = format!("{step} --bin solutions/{step}_mistake.py");
+    assert_breaks(&search_with_faults(&course, &words, seconds, faults), rules);
+    assert_passes(&grade(&course, &format!("{step} --bin solutions/{step}.py --replay case.json")));
+}
+
+/// Tries seeds with these faults, up to the first that is invalid. Its case stays in `case.json`.
+fn search_with_faults(course: &TempDir, words: &str, seconds: u64, faults: &Value) -> Run {
+    let mut runs = (0..50).map(|seed| {
+        write_case(course, "lin-kv", seed, seconds, faults);
+        grade(course, &format!("{words} --replay case.json"))
+    });
+    runs.find(|run| run.code == Some(1)).expect("some seed shows the mistake")
+}
+
+fn write_case(course: &TempDir, workload: &str, seed: u64, seconds: u64, faults: &Value) {
+    let script = json!({ "ops": null, "faults": faults });
+    let case =
+        json!({ "workload": workload, "seed": seed, "time_limit": seconds * SECOND, "script": script });
+    fs::write(course.path().join("course/case.json"), case.to_string()).unwrap();
+}
+
+/// After a calm second, one leader after another is cut off for so many milliseconds.
+fn isolations(milliseconds: u64, seconds: u64) -> Value {
+    let length = milliseconds * SECOND / 1000;
+    let starts = (0..(seconds - 1) * SECOND / length).map(|count| SECOND + count * length);
+    starts
+        .map(|from| json!({ "from": from, "until": from + length, "fault": { "kind": "isolate" } }))
+        .collect()
 }
 
 #[test]
@@ -103,18 +146,20 @@ fn election_needs_one_vote_per_term() {
 
 #[test]
 fn log_must_survive_a_late_append() {
-    assert_step("log", &["crash", "linearizability"]);
+    let late = json!({ "kind": "late", "percent": 20, "max_delay": SECOND / 2 });
+    let faults = json!([{ "from": 0, "until": 3 * SECOND, "fault": late }]);
+    assert_raft_step("log", &["crash", "linearizability"], 3, &faults);
 }
 
 #[test]
 fn commit_needs_the_election_restriction() {
     // The skeleton asserts that no committed entry is removed, unless a client notices first.
-    assert_step("commit", &["crash", "linearizability"]);
+    assert_raft_step("commit", &["crash", "linearizability"], 8, &isolations(500, 8));
 }
 
 #[test]
 fn leader_must_confirm_a_read() {
-    assert_step("reads", &["linearizability"]);
+    assert_raft_step("reads", &["linearizability"], 7, &isolations(2000, 7));
 }
 
 #[test]
@@ -129,19 +174,22 @@ fn skeleton_says_what_is_missing() {
     assert!(grade(&course, "gosip").stderr.contains("did you mean `gossip`?"));
 }
 
-/// Grades a program that builds on the solutions, in one run with these faults.
-fn assert_shortcut_breaks(step: &str, code: &str, faults: &str, rule: &str) {
+/// Grades a program that builds on the solutions, in one run in which `n0` is cut off.
+fn assert_shortcut_breaks(step: &str, code: &str, rule: &str) {
     if is_skipped() {
         return;
     }
     let course = course();
     write_program(&course, code);
     let workload = if step == "election" { "echo" } else { "lin-kv" };
-    let case = format!(
-        r#"{{"workload": "{workload}", "seed": 0, "time_limit": 5000000000,
-            "script": {{"ops": null, "faults": [{faults}]}}}}"#
-    );
-    fs::write(course.path().join("course/case.json"), case).unwrap();
+    let partition = json!({ "kind": "partition", "blocks": [["n0"], ["n1", "n2"]] });
+    // Step 4 has no way to do without its primary.
+    let faults = if step == "copies" {
+        json!([])
+    } else {
+        json!([{ "from": 0, "until": 5 * SECOND, "fault": partition }])
+    };
+    write_case(&course, workload, 0, 5, &faults);
     assert_breaks(&grade(&course, &format!("{step} --bin solutions/own.py --replay case.json")), &[rule]);
 }
 
@@ -154,7 +202,7 @@ fn write_program(course: &TempDir, code: &str) {
 #[test]
 fn copy_may_not_forward_a_read() {
     let code = "from copies import Copies\nCopies.on_read = Copies.on_write\nCopies().run()";
-    assert_shortcut_breaks("copies", code, "", "read-elsewhere");
+    assert_shortcut_breaks("copies", code, "read-elsewhere");
 }
 
 #[test]
@@ -166,18 +214,18 @@ fn election_cannot_be_left_out() {
     {
         let code =
             format!("from raft import Raft\nRaft.start_election = lambda self: ({election})\nRaft().run()");
-        assert_shortcut_breaks("election", &code, PARTITION, rule);
+        assert_shortcut_breaks("election", &code, rule);
     }
 }
 
 #[test]
 fn commit_may_not_wait_for_all_nodes() {
-    assert_shortcut_breaks("commit", "from log import Log\nLog().run()", PARTITION, "no-commit");
+    assert_shortcut_breaks("commit", "from log import Log\nLog().run()", "no-commit");
 }
 
 #[test]
 fn read_may_not_go_through_the_log() {
-    assert_shortcut_breaks("reads", "from commit import Commit\nCommit().run()", "", "read-in-log");
+    assert_shortcut_breaks("reads", "from commit import Commit\nCommit().run()", "read-in-log");
 }
 
 #[test]
@@ -186,9 +234,10 @@ fn log_needs_the_comparison_of_terms() {
         return;
     }
     let course = course();
-    write_program(
-        &course,
-        "from log import Log\nLog.has_entry = lambda self, index, _: index < len(self.log)\nLog().run()",
-    );
-    assert_breaks(&grade(&course, &format!("log --bin solutions/own.py {SEEDS}")), &["crash"]);
+    let code =
+        "from log import Log\nLog.has_entry = lambda self, index, _: index < len(self.log)\nLog().run()";
+    write_program(&course, code);
+    let run = search_with_faults(&course, "log --bin solutions/own.py", 12, &isolations(800, 12));
+    assert_breaks(&run, &["crash"]);
+    assert!(run.report["node_output"].to_string().contains("accepted after other entries"), "{run}");
 }
