@@ -484,6 +484,30 @@ mod tests {
     }
 
     #[test]
+    fn outage_by_a_users_command_needs_a_write_after_it() {
+        let reason = |ops: u64| {
+            let (mut writer, mut pairing) = (Writer::new(std::io::sink()), Pairing::<Op, Ret>::default());
+            let steps = [(true, "drain"), (false, "heal-drain"), (true, "await-health")];
+            for (process, (is_ok, f)) in (0..ops).zip(steps) {
+                let (time, process) = (process * 2 * ELECTION_TIME, Process(process));
+                let outcome =
+                    if is_ok { Outcome::Ok(Ret::Written) } else { Outcome::Fail("down".to_owned()) };
+                pairing.push(Line::Client(writer.invoke(time, process, None, None, Op::Write(1)).unwrap()));
+                pairing.push(Line::Client(writer.complete(time, process, outcome).unwrap()));
+                let value = if f.ends_with("drain") {
+                    json!({ "nodes": ["n1"], "by": BY_COMMAND })
+                } else {
+                    Value::Null
+                };
+                pairing.push(Line::Nemesis(writer.nemesis(time, f, value, None).unwrap()));
+            }
+            unproven(&pairing.finish()).unwrap_or_default()
+        };
+        assert_eq!(reason(3), "");
+        assert!(reason(2).starts_with("no op was acknowledged during `drain n1`, and no write after it"));
+    }
+
+    #[test]
     fn op_that_was_in_flight_shows_no_service_during_a_fault() {
         assert_eq!(reason_for_kill(None, true), None);
         assert!(reason_for_kill(None, false).unwrap().contains("left a majority"));

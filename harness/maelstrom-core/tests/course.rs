@@ -114,13 +114,17 @@ impl Place for Gossip {
             .filter(|node| self.nodes[*node].is_running && (*node > 0 || self.now >= self.slow_start))
             .collect();
         for &node in &running {
-            mem::take(&mut self.nodes[node].inbox).iter().for_each(|message| self.handle(node, message));
+            for message in &mem::take(&mut self.nodes[node].inbox) {
+                self.handle(node, message);
+            }
         }
         if self.events.is_empty() {
             let tick = (self.now + 1).next_multiple_of(GOSSIP_INTERVAL);
             self.now = until.clamp(self.now, tick);
             if self.retry && self.now == tick {
-                running.into_iter().for_each(|node| self.spread(node, &json!(self.nodes[node].values)));
+                for node in running {
+                    self.spread(node, &json!(self.nodes[node].values));
+                }
             }
         }
         Ok(mem::take(&mut self.events))
@@ -196,8 +200,9 @@ fn figures_are_those_of_the_protocol() {
 
 #[test]
 fn faults_of_messages_spare_clients_and_end_in_time() {
+    type IsAffected<'a> = &'a dyn Fn(&Sent) -> bool;
     let late = |sent: &Sent| sent.arrived > Some(sent.time);
-    let cases: [(Fault, &dyn Fn(&Sent) -> bool); 4] = [
+    let cases: [(Fault, IsAffected<'_>); 4] = [
         (Fault::Isolate, &|sent| sent.fate == Fate::Cut),
         (Fault::Loss { percent: 30 }, &|sent| sent.fate == Fate::Lost),
         (Fault::Duplicates { percent: 30, max_delay: SECOND }, &|sent| sent.fate == Fate::Duplicate),

@@ -95,6 +95,15 @@ mod tests {
     }
 
     #[test]
+    fn quorum_that_clients_cannot_reach_serves_nothing() {
+        let cut = |count: u16| {
+            let links = cluster(count).into_iter().map(|node| Link::new(NodeId::CLIENTS, node));
+            Fault::Partition { grudge: Grudge::Links(links.collect()), sever: Sever::Hold }
+        };
+        assert!(cut(2).leaves_quorum(&cluster(3)) && !cut(3).leaves_quorum(&cluster(3)));
+    }
+
+    #[test]
     fn each_role_needs_its_own_quorum() {
         let roles = [cluster(3), [NodeId(4)].into()];
         let kill = |node: u16| Fault::Kill { nodes: [NodeId(node)].into() };

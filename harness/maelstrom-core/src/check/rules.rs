@@ -37,7 +37,7 @@ pub(super) fn apply(
             (results.workload, results.set) = (verdict, Some(figures));
             let strict = job("eventual-set").by_workload(name, &[]);
             results.fates = strict.assessment.fates;
-            return with_named_value(strict.verdict).and(final_reads_answered(history));
+            return strict.verdict.and(final_reads_answered(history));
         }
         Workload::GCounter | Workload::PnCounter => {
             let lenient = Job { view: &without_early_reads, ..job("wrong-sum") }.by_workload(name, &[]);
@@ -71,15 +71,6 @@ fn conclude(lenient: Checked, strict: Option<Checked>, results: &mut Results) ->
     results.fates = lenient.assessment.fates;
     let mismatch = lenient.mismatch.map_or(Verdict::Valid, Verdict::Invalid);
     strict.map_or(Verdict::Valid, |strict| strict.verdict).and(mismatch)
-}
-
-/// The values of these sets are small numbers, so a bare "acknowledged 3" would read as a count.
-fn with_named_value(verdict: Verdict) -> Verdict {
-    let Verdict::Invalid(crate::Finding { rule, witness: Some(mut witness), .. }) = verdict else {
-        return verdict;
-    };
-    witness.sentence = witness.sentence.replacen(") acknowledged ", ") acknowledged the value ", 1);
-    Verdict::Invalid(crate::Finding::of_witness(rule, witness))
 }
 
 /// Every echo is answered, with the same text.

@@ -214,7 +214,7 @@ impl Run<'_> {
                 complaint.ops.extend(op);
             }
             None => {
-                self.complaints.push(Complaint { rule, sentence, count: 1, ops: op.into_iter().collect() })
+                self.complaints.push(Complaint { rule, sentence, count: 1, ops: op.into_iter().collect() });
             }
         }
     }

@@ -115,7 +115,7 @@ pub fn split_password(system: &str) -> (String, Option<Password>) {
     for parameter in query.split('&').filter(|_| !query.is_empty()) {
         match (parameter.split_once('='), &mut in_query) {
             (Some((name, value)), _) if name.eq_ignore_ascii_case(PASSWORD) => {
-                in_query = Some(value.to_owned())
+                in_query = Some(value.to_owned());
             }
             (_, Some(password)) if !is_parameter(parameter) => password.extend(["&", parameter]),
             _ => kept.push(parameter),

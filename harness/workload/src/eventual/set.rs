@@ -238,7 +238,7 @@ fn find_missing(ops: &Ops<'_, Op>, fates: &mut Fates) -> Option<Witness> {
     first.map(|(element, source, read)| {
         let verb = if source.op.added().is_some() { "acknowledged" } else { "showed" };
         let sentence = format!(
-            "{} {verb} {}, but a final read, {}, lacks it",
+            "{} {verb} the value {}, but a final read, {}, lacks it",
             named(source),
             element.shown(),
             named(read)
