@@ -162,7 +162,7 @@ impl Place for Pipes {
         let Some(node) = self.nodes[node].as_mut().filter(|node| node.input.is_some()) else { return Ok(()) };
         node.backlog += line.len();
         node.queue.push_back(line.to_vec());
-        // Behind other lines, it waits until the pipe has room again.
+        // Behind other lines, it waits until the pipe is writable again.
         if node.queue.len() == 1 { node.flush() } else { Ok(()) }
     }
 

@@ -42,7 +42,7 @@ impl Programs {
         launch: &Launch,
         limit: Duration,
     ) -> Result<Option<String>, String> {
-        // Only the output of this attempt counts. If there is no room for it, the command must still run.
+        // Only the output of this attempt counts. If the disk is full, the command must still run.
         drop(fs::write(&launch.stdout, ""));
         let ended = async {
             let mut process = self.supervisor()?.spawn(launch.clone())?;

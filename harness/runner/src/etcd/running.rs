@@ -176,7 +176,7 @@ pub(super) struct RunningEtcd(Arc<Namespace>);
 
 impl RunningEtcd {
     pub(super) fn new(login: Login, prefix: &str) -> RunningEtcd {
-        // Positive, and with room for 2^24 leases before those of another run can begin.
+        // Positive, and a multiple of 2^24, so that the leases of two runs do not overlap.
         let lease_offset = (RandomState::new().hash_one(()) >> 26 << 24).cast_signed();
         let prefix = Bytes::copy_from_slice(prefix.as_bytes());
         RunningEtcd(Arc::new(Namespace { login, prefix, lease_offset, token: Mutex::default() }))

@@ -23,8 +23,8 @@ use crate::plan::{Plan, Reads};
 use crate::protocol::{self, NoAgreement, NodeStatus, Protocol};
 use crate::system::addresses::{Endpoints, Ports};
 
-/// The free memory that a run needs, in bytes. It is enough for an hour at the default rate.
-const ROOM: u64 = 64 << 20;
+/// A server that evicts keys must have this much free memory, in bytes.
+const MIN_FREE_MEMORY: u64 = 64 << 20;
 
 pub(super) struct RunningRedis {
     login: Login,
@@ -57,15 +57,15 @@ impl RunningRedis {
         let mut session = Session::open(address, &self.login).await?;
         let info = session.info().await?;
 
-        // A cache that is full makes room for each new key by deleting another one, of the run or of others.
+        // A cache that is full evicts a key for each new one, of the run or of others.
         let limit = info.number("maxmemory").filter(|limit| *limit > 0);
         let policy = info.get("maxmemory_policy").filter(|policy| *policy != "noeviction");
         if let (Some(limit), Some(policy), Some(used)) = (limit, policy, info.number("used_memory"))
-            && limit.saturating_sub(used) < ROOM
+            && limit.saturating_sub(used) < MIN_FREE_MEMORY
         {
             return Ok(Some(format!(
                 "has less than {} MiB free, so {policy} could evict other keys",
-                ROOM >> 20
+                MIN_FREE_MEMORY >> 20
             )));
         }
 

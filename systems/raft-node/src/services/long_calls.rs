@@ -16,7 +16,7 @@ use crate::serve::MAX_STREAMS;
 /// How many streams of a connection are reserved for short calls.
 const RESERVED: u32 = 24;
 
-/// The room for long calls on one connection.
+/// The permits for long calls on one connection.
 #[derive(Debug)]
 pub(crate) struct LongCalls(Arc<Semaphore>);
 
@@ -26,8 +26,8 @@ impl Default for LongCalls {
     }
 }
 
-/// Takes room for a long call on the connection of a request, until the permit is dropped.
+/// Takes a permit for a long call on the connection of a request.
 pub(super) fn admit(request: &Extensions) -> Result<OwnedSemaphorePermit, Status> {
-    let room = Arc::clone(&Unsent::of(request).long_calls.0);
-    room.try_acquire_owned().map_err(|_| refusal::failed(Failed::Busy))
+    let permits = Arc::clone(&Unsent::of(request).long_calls.0);
+    permits.try_acquire_owned().map_err(|_| refusal::failed(Failed::Busy))
 }
