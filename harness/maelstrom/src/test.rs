@@ -5,12 +5,13 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use checker::Budget;
 use clap::Args;
 use maelstrom_core::{Record, Script, Settings};
 use runner::folder::{Folder, stamp};
+use runner::run_log::{self, RunKind};
 use terminal::exit::{Exit, Refusal};
 use terminal::{render, signals};
 
@@ -85,6 +86,12 @@ impl Test {
         test
     }
 
+    /// Records that a run of this test begins.
+    pub(crate) fn log(&self, kind: RunKind) -> Result<(), Refusal> {
+        let time_limit = Duration::from_nanos(self.settings.time_limit);
+        run_log::record(kind, time_limit, &self.argv).map_err(Refusal::broken)
+    }
+
     /// The command line with this seed.
     pub(crate) fn repeat(&self) -> String {
         let (mut flags, rest) = seeds::without_flags(&self.argv, &[]);
@@ -127,6 +134,7 @@ fn in_real_time(tests: &[Test]) -> Result<Exit, Refusal> {
             render::text(&format!("{gap}{}", report::announcement(&test, &seed)))?;
         }
         let folder = test.create_folder()?;
+        test.log(RunKind::Real)?;
         let record = run(&test, &folder)?;
         let results = maelstrom_core::check(&test.settings, &record, &Budget::default());
         let report = last.insert(report::conclude(&test, &folder, &record, results)?);

@@ -40,6 +40,8 @@ pub mod redis;
 pub mod registry;
 mod released;
 pub mod report;
+#[doc(hidden)]
+pub mod run_log;
 mod running;
 mod sql;
 pub mod system;

@@ -11,6 +11,7 @@ use checker::Budget;
 use maelstrom_core::{Entry, Fate, FaultKind, Record, Results, Settings, Verdict};
 use maelstrom_search::{Case, Program, Run, Subject};
 use parts::Tally;
+use runner::run_log::RunKind;
 use terminal::exit::Refusal;
 use terminal::live::Board;
 use terminal::signals::stop_on_signal;
@@ -173,6 +174,8 @@ impl<'a> Trials<'a> {
 
             for (done, receiver) in (0..).zip(pending) {
                 board.state(|| progress(done, seeds.end - seeds.start));
+                // Logged here, since it depends on the load how far the threads are ahead when a search ends.
+                self.test.log(if self.is_virtual { RunKind::Virtual } else { RunKind::Real })?;
                 let Some(trial) = receiver.recv().map_err(Refusal::broken)?? else { break };
                 if take(trial)?.is_break() {
                     break;

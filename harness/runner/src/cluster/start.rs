@@ -31,6 +31,7 @@ use crate::folder::Folder;
 use crate::overrides::Overrides;
 use crate::plan::Plan;
 use crate::probe::{MODEST_ROUND, Probes};
+use crate::run_log::{self, RunKind};
 use crate::system::addresses::Endpoints;
 use crate::system::interface::System;
 use crate::system::layout::{Commands, Stage};
@@ -50,11 +51,32 @@ enum Readiness {
 impl Cluster {
     /// Starts all nodes, and returns when each of them serves clients.
     pub async fn start(system: Arc<dyn System>, plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
+        log(RunKind::Cluster, plan)?;
         Cluster::start_with(system, plan, folder, &Overrides::default()).await
     }
 
-    /// The same, with what the user changes about time limits and disks.
-    pub(crate) async fn start_with(
+    /// The same for a run, with what the user changes about time limits and disks.
+    pub(crate) async fn start_for_run(
+        system: Arc<dyn System>,
+        plan: &Plan,
+        folder: &Folder,
+        overrides: &Overrides,
+    ) -> Result<Cluster, Error> {
+        let layout = plan.layout(&*system)?;
+        let mut nodes = layout.roles.as_slice().iter().flat_map(nemesis::Role::nodes);
+        let starts_nodes = nodes.any(|node| layout.running_at(*node).is_none());
+        if starts_nodes {
+            log(RunKind::Real, plan)?;
+        }
+        let cluster = Cluster::start_with(system, plan, folder, overrides).await?;
+        // A system that refuses the connection has had no run.
+        if !starts_nodes {
+            log(RunKind::Attached, plan)?;
+        }
+        Ok(cluster)
+    }
+
+    async fn start_with(
         system: Arc<dyn System>,
         plan: &Plan,
         folder: &Folder,
@@ -308,4 +330,9 @@ impl Cluster {
 
 fn with_output(launch: Launch, output: PathBuf) -> Launch {
     Launch { stdout: output.clone(), stderr: output, ..launch }
+}
+
+fn log(kind: RunKind, plan: &Plan) -> Result<(), Error> {
+    let recorded = run_log::record(kind, plan.time_limit, &plan.argv);
+    recorded.map_err(|source| Error::Machine { what: "the log of runs", source })
 }

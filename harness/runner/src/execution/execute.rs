@@ -208,7 +208,7 @@ impl Run {
         record.write(&self.plan, &self.folder)?;
         self.progress.phase(Phase::Starting);
         let mut cluster = tokio::select! {
-            started = Cluster::start_with(Arc::clone(&self.system), &self.plan, &self.folder, &self.overrides) => Some(started?),
+            started = Cluster::start_for_run(Arc::clone(&self.system), &self.plan, &self.folder, &self.overrides) => Some(started?),
             () = self.cancel.cancelled() => None,
         };
         if let Some(cluster) = &mut cluster {
