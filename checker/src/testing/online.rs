@@ -76,6 +76,7 @@ fn checking_a_line_before_its_op_ended_is_noticed() {
 
 /// Ten clients, no two ops alike: the memory does not grow with the length of the history.
 #[test]
+#[ignore = "night: takes long"]
 fn memory_does_not_grow_with_length() {
     let memory_for = |rounds: u64| {
         let mut index = 0;

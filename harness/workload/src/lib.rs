@@ -76,3 +76,9 @@ pub use watch::Watches;
 /// The name of earlier releases.
 #[doc(hidden)]
 pub use slots::ClientSlots as Seats;
+
+/// How many seeds a sweep has: this many in `.ci/nightly`, and a tenth in the gate.
+#[cfg(test)]
+fn seeds(at_night: u64) -> u64 {
+    if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 10 }
+}

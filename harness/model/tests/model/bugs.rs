@@ -1,79 +1,141 @@
-//! Every bug in the Raft core is detected within the bounds `ci`, and the core without bugs passes them.
+//! Every bug in the Raft core does harm that the model checker detects, and the core without bugs does none.
 //!
-//! `harness suite bugs-raft` searches for all of them without hints, which takes minutes; `docs/learning/bugs-raft.md`
-//! has the results. Here, each is searched for in the profile that showed it.
+//! `raft_bugs.txt` holds the steps that show each bug. `harness suite bugs-raft` searches for all of them without
+//! hints, which takes minutes; `docs/learning/bugs-raft.md` has the results.
 #![cfg(feature = "bugs")]
+#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::{env, fs};
 
-use model::{CI, Failure, Limits, Profile, Verdict, check, detect, within};
+use model::{CI, Explorer, Failure, Limits, Move, Profile, RaftModel, Verdict, check, within};
 use raft::{Bug, Bugs};
+use stateright::Model as _;
 
-/// The bugs in the core, each with the first profile that shows it.
-const FOUND: [(Bug, &str); 32] = [
-    (Bug::VoteTwice, "elections"),
-    (Bug::ForgetVote, "crashing-elections"),
-    (Bug::ForgetTerm, "crashing-elections"),
-    (Bug::AckBeforeSync, "crashing-elections"),
-    (Bug::VoteForAnyLog, "elections"),
-    (Bug::CompareIndexFirst, "rivals"),
-    (Bug::CommitOldTerm, "figure-8"),
-    (Bug::CountHalf, "elections"),
-    (Bug::TrustLeaderCommit, "takeover"),
-    (Bug::SkipTermCheck, "rivals"),
-    (Bug::KeepConflict, "elections"),
-    (Bug::CutOnStaleAppend, "overtaking"),
-    (Bug::SkipReadQuorum, "reads"),
-    (Bug::ReadBeforeOwnCommit, "reads"),
-    (Bug::ReuseReadRound, "reads"),
-    (Bug::IgnoreGreaterTerm, "elections"),
-    (Bug::SkipPreVote, "elections"),
-    (Bug::CountOldAnswers, "elections"),
-    (Bug::CountUnsynced, "crashing-elections"),
-    (Bug::AckBeforeQuorum, "elections"),
-    (Bug::TrustClocks, "leases"),
-    (Bug::LeaseFromAnswer, "leases"),
-    (Bug::InstallOverNewer, "compaction"),
-    (Bug::WrongSnapshotTerm, "compaction"),
-    (Bug::CompactUnapplied, "compaction"),
-    (Bug::ChangeBeforeOwnCommit, "rival-changes"),
-    (Bug::ChangeTwice, "two-changes"),
-    (Bug::CountRemoved, "one-voter"),
-    (Bug::CountLearners, "learner"),
-    (Bug::CountNewOnly, "joint"),
-    (Bug::KeepTransfer, "transfer"),
-    (Bug::SkipQuorumCheck, "deaf-leader"),
-];
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/raft_bugs.txt");
+const SEARCH: &str =
+    "UPDATE_GOLDENFILES=1 cargo test --release -p model --test model bugs::search -- --ignored";
 
-/// How many states of each profile are visited without a bug.
-const STATES: u64 = 100_000;
+/// A bug, the first profile that shows it, and the steps.
+struct Case {
+    bug: Bug,
+    profile: Profile,
+    steps: Vec<String>,
+}
 
-fn limits() -> Limits<'static> {
-    Limits { threads: 2, states: Some(STATES), ..Limits::default() }
+/// The comment at the top of the file, and its cases.
+fn recorded() -> (String, Vec<Case>) {
+    let text = fs::read_to_string(FILE).unwrap();
+    let mut paragraphs = text.trim_end().split("\n\n");
+    let comment = paragraphs.next().unwrap().to_owned();
+    let case = |paragraph: &str| {
+        let mut lines = paragraph.lines();
+        let (bug, profile) = lines.next().unwrap().split_once(" in ").unwrap();
+        let profile = *CI.iter().find(|known| known.name == profile).unwrap();
+        Case { bug: bug.parse().unwrap(), profile, steps: lines.map(|line| line.trim().to_owned()).collect() }
+    };
+    (comment, paragraphs.map(case).collect())
+}
+
+/// A step in one line.
+fn describe(explorer: &Explorer, step: Move) -> String {
+    explorer.format_action(&step).replace('\n', "; ")
+}
+
+/// Takes the steps of a case as far as they are possible. Returns the model, the steps taken, and the harm at their end.
+fn replay(case: &Case, bugs: Bugs) -> (RaftModel, Vec<Move>, Option<Arc<Failure>>) {
+    let explorer = Explorer(RaftModel::new(case.profile, bugs));
+    let mut state = explorer.0.init_states().remove(0);
+    let mut path = Vec::new();
+    for text in &case.steps {
+        let mut possible = Vec::new();
+        explorer.0.actions(&state, &mut possible);
+        let Some(step) = possible.into_iter().find(|step| describe(&explorer, *step) == *text) else { break };
+        let Some(next) = explorer.0.next_state(&state, step) else { break };
+        state = next;
+        path.push(step);
+    }
+    let failure = explorer.0.failure(&state);
+    (explorer.0, path, failure)
 }
 
 #[test]
-fn every_bug_of_the_core_is_detected() {
-    for (bug, profile) in FOUND {
-        let there: Vec<Profile> = CI.iter().copied().filter(|known| known.name == profile).collect();
-        let row = detect(bug, &there, Limits { threads: 2, ..Limits::default() });
-        let found = row.found.unwrap_or_else(|| panic!("{bug} survives {} states", row.states));
-        println!("{bug}: {}, {} steps, {} states: {}", found.profile, found.steps, row.states, found.end);
-        let asserted = matches!(found.end, Failure::Asserted(..));
-        assert!(!asserted, "{bug} only fails an assertion, which is no harm to clients: {}", found.end);
+fn recorded_steps_show_each_bug() {
+    for case in recorded().1 {
+        let bug = case.bug;
+        let Some(failure) = replay(&case, Bugs::of([bug])).2 else {
+            panic!(
+                "the steps no longer show {bug}. Unless a check has lost its power, this finds new ones:\n{SEARCH}"
+            );
+        };
+        let is_assertion = matches!(*failure, Failure::Asserted(..));
+        assert!(!is_assertion, "{bug} only fails an assertion, which is no harm to clients: {failure}");
+        assert_eq!(replay(&case, Bugs::none()).2, None, "the steps of {bug} do harm without it");
+    }
+}
+
+#[test]
+#[ignore = "night: takes long"]
+fn search_finds_each_bug_in_its_profile() {
+    let (comment, cases) = recorded();
+    let mut paragraphs = vec![comment];
+    for Case { bug, profile, .. } in cases {
+        let report = check(profile, Bugs::of([bug]), Limits { threads: 2, ..Limits::default() }, &|_| {});
+        let Verdict::Invalid { path, .. } = report.verdict else { panic!("{bug}: {:?}", report.verdict) };
+        let explorer = Explorer(report.model);
+        let mut lines = vec![format!("{bug} in {}", profile.name)];
+        lines.extend(path.into_iter().map(|step| describe(&explorer, step)));
+        paragraphs.push(lines.join("\n  "));
+    }
+    if env::var_os("UPDATE_GOLDENFILES").is_some() {
+        fs::write(FILE, paragraphs.join("\n\n") + "\n").unwrap();
     }
 }
 
 #[test]
 fn bug_list_is_complete() {
-    let found: BTreeSet<Bug> = FOUND.into_iter().map(|(bug, _)| bug).collect();
-    assert_eq!(found, BTreeSet::from_iter(within()));
+    let found: BTreeSet<Bug> = recorded().1.iter().map(|case| case.bug).collect();
+    assert_eq!(
+        found,
+        BTreeSet::from_iter(within()),
+        "add a line `BUG in PROFILE` to the file, and run:\n{SEARCH}"
+    );
+}
+
+/// The player of scripts has a network, disks and a clock of its own, and detects the same violations.
+#[test]
+fn counterexample_as_script_shows_the_violation() {
+    // Scripts can express all steps of these.
+    let bugs = [
+        Bug::VoteTwice,
+        Bug::ForgetVote,
+        Bug::AckBeforeSync,
+        Bug::TrustLeaderCommit,
+        Bug::ReuseReadRound,
+        Bug::SkipTermCheck,
+        Bug::CommitOldTerm,
+        Bug::ChangeBeforeOwnCommit,
+        Bug::CountNewOnly,
+        Bug::CountLearners,
+        Bug::InstallOverNewer,
+        Bug::WrongSnapshotTerm,
+        Bug::TrustClocks,
+        Bug::LeaseFromAnswer,
+    ];
+    for case in recorded().1.iter().filter(|case| bugs.contains(&case.bug)) {
+        let (model, path, _) = replay(case, Bugs::of([case.bug]));
+        assert_eq!(model.steps(&path).len(), case.steps.len());
+        let played = raft::script::play(&model.script(&path)).unwrap();
+        assert!(played.violation.is_some(), "{} shows no violation in\n{}", case.bug, played.text);
+    }
 }
 
 #[test]
 fn profiles_without_bugs_have_no_violation() {
+    let limits = Limits { threads: 2, states: Some(crate::states(100_000)), ..Limits::default() };
     for profile in CI {
-        let report = check(*profile, Bugs::none(), limits(), &|_| {});
+        let report = check(*profile, Bugs::none(), limits, &|_| {});
         assert!(!matches!(report.verdict, Verdict::Invalid { .. }), "{}: {:?}", profile.name, report.verdict);
     }
 }

@@ -11,9 +11,6 @@ use cache::{Bug, Bugs};
 use model::cache_model::{CI, CacheModel, Profile, Step, replay, walk};
 use model::{Limits, Verdict, check_model};
 
-/// How many states of each profile are visited without a bug.
-const STATES: u64 = 20_000;
-
 fn recorded() -> Vec<(Bug, Profile, Vec<Step>)> {
     let text = include_str!("../cache_bugs.txt");
     text.trim_end()
@@ -33,7 +30,12 @@ fn recorded() -> Vec<(Bug, Profile, Vec<Step>)> {
 fn recorded_steps_show_each_bug() {
     for (bug, profile, steps) in recorded() {
         let (taken, failure) = replay(profile, Bugs::of([bug]), &steps);
-        assert!(failure.is_some() && taken == steps, "{bug} does no harm in {}", profile.name);
+        assert!(
+            failure.is_some() && taken == steps,
+            "the steps no longer show {bug}. Unless a check has lost its power, this finds new ones:\n\
+             cargo harness model --system cache --profile {} --bug {bug}",
+            profile.name
+        );
         let (_, failure) = replay(profile, Bugs::none(), &steps);
         assert_eq!(failure, None, "the steps of {bug} do harm without it");
     }
@@ -61,11 +63,15 @@ fn bug_list_is_complete() {
 fn profiles_without_bugs_have_no_violation() {
     for profile in CI {
         let model = CacheModel::new(*profile, Bugs::none());
-        let limits = Limits { threads: 2, states: Some(STATES), ..Limits::default() };
+        let limits = Limits { threads: 2, states: Some(crate::states(20_000)), ..Limits::default() };
         let (verdict, ..) = check_model(&model, limits, &|_| {});
         assert!(!matches!(verdict, Verdict::Invalid { .. }), "{}: {verdict:?}", profile.name);
     }
-    let walks = walk(Bugs::none(), 5, Limits { threads: 2, states: Some(4 * STATES), ..Limits::default() });
+    let walks = walk(
+        Bugs::none(),
+        5,
+        Limits { threads: 2, states: Some(crate::states(80_000)), ..Limits::default() },
+    );
     assert_eq!(walks.found, None);
-    assert!(walks.paths > 100, "{walks:?}");
+    assert!(walks.paths > crate::states(100), "{walks:?}");
 }

@@ -4,7 +4,6 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use nemesis::{Kind, Kinds};
-use sim::bug_search::{self, Visibility};
 use sim::{Plan, ReplayFile, RunOptions, System, sweep};
 use workload::Name;
 
@@ -48,22 +47,6 @@ fn run_of_the_cache_is_identical_when_repeated() {
     assert!(first.result.trace.as_ref().is_some_and(|trace| trace.contains("takeover after record")));
     assert_eq!((first.result.trace, first.result.digest), (again.result.trace, again.result.digest));
     assert_eq!(first.history, again.history);
-}
-
-#[test]
-fn bugs_of_the_cache_are_found() {
-    let (plans, stop) = (bug_search::cache_plans(), AtomicBool::new(false));
-    // One for each check: answers, kept records, the rules of the map, and equal copies.
-    for bug in
-        ["ignore-map-version", "answer-writes-at-once", "keep-replaced", "forget-expiry", "register-late"]
-    {
-        let bugs = System::Cache.bugs(&[bug.to_owned()]).unwrap();
-        let budget = Duration::from_mins(20);
-        let found = bug_search::search(bugs, &plans, Visibility::WhiteBox, budget, &mut |_| {}, &stop).found;
-        let found = found.unwrap_or_else(|| panic!("{bug} is not found"));
-        assert_eq!(found.plan.run(found.seed).outcome.to_string(), found.sentence, "{bug} is found again");
-        assert_eq!(found.plan.bug_names(), [bug]);
-    }
 }
 
 /// A minimized failure of the cache names its system, and can be repeated from its file.

@@ -6,19 +6,21 @@ use raft::invariants::Property;
 use raft::{Bug, Bugs};
 use sim::{Breach, Plan, RunOutcome};
 
-/// The violation in the first failed run with this bug, under all faults.
-fn first_violation(bug: Bug) -> Breach {
+use crate::stored_seeds::replay;
+
+/// The violation in a failed run with this bug, under all faults.
+fn violation(bug: Bug) -> Breach {
     let plan = Plan { kinds: Kinds::of(Kind::SIMULATED), bugs: Bugs::of([bug]), ..Plan::default() };
-    let mut bad = (0..50).map(|seed| plan.run(seed).outcome).filter(RunOutcome::is_failure);
-    match bad.next() {
-        Some(RunOutcome::Broken(breach)) => breach,
+    let failure = |seed| Some(plan.run(seed).outcome).filter(RunOutcome::is_failure);
+    match replay(&format!("execution, {bug}"), failure) {
+        RunOutcome::Broken(breach) => breach,
         other => panic!("{bug} should be detected as a violation, not as {other:?}"),
     }
 }
 
 #[test]
 fn entry_executed_before_commit_is_detected() {
-    let breach = first_violation(Bug::ExecuteBeforeCommit);
+    let breach = violation(Bug::ExecuteBeforeCommit);
     let of_execution =
         |violation| matches!(violation, Property::StateMachineSafety | Property::AppliedInOrder);
     assert!(matches!(&breach, Breach::Invariant(broken) if of_execution(broken.property())), "{breach}");
@@ -26,6 +28,6 @@ fn entry_executed_before_commit_is_detected() {
 
 #[test]
 fn request_executed_twice_is_detected() {
-    let breach = first_violation(Bug::IgnoreSessions);
+    let breach = violation(Bug::IgnoreSessions);
     assert!(matches!(breach, Breach::ExecutedTwice { .. }), "{breach}");
 }

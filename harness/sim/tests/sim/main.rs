@@ -5,6 +5,7 @@ mod determinism;
 mod disk;
 mod events;
 mod executions;
+mod known_bugs;
 mod limits;
 mod members;
 mod power;
@@ -15,6 +16,7 @@ mod shrinking;
 mod slow;
 mod snapshots;
 mod stop;
+mod stored_seeds;
 mod watches;
 mod workloads;
 

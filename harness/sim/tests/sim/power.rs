@@ -78,8 +78,10 @@ fn power_cuts_detect_bugs_of_the_log() {
 
     for bug in [Bug::AckBeforeSync, Bug::ForgetVote, Bug::SkipFolderSync] {
         let plan = Plan { bugs: Bugs::of([bug]), ..plan() };
-        let bad = |seed, node, call| cut(&plan, &settings(0), seed, node, call).outcome.is_failure();
-        let found = (1..=3).any(|node| (0..200).any(|call| bad(7, node, call)));
-        assert!(found, "{bug} survived every cut");
+        // The stored number selects the node and the call.
+        crate::stored_seeds::replay(&format!("power cut, {bug}"), |number| {
+            let node = u16::try_from(number % 3).ok()? + 1;
+            cut(&plan, &settings(0), 7, node, number / 3).outcome.is_failure().then_some(())
+        });
     }
 }

@@ -9,6 +9,8 @@ use raft::script::play;
 use raft::{Bug, Bugs};
 use sim::{Breach, NoScript, Plan, RunOutcome, Shrunk};
 
+use crate::stored_seeds::replay;
+
 /// The first failures with this bug, minimized.
 fn minimized(bug: Bug, kinds: Kinds) -> impl Iterator<Item = Shrunk> {
     let time_limit = Duration::from_secs(10);
@@ -19,9 +21,25 @@ fn minimized(bug: Bug, kinds: Kinds) -> impl Iterator<Item = Shrunk> {
     })
 }
 
+#[test]
+fn stored_failure_is_reproduced_by_script() {
+    let bugs = Bugs::of([Bug::AckBeforeQuorum]);
+    let plan = Plan { nodes: 3, time_limit: Duration::from_secs(2), bugs, ..Plan::default() };
+    let seed =
+        replay("script, ack-before-quorum", |seed| plan.run(seed).outcome.is_failure().then_some(seed));
+    let never = AtomicBool::new(false);
+    let small = plan.shrink(seed, &mut |_, _, _| {}, &never).unwrap();
+    let RunOutcome::Broken(Breach::Invariant(violation)) = &small.recorded.result.outcome else {
+        panic!("{}", small.recorded.result.outcome);
+    };
+    let played = play(&small.script(&never).unwrap()).unwrap();
+    assert_eq!(played.violation.map(|broken| broken.property()), Some(violation.property()));
+}
+
 /// One of three failures may depend on what a restarted node found on its disk, which no script can express.
 #[test]
-fn bug_of_the_core_is_reproduced_by_script() {
+#[ignore = "night: a search"]
+fn bugs_of_the_core_are_reproduced_by_scripts() {
     for (bug, kind) in [
         (Bug::ForgetVote, Kind::Kill),
         (Bug::AckBeforeQuorum, Kind::Partition),
@@ -49,6 +67,7 @@ fn bug_of_the_core_is_reproduced_by_script() {
 
 /// The log took a failed sync for a success. A script has no disks.
 #[test]
+#[ignore = "night: a search"]
 fn failure_of_a_disk_has_no_script() {
     let mut runs = minimized(Bug::IgnoreFailedSync, Kinds::of([Kind::FailedSync, Kind::Kill]));
     let small = runs.next().expect("some run fails");

@@ -8,6 +8,8 @@ use nemesis::Kinds;
 use raft::{Bug, Bugs};
 use sim::{Plan, ReplayFile, RunOptions, Shrunk};
 
+use crate::stored_seeds::replay;
+
 /// Half a minute under all faults that a cluster must survive, with this bug.
 fn all_faults(bug: Bug) -> Plan {
     let kinds = Kinds::of(nemesis::Kind::ALL.into_iter().filter(|kind| *kind != nemesis::Kind::Wipe));
@@ -16,7 +18,8 @@ fn all_faults(bug: Bug) -> Plan {
 }
 
 fn first_failure(plan: &Plan) -> u64 {
-    (0..200).find(|seed| plan.run(*seed).outcome.is_failure()).expect("some run fails")
+    let what = format!("minimizing, {}", plan.bug_names().join(" "));
+    replay(&what, |seed| plan.run(seed).outcome.is_failure().then_some(seed))
 }
 
 fn shrink(plan: &Plan, seed: u64) -> (Shrunk, Vec<(usize, usize, u64)>) {
@@ -28,7 +31,7 @@ fn shrink(plan: &Plan, seed: u64) -> (Shrunk, Vec<(usize, usize, u64)>) {
 
 #[test]
 fn minimized_case_does_not_depend_on_threads() {
-    let plan = all_faults(Bug::KeepConflict);
+    let plan = Plan { time_limit: Duration::from_secs(5), ..all_faults(Bug::AckBeforeQuorum) };
     let seed = first_failure(&plan);
     let with = |threads| {
         let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
@@ -42,6 +45,7 @@ fn minimized_case_does_not_depend_on_threads() {
 
 /// If the beginning of the run were not left out first, the last of these cases would keep four faults.
 #[test]
+#[ignore = "night: takes long"]
 fn minimized_case_has_few_ops_and_faults() {
     for bug in [Bug::AckBeforeSync, Bug::ReadBeforeOwnCommit, Bug::CountUnsynced] {
         let plan = all_faults(bug);

@@ -5,6 +5,8 @@ use std::time::Duration;
 use nemesis::{Kind, Kinds};
 use sim::{Coverage, Plan, PowerCut, RunOptions, RunOutcome, RunResult, Settings};
 
+use crate::stored_seeds::replay;
+
 /// Frequent snapshots, and a log so short that a node that was away for a moment needs one.
 const OFTEN: Option<(u64, u64, u64, usize)> = Some((25, 5, 20, 400));
 
@@ -73,11 +75,11 @@ fn power_cut_at_every_disk_call_is_survived_with_snapshots() {
 #[test]
 fn trace_says_why_fetched_snapshot_is_discarded() {
     let plan = Plan { kinds: Kinds::of(KINDS), ..Plan::default() };
-    let found = (0..40).any(|seed| {
+    replay("a fetched snapshot is discarded", |seed| {
         let mut config = plan.config(seed);
         config.settings.snapshots = OFTEN;
         let trace = plan.run_with(&config, RunOptions::traced()).trace.unwrap_or_default();
-        trace.contains(" discards the snapshot of ") && trace.contains(" that it fetched: ")
+        let says_why = trace.contains(" discards the snapshot of ") && trace.contains(" that it fetched: ");
+        says_why.then_some(())
     });
-    assert!(found);
 }

@@ -33,6 +33,7 @@ fn run_in_progress_is_stopped() {
 
 #[cfg(feature = "bugs")]
 #[test]
+#[ignore = "night: takes long"]
 fn stopped_shrink_returns_smallest_case_so_far() {
     use nemesis::{Kind, Kinds};
     use sim::{NotShrunk, RunOptions};
@@ -43,7 +44,8 @@ fn stopped_shrink_returns_smallest_case_so_far() {
         bugs: raft::Bugs::of([raft::Bug::IgnoreFailedSync]),
         ..Plan::default()
     };
-    let seed = (0..200).find(|seed| plan.run(*seed).outcome.is_failure()).unwrap();
+    let fails = |seed| plan.run(seed).outcome.is_failure().then_some(seed);
+    let seed = crate::stored_seeds::replay("minimizing is stopped", fails);
     let never = AtomicBool::new(false);
     let whole = plan.shrink(seed, &mut |_, _, _| {}, &never).unwrap();
     assert!(!whole.stopped);

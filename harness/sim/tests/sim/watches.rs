@@ -1,16 +1,16 @@
 //! The watches and leases of `raft-node` in the simulator.
 
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use kv::bug::{AddedBug, Bug};
 use nemesis::{Kind, Kinds};
 use raft::Bugs;
-use sim::Plan;
-use sim::bug_search::{Visibility, search};
+use sim::bug_search::Visibility;
+use sim::{Plan, RunOptions, RunOutcome};
 use workload::Name;
 
 use crate::events::swept;
+use crate::stored_seeds::replay;
 
 #[test]
 fn watches_and_leases_are_valid_under_all_faults() {
@@ -57,12 +57,16 @@ fn each_situation_shows_its_bug() {
     }
 }
 
-/// Asserts that a search finds the bug, and describes it with these words.
+/// Asserts that a run shows the bug, and describes it with these words.
 fn assert_found(bug: &str, workload: Name, visibility: Visibility, expected: &str) {
-    let (kinds, time_limit) = (Kinds::of(Kind::SIMULATED), Duration::from_secs(30));
-    let plans = [Plan { workload, nodes: 3, concurrency: 6, kinds, time_limit, ..Plan::default() }];
-    let (bugs, stop) = (kv::bug::named([bug]).expect("the bug is known"), AtomicBool::new(false));
-    let found = search(bugs, &plans, visibility, Duration::from_hours(1), &mut |_| {}, &stop).found;
-    let sentence = found.unwrap_or_else(|| panic!("{bug} is not found")).sentence;
-    assert!(sentence.contains(expected), "{bug}: {sentence}");
+    let kinds = Kinds::of(Kind::SIMULATED);
+    let time_limit = Duration::from_secs(30);
+    let bugs = kv::bug::named([bug]).expect("the bug is known");
+    let plan = Plan { workload, nodes: 3, concurrency: 6, kinds, time_limit, bugs, ..Plan::default() };
+    let outcome = replay(&format!("bug of kv, {bug}"), |seed| {
+        let options = RunOptions::none();
+        let options = if visibility == Visibility::BlackBox { options.black_box() } else { options };
+        Some(plan.run_with(&plan.config(seed), options).outcome).filter(RunOutcome::is_failure)
+    });
+    assert!(outcome.to_string().contains(expected), "{bug}: {outcome}");
 }

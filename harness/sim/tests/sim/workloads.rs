@@ -7,7 +7,9 @@ use nemesis::{Kind, Kinds};
 use sim::{Plan, RunOptions, RunOutcome, System};
 use workload::Name;
 
-/// Asserts that clients see this bug in one of the first seeds.
+use crate::stored_seeds::replay;
+
+/// Asserts that clients see this bug in a stored run.
 fn assert_detected(system: System, workload: Name, bug: &str, faults: &[Kind]) {
     let plan = Plan {
         system: Some(system),
@@ -20,8 +22,8 @@ fn assert_detected(system: System, workload: Name, bug: &str, faults: &[Kind]) {
     };
     // Other failures, such as a node that halts, do not show that the workload's checker works.
     let outcome = |seed| plan.run_with(&plan.config(seed), RunOptions::none().black_box()).outcome;
-    let is_detected = (0..200).map(outcome).any(|outcome| matches!(outcome, RunOutcome::Invalid(_)));
-    assert!(is_detected, "{workload} does not detect {bug}");
+    let is_detected = |seed| matches!(outcome(seed), RunOutcome::Invalid(_)).then_some(());
+    replay(&format!("clients of {workload}, {bug}"), is_detected);
 }
 
 #[test]

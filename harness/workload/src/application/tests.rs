@@ -105,7 +105,8 @@ fn as_built_in(history: &History<Call, Value>) -> History<kv::Op, <kv::Op as Ope
 fn users_model_agrees_with_the_built_in_one() {
     let model = UserModel::new(Box::new(Function(string_step, json!({ "state": "" })))).unwrap();
     let mut invalid = 0;
-    for seed in 0..1000 {
+    let seeds = crate::seeds(1000);
+    for seed in 0..seeds {
         let history = string_history(seed);
         let verdict = model.check(&history, &Budget::default());
         assert_eq!(
@@ -113,9 +114,9 @@ fn users_model_agrees_with_the_built_in_one() {
             kv::kv().check(&as_built_in(&history), &Budget::default()).word(),
             "seed {seed}"
         );
-        invalid += u32::from(matches!(verdict, Verdict::Invalid { .. }));
+        invalid += u64::from(matches!(verdict, Verdict::Invalid { .. }));
     }
-    assert!((200..800).contains(&invalid), "{invalid}");
+    assert!((seeds / 5..seeds * 4 / 5).contains(&invalid), "{invalid}");
 }
 
 #[test]

@@ -85,7 +85,7 @@ fn anomalies(history: &History<Op, Ret>) -> Vec<Anomaly> {
 
 #[test]
 fn correct_broker_raises_no_alarm() {
-    for seed in 0..10_000 {
+    for seed in 0..crate::seeds(10_000) {
         let history = history(None, seed, 40);
         assert_eq!(anomalies(&history), [], "seed {seed}");
         let unfinished = anomalies(&history.before(seed % history.lines));

@@ -340,7 +340,8 @@ fn random_crashes_leave_only_versions_since_the_last_sync() {
     let sector = |version: &[u8], start: usize, len: usize| -> Vec<u8> {
         (start..len.min(start + SECTOR)).map(|at| version.get(at).copied().unwrap_or(0)).collect()
     };
-    for seed in 0..300 {
+    let seeds = if std::env::var_os("HARNESS_NIGHT").is_some() { 300 } else { 40 };
+    for seed in 0..seeds {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut disk = Scenario::new(Sector::Small, NameModel::Journal);
         let file = disk.existing("f", b"");

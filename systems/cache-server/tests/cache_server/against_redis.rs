@@ -366,7 +366,8 @@ fn invalidations_match_redis() {
     let (mut ours, mut redis) = (Clients::of(ours), Clients::of(redis));
     let mut random = Random::seeded();
     let mut steps = Vec::new();
-    for _ in 0..20_000 {
+    let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 20_000 } else { 5_000 };
+    for _ in 0..count {
         let (client, command) = (random.below(3), TRACKING[random.below(TRACKING.len())]);
         steps.push(format!("{client}: {command}"));
         let recent = &steps[steps.len().saturating_sub(60)..];

@@ -217,7 +217,8 @@ fn failed_node_is_replaced_and_returns() {
 /// continue without each other.
 #[test]
 fn node_that_receives_nothing_is_replaced() {
-    for phase in 0..50 {
+    let step = if std::env::var_os("HARNESS_NIGHT").is_some() { 1 } else { 7 };
+    for phase in (0..50).step_by(step) {
         for node in 1..=3 {
             for leaderless in [0, 700] {
                 let mut cluster = TestCluster::new(phase);

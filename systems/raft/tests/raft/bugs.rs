@@ -15,33 +15,33 @@ use raft::{Bug, Bugs};
 
 use crate::cluster::events::{RandomEvents, Weights};
 
-/// Found within [`RUNS`] runs.
-const FOUND_BY_RUNS: [Bug; 25] = [
-    Bug::InstallOverNewer,
-    Bug::WrongSnapshotTerm,
-    Bug::CompactUnapplied,
-    Bug::ChangeTwice,
-    Bug::CountRemoved,
-    Bug::CountLearners,
-    Bug::CountNewOnly,
-    Bug::VoteTwice,
-    Bug::ForgetVote,
-    Bug::ForgetTerm,
-    Bug::AckBeforeSync,
-    Bug::VoteForAnyLog,
-    Bug::CompareIndexFirst,
-    Bug::CountHalf,
-    Bug::TrustLeaderCommit,
-    Bug::SkipTermCheck,
-    Bug::KeepConflict,
-    Bug::CutOnStaleAppend,
-    Bug::SkipReadQuorum,
-    Bug::ReadBeforeOwnCommit,
-    Bug::IgnoreGreaterTerm,
-    Bug::SkipPreVote,
-    Bug::CountOldAnswers,
-    Bug::CountUnsynced,
-    Bug::AckBeforeQuorum,
+/// Each with the first of [`RUNS`] runs that shows it.
+const FOUND_BY_RUNS: [(Bug, u64); 25] = [
+    (Bug::InstallOverNewer, 72),
+    (Bug::WrongSnapshotTerm, 33),
+    (Bug::CompactUnapplied, 0),
+    (Bug::ChangeTwice, 5),
+    (Bug::CountRemoved, 5),
+    (Bug::CountLearners, 5),
+    (Bug::CountNewOnly, 96),
+    (Bug::VoteTwice, 2),
+    (Bug::ForgetVote, 0),
+    (Bug::ForgetTerm, 0),
+    (Bug::AckBeforeSync, 4),
+    (Bug::VoteForAnyLog, 0),
+    (Bug::CompareIndexFirst, 57),
+    (Bug::CountHalf, 0),
+    (Bug::TrustLeaderCommit, 72),
+    (Bug::SkipTermCheck, 12),
+    (Bug::KeepConflict, 3),
+    (Bug::CutOnStaleAppend, 8),
+    (Bug::SkipReadQuorum, 23),
+    (Bug::ReadBeforeOwnCommit, 29),
+    (Bug::IgnoreGreaterTerm, 13),
+    (Bug::SkipPreVote, 0),
+    (Bug::CountOldAnswers, 4),
+    (Bug::CountUnsynced, 98),
+    (Bug::AckBeforeQuorum, 0),
 ];
 
 /// Shown by a script. Random runs find them only after tens of thousands, too many for every build.
@@ -122,13 +122,27 @@ fn run(seed: u64, bugs: Bugs) -> Option<String> {
     catch_unwind(events).unwrap_or_else(|_| Some(PANICKED.to_owned()))
 }
 
+fn shows(bug: Bug, seed: u64) -> bool {
+    run(seed, Bugs::of([bug])).is_some_and(|evidence| evidence != PANICKED)
+}
+
 #[test]
-fn bugs_found_by_random_runs() {
-    for bug in FOUND_BY_RUNS {
-        let mut runs = (0..RUNS).filter_map(|seed| run(seed, Bugs::of([bug])).map(|found| (seed, found)));
-        let found = runs.find(|(_, evidence)| evidence != PANICKED);
-        let (seed, evidence) = found.unwrap_or_else(|| panic!("{bug} is not found in {RUNS} runs"));
-        println!("{bug}: run {seed}: {evidence}");
+fn stored_runs_show_their_bugs() {
+    for (bug, seed) in FOUND_BY_RUNS {
+        assert!(
+            shows(bug, seed),
+            "run {seed} no longer shows {bug}. Unless a check has lost its power, this prints a new table:\n\
+             cargo test -p raft --test raft bugs::search -- --ignored --nocapture"
+        );
+    }
+}
+
+#[test]
+#[ignore = "night: a search"]
+fn search_finds_each_bug() {
+    for (bug, _) in FOUND_BY_RUNS {
+        let seed = (0..RUNS).find(|seed| shows(bug, *seed));
+        println!("(Bug::{bug:?}, {}),", seed.unwrap_or_else(|| panic!("{bug} is not found in {RUNS} runs")));
     }
 }
 
@@ -142,7 +156,8 @@ fn same_runs_pass_without_bugs() {
 #[test]
 fn every_bug_is_covered() {
     let by_scripts = FOUND_BY_SCRIPTS.map(|(bug, _)| bug);
-    let all: Vec<Bug> = FOUND_BY_RUNS.into_iter().chain(by_scripts).chain(IN_OTHER_CRATES).collect();
+    let all: Vec<Bug> =
+        FOUND_BY_RUNS.map(|(bug, _)| bug).into_iter().chain(by_scripts).chain(IN_OTHER_CRATES).collect();
     assert_eq!(all.len(), Bug::ALL.len(), "no bug is listed twice");
     assert_eq!(BTreeSet::from_iter(all), BTreeSet::from(Bug::ALL));
     assert!(Bug::ALL.into_iter().all(|bug| IN_OTHER_CRATES.contains(&bug) == (bug.crate_name() != "raft")));

@@ -17,31 +17,31 @@ use wal::MemoryDisk;
 use crate::clients::Clients;
 use crate::cluster::{self, ELECTION, numbers};
 
-/// Detected within [`RUNS`] runs.
-const DETECTED: [Bug; 23] = [
-    Bug::VoteTwice,
-    Bug::AckBeforeSync,
-    Bug::VoteForAnyLog,
-    Bug::CountHalf,
-    Bug::TrustLeaderCommit,
-    Bug::SkipTermCheck,
-    Bug::KeepConflict,
-    Bug::CutOnStaleAppend,
-    Bug::SkipReadQuorum,
-    Bug::ReadBeforeOwnCommit,
-    Bug::IgnoreGreaterTerm,
-    Bug::IgnoreSessions,
-    Bug::CountUnsynced,
-    Bug::ExecuteBeforeCommit,
-    Bug::FailInDoubt,
-    Bug::SkipChecksum,
-    Bug::KeepTornTail,
-    Bug::AckBeforeQuorum,
-    Bug::SkipSync,
-    Bug::SkipFolderSync,
-    Bug::KeepMark,
-    Bug::SnapshotWithoutSessions,
-    Bug::ExecuteTwice,
+/// Each with the first of [`RUNS`] runs that shows it.
+const DETECTED: [(Bug, u64); 23] = [
+    (Bug::VoteTwice, 12),
+    (Bug::AckBeforeSync, 2),
+    (Bug::VoteForAnyLog, 2),
+    (Bug::CountHalf, 0),
+    (Bug::TrustLeaderCommit, 469),
+    (Bug::SkipTermCheck, 181),
+    (Bug::KeepConflict, 0),
+    (Bug::CutOnStaleAppend, 2),
+    (Bug::SkipReadQuorum, 21),
+    (Bug::ReadBeforeOwnCommit, 23),
+    (Bug::IgnoreGreaterTerm, 21),
+    (Bug::IgnoreSessions, 2),
+    (Bug::CountUnsynced, 167),
+    (Bug::ExecuteBeforeCommit, 0),
+    (Bug::FailInDoubt, 3),
+    (Bug::SkipChecksum, 24),
+    (Bug::KeepTornTail, 17),
+    (Bug::AckBeforeQuorum, 1),
+    (Bug::SkipSync, 0),
+    (Bug::SkipFolderSync, 6),
+    (Bug::KeepMark, 181),
+    (Bug::SnapshotWithoutSessions, 55),
+    (Bug::ExecuteTwice, 55),
 ];
 
 /// Detected less often: left to the simulator, and to the invariants and scripts of `raft`.
@@ -126,26 +126,45 @@ fn run(seed: u64, bug: Option<Bug>) -> Option<String> {
     ended.err().and(said)
 }
 
+fn shows(bug: Bug, seed: u64) -> bool {
+    run(seed, Some(bug)).is_some_and(|said| !said.is_empty())
+}
+
 #[test]
-fn bugs_are_detected_by_clients() {
-    for bug in DETECTED {
-        let mut runs = (0..RUNS).filter_map(|seed| run(seed, Some(bug)).map(|said| (seed, said)));
-        let found = runs.find(|(_, said)| !said.is_empty());
-        let (seed, said) = found.unwrap_or_else(|| panic!("{bug} is not detected in {RUNS} runs"));
-        println!("{bug}: in run {seed}: {said}");
+fn stored_runs_show_their_bugs_to_clients() {
+    for (bug, seed) in DETECTED {
+        assert!(
+            shows(bug, seed),
+            "run {seed} no longer shows {bug}. Unless a check has lost its power, this prints a new table:\n\
+             cargo test -p replica --test replicas bugs::search -- --ignored --nocapture"
+        );
+    }
+}
+
+#[test]
+#[ignore = "night: a search"]
+fn search_finds_each_bug() {
+    for (bug, _) in DETECTED {
+        let seed = (0..RUNS).find(|seed| shows(bug, *seed));
+        println!(
+            "(Bug::{bug:?}, {}),",
+            seed.unwrap_or_else(|| panic!("{bug} is not detected in {RUNS} runs"))
+        );
     }
 }
 
 #[test]
 fn no_check_fails_without_a_bug() {
-    for seed in 0..RUNS {
+    let runs = if std::env::var_os("HARNESS_NIGHT").is_some() { RUNS } else { RUNS / 5 };
+    for seed in 0..runs {
         assert_eq!(run(seed, None), None, "run {seed}");
     }
 }
 
 #[test]
 fn every_bug_is_listed_once() {
-    let all: Vec<Bug> = DETECTED.into_iter().chain(RARE).chain(HARMLESS).chain(TESTED_IN_RAFT).collect();
+    let all: Vec<Bug> =
+        DETECTED.map(|(bug, _)| bug).into_iter().chain(RARE).chain(HARMLESS).chain(TESTED_IN_RAFT).collect();
     assert_eq!(all.len(), Bug::ALL.len(), "a bug is listed twice");
     assert_eq!(BTreeSet::from_iter(all), BTreeSet::from(Bug::ALL));
 }

@@ -1,0 +1,65 @@
+//! Seeds that a search has found once, so that tests only replay them. They are in `tests/seeds.txt`.
+//!
+//! A seed means another run when the simulator makes other random choices, or a system behaves differently. With the
+//! variable `UPDATE_GOLDENFILES`, the tests search again for those seeds that no longer work, and store them.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::sync::Mutex;
+use std::{env, fs, thread};
+
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/seeds.txt");
+/// The rarest case needs about a tenth of this.
+const SEARCHED: u64 = 5_000;
+
+/// Tests run side by side, and may all change the file.
+static FILE_LOCK: Mutex<()> = Mutex::new(());
+
+/// Calls `shows` with the seed that is stored for `what`, and returns what it has shown.
+#[track_caller]
+pub(crate) fn replay<T>(what: &str, shows: impl Fn(u64) -> Option<T>) -> T {
+    let stored = stored_seed(what);
+    if let Some(shown) = stored.and_then(&shows) {
+        return shown;
+    }
+    if env::var_os("UPDATE_GOLDENFILES").is_none() {
+        let test = thread::current().name().unwrap_or_default().to_owned();
+        let cause =
+            stored.map_or("no seed is stored for".to_owned(), |seed| format!("seed {seed} no longer shows"));
+        panic!(
+            "{cause} `{what}`. Unless a check has lost its power, this finds a new seed:\n\
+             UPDATE_GOLDENFILES=1 cargo test --release -p sim --test sim {test}"
+        );
+    }
+    let found = (0..SEARCHED).find_map(|seed| Some((seed, shows(seed)?)));
+    let (seed, shown) = found.unwrap_or_else(|| panic!("none of {SEARCHED} seeds shows `{what}`"));
+    store_seed(what, seed);
+    shown
+}
+
+fn stored_seed(what: &str) -> Option<u64> {
+    let _file = FILE_LOCK.lock().expect("no test panics with the file");
+    read().1.get(what).copied()
+}
+
+fn store_seed(what: &str, seed: u64) {
+    let _file = FILE_LOCK.lock().expect("no test panics with the file");
+    let (mut text, mut seeds) = read();
+    seeds.insert(what.to_owned(), seed);
+    for (what, seed) in seeds {
+        write!(text, "\n{what}: {seed}").expect("a string takes any text");
+    }
+    fs::write(FILE, text + "\n").expect("the file can be written");
+}
+
+/// The comment in the first line of the file, and the seeds.
+fn read() -> (String, BTreeMap<String, u64>) {
+    let text = fs::read_to_string(FILE).expect("the file exists");
+    let mut lines = text.lines();
+    let comment = lines.next().unwrap_or_default().to_owned();
+    let entry = |line: &str| {
+        let (what, seed) = line.rsplit_once(": ")?;
+        Some((what.to_owned(), seed.parse().ok()?))
+    };
+    (comment, lines.map(|line| entry(line).expect("a line is a name, a colon and a seed")).collect())
+}
