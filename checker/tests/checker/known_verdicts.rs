@@ -1,13 +1,8 @@
 //! Checks real histories from other projects against the verdicts of other checkers.
 //!
-//! They are not part of this repository. If they are in `../shared/histories`, with an `INDEX.tsv` (file,
-//! format, model, number of ops, verdict), the checker must agree with the verdicts on all files whose format
-//! it can read. Otherwise these tests print that they were not run.
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stderr,
-    reason = "tests may panic, and print why they were not run"
-)]
+//! They are not part of this repository, but in `../shared/histories`, with an `INDEX.tsv` (file, format, model,
+//! number of ops, verdict). The checker must agree with the verdicts on all files whose format it can read.
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -105,29 +100,26 @@ impl Known {
     }
 }
 
-/// The folder and its index; `None` if there is no such folder.
-fn known() -> Option<(PathBuf, Vec<Known>)> {
+/// The folder and its index.
+fn known() -> (PathBuf, Vec<Known>) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
-    match fs::read_to_string(folder.join("INDEX.tsv")) {
-        Ok(index) => Some((folder, index.lines().skip(1).filter_map(Known::of_line).collect())),
-        Err(error) => {
-            eprintln!("not run: {}: {error}", folder.display());
-            None
-        }
-    }
+    let index = fs::read_to_string(folder.join("INDEX.tsv")).expect("../shared/histories has an index");
+    (folder, index.lines().skip(1).filter_map(Known::of_line).collect())
 }
 
 #[test]
-fn verdicts_agree_with_other_checkers() {
-    let Some((folder, known)) = known() else { return };
+#[ignore = "needs ../shared; the gate runs it where that exists"]
+fn shared_verdicts_agree_with_ours() {
+    let (folder, known) = known();
     assert!(known.len() >= 60, "{} files", known.len());
     let wrong: Vec<String> = known.iter().filter_map(|known| known.disagreement(&folder)).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
-fn all_files_are_in_the_index() {
-    let Some((folder, known)) = known() else { return };
+#[ignore = "needs ../shared; the gate runs it where that exists"]
+fn shared_files_are_all_in_the_index() {
+    let (folder, known) = known();
     for part in ["porcupine-etcd", "porcupine-kv"] {
         for file in folder.join(part).read_dir().unwrap() {
             let name = format!("{part}/{}", file.unwrap().file_name().to_str().unwrap());
@@ -137,8 +129,9 @@ fn all_files_are_in_the_index() {
 }
 
 #[test]
-fn wrong_verdicts_in_the_index_are_noticed() {
-    let Some((folder, known)) = known() else { return };
+#[ignore = "needs ../shared; the gate runs it where that exists"]
+fn shared_index_with_wrong_verdicts_is_noticed() {
+    let (folder, known) = known();
     let kv = known.iter().filter(|known| known.format == Format::PorcupineKv);
     for known in kv.chain(known.iter().take(6)) {
         let verdict = if known.verdict == "valid" { "invalid" } else { "valid" };
@@ -153,8 +146,9 @@ fn wrong_verdicts_in_the_index_are_noticed() {
 
 /// The treatment of timeouts decides verdicts: if such ops were left out, some valid logs would be invalid.
 #[test]
-fn unanswered_ops_decide_some_verdicts() {
-    let Some((folder, known)) = known() else { return };
+#[ignore = "needs ../shared; the gate runs it where that exists"]
+fn shared_verdicts_depend_on_unanswered_ops() {
+    let (folder, known) = known();
     let is_wrong_without_them = |known: &&Known| {
         let file = BufReader::new(File::open(folder.join(&known.file)).unwrap());
         let reader = Opening::read(file, None).unwrap().into_reader(known.format);

@@ -18,7 +18,7 @@ protocol = "command"
 nodes = 1
 start = ["python3", "-m", "http.server", "--bind", "{host}", "{port}"]
 client = ["python3", "program.py", "client"]
-timeouts = { op = "60s" }
+timeouts = { op = "60s", client = "60s" }
 defaults = { concurrency = 1, rate = 100 }
 options.step.default = 1
 op.take-ticket.arguments.size = { min = 1, max = 2 }
@@ -63,30 +63,32 @@ class PackageTest(unittest.TestCase):
         self.folder = Path(folder.name)
         self.harness = Harness(out=self.folder / "runs")
 
-    def test_client_invariant_and_model_decide_a_run(self):
+    def run_tickets(self, step):
         (self.folder / "system.toml").write_text(SYSTEM)
         (self.folder / "program.py").write_text(PROGRAM)
+        return self.harness.run(self.folder / "system.toml", time_limit=2, set={"step": step}, fail_fast=False)
 
-        def run(step):
-            return self.harness.run(self.folder / "system.toml", time_limit=2, set={"step": step}, fail_fast=False)
-
-        result = run(1)
-        result.assert_valid()
-        self.assertNotIn(" -- ", result.repeat)
-        ops = read_history(result.page.with_name("history.jsonl"))
-        self.assertEqual({(op.type, op.error) for op in ops}, {("ok", None), ("fail", "too large")})
-
-        result = run(2)
+    def test_client_invariant_and_model_decide_a_run(self):
+        result = self.run_tickets(step=2)
         result.assert_invalid("tickets count up")
         verdicts = {finding.name: finding.verdict for finding in result.invariants}
         self.assertEqual(verdicts, {"tickets differ": "valid", "tickets count up": "invalid"})
         with self.assertRaises(AssertionError):
             result.assert_invalid("tickets differ")
-
-        result = run(0)
-        result.assert_invalid("tickets count up")
-        with self.assertRaisesRegex(AssertionError, r"(?s)invalid\nreason: .*the same ticket\npage: .*\nrepeat: "):
+        with self.assertRaisesRegex(AssertionError, r"(?s)invalid\nreason: .*\npage: .*\nrepeat: "):
             result.assert_valid()
+        self.assertNotIn(" -- ", result.repeat)
+        ops = read_history(result.page.with_name("history.jsonl"))
+        self.assertEqual({(op.type, op.error) for op in ops}, {("ok", None), ("fail", "too large")})
+
+    @unittest.skipUnless(os.environ.get("HARNESS_NIGHT"), "night: real run")
+    def test_correct_application_is_valid(self):
+        self.run_tickets(step=1).assert_valid()
+
+    @unittest.skipUnless(os.environ.get("HARNESS_NIGHT"), "night: real run")
+    def test_violation_of_an_invariant_is_the_reason(self):
+        with self.assertRaisesRegex(AssertionError, "reason: .*the same ticket"):
+            self.run_tickets(step=0).assert_valid()
 
     def test_client_reports_each_kind_of_outcome(self):
         class Client:

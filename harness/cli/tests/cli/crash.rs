@@ -11,6 +11,8 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::runs::machine::PYTHON_PATH;
+
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/power-failure");
 
 /// Writes a file without a sync, and acknowledges it.
@@ -19,6 +21,12 @@ const WRITE: &str = "echo new > {data}/file; echo saved";
 const FILE_SURVIVES: &str = "! test -s {output} || grep -qs new {data}/file || exit 1";
 /// Is true for some states of [`WRITE`], but neither before nor after the program.
 const IS_EMPTY: &str = "test -e {data}/file && ! test -s {data}/file";
+
+fn harness_command() -> Command {
+    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    harness.env("PATH", &*PYTHON_PATH);
+    harness
+}
 
 /// A working directory, with a folder `tmp` for the temporary files of the harness.
 struct Place(TempDir);
@@ -37,7 +45,7 @@ impl Place {
 
     /// Starts `harness crash` on a shell script.
     fn start(&self, flags: &[&str], check: &str, script: &str) -> Child {
-        let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+        let mut harness = harness_command();
         harness
             .args(["crash", "--out", "runs", "--check", check])
             .args(flags)
@@ -310,7 +318,7 @@ fn failure_is_not_confirmed_by_a_check_without_answer() {
 #[test]
 fn shell_command_as_the_program_gets_a_hint() {
     let place = Place::new();
-    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    let mut harness = harness_command();
     harness
         .args(["crash", "--check", "test -d {data}", "--", "touch {data}/file"])
         .current_dir(place.path(""));

@@ -302,3 +302,43 @@ fn check_model(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::DEADLINE;
+
+    /// What a shell script says about a history of ten lines.
+    async fn answer_of(script: &str) -> Result<Finding, String> {
+        let folder = tempfile::tempdir().unwrap();
+        let launch = Launch {
+            program: "sh".into(),
+            arguments: vec!["-c".into(), script.into()],
+            stdout: folder.path().join("stdout"),
+            stderr: folder.path().join("stderr"),
+            ..Launch::default()
+        };
+        run_program("it adds up", &launch, DEADLINE, 10).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_the_last_line_of_a_program_decides() {
+        let valid = answer_of(r#"echo '{"verdict":"invalid"}'; echo '{"verdict":"valid"}'"#).await.unwrap();
+        assert_eq!(valid.verdict, Ruling::Valid);
+        let invalid =
+            answer_of(r#"echo '{"verdict":"invalid","reason":"no","ops":[9]}'; exit 1"#).await.unwrap();
+        assert_eq!(
+            (invalid.verdict, &invalid.reason[..], &invalid.ops[..]),
+            (Ruling::Invalid, "no", &[9][..])
+        );
+
+        for (script, words) in [
+            (r#"echo '{"verdict":"valid"}'; echo oops >&2; exit 1"#, "(exit 1): oops"),
+            (r#"echo '{"verdict":"invalid","ops":[10]}'"#, "which the history does not have"),
+            ("true", "must print a last line"),
+        ] {
+            let why = answer_of(script).await.unwrap_err();
+            assert!(why.contains(words), "{why}");
+        }
+    }
+}

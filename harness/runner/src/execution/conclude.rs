@@ -187,3 +187,6 @@ fn keep_certificates(folder: &Folder, checks: &mut [Check]) -> Result<(), Error>
     let json = serde_json::to_vec(&certificates).expect("names and numbers are JSON");
     folder.write("certificate.json", json)
 }
+
+#[cfg(test)]
+mod tests;

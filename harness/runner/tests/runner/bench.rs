@@ -56,6 +56,7 @@ fn reasons(row: &Row) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: the number of its clusters depends on the load"]
 async fn correct_systems_have_figures_and_ratios() {
     let table = measured(&["none", "none"], |_| false).await;
     assert!(table.is_complete(), "{table}");
@@ -67,6 +68,7 @@ async fn correct_systems_have_figures_and_ratios() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: the number of its clusters depends on the load"]
 async fn system_with_errors_or_changing_leaders_has_no_figures() {
     for (defect, words) in [
         ("refused-reads", " failed, the first with: not now"),
@@ -84,6 +86,7 @@ async fn system_with_errors_or_changing_leaders_has_no_figures() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: the number of its clusters depends on the load"]
 async fn turn_with_a_leader_change_is_repeated() {
     // The term changes with a request for the status. If one times out, that happens before the turn.
     let table = measured(&["second-term"], |row| row.discarded.is_empty()).await;

@@ -1,7 +1,8 @@
 //! Whole runs of a system that is correct without faults, and has known bugs otherwise.
 //!
 //! A busy machine can stall a run for its whole length. So a run that is to find a bug has no short time limit, and ends at the
-//! violation. Another run is repeated with a longer limit until enough has happened in it, whatever its verdict was.
+//! violation. Another run is repeated with a longer limit until enough has happened in it, whatever its verdict was. The
+//! number of such runs depends on the load, so the gate's budget cannot count them, and they are left to the night.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::forgetful::{forgetful, write_script};
 
 /// Only a hang takes this long.
-const LONG: Duration = Duration::from_mins(2);
+const LONG: Duration = Duration::from_secs(40);
 
 /// Two seconds of one forgetful node, at a rate that keeps the history short.
 fn plan(out: &TempDir) -> Plan {
@@ -55,7 +56,7 @@ async fn go_until(mut plan: Plan, is_enough: impl Fn(&Report) -> bool) -> Report
             return report;
         }
         assert_ne!(report.verdict, "invalid", "{}", reasons_and_notes(&report));
-        assert!(plan.time_limit < LONG / 4, "{:?}, {:?}", report.figures.ops, report.faults);
+        assert!(plan.time_limit < LONG, "{:?}, {:?}", report.figures.ops, report.faults);
         plan.time_limit *= 2;
     }
 }
@@ -86,6 +87,7 @@ fn lines(folder: &Path, f: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn correct_run_is_valid_and_its_folder_is_complete() {
     let out = tempfile::tempdir().unwrap();
     let report = go_until(plan(&out), has_many_ops).await;
@@ -112,6 +114,7 @@ async fn correct_run_is_valid_and_its_folder_is_complete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn lost_data_after_a_kill_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let killed = Plan { nemesis: Kinds::of([Kind::Kill]), ..plan(&out) };
@@ -144,6 +147,7 @@ async fn recorded_faults_show_the_same_bug_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn step_after_the_time_limit_is_reported() {
     let out = tempfile::tempdir().unwrap();
     let text = "[[step]]\nat = \"600s\"\nlasting = \"1s\"\nfault = \"kill\"\nnodes = \"leader\"\n";
@@ -153,6 +157,7 @@ async fn step_after_the_time_limit_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn lost_data_after_a_restart_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let restarted = Plan { nemesis: Kinds::of([Kind::Restart]), ..plan(&out) };
@@ -166,6 +171,7 @@ async fn lost_data_after_a_restart_is_invalid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn restart_of_a_node_that_must_be_killed_has_no_effect() {
     let out = tempfile::tempdir().unwrap();
     let script = out.path().join("deaf");
@@ -184,6 +190,7 @@ async fn restart_of_a_node_that_must_be_killed_has_no_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
     let out = tempfile::tempdir().unwrap();
     let text =
@@ -211,6 +218,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn fail_fast_ends_the_run_at_the_first_violation() {
     let out = tempfile::tempdir().unwrap();
     let settings = [("defect".to_owned(), "invented-values".to_owned())].into();
@@ -222,6 +230,7 @@ async fn fail_fast_ends_the_run_at_the_first_violation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn fail_fast_does_not_end_a_valid_run() {
     let out = tempfile::tempdir().unwrap();
     let report = go_until(Plan { fail_fast: true, ..plan(&out) }, has_many_ops).await;
@@ -231,35 +240,24 @@ async fn fail_fast_does_not_end_a_valid_run() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_that_no_client_wrote_is_invalid() {
-    for (defect, words) in
-        [("text-values", "a value that no client wrote: `blah`"), ("invented-values", "4711000")]
-    {
-        let out = tempfile::tempdir().unwrap();
-        let settings = [("defect".to_owned(), defect.to_owned())].into();
-        let is_enough = |report: &Report| has_many_ops(report) || report.verdict == "invalid";
-        let report = go_until(Plan { settings, ..plan(&out) }, is_enough).await;
-        assert_eq!(
-            (report.verdict, report.exit_code()),
-            ("invalid", 1),
-            "{defect}: {}",
-            reasons_and_notes(&report)
-        );
-        let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
-        let results: Value = serde_json::from_str(&results).unwrap();
-        assert!(results["reason"].as_str().unwrap().contains(words), "{results:#}");
-        let Some(violation) = results["violations"].get(0) else {
-            assert_eq!(defect, "invented-values", "a wrong number is found by the checker");
-            continue;
-        };
-        assert_eq!(defect, "text-values");
-        let line = lines(&report.folder, "read").into_iter().find(|line| line["index"] == violation["index"]);
-        let line = line.unwrap();
-        assert_eq!((&line["type"], &line["node"]), (&Value::from("info"), &violation["node"]));
-        assert!(line["error"].as_str().unwrap().contains(words), "{line}");
-    }
+    let out = tempfile::tempdir().unwrap();
+    let settings = [("defect".to_owned(), "text-values".to_owned())].into();
+    let report = go(Plan { settings, ..plan(&out) }).await.unwrap();
+    assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{}", reasons_and_notes(&report));
+
+    let words = "a value that no client wrote: `blah`";
+    let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
+    let results: Value = serde_json::from_str(&results).unwrap();
+    assert!(results["reason"].as_str().unwrap().contains(words), "{results:#}");
+    let violation = &results["violations"][0];
+    let line = lines(&report.folder, "read").into_iter().find(|line| line["index"] == violation["index"]);
+    let line = line.unwrap();
+    assert_eq!((&line["type"], &line["node"]), (&Value::from("info"), &violation["node"]));
+    assert!(line["error"].as_str().unwrap().contains(words), "{line}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn nodes_without_replication_are_invalid() {
     let out = tempfile::tempdir().unwrap();
     let report = detect(Plan { nodes: 3, ..plan(&out) }).await;
@@ -267,6 +265,7 @@ async fn nodes_without_replication_are_invalid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn faults_without_effect_make_the_verdict_unknown() {
     let out = tempfile::tempdir().unwrap();
     let alone = Plan { nemesis: Kinds::of([Kind::Partition]), ..plan(&out) };
@@ -277,6 +276,7 @@ async fn faults_without_effect_make_the_verdict_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn kinds_of_fault_without_time_are_reported_as_untested() {
     let out = tempfile::tempdir().unwrap();
     let rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
@@ -302,6 +302,7 @@ impl Progress for CancelAtStart {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn cancelled_run_ends_at_once() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
@@ -321,6 +322,7 @@ impl Progress for CancelAtFault {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn killed_node_did_not_end_by_itself() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
@@ -330,6 +332,7 @@ async fn killed_node_did_not_end_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn paused_node_loses_no_data() {
     let out = tempfile::tempdir().unwrap();
     let paused = Plan { nemesis: Kinds::of([Kind::Pause]), ..plan(&out) };
@@ -344,6 +347,7 @@ async fn paused_node_loses_no_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn cancelled_run_ends_paused_nodes() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
@@ -389,25 +393,30 @@ fn mortal(folder: &TempDir) -> PathBuf {
     script
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn node_that_ended_by_itself_makes_the_verdict_unknown() {
-    for nemesis in [Kinds::default(), Kinds::of([Kind::Kill])] {
-        let out = tempfile::tempdir().unwrap();
-        let script = mortal(&out);
-        let rhythm = Rhythm { calm: Duration::from_secs(1), on: millis(300), off: Duration::from_secs(9) };
-        let plan = Plan { bin: Some(script), nemesis, rhythm, rate: 3.0, ..plan(&out) };
-        let report =
-            run(plan, Arc::new(EndNode(out.path().to_owned())), CancellationToken::new()).await.unwrap();
-        assert_ne!(report.verdict, "valid");
-        assert!(
-            reasons_and_notes(&report).contains("n1 ended by itself (exit 3)"),
-            "{}",
-            reasons_and_notes(&report)
-        );
-    }
+async fn assert_end_is_noticed(nemesis: Kinds) {
+    let out = tempfile::tempdir().unwrap();
+    let script = mortal(&out);
+    let rhythm = Rhythm { calm: Duration::from_secs(1), on: millis(300), off: Duration::from_secs(9) };
+    let plan = Plan { bin: Some(script), nemesis, rhythm, rate: 3.0, ..plan(&out) };
+    let report = run(plan, Arc::new(EndNode(out.path().to_owned())), CancellationToken::new()).await.unwrap();
+    assert_ne!(report.verdict, "valid");
+    let said = reasons_and_notes(&report);
+    assert!(said.contains("n1 ended by itself (exit 3)"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_that_ended_by_itself_makes_the_verdict_unknown() {
+    assert_end_is_noticed(Kinds::default()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
+async fn kill_does_not_hide_that_a_node_has_ended() {
+    assert_end_is_noticed(Kinds::of([Kind::Kill])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
 async fn program_that_does_not_start_is_an_error() {
     let out = tempfile::tempdir().unwrap();
     let missing = Plan { bin: Some("/nowhere/raft-node".into()), ..plan(&out) };

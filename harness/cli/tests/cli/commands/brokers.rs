@@ -103,10 +103,8 @@ fn sessions_allow_stale_reads_but_not_going_back() {
 }
 
 #[test]
-fn recorded_brokers_have_their_verdicts() {
-    if !Path::new(RECORDED).exists() {
-        return println!("not run: there is no {RECORDED}");
-    }
+#[ignore = "needs ../shared; the gate runs it where that exists"]
+fn shared_histories_of_brokers_have_their_verdicts() {
     for (name, code, words) in [
         ("redis-7.0.15-lost.jsonl.gz", 1, "\nlost: process"),
         ("nats-2.9.10-delivered-after-ack.jsonl.gz", 1, "\ndelivered-after-ack: process"),

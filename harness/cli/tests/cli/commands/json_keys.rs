@@ -9,9 +9,6 @@ use serde_json::Value;
 
 use super::GOOD;
 
-/// Its faults aim at all nodes, so they need no leader and are never skipped.
-const BLACKOUT: &str = "../../docs/examples/blackout.toml";
-
 const RUN: &str = "verdict reason checks.name checks.verdict violations seed folder failings.ended failings.stuck \
     failings.disagreement faults.fault faults.began faults.heal_requested faults.heal_effective faults.ops \
     faults.bite.bit faults.bite.because faults.took_effect faults.because skipped untested notes figures.ops.ok figures.ops.fail figures.ops.info \
@@ -46,6 +43,11 @@ fn missing<'a>(object: &Value, keys: &'a str) -> Vec<&'a str> {
     keys.split(' ').filter(|path| !has(path)).collect()
 }
 
+/// Checks the report of a run of registers with faults. Real runs are few, so another test makes it.
+pub(crate) fn assert_keys_of_a_run(report: &Value) {
+    assert_eq!(missing(report, RUN), [""; 0], "{report:#}");
+}
+
 fn printed(arguments: &str) -> Value {
     let out = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
@@ -59,8 +61,6 @@ fn printed(arguments: &str) -> Value {
 #[test]
 fn json_keys_of_releases_stay() {
     let none: [&str; 0] = [];
-    let run = printed(&format!("run --schedule {BLACKOUT} --nodes 1 --time-limit 4 --rate 200"));
-    assert_eq!(missing(&run, RUN), none, "{run:#}");
     let check = printed(&format!("check {GOOD}"));
     assert_eq!(missing(&check, CHECK), none, "{check:#}");
     let sim = printed("sim --nemesis kill --seeds 0..3 --time-limit 5");

@@ -6,7 +6,7 @@ mod bad_input;
 mod bench_checker;
 mod brokers;
 mod examples;
-mod json_keys;
+pub(crate) mod json_keys;
 mod levels;
 mod model;
 mod online;

@@ -331,15 +331,13 @@ fn history_is_converted_to_porcupine_operations() {
 const WITHOUT_ANSWERS: [&str; 3] =
     ["etcd_095.log", "good_mongodb-v0-ack-rollback-9.edn", "good_mongodb-v0-ack-rollback-11.edn"];
 
-/// Real histories with known verdicts, if a folder with them exists beside the repository: each must be
+/// Real histories with known verdicts, from a folder beside the repository: each must be
 /// readable, and have the expected verdict if it can be checked.
 #[test]
-fn real_histories_have_the_expected_verdicts() {
+#[ignore = "needs ../shared; the gate runs it where that exists"]
+fn shared_histories_have_the_expected_verdicts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
-    let index = match fs::read_to_string(folder.join("INDEX.tsv")) {
-        Ok(index) => index,
-        Err(error) => return eprintln!("not run: {}: {error}", folder.display()),
-    };
+    let index = fs::read_to_string(folder.join("INDEX.tsv")).expect("../shared/histories has an index");
     let mut wrong = Vec::new();
     for line in index.lines().skip(1) {
         let columns: Vec<&str> = line.split('\t').collect();
@@ -364,21 +362,17 @@ fn real_histories_have_the_expected_verdicts() {
 
 /// Databases recorded at several isolation levels: the strongest one that each history does not refute.
 #[test]
-fn recorded_transactions_have_the_expected_anomalies() {
+#[ignore = "needs ../shared; the gate runs it where that exists"]
+fn shared_transactions_have_the_expected_anomalies() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories/transactions");
-    let index = match fs::read_to_string(folder.join("INDEX.tsv")) {
-        Ok(index) => index,
-        Err(error) => return eprintln!("not run: {}: {error}", folder.display()),
-    };
+    let index = fs::read_to_string(folder.join("INDEX.tsv")).expect("../shared/histories has an index");
     let unpacked = tempfile::tempdir().unwrap();
     for line in index.lines().skip(1) {
         let columns: Vec<&str> = line.split('\t').collect();
         let path = unpacked.path().join("history.jsonl");
         let file = fs::File::create(&path).unwrap();
         let zstd = Command::new("zstd").arg("-dc").arg(folder.join(columns[0])).stdout(file).status();
-        if !zstd.is_ok_and(|status| status.success()) {
-            return eprintln!("skipped: zstd cannot be had");
-        }
+        assert!(zstd.expect("zstd is installed").success());
         for (level, expected) in
             ["read-committed", "snapshot-isolation", "serializable"].iter().zip(&columns[3..])
         {

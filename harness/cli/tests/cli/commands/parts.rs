@@ -38,6 +38,7 @@ fn assert_same_runs(one: &Value, other: &Value) {
 }
 
 #[test]
+#[ignore = "night: minimizes four failures"]
 fn merged_parts_have_the_failures_of_one_run() {
     let folder = tempdir().unwrap();
     let folder = folder.path();
@@ -65,6 +66,16 @@ fn merged_parts_have_the_failures_of_one_run() {
             "{text}"
         );
     }
+}
+
+/// This bug shows at the first write, so little has to be minimized.
+#[test]
+fn failure_in_one_part_decides_the_merge() {
+    let folder = tempdir().unwrap();
+    let part = "sim --time-limit 1 --threads 1 --bug ack-before-quorum --seeds 0..4 --part 1/2 --out parts";
+    assert_eq!(json(folder.path(), part)["verdict"], "invalid");
+    let merged = json(folder.path(), "merge parts");
+    assert!(merged["verdict"] == "invalid" && merged["runs"] == 2, "{merged:#}");
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Histories for which earlier versions had a wrong verdict. They are not part of this repository: without the folder
-//! `../shared/inputs`, this test prints that it was not run.
+//! Histories for which earlier versions had a wrong verdict. They are not part of this repository, but in
+//! `../shared/inputs`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,15 +23,8 @@ const EXPECTED: [(&str, &str); 13] = [
     ("transactions/misspelt-txn.jsonl", "did you mean `txn`?"),
 ];
 
-/// The folder, if it exists.
-#[expect(clippy::print_stderr, reason = "a test that is not run says why")]
-fn inputs() -> Option<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/inputs");
-    if !folder.is_dir() {
-        eprintln!("not run: there is no {}", folder.display());
-        return None;
-    }
-    Some(folder)
+fn inputs() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/inputs")
 }
 
 /// The exit code of the check, and all that it has printed.
@@ -42,8 +35,9 @@ fn check(path: &Path, flags: &str) -> (Option<i32>, String) {
 }
 
 #[test]
+#[ignore = "needs ../shared; the gate runs it where that exists"]
 fn shared_inputs_have_the_right_verdicts() {
-    let Some(folder) = inputs() else { return };
+    let folder = inputs();
     for (line, expected) in EXPECTED {
         let (file, flags) = line.split_once(' ').unwrap_or((line, ""));
         let (_, said) = check(&folder.join(file), flags);
@@ -53,8 +47,9 @@ fn shared_inputs_have_the_right_verdicts() {
 
 /// The index has a file, its flags, and a description that begins with the exit code.
 #[test]
+#[ignore = "needs ../shared; the gate runs it where that exists"]
 fn shared_transactions_end_as_their_index_says() {
-    let Some(folder) = inputs().map(|folder| folder.join("transactions")) else { return };
+    let folder = inputs().join("transactions");
     let mut wrong = Vec::new();
     for line in fs::read_to_string(folder.join("INDEX.tsv")).unwrap().lines().skip(1) {
         let [file, flags, end, ..] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };

@@ -185,6 +185,7 @@ fn suite_finds_bugs_and_has_no_false_alarm() {
 }
 
 #[test]
+#[ignore = "night: a search"]
 fn suite_finds_event_store_bug_and_replay_repeats_it() {
     let folder = tempfile::tempdir().unwrap();
     let search = ["suite", "bugs-event-store", "--only", "seal-drops-last", "--budget", "1000", "--json"];
@@ -235,6 +236,7 @@ fn interrupt_ends_a_long_run_with_a_report() {
 }
 
 #[test]
+#[ignore = "night: a search"]
 fn suite_names_bugs_that_are_not_detectable() {
     let output = harness(&["suite", "bugs-raft", "--budget", "1", "--control", "1"]);
     let text = words(&output);

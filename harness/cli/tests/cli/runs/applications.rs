@@ -1,12 +1,13 @@
 //! Runs with the ops and invariants of a system file.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::{env, fs};
 
 use tempfile::TempDir;
 
-use super::{EXAMPLES, Run, check_again, folder, has_fuse, has_namespaces, has_postgres, run, share_machine};
+use super::machine::PYTHON_PATH;
+use super::{EXAMPLES, Run, check_again, decided, folder, has_fuse, has_namespaces, has_postgres, run};
 
 /// A counter over HTTP. With the argument `on`, it forgets every fifth addition.
 const SERVER: &str = r#"
@@ -57,46 +58,49 @@ fn counter(rule: &str) -> TempDir {
     folder(&[("server.py", SERVER), ("model.py", MODEL), ("system.toml", &format!("{SYSTEM}{rule}"))])
 }
 
-fn briefly(folder: &TempDir, flags: &str) -> Run {
-    run(folder, &format!("--system system.toml --time-limit 2 {flags}"))
+fn briefly(folder: &TempDir) -> Run {
+    run(folder, "--system system.toml --time-limit 2")
 }
 
 fn shown_ops(run: &Run) -> &[serde_json::Value] {
     run.report["checks"][0]["witness"]["ops"].as_array().unwrap()
 }
 
+const WITH_MODEL: &str = r#"model = ["python3", "model.py"]"#;
+
 #[test]
-fn model_finds_the_lost_addition_of_a_service() {
-    let folder = counter(r#"model = ["python3", "model.py"]"#);
-    let run = briefly(&folder, "");
+#[ignore = "night: real run"]
+fn model_accepts_a_correct_service() {
+    let folder = counter(WITH_MODEL);
+    let run = decided(&folder, "--system system.toml --time-limit 2");
     run.assert_verdict("valid");
     assert!(run.report["figures"]["by_f"]["add"]["fail"].as_u64() > Some(0), "{run}");
     assert!(check_again(&folder, 0).contains("\"it adds up\" holds"));
+}
 
-    let run = briefly(&folder, "--set forgets=on");
+#[test]
+fn model_finds_the_lost_addition_of_a_service() {
+    let folder = counter(WITH_MODEL);
+    let run = decided(&folder, "--system system.toml --time-limit 2 --set forgets=on");
     run.assert_verdict("invalid");
     assert!(run.reason().starts_with("\"it adds up\": ") && !shown_ops(&run).is_empty(), "{run}");
+    let adds = &run.report["figures"]["by_f"]["add"];
+    assert!(adds["ok"].as_u64() >= Some(5) && adds["fail"].as_u64() > Some(0), "{run}");
     check_again(&folder, 1);
 }
 
 #[test]
-fn only_the_last_line_of_a_program_decides() {
-    for (script, verdict, words) in [
-        (r#"test -s "$HARNESS_HISTORY" && echo '{"verdict":"valid"}'"#, "valid", ""),
-        (r#"echo '{"verdict":"invalid","reason":"no","ops":[0]}'; exit 1"#, "invalid", "\"it adds up\": no"),
-        (r#"echo '{"verdict":"valid"}'; echo oops >&2; exit 1"#, "unknown", "(exit 1): oops"),
-        ("true", "unknown", "must print a last line"),
-    ] {
-        let run = briefly(&counter(&format!("command = ['sh', '-c', {script:?}]")), "");
-        run.assert_verdict(verdict);
-        assert!(run.report["reason"].as_str().unwrap_or_default().contains(words), "{run}");
-    }
+#[ignore = "night: real run"]
+fn program_gets_the_history() {
+    let script = r#"test -s "$HARNESS_HISTORY" && echo '{"verdict":"valid"}'"#;
+    briefly(&counter(&format!("command = ['sh', '-c', {script:?}]"))).assert_verdict("valid");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn application_without_invariants_is_unknown() {
     let system = SYSTEM.split("[[invariant]]").next().unwrap();
-    let run = briefly(&folder(&[("server.py", SERVER), ("system.toml", system)]), "");
+    let run = briefly(&folder(&[("server.py", SERVER), ("system.toml", system)]));
     run.assert_verdict("unknown");
     assert_eq!(run.reason(), "no invariant was evaluated");
 }
@@ -120,6 +124,7 @@ every = "100ms"
 "#;
 
 #[test]
+#[ignore = "night: real run"]
 fn queries_name_their_ops_and_cannot_write() {
     if !has_namespaces() || !has_postgres() {
         return;
@@ -172,13 +177,12 @@ fn model_program_checks_a_recorded_history() {
 
 #[test]
 fn python_package_passes_its_tests() {
-    let _machine = share_machine();
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../python");
     let programs = Path::new(env!("CARGO_BIN_EXE_harness")).parent().unwrap();
     let mut python = Command::new("python3");
     python.arg(package.join("tests/test_package.py"));
     python.env("PYTHONPATH", &package).env("PYTHONDONTWRITEBYTECODE", "1");
-    python.env("PATH", format!("{}:{}", programs.display(), env::var("PATH").unwrap()));
+    python.env("PATH", format!("{}:{}", programs.display(), *PYTHON_PATH));
     python.envs(has_fuse().then_some(("HAS_FUSE", "1")));
     let output = python.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use super::{alone, is_installed};
+use super::is_installed;
 
 fn bench(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
@@ -13,7 +13,7 @@ fn bench(arguments: &[&str]) -> Command {
 }
 
 fn measured(arguments: &[&str]) -> Value {
-    let Output { status, stdout, stderr } = alone(|| bench(arguments).output().unwrap());
+    let Output { status, stdout, stderr } = bench(arguments).output().unwrap();
     assert!(status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&stderr));
     serde_json::from_slice(&stdout).unwrap()
 }
@@ -21,24 +21,34 @@ fn measured(arguments: &[&str]) -> Value {
 /// A short measurement of a few keys. In each turn a command must be answered, also on a busy machine.
 const SHORT: [&str; 8] = ["--turn", "1", "--rounds", "1", "--keys", "500", "--clients", "4"];
 
-#[test]
-fn loads_have_figures_for_each_system() {
+/// Asserts that each of so many commands has a speed for the cache, and for Redis if that is installed.
+fn assert_figures(flags: &[&str], commands: usize) {
     let against: &[&str] = if is_installed("redis-server") { &["--against", "redis"] } else { &[] };
-    for (more, commands) in [(["--pipeline", "1,7"], 4), (["--nodes", "3"], 1)] {
-        let table = measured(&[&SHORT[..], &more, against].concat());
-        let rows = table["rows"].as_array().unwrap();
-        assert_eq!(rows.len(), commands, "{table}");
-        for row in rows {
-            let systems = row["systems"].as_array().unwrap();
-            assert_eq!(systems.len(), 1 + against.len() / 2, "{row}");
-            let speeds = systems.iter().map(|system| &system["medians"]["commands_per_second"]);
-            assert!(speeds.into_iter().all(|speed| speed.as_f64().unwrap() > 0.0), "{row}");
-            assert_eq!(row["ratio"].is_object(), !against.is_empty(), "{row}");
-        }
+    let table = measured(&[&SHORT[..], flags, against].concat());
+    let rows = table["rows"].as_array().unwrap();
+    assert_eq!(rows.len(), commands, "{table}");
+    for row in rows {
+        let systems = row["systems"].as_array().unwrap();
+        assert_eq!(systems.len(), 1 + against.len() / 2, "{row}");
+        let speeds = systems.iter().map(|system| &system["medians"]["commands_per_second"]);
+        assert!(speeds.into_iter().all(|speed| speed.as_f64().unwrap() > 0.0), "{row}");
+        assert_eq!(row["ratio"].is_object(), !against.is_empty(), "{row}");
     }
 }
 
 #[test]
+#[ignore = "night: real run"]
+fn pipelines_have_figures_for_each_system() {
+    assert_figures(&["--pipeline", "1,7"], 4);
+}
+
+#[test]
+fn clusters_have_figures_for_each_system() {
+    assert_figures(&["--nodes", "3"], 1);
+}
+
+#[test]
+#[ignore = "night: real run"]
 fn memory_grows_with_the_keys() {
     if !is_installed("redis-server") {
         return;
@@ -51,6 +61,7 @@ fn memory_grows_with_the_keys() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn failover_measures_the_keys_of_the_killed_node() {
     let outages = measured(&["--failover", "1"]);
     let killed = outages["killed"]["millis"].as_array().unwrap();

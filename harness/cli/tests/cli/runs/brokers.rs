@@ -1,6 +1,6 @@
 //! Runs of the workloads `queue` and `topic`.
 
-use super::{check_again, folder, record, run};
+use super::{check_again, decided, folder, record, survives};
 
 /// A client program that is its own broker, in memory. It drops each message whose number ends with `$DROP`.
 const BROKER: &str = r#"
@@ -28,15 +28,21 @@ options.drop = { default = "none" }
 "#;
 
 #[test]
+#[ignore = "night: real run"]
+fn queue_without_losses_is_valid() {
+    let folder = folder(&[("system.toml", SYSTEM), ("broker.py", BROKER)]);
+    decided(&folder, "--system system.toml --time-limit 1 --expect exactly-once").assert_verdict("valid");
+    check_again(&folder, 0);
+}
+
+#[test]
 fn queue_is_drained_and_its_losses_are_counted() {
     let folder = folder(&[("system.toml", SYSTEM), ("broker.py", BROKER)]);
-    run(&folder, "--system system.toml --time-limit 1 --expect exactly-once").assert_verdict("valid");
+    let run =
+        decided(&folder, "--system system.toml --time-limit 1 --expect exactly-once --seed 1 --set drop=1");
+    run.assert_verdict("invalid");
     let flags = record(&folder, "run.json")["workload_flags"].to_string();
     assert_eq!(flags, r#"["fifo","redelivery=0","exactly-once"]"#);
-    check_again(&folder, 0);
-
-    let run = run(&folder, "--system system.toml --time-limit 1 --seed 1 --set drop=1");
-    run.assert_verdict("invalid");
     let writes = &run.report["writes"];
     assert_eq!(writes["lost"].as_u64(), writes["acknowledged"].as_u64().map(|all| all.div_ceil(10)), "{run}");
     assert!(check_again(&folder, 1).contains("lost: "));
@@ -45,5 +51,5 @@ fn queue_is_drained_and_its_losses_are_counted() {
 #[test]
 fn event_store_keeps_its_topics_under_faults() {
     let flags = "--system event-store --workload topic --nemesis partition,kill --interval 2,1 --time-limit 8 --rate 200";
-    run(&folder(&[]), flags).assert_correct();
+    survives(&folder(&[]), flags, &["partition", "kill"]);
 }

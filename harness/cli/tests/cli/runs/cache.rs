@@ -1,14 +1,16 @@
 //! Runs with `cache-server`.
 
 use super::raft_node::{ISOLATE_LEADER, assert_no_false_alarm};
-use super::{folder, run};
+use super::{folder, survives};
 
 #[test]
+#[ignore = "night: real run"]
 fn async_set_survives_an_isolated_primary() {
     assert_no_false_alarm("async-set", ISOLATE_LEADER, "--system cache");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn cached_reads_survive_an_isolated_primary() {
     assert_no_false_alarm("cached-reads", ISOLATE_LEADER, "--system cache --concurrency 12");
 }
@@ -16,11 +18,13 @@ fn cached_reads_survive_an_isolated_primary() {
 #[test]
 fn transfers_survive_faults() {
     let faults = "--nemesis partition,kill,pause --interval 1,1 --time-limit 10 --rate 300 --seed 1";
-    run(&folder(&[]), &format!("--system cache --workload cache-transactions {faults}")).assert_correct();
+    let flags = format!("--system cache --workload cache-transactions {faults}");
+    survives(&folder(&[]), &flags, &["partition", "kill", "pause"]);
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn lock_with_fencing_survives_pauses() {
     let faults = "--nemesis pause --interval 1,1 --time-limit 5 --seed 1";
-    run(&folder(&[]), &format!("--system cache --workload lock --fencing {faults}")).assert_correct();
+    survives(&folder(&[]), &format!("--system cache --workload lock --fencing {faults}"), &["pause"]);
 }

@@ -4,45 +4,13 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, Stdio};
-use std::sync::RwLockReadGuard;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-/// Only a hang takes longer.
-const DEADLINE: Duration = Duration::from_mins(1);
-
-pub(super) fn becomes_true(what: impl Fn() -> bool) -> bool {
-    let deadline = Instant::now() + DEADLINE;
-    while !what() {
-        if Instant::now() >= deadline {
-            return false;
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-    true
-}
-
-/// The state of a process and its parent, if the process exists.
-fn process_state(pid: u32) -> Option<(char, u32)> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let mut fields = stat.rsplit(") ").next()?.split(' ');
-    Some((fields.next()?.chars().next()?, fields.next()?.parse().ok()?))
-}
-
-/// Whether a process runs. A zombie does not.
-pub(super) fn runs(pid: u32) -> bool {
-    process_state(pid).is_some_and(|(state, _)| !matches!(state, 'Z' | 'X'))
-}
-
-pub(super) fn children(parent: u32) -> Vec<u32> {
-    let names = fs::read_dir("/proc").unwrap().map(|entry| entry.unwrap().file_name());
-    let pids = names.filter_map(|name| name.to_str()?.parse().ok());
-    pids.filter(|pid| process_state(*pid).is_some_and(|(_, found)| found == parent)).collect()
-}
+use super::is_installed;
+use super::processes::{becomes_true, children, listeners, runs};
 
 fn is_node(pid: u32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|words| words.starts_with(b"raft-node"))
@@ -59,13 +27,12 @@ struct Run {
     nodes: Vec<u32>,
     stderr: Option<BufReader<ChildStderr>>,
     out: TempDir,
-    _machine: RwLockReadGuard<'static, ()>,
 }
 
 impl Run {
-    /// A run of ten minutes, after its clients have begun.
+    /// A run that the test has to end, after its clients have begun.
     fn begin() -> Run {
-        let mut run = Run::begin_with(&["--time-limit", "600"]);
+        let mut run = Run::begin_with(&["--time-limit", "30"]);
         let history = run.history();
         let busy = || fs::read_to_string(&history).is_ok_and(|history| history.lines().count() > 50);
         assert!(becomes_true(busy), "clients work");
@@ -78,7 +45,6 @@ impl Run {
     }
 
     fn begin_with(arguments: &[&str]) -> Run {
-        let machine = super::share_machine();
         let out = tempfile::tempdir().unwrap();
         let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"))
             .args(["run", "--rate", "100", "--out"])
@@ -90,7 +56,7 @@ impl Run {
             .spawn()
             .unwrap();
         let stderr = harness.stderr.take().map(BufReader::new);
-        Run { harness, nodes: Vec::new(), stderr, out, _machine: machine }
+        Run { harness, nodes: Vec::new(), stderr, out }
     }
 
     fn history(&self) -> PathBuf {
@@ -125,6 +91,8 @@ impl Drop for Run {
 #[test]
 fn killed_harness_leaves_no_nodes_and_a_valid_history() {
     let mut run = Run::begin();
+    // Other runs assert that all of their listeners are local, which an empty list would satisfy.
+    assert!(!is_installed("ss") || listeners(run.harness.id()).len() >= 6, "each node has two ports");
     signal(run.harness.id(), Signal::SIGKILL);
     assert_eq!(run.end().0, None);
     assert!(becomes_true(|| !run.node_runs()), "a node outlived its harness");
@@ -134,25 +102,34 @@ fn killed_harness_leaves_no_nodes_and_a_valid_history() {
 
 #[test]
 fn interrupted_harness_cleans_up_and_prints_a_verdict() {
-    for asked in [Signal::SIGINT, Signal::SIGTERM] {
-        let mut run = Run::begin();
-        signal(run.harness.id(), asked);
-        let (code, printed) = run.end();
-        assert_eq!(code, Some(2), "{printed}");
-        assert!(printed.contains("interrupted") && printed.ends_with("verdict: unknown\n"), "{printed}");
-        assert!(!run.node_runs(), "a node outlived its harness");
-
-        let folder = run.out.path().join("latest");
-        assert!(folder.join("results.json").exists());
-        for node in ["n1", "n2", "n3"] {
-            assert!(folder.join("nodes").join(node).join("data").exists(), "it is not known to be valid");
-        }
-        assert_eq!(temporary_files(run.out.path()), [""; 0]);
-        assert_eq!(temporary_files(&folder), [""; 0]);
-    }
+    assert_cleans_up(Signal::SIGINT);
 }
 
 #[test]
+#[ignore = "night: real run"]
+fn terminated_harness_cleans_up_and_prints_a_verdict() {
+    assert_cleans_up(Signal::SIGTERM);
+}
+
+fn assert_cleans_up(asked: Signal) {
+    let mut run = Run::begin();
+    signal(run.harness.id(), asked);
+    let (code, printed) = run.end();
+    assert_eq!(code, Some(2), "{printed}");
+    assert!(printed.contains("interrupted") && printed.ends_with("verdict: unknown\n"), "{printed}");
+    assert!(!run.node_runs(), "a node outlived its harness");
+
+    let folder = run.out.path().join("latest");
+    assert!(folder.join("results.json").exists());
+    for node in ["n1", "n2", "n3"] {
+        assert!(folder.join("nodes").join(node).join("data").exists(), "it is not known to be valid");
+    }
+    assert_eq!(temporary_files(run.out.path()), [""; 0]);
+    assert_eq!(temporary_files(&folder), [""; 0]);
+}
+
+#[test]
+#[ignore = "night: real run"]
 fn second_interrupt_does_not_wait_for_a_hanging_node() {
     let mut run = Run::begin();
     signal(run.nodes[0], Signal::SIGSTOP);
@@ -166,6 +143,7 @@ fn second_interrupt_does_not_wait_for_a_hanging_node() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn run_continues_after_standard_error_was_closed() {
     let mut run = Run::begin_with(&["--time-limit", "2"]);
     drop(run.stderr.take());

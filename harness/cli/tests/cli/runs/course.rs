@@ -1,30 +1,26 @@
 //! The course in which learners write. Its runs are in virtual time, so a busy machine changes no verdict.
 //!
-//! Under another interpreter, a seed is another run. So a mistake is searched for in far more seeds than it needs.
+//! Under another interpreter, a seed is another run. So the gate replays cases whose faults show a mistake with several
+//! versions of Python, and the night searches as a learner does.
 
+use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
-use std::sync::LazyLock;
-use std::{env, fs};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::machine::PYTHON_PATH;
 use super::virtual_time::is_skipped;
-use super::{Run, folder, is_night, share_machine};
+use super::{Run, folder, is_night};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const SECOND: u64 = 1_000_000_000;
 
-/// `PATH` with the interpreter's own folder first. A wrapper such as pyenv's would run at each start of each node.
-static PATH: LazyLock<String> = LazyLock::new(|| {
-    let script = "import os, sys; print(os.path.dirname(sys.executable))";
-    let folder = Command::new("python3").args(["-c", script]).output().unwrap().stdout;
-    format!("{}:{}", String::from_utf8(folder).unwrap().trim(), env::var("PATH").unwrap())
-});
-
-/// The seeds in which a mistake is searched for. The search ends at the first that fails.
-const SEEDS: &str = "--seeds 0..500";
+/// The seed that shows each mistake in the gate, with Python 3.11 and 3.12.
+const SEED: u64 = 0;
+/// The seeds of a search, which ends at the first that fails.
+const SEARCH: &str = "--seeds 0..500";
 
 /// The folder that a learner gets.
 fn course() -> TempDir {
@@ -42,11 +38,10 @@ fn course() -> TempDir {
 }
 
 fn grade(course: &TempDir, words: &str) -> Run {
-    let _machine = share_machine();
     let mut harness = Command::new(HARNESS);
     // A second thread would only run seeds beyond the first failure.
     harness.args(["course", "--json", "--no-shrink", "--threads", "1"]).args(words.split_whitespace());
-    Run::of(harness.env("PATH", &*PATH).current_dir(course.path().join("course")))
+    Run::of(harness.env("PATH", &*PYTHON_PATH).current_dir(course.path().join("course")))
 }
 
 #[track_caller]
@@ -58,29 +53,33 @@ fn assert_breaks(run: &Run, rules: &[&str]) {
     );
 }
 
+/// Grades a program with a mistake, which the run must show.
+#[track_caller]
+fn grade_mistake(course: &TempDir, step: &str, program: &str, flags: &str) -> Run {
+    let words = format!("{step} --bin solutions/{program}.py");
+    let run = grade(course, &format!("{words} {flags}"));
+    assert_ne!(
+        run.code,
+        Some(0),
+        "`{flags}` no longer shows the mistake. In the folder of `harness init course`, this finds a new case:\n\
+         harness course {words} {SEARCH}"
+    );
+    run
+}
+
 /// The usual mistake fails the step, and the solution passes the seed that shows it. At night, it passes all seeds.
 fn assert_step(step: &str, rules: &[&str]) {
     if is_skipped() {
         return;
     }
     let course = course();
-    let mistake = grade(&course, &format!("{step} --bin solutions/{step}_mistake.py {SEEDS}"));
-    assert_breaks(&mistake, rules);
-
-    let seed = if is_night() { String::new() } else { format!("--seed {}", mistake.report["seed"]) };
-    let solution = grade(&course, &format!("{step} --bin solutions/{step}.py {seed}"));
-    assert_passes(&solution);
+    let stored = format!("--seed {SEED}");
+    let [for_mistake, for_solution] = if is_night() { [SEARCH, ""] } else { [stored.as_str(); 2] };
+    assert_breaks(&grade_mistake(&course, step, &format!("{step}_mistake"), for_mistake), rules);
+    grade(&course, &format!("{step} --bin solutions/{step}.py {for_solution}")).assert_verdict("valid");
 }
 
-#[track_caller]
-fn assert_passes(solution: &Run) {
-    // The faults of a single run may leave even the solution no chance.
-    if !solution.reason().contains("never succeeded under the faults") {
-        solution.assert_verdict("valid");
-    }
-}
-
-/// The same for a step of Raft, whose runs cost more. By day, it gets faults that mostly show the mistake at once.
+/// The same for a step of Raft, whose runs cost more. By day, it gets faults that show the mistake at once.
 fn assert_raft_step(step: &str, rules: &[&str], seconds: u64, faults: &Value) {
     if is_night() {
         return assert_step(step, rules);
@@ -89,24 +88,15 @@ fn assert_raft_step(step: &str, rules: &[&str], seconds: u64, faults: &Value) {
         return;
     }
     let course = course();
-    let words = format!("{step} --bin solutions/{step}_mistake.py");
-    assert_breaks(&search_with_faults(&course, &words, seconds, faults), rules);
-    assert_passes(&grade(&course, &format!("{step} --bin solutions/{step}.py --replay case.json")));
+    write_case(&course, "lin-kv", seconds, faults);
+    assert_breaks(&grade_mistake(&course, step, &format!("{step}_mistake"), "--replay case.json"), rules);
+    grade(&course, &format!("{step} --bin solutions/{step}.py --replay case.json")).assert_verdict("valid");
 }
 
-/// Tries seeds with these faults, up to the first that is invalid. Its case stays in `case.json`.
-fn search_with_faults(course: &TempDir, words: &str, seconds: u64, faults: &Value) -> Run {
-    let mut runs = (0..50).map(|seed| {
-        write_case(course, "lin-kv", seed, seconds, faults);
-        grade(course, &format!("{words} --replay case.json"))
-    });
-    runs.find(|run| run.code == Some(1)).expect("some seed shows the mistake")
-}
-
-fn write_case(course: &TempDir, workload: &str, seed: u64, seconds: u64, faults: &Value) {
+fn write_case(course: &TempDir, workload: &str, seconds: u64, faults: &Value) {
     let script = json!({ "ops": null, "faults": faults });
     let case =
-        json!({ "workload": workload, "seed": seed, "time_limit": seconds * SECOND, "script": script });
+        json!({ "workload": workload, "seed": SEED, "time_limit": seconds * SECOND, "script": script });
     fs::write(course.path().join("course/case.json"), case.to_string()).unwrap();
 }
 
@@ -189,7 +179,7 @@ fn assert_shortcut_breaks(step: &str, code: &str, rule: &str) {
     } else {
         json!([{ "from": 0, "until": 5 * SECOND, "fault": partition }])
     };
-    write_case(&course, workload, 0, 5, &faults);
+    write_case(&course, workload, 5, &faults);
     assert_breaks(&grade(&course, &format!("{step} --bin solutions/own.py --replay case.json")), &[rule]);
 }
 
@@ -237,7 +227,8 @@ fn log_needs_the_comparison_of_terms() {
     let code =
         "from log import Log\nLog.has_entry = lambda self, index, _: index < len(self.log)\nLog().run()";
     write_program(&course, code);
-    let run = search_with_faults(&course, "log --bin solutions/own.py", 12, &isolations(800, 12));
+    write_case(&course, "lin-kv", 12, &isolations(800, 12));
+    let run = grade_mistake(&course, "log", "own", "--replay case.json");
     assert_breaks(&run, &["crash"]);
     assert!(run.report["node_output"].to_string().contains("accepted after other entries"), "{run}");
 }

@@ -1,15 +1,15 @@
-//! One real detection for each kind of run: each of our servers, a lossy disk, the private network, a SQL database
-//! and a client program.
+//! Real runs that must be invalid: a stale read, lost writes, copies that differ, and an anomaly of transactions.
 //!
-//! A detection has the machine to itself and ends at the first violation. Its fault begins once clients have made
-//! progress, and repeats until a limit that only a broken harness reaches, so a slow machine only needs longer.
-//! Other bugs are found by seeds of the simulator, in recorded histories, and by the [searches](super::searches).
+//! A detection ends at the first violation. Its fault begins once clients have made progress, and repeats until a limit
+//! that only a broken harness reaches, so a slow machine only needs longer. Other bugs are found by seeds of the
+//! simulator, in recorded histories, and by the [searches](super::searches).
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{
-    Run, check_again, folder, folder_with_step, has_namespaces, is_installed, is_night, record, run_alone,
+    Run, check_again, decided, folder, folder_with_step, has_namespaces, is_installed, is_night, record,
+    survives,
 };
 
 /// The leader is cut off for long enough that another one is elected and takes writes.
@@ -19,12 +19,12 @@ const KILL_ALL: &str = "after = 100\nevery = '4s'\nlasting = '200ms'\nfault = 'k
 
 /// Runs until the first violation.
 fn search(folder: &TempDir, flags: &str) -> Run {
-    run_alone(folder, &format!("--fail-fast --time-limit 300 --seed 1 {flags}"))
+    decided(folder, &format!("--fail-fast --time-limit 40 --seed 1 {flags}"))
 }
 
 /// Asserts that a run under this fault is invalid, also when its folder is checked again. `--bug` comes last.
 #[track_caller]
-fn detected(step: &str, flags: &str) -> (Run, TempDir) {
+fn detected(step: &str, flags: &str) -> Run {
     let folder = folder_with_step(step);
     let run = search(&folder, &format!("--schedule schedule.toml {flags}"));
     run.assert_verdict("invalid");
@@ -36,14 +36,14 @@ fn detected(step: &str, flags: &str) -> (Run, TempDir) {
         && let Some((flags, _)) = flags.split_once(" --bug ")
     {
         let control = format!("--schedule schedule.toml --time-limit 8 {flags}");
-        super::run(&folder_with_step(step), &control).assert_correct();
+        survives(&folder_with_step(step), &control, &[run.faults()[0]["fault"].as_str().unwrap()]);
     }
-    (run, folder)
+    run
 }
 
 #[test]
 fn stale_read_of_a_deposed_leader_is_detected() {
-    let (run, _) = detected(ISOLATE_LEADER, "--concurrency 96 --rate 400 --bug skip-read-quorum");
+    let run = detected(ISOLATE_LEADER, "--concurrency 96 --rate 400 --bug skip-read-quorum");
 
     let witness = &run.report["checks"][0]["witness"];
     let named = witness["ops"].as_array().unwrap().iter().filter(|op| op["named"] == true);
@@ -57,13 +57,13 @@ fn stale_read_of_a_deposed_leader_is_detected() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn missing_sync_is_detected_on_a_lossy_disk() {
-    let (run, folder) = detected(KILL_ALL, "--nodes 1 --disk lossy --rate 200 --bug skip-sync");
-    assert_eq!(record(&folder, "run.json")["disk"], "lossy");
-    assert!(run.report["notes"].to_string().contains("unsynced bytes lost in kills"), "{run}");
+    detected(KILL_ALL, "--nodes 1 --disk lossy --rate 200 --bug skip-sync");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn lost_write_of_the_cache_is_detected() {
     detected(ISOLATE_LEADER, "--system cache --concurrency 24 --rate 400 --bug answer-writes-at-once");
 }
@@ -73,13 +73,16 @@ fn lost_write_of_the_cache_is_detected() {
 fn lost_event_is_detected() {
     let folder = folder_with_step(&KILL_ALL.replace("after = 100", "after = 30"));
     let lossy =
-        "--system event-store --nodes 1 --disk lossy --schedule schedule.toml --rate 200 --time-limit 8";
-    let run = run_alone(&folder, &format!("{lossy} --bug skip-sync"));
+        "--system event-store --nodes 1 --disk lossy --schedule schedule.toml --rate 200 --time-limit 4";
+    let run = decided(&folder, &format!("{lossy} --bug skip-sync"));
     run.assert_verdict("invalid");
     assert_eq!(run.report["checks"][0]["verdict"], "invalid", "the history shows it: {run}");
+    assert_eq!(record(&folder, "run.json")["disk"], "lossy");
+    assert!(run.report["notes"].to_string().contains("unsynced bytes lost in kills"), "{run}");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn stale_read_is_detected_in_a_private_network() {
     if has_namespaces() {
         detected(ISOLATE_LEADER, "--network private --concurrency 96 --rate 400 --bug skip-read-quorum");
@@ -87,6 +90,7 @@ fn stale_read_is_detected_in_a_private_network() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn lost_write_is_detected_through_a_client_program() {
     if is_installed("python3") {
         detected(KILL_ALL, "--system examples/own-system/system.toml --set save-every=3600 --rate 200");
@@ -96,8 +100,8 @@ fn lost_write_is_detected_through_a_client_program() {
 /// No history shows this, so the run cannot end early. But a single script is enough, and no fault is needed.
 #[test]
 fn copies_with_different_data_are_detected() {
-    let flags = "--system cache --workload cache-transactions --time-limit 5 --rate 100 --bug repeat-script";
-    let run = run_alone(&folder(&[]), flags);
+    let flags = "--system cache --workload cache-transactions --time-limit 3 --rate 100 --bug repeat-script";
+    let run = decided(&folder(&[]), flags);
     run.assert_verdict("invalid");
     assert!(run.reason().contains("hold different data"), "{run}");
 }

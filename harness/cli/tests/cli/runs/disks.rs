@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{evidence, folder, is_night, run};
+use super::{evidence, folder, is_night, survives};
 
 /// The disk of the leader is stuck, then that of the next one is full, then one fails a sync.
 const SCHEDULE: &str = r#"
@@ -29,12 +29,12 @@ nodes = "leader"
 /// The system must keep its guarantees, and the evidence must show what each fault did.
 fn survives_sick_disks(system: &str, flags: &str) {
     let folder = folder(&[("schedule.toml", SCHEDULE)]);
-    let plan = "--strict --schedule schedule.toml --time-limit 12 --rate 200";
-    let run = run(&folder, &format!("--system {system} {plan} {flags}"));
-    run.assert_correct();
-    if !run.is_valid() {
-        return;
-    }
+    let plan = "--schedule schedule.toml --time-limit 12 --rate 200";
+    survives(
+        &folder,
+        &format!("--system {system} {plan} {flags}"),
+        &["slow-disk", "full-disk", "failed-sync"],
+    );
 
     let evidence = |heal: &str| evidence(&folder, heal).swap_remove(0);
     let only = |evidence: &Value| evidence["disks"].as_object().unwrap().values().next().unwrap().clone();
@@ -56,16 +56,18 @@ fn survives_sick_disks(system: &str, flags: &str) {
 
 #[test]
 fn raft_node_survives_sick_disks() {
-    survives_sick_disks("raft", "--disk lossy");
+    survives_sick_disks("raft", "--workload lease --disk lossy");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn event_store_survives_sick_disks() {
     survives_sick_disks("event-store", "");
 }
 
 /// Its data is in memory, and its log has only what the nodes agree on. A node that ends comes back empty.
 #[test]
+#[ignore = "night: real run"]
 fn cache_server_survives_sick_disks() {
     survives_sick_disks("cache", "");
 }

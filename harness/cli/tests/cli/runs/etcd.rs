@@ -5,40 +5,17 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use tempfile::TempDir;
-
-use super::{Run, evidence, folder, folder_with_step, is_installed, is_night, record, run};
+use super::links::Toxiproxy;
+use super::{decided, evidence, folder, folder_with_step, is_installed, is_night, record, survives};
 
 /// A short run with frequent faults.
-const FAULTS: &str = "--strict --interval 2,1 --time-limit 8 --rate 200 --seed 1";
-
-/// A run in which etcd was correct. Returns `None` if etcd is not installed.
-fn correct_run(folder: &TempDir, flags: &str) -> Option<Run> {
-    if !is_installed("etcd") {
-        return None;
-    }
-    let run = run(folder, &format!("{FAULTS} {flags}"));
-    run.assert_correct();
-    Some(run)
-}
+const FAULTS: &str = "--interval 2,1 --time-limit 8 --rate 200 --seed 1";
 
 #[test]
-fn etcd_survives_kills_and_pauses_and_is_cleaned_up() {
-    let folder = folder(&[]);
-    if correct_run(&folder, "--system etcd --nemesis kill,pause").is_none() {
-        return;
-    }
-    let record = record(&folder, "run.json");
-    let mut versions = record["versions"].as_object().unwrap().values();
-    assert!(versions.all(|version| version.as_str().unwrap().starts_with("3.")), "{record:#}");
-    assert!(record["versions"]["n1"].is_string() || !is_night(), "{record:#}");
-    assert_eq!(record["settings"]["election-timeout"], "300");
-
-    let started = record["nodes"].as_object().unwrap().values().map(|node| &node["pid"]);
-    let heals = evidence(&folder, "heal-kill");
-    let restarted = heals.iter().flat_map(|evidence| evidence["births"].as_array().unwrap());
-    for pid in started.chain(restarted.map(|start| &start["pid"])) {
-        assert!(!Path::new(&format!("/proc/{pid}")).exists(), "process {pid} is still there");
+#[ignore = "night: real run"]
+fn etcd_survives_kills_and_pauses() {
+    if is_installed("etcd") {
+        survives(&folder(&[]), &format!("{FAULTS} --system etcd --nemesis kill,pause"), &["kill", "pause"]);
     }
 }
 
@@ -52,11 +29,8 @@ fn etcd_logs_the_time_of_its_wrong_clock() {
     let jump = "at = '0.5s'\nlasting = '3s'\nfault = 'clock'\nnodes = ['n1']\nskew = { jump = '+86400s' }";
     let kill = "at = '1s'\nlasting = '0.5s'\nfault = 'kill'\nnodes = ['n1']";
     let folder = folder_with_step(&format!("{jump}\n[[step]]\n{kill}"));
-    let run = run(&folder, "--system etcd --nodes 1 --schedule schedule.toml --time-limit 4 --rate 100");
-    run.assert_correct();
-    if !is_night() && run.faults().len() < 2 {
-        return;
-    }
+    let flags = "--system etcd --nodes 1 --schedule schedule.toml --time-limit 4 --rate 100";
+    survives(&folder, flags, &["clock", "kill"]);
 
     let reading = &evidence(&folder, "heal-clock")[0]["clocks"]["n1"];
     assert!(reading["stamps"].as_u64() > Some(0), "{reading:#}");
@@ -64,47 +38,72 @@ fn etcd_logs_the_time_of_its_wrong_clock() {
     let dates: BTreeSet<&str> =
         log.lines().filter_map(|line| line.split_once(r#""ts":""#)?.1.get(.."2000-01-01".len())).collect();
     assert!(dates.len() > 1, "{log}");
+
+    let record = record(&folder, "run.json");
+    assert!(record["versions"]["n1"].as_str().is_some_and(|version| version.starts_with("3.")), "{record:#}");
+    assert_eq!(record["settings"]["election-timeout"], "300");
+    let restarted = &evidence(&folder, "heal-kill")[0]["births"][0];
+    for pid in [&record["nodes"]["n1"]["pid"], &restarted["pid"]] {
+        assert!(pid.is_u64() && !Path::new(&format!("/proc/{pid}")).exists(), "process {pid} is still there");
+    }
 }
 
 /// These workloads rest on versions, revisions of changes, and revisions in the conditions of transactions.
 #[test]
+#[ignore = "night: real run"]
 fn workloads_that_use_revisions_work_with_etcd() {
     if !is_installed("etcd") {
         return;
     }
     for workload in ["counter", "unique-ids"] {
         let run =
-            run(&folder(&[]), &format!("--system etcd --workload {workload} --time-limit 2 --rate 200"));
+            decided(&folder(&[]), &format!("--system etcd --workload {workload} --time-limit 2 --rate 200"));
         run.assert_verdict("valid");
         assert_eq!(run.report["checks"][0]["name"], workload);
     }
-    correct_run(&folder(&[]), "--system etcd --workload bank --nemesis kill");
+    survives(&folder(&[]), &format!("{FAULTS} --system etcd --workload bank --nemesis kill"), &["kill"]);
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn replaced_etcd_member_is_a_voter() {
-    let folder = folder(&[]);
-    let run = correct_run(&folder, "--system etcd --nemesis membership");
-    if !run.is_some_and(|run| run.is_valid()) {
+    if !is_installed("etcd") {
         return;
     }
+    let folder = folder(&[]);
+    survives(&folder, &format!("{FAULTS} --system etcd --nemesis membership"), &["membership"]);
     let removals = evidence(&folder, "membership");
     let (node, removal) = removals[0]["removals"].as_object().unwrap().iter().next().unwrap();
     let joining = &evidence(&folder, "heal-membership")[0]["joinings"][node];
     assert_ne!(removal["member"], joining["member"]);
-    if is_night() {
-        assert_eq!(removal["led"], true, "the first replacement aims at the leader: {removal:#}");
-        assert_eq!(joining["votes"], true, "{joining:#}");
-    }
+    assert_eq!(removal["led"], true, "the first replacement aims at the leader: {removal:#}");
+    assert_eq!(joining["votes"], true, "{joining:#}");
 }
 
 #[test]
-fn partition_of_etcd_cuts_only_links_of_the_isolated_leader() {
-    let folder = folder(&[]);
-    let run = correct_run(&folder, "--system etcd --workload cas-register --nemesis partition");
-    // Later partitions have other shapes, so the first one must not have been skipped.
-    let Some(run) = run.filter(|run| run.report["skipped"].as_array().unwrap().is_empty()) else { return };
-    let partition = &run.faults()[0];
+#[ignore = "night: real run"]
+fn own_proxies_cut_only_links_of_the_isolated_leader() {
+    assert_isolates_the_leader("");
+}
+
+#[test]
+fn toxiproxy_cuts_only_links_of_the_isolated_leader() {
+    let server = Toxiproxy::start();
+    assert_isolates_the_leader(&format!("--toxiproxy {}", server.url));
+}
+
+/// etcd's members know each other by one address, so the harness has to tell their connections apart.
+fn assert_isolates_the_leader(flags: &str) {
+    if !is_installed("etcd") {
+        return;
+    }
+    let isolate = "after = 50\nlasting = '2s'\nfault = 'partition'\nshape = 'isolate-leader'";
+    let delay =
+        "at = '4s'\nlasting = '1s'\nfault = 'packets'\nlinks = 'all'\nconditions = { delay = '20ms' }";
+    let folder = folder_with_step(&format!("{isolate}\n[[step]]\n{delay}"));
+    let plan = "--system etcd --workload cas-register --schedule schedule.toml --time-limit 6 --rate 200";
+    let run = survives(&folder, &format!("{plan} {flags}"), &["partition", "packets"]);
+    let partition = run.faults().iter().find(|fault| fault["fault"] == "partition").unwrap();
     let [leader, others] = partition["blocks"].as_array().unwrap().as_slice() else {
         panic!("the first partition isolates the leader: {partition:#}")
     };
@@ -129,8 +128,12 @@ fn partition_of_etcd_cuts_only_links_of_the_isolated_leader() {
 
 /// etcd derives the id of a cluster from the addresses of its members, so all must know the same ones.
 #[test]
+#[ignore = "night: real run"]
 fn system_file_can_give_all_nodes_the_same_addresses() {
-    correct_run(&folder(&[]), "--system examples/own-system/etcd.toml --nemesis partition");
+    if is_installed("etcd") {
+        let flags = format!("{FAULTS} --system examples/own-system/etcd.toml --nemesis partition");
+        survives(&folder(&[]), &flags, &["partition"]);
+    }
 }
 
 #[test]

@@ -13,7 +13,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use super::cleanup::becomes_true;
+use super::machine::PYTHON_PATH;
+use super::processes::becomes_true;
 use super::{has_fuse, is_night};
 
 /// A disk in place of the folder `data`.
@@ -48,6 +49,7 @@ impl Machine {
         let mut helper = Command::new(env!("CARGO_BIN_EXE_harness"));
         helper.arg0(HELPER).args(self.disk.helper_arguments("python3".as_ref(), "python3".as_ref()));
         helper.args(["-u", "-c", &script]).args(arguments).current_dir(self.data());
+        helper.env("PATH", &*PYTHON_PATH);
         helper.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap()
     }
 
@@ -85,7 +87,7 @@ fn random_calls_have_the_results_of_a_plain_folder() {
     let Some(machine) = Machine::new() else { return };
     let plain = machine.folder.path().join("plain");
     fs::create_dir(&plain).unwrap();
-    let count = if is_night() { "1000000" } else { "100000" };
+    let count = if is_night() { "1000000" } else { "20000" };
     let arguments = [".", plain.to_str().unwrap(), count];
     assert!(machine.start(include_str!("random_calls.py"), &arguments).wait().unwrap().success());
 

@@ -1,60 +1,37 @@
 //! What a run opens on its machine, and what it leaves there.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::RwLockReadGuard;
+use std::process::{Child, Stdio};
 
 use tempfile::TempDir;
 
-use super::cleanup::{becomes_true, children, runs};
-use super::{command, folder, has_namespaces, has_postgres, is_installed, run, share_machine};
+use super::processes::{await_clients, becomes_true, family, listeners, runs};
+use super::{command, folder, has_namespaces, has_postgres, is_installed, run};
 
 /// A run whose clients have begun. It is killed when it is dropped.
 struct LongRun {
     harness: Child,
-    _machine: RwLockReadGuard<'static, ()>,
 }
 
 impl LongRun {
     fn begin(folder: &TempDir, flags: &str) -> LongRun {
-        let machine = share_machine();
         let mut command = command(folder.path(), &format!("{flags} --time-limit 600 --rate 50"));
-        let harness = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        let run = LongRun { harness, _machine: machine };
-        let history = folder.path().join("latest/history.jsonl");
-        let has_begun = || fs::read_to_string(&history).is_ok_and(|history| history.contains("\"ok\""));
-        assert!(becomes_true(|| has_begun() || !runs(run.harness.id())) && has_begun(), "{flags}");
+        let run = LongRun { harness: command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap() };
+        assert!(await_clients(run.harness.id(), folder.path()), "{flags}");
         run
     }
 
-    /// The harness and its descendants.
-    fn processes(&self) -> BTreeSet<u32> {
-        let (mut all, mut next) = (BTreeSet::new(), vec![self.harness.id()]);
-        while let Some(pid) = next.pop() {
-            all.insert(pid);
-            next.extend(children(pid));
-        }
-        all
-    }
-
-    /// The addresses of the machine at which they accept TCP or UDP.
     fn listeners(&self) -> Vec<String> {
-        let owners: Vec<String> = self.processes().iter().map(|pid| format!("pid={pid},")).collect();
-        let mut ss = Command::new("ss");
-        ss.args(["--no-header", "--listening", "--numeric", "--processes", "--tcp", "--udp"]);
-        let table = String::from_utf8(ss.output().unwrap().stdout).unwrap();
-        let own = table.lines().filter(|line| owners.iter().any(|owner| line.contains(owner)));
-        own.map(|line| line.split_whitespace().nth(4).unwrap().to_owned()).collect()
+        listeners(self.harness.id())
     }
 }
 
 impl Drop for LongRun {
     fn drop(&mut self) {
-        let processes = self.processes();
+        let processes = family(self.harness.id());
         let _ = self.harness.kill().and_then(|()| self.harness.wait());
         becomes_true(|| !processes.iter().any(|pid| runs(*pid)));
     }
@@ -74,11 +51,13 @@ fn assert_only_loopback(variants: &[&str]) {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn bundled_systems_listen_only_on_loopback() {
     assert_only_loopback(&["--system raft", "--system cache", "--system event-store"]);
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn etcd_listens_only_on_loopback() {
     if is_installed("etcd") {
         assert_only_loopback(&["--system etcd", "--system examples/own-system/etcd.toml"]);
@@ -86,6 +65,7 @@ fn etcd_listens_only_on_loopback() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn redis_and_sentinel_listen_only_on_loopback() {
     if is_installed("redis-server") {
         assert_only_loopback(&["--system redis --nodes 3"]);
@@ -93,6 +73,7 @@ fn redis_and_sentinel_listen_only_on_loopback() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn postgres_listens_only_on_loopback() {
     if has_postgres() {
         assert_only_loopback(&["--system postgres"]);
@@ -100,6 +81,7 @@ fn postgres_listens_only_on_loopback() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn mariadb_listens_only_on_loopback() {
     if is_installed("mariadbd") {
         assert_only_loopback(&["--system mariadb", "--system examples/own-system/mariadb.toml"]);
@@ -107,6 +89,7 @@ fn mariadb_listens_only_on_loopback() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn example_server_listens_only_on_loopback() {
     if is_installed("python3") {
         assert_only_loopback(&["--system examples/own-system/replicated.toml"]);
@@ -115,6 +98,7 @@ fn example_server_listens_only_on_loopback() {
 
 /// The servers of this example listen on all interfaces of their hosts.
 #[test]
+#[ignore = "night: real run"]
 fn private_network_opens_no_port_of_the_machine() {
     if is_installed("ss") && is_installed("redis-server") && has_namespaces() {
         let folder = folder(&[]);
@@ -124,6 +108,7 @@ fn private_network_opens_no_port_of_the_machine() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn killed_harness_leaves_no_shared_memory() {
     if !has_postgres() || !has_namespaces() {
         return;
@@ -158,6 +143,7 @@ fn has_socket(folder: &TempDir) -> bool {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn run_that_fails_leaves_no_socket() {
     if !is_installed("python3") {
         return;
@@ -172,6 +158,7 @@ fn run_that_fails_leaves_no_socket() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn killed_harness_leaves_no_socket() {
     if !is_installed("python3") || !is_installed("redis-server") {
         return;

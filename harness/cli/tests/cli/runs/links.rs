@@ -7,7 +7,8 @@ use std::process::{Child, Command, Stdio};
 use nemesis_net::Port;
 use serde_json::Value;
 
-use super::{command, folder, has_namespaces, is_installed, is_night, run, share_machine};
+use super::{Run, command, folder, has_namespaces, is_installed, run, survives};
+use crate::commands::json_keys::assert_keys_of_a_run;
 
 /// Everything that can happen to the links of the leader.
 const SCHEDULE: &str = r#"
@@ -46,23 +47,23 @@ links = "leader"
 conditions = { delay = "5ms", rate = 0 }
 "#;
 
-const PLAN: &str = "--strict --schedule schedule.toml --time-limit 15 --rate 200";
+const PLAN: &str = "--schedule schedule.toml --time-limit 15 --rate 100";
 
 /// A Toxiproxy server, and its URL.
-struct Server {
+pub(super) struct Toxiproxy {
     process: Child,
-    url: String,
+    pub(super) url: String,
 }
 
-impl Server {
-    fn start() -> Server {
+impl Toxiproxy {
+    pub(super) fn start() -> Toxiproxy {
         let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
         command.args(["toxiproxy", "--port", "0"]).stdin(Stdio::null()).stderr(Stdio::piped());
         let mut process = command.spawn().unwrap();
         let mut first = String::new();
         BufReader::new(process.stderr.as_mut().unwrap()).read_line(&mut first).unwrap();
         let url = first.split(' ').find(|word| word.starts_with("http://")).unwrap().to_owned();
-        Server { process, url }
+        Toxiproxy { process, url }
     }
 
     fn kill(&mut self) {
@@ -71,55 +72,54 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for Toxiproxy {
     fn drop(&mut self) {
         self.kill();
     }
 }
 
-/// The system must keep its guarantees, and faults must have their effect.
-fn survives(flags: &str) {
-    let run = run(&folder(&[("schedule.toml", SCHEDULE)]), &format!("{PLAN} {flags}"));
-    run.assert_correct();
-    // Heartbeats cross the links at any load, but a single fault may find no leader to aim at.
-    let at_least = if is_night() { 5 } else { 1 };
-    assert!(run.effective_faults().len() >= at_least, "{run}");
+fn survives_bad_links(flags: &str) -> Run {
+    let steps = ["packets", "partition", "partition", "packets", "packets"];
+    survives(&folder(&[("schedule.toml", SCHEDULE)]), &format!("{PLAN} {flags}"), &steps)
 }
 
 #[test]
 fn raft_node_survives_bad_links() {
-    survives("--network proxy");
+    let run = survives_bad_links("--network proxy");
+    assert_keys_of_a_run(&run.report);
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn private_network_plays_the_same_schedule() {
     if has_namespaces() {
-        survives("--network private");
+        survives_bad_links("--network private");
     }
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn toxiproxy_server_carries_out_the_faults_of_links() {
-    let server = Server::start();
-    survives(&format!("--toxiproxy {}", server.url));
+    let server = Toxiproxy::start();
+    survives_bad_links(&format!("--toxiproxy {}", server.url));
 }
 
-/// etcd's members know each other by one address, so that the harness has to tell their connections apart.
 #[test]
+#[ignore = "night: real run"]
 fn toxiproxy_server_works_for_etcd() {
     if !is_installed("etcd") {
         return;
     }
-    let server = Server::start();
-    survives(&format!("--toxiproxy {} --system etcd", server.url));
+    let server = Toxiproxy::start();
+    survives_bad_links(&format!("--toxiproxy {} --system etcd", server.url));
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn run_is_unknown_if_its_toxiproxy_server_ends() {
-    let _machine = share_machine();
     let step = "[[step]]\nat = '1s'\nlasting = '10s'\nfault = 'partition'\nblocks = [['n1'], ['n2', 'n3']]";
     let folder = folder(&[("schedule.toml", step)]);
-    let mut server = Server::start();
+    let mut server = Toxiproxy::start();
     let flags = format!("--schedule schedule.toml --time-limit 12 --rate 50 --toxiproxy {}", server.url);
     let mut harness = command(folder.path(), &flags);
     let mut running = harness.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -138,8 +138,9 @@ fn run_is_unknown_if_its_toxiproxy_server_ends() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn failed_run_leaves_no_proxies() {
-    let server = Server::start();
+    let server = Toxiproxy::start();
     let run = run(&folder(&[]), &format!("--toxiproxy {} --set election-timeout=wrong", server.url));
     assert!(run.report["error"].to_string().contains("exited during startup"), "{run}");
     let mut api = TcpStream::connect(server.url.trim_start_matches("http://")).unwrap();

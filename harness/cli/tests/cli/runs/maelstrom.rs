@@ -7,7 +7,9 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{Run, folder, is_night, share_machine};
+use super::attempts::repeat_until;
+use super::machine::PYTHON_PATH;
+use super::{Run, folder, is_night};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../maelstrom/tests/node.py");
@@ -15,11 +17,20 @@ const SHORT: &str =
     "--node-count 2 --concurrency 2n --rate 100 --time-limit 1 --settle 0.01 --seed 1 --no-shrink";
 
 /// `harness maelstrom test` of the test node. `node` is its workload, and perhaps a bug.
-fn test_in(folder: &Path, node: &str, flags: &str) -> Run {
-    let _machine = share_machine();
+fn command(folder: &Path, node: &str, flags: &str) -> Command {
     let workload = node.split(' ').next().unwrap();
     let words = format!("maelstrom test --json -w {workload} {SHORT} {flags} {node}");
-    Run::of(Command::new(HARNESS).args(words.split_whitespace()).args(["--bin", NODE]).current_dir(folder))
+    let mut harness = Command::new(HARNESS);
+    harness
+        .args(words.split_whitespace())
+        .args(["--bin", NODE])
+        .current_dir(folder)
+        .env("PATH", &*PYTHON_PATH);
+    harness
+}
+
+fn test_in(folder: &Path, node: &str, flags: &str) -> Run {
+    Run::of(&mut command(folder, node, flags))
 }
 
 fn test(node: &str, flags: &str) -> Run {
@@ -28,12 +39,12 @@ fn test(node: &str, flags: &str) -> Run {
 
 /// What a run of the test node prints for people, and its exit code.
 fn printed(node: &str, flags: &str) -> (String, Option<i32>) {
-    let (folder, _machine) = (folder(&[]), share_machine());
+    let folder = folder(&[]);
     let workload = node.split(' ').next().unwrap();
     let words = format!("maelstrom test -w {workload} {flags} --bin");
     let mut command = Command::new(HARNESS);
     command.args(words.split_whitespace()).arg(NODE).args(node.split(' ')).current_dir(&folder);
-    let output = command.output().unwrap();
+    let output = command.env("PATH", &*PYTHON_PATH).output().unwrap();
     (String::from_utf8(output.stdout).unwrap(), output.status.code())
 }
 
@@ -109,7 +120,7 @@ fn wrong_program_that_maelstrom_passes_is_told_so_last() {
         let (text, code) = printed("broadcast blind", &flags);
         assert!(code == Some(0) && text.lines().last().unwrap().contains("the program is wrong"), "{text}");
     }
-    let (text, _) = printed("echo", &format!("{SHORT} --time-limit 0.1 --real-time"));
+    let (text, _) = printed("echo", SHORT);
     assert!(text.lines().last().unwrap().starts_with("verdict: "), "{text}");
 }
 
@@ -154,12 +165,23 @@ fn mistakes_of_beginners_get_one_sentence() {
 
 #[test]
 fn crash_is_reported_with_the_end_of_the_log() {
-    let run = test("echo crashes", "--node-count 1 --real-time");
+    assert_crash_is_reported("");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn crash_is_reported_in_real_time() {
+    assert_crash_is_reported("--real-time");
+}
+
+fn assert_crash_is_reported(flags: &str) {
+    let run = test("echo crashes", &format!("--node-count 1 {flags}"));
     assert_reason(&run, "crash", "n0 exited with code 1");
     assert!(run.report["node_output"].to_string().contains("the planted crash"), "{run}");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn test_count_takes_the_following_seeds() {
     let run = test("echo", "--node-count 1 --time-limit 0.1 --test-count 3 --real-time");
     run.assert_verdict("valid");
@@ -168,7 +190,7 @@ fn test_count_takes_the_following_seeds() {
 
 #[test]
 fn storm_ends_at_its_limit_and_names_its_type() {
-    let run = test("echo storm", "--max-messages 3000 --time-limit 60 --real-time");
+    let run = test("echo storm", "--max-messages 3000 --time-limit 60");
     run.assert_verdict("unknown");
     let reason = run.report["reason"].as_str().unwrap();
     assert!(reason.contains("more than 3000 messages") && reason.contains("`gossip`"), "{reason}");
@@ -179,11 +201,9 @@ fn paused_and_killed_nodes_come_back() {
     let folder = folder(&[]);
     // Each op is one swap of the whole state, so a kill loses nothing.
     let flags = "--nemesis pause,kill --nemesis-interval 0.2 --time-limit 2 --concurrency 20 --settle 2";
-    let run = test_in(folder.path(), "g-set", &format!("{flags} --real-time"));
+    let mut harness = command(folder.path(), "g-set", &format!("{flags} --real-time"));
     // On a busy machine, every add may be cut short by a kill.
-    if is_night() || run.report["rule"] != "no-success" {
-        run.assert_verdict("valid");
-    }
+    repeat_until(&mut harness, |run| run.report["rule"] != "no-success").assert_verdict("valid");
     let log =
         |node| fs::read_to_string(folder.path().join(format!("store/latest/node-logs/{node}.log"))).unwrap();
     assert!((log("n0") + &log("n1")).matches("I am").count() > 2, "a node was initialized again");
@@ -194,7 +214,6 @@ fn under_its_name_it_leaves_what_scripts_expect() {
     let folder = folder(&[]);
     let maelstrom = folder.path().join("maelstrom");
     std::os::unix::fs::symlink(HARNESS, &maelstrom).unwrap();
-    let _machine = share_machine();
     let mut command = Command::new(&maelstrom);
     command
         .args(["test", "-w", "broadcast", "--bin", NODE, "broadcast"])

@@ -7,18 +7,19 @@
 //! verdict is shown, the exit code must agree. Folders of runs go to a temporary folder, and runs without a time
 //! limit are shortened; nothing else is changed.
 //!
-//! Outside the night, a real run under faults may be *unknown*, and the effects of its faults are not compared. Real
-//! runs that have to find something are made only at night.
+//! A real run that is *unknown* is repeated twice. The gate makes only the README's, and the night makes the others.
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{alone, is_installed, is_night, share_machine};
+use super::machine::PYTHON_PATH;
+use super::{Run, decide, is_installed};
 
 /// A command in the manual and its expected output.
-struct Example {
+pub(super) struct Example {
     page: PathBuf,
     command: String,
     expected: Vec<String>,
@@ -29,14 +30,17 @@ impl Example {
         self.command.starts_with("cargo harness run ")
     }
 
-    fn has_real_faults(&self) -> bool {
-        let names_faults = self.command.contains(" --nemesis ") && !self.command.contains(" --nemesis none");
-        self.is_real_run() && (names_faults || self.command.contains(" --schedule "))
+    /// Whether it searches for a bug, and minimizes the failure. Other tests replay what these searches find.
+    fn is_slow(&self) -> bool {
+        !self.is_real_run() && self.command.contains(" --bug ")
     }
 
-    /// Minimizing a failure of the cache or the event store takes long. Tests of the simulator find the same bugs.
-    fn is_slow(&self) -> bool {
-        !self.is_real_run() && self.command.contains(" --system ") && self.command.contains(" --bug ")
+    fn is_in_readme(&self) -> bool {
+        self.page == root().join("README.md")
+    }
+
+    pub(super) fn is_real_detection(&self) -> bool {
+        self.is_real_run() && self.exit_code() == 1
     }
 
     fn exit_code(&self) -> i32 {
@@ -131,7 +135,6 @@ fn words(command: &str) -> Vec<&str> {
     words
 }
 
-#[expect(clippy::print_stdout, reason = "an example that is skipped says why")]
 fn run_example(example: &Example) -> Result<(), String> {
     let needs_python = ["own-system", ".py"].iter().any(|part| example.command.contains(part));
     if needs_python && !is_installed("python3") {
@@ -141,8 +144,8 @@ fn run_example(example: &Example) -> Result<(), String> {
         return Err(format!("`{}` is not a command of ours", example.command));
     };
     let mut arguments = words(arguments);
-    let out = tempfile::tempdir().unwrap();
-    let out = out.path().to_str().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let out = folder.path().to_str().unwrap();
     // The replay of a simulated run leaves no folder.
     if matches!(arguments[0], "run" | "sim") && !arguments.contains(&"--replay") {
         arguments.extend(["--out", out]);
@@ -154,53 +157,46 @@ fn run_example(example: &Example) -> Result<(), String> {
     if arguments[0] == "run" && !arguments.contains(&"--time-limit") {
         arguments.extend(["--time-limit", "12"]);
     }
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_harness")).args(&arguments).current_dir(root()).output().unwrap();
-    let printed = String::from_utf8_lossy(&output.stdout);
-    let (mut expected, mut found) = (example.expected.clone(), printed.to_string());
+    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    harness.args(&arguments).env("PATH", &*PYTHON_PATH);
+    let run = if example.is_real_run() {
+        // Real runs need only the manual's examples, and repeat in a folder of their own.
+        symlink(root().join("docs"), folder.path().join("docs")).unwrap();
+        decide(harness.current_dir(&folder))
+    } else {
+        Run::of(harness.current_dir(root()))
+    };
+    if run.is_skipped() {
+        return Ok(());
+    }
+
+    let (mut expected, mut found) = (example.expected.clone(), run.stdout.clone());
     if ["README.md", "simulator.md"].iter().any(|page| example.page.ends_with(page)) {
         expected = expected.iter().map(|line| without_figures(line)).collect();
         found = without_figures(&found);
     }
-    if String::from_utf8_lossy(&output.stderr).contains("is not installed") {
-        println!("skipped: {}", example.command);
-        return Ok(());
-    }
-    let output_text =
-        || format!("$ {}\n{printed}{}", example.command, String::from_utf8_lossy(&output.stderr));
-    if example.exit_code() != 1 && output.status.code() == Some(1) {
-        return Err(format!("false alarm: {}", output_text()));
-    }
-    if example.has_real_faults() && example.exit_code() == 0 && !is_night() {
-        if output.status.code() == Some(2) {
-            return Ok(());
-        }
-        expected.retain(|line| !line.contains("took effect"));
+    let code = example.exit_code();
+    if code != 1 && run.code == Some(1) {
+        return Err(format!("false alarm: $ {}\n{run}", example.command));
     }
     if let Some(line) = missing(&expected, &found) {
-        return Err(format!("{}: `{line}` is missing in\n{}", example.page.display(), output_text()));
+        return Err(format!(
+            "{}: `{line}` is missing in\n$ {}\n{run}",
+            example.page.display(),
+            example.command
+        ));
     }
-    let code = example.exit_code();
-    if output.status.code() != Some(code) {
-        return Err(format!("exit code {:?} in place of {code}\n{}", output.status.code(), output_text()));
+    if run.code != Some(code) {
+        return Err(format!("expected exit code {code}\n$ {}\n{run}", example.command));
     }
     Ok(())
 }
 
 /// Runs the examples that `is_chosen` selects, one after the other.
-fn assert_examples(is_chosen: impl Fn(&Example) -> bool) {
+pub(super) fn assert_examples(is_chosen: impl Fn(&Example) -> bool) {
     let chosen: Vec<Example> = examples().into_iter().filter(is_chosen).collect();
     assert!(!chosen.is_empty(), "the manual has such examples");
-    let mut wrong = Vec::new();
-    for example in &chosen {
-        let result = if example.is_real_run() && example.exit_code() == 1 {
-            alone(|| run_example(example))
-        } else {
-            let _machine = share_machine();
-            run_example(example)
-        };
-        wrong.extend(result.err());
-    }
+    let wrong: Vec<String> = chosen.iter().filter_map(|example| run_example(example).err()).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }
 
@@ -216,21 +212,14 @@ fn slow_searches_print_what_it_says() {
 }
 
 #[test]
-fn runs_without_faults_print_what_it_says() {
-    assert_examples(|example| {
-        example.is_real_run() && example.exit_code() != 1 && !example.has_real_faults()
-    });
+fn run_in_the_readme_prints_what_it_says() {
+    assert_examples(|example| example.is_real_run() && example.is_in_readme());
 }
 
 #[test]
-fn runs_with_faults_find_nothing_where_it_says_so() {
-    assert_examples(|example| example.exit_code() != 1 && example.has_real_faults());
-}
-
-#[test]
-#[ignore = "night: needs luck"]
-fn runs_find_what_it_says() {
-    assert_examples(|example| example.is_real_run() && example.exit_code() == 1);
+#[ignore = "night: real run"]
+fn runs_find_nothing_where_it_says_so() {
+    assert_examples(|example| example.is_real_run() && example.exit_code() != 1 && !example.is_in_readme());
 }
 
 /// The commands that a page shows, in blocks and in the text.

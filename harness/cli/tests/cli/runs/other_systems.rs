@@ -2,17 +2,17 @@
 
 use std::fs;
 
-use super::{folder, is_installed, run};
+use super::{folder, is_installed, run, survives};
 
 #[test]
+#[ignore = "night: real run"]
 fn redis_that_syncs_survives_kills() {
     if !is_installed("redis-server") {
         return;
     }
     let kill = "--system redis --nemesis kill --interval 1,1 --time-limit 4 --rate 200 --seed 1";
     for workload in ["register", "cas-register", "set", "counter", "bank", "cache-transactions"] {
-        let run = run(&folder(&[]), &format!("{kill} --workload {workload}"));
-        run.assert_correct();
+        let run = survives(&folder(&[]), &format!("{kill} --workload {workload}"), &["kill"]);
         assert_eq!(run.report["program"]["system"], "redis");
     }
 }

@@ -7,9 +7,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use super::cleanup::becomes_true;
+use super::processes::becomes_true;
 use super::running::heal;
-use super::{Run, check_again, command, folder, has_namespaces, is_installed, is_night, run, share_machine};
+use super::{check_again, command, decide, folder, has_namespaces, is_installed, run, survives};
 
 /// A fault is a file with the name of the node. It cannot be healed while the file `stuck` exists.
 const FAULTS: &str = r#"
@@ -48,7 +48,7 @@ fn is_marked(folder: &TempDir) -> bool {
 
 /// A run whose fault is active, and would last for long.
 fn begin(folder: &TempDir) -> Child {
-    let mut harness = command(folder.path(), &format!("{WITH_SCHEDULE} --time-limit 600"));
+    let mut harness = command(folder.path(), &format!("{WITH_SCHEDULE} --time-limit 30"));
     let harness = harness.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     assert!(becomes_true(|| is_marked(folder)));
     harness
@@ -65,46 +65,58 @@ fn end(harness: Child, signal: Signal) -> (Option<i32>, String) {
 }
 
 #[test]
-fn fault_counts_only_with_evidence_and_is_repeated_by_name() {
+fn fault_counts_only_with_evidence() {
     let Some(folder) = system(&[], "") else { return };
-    let both =
-        run(&folder, "--system system.toml --nemesis mark,nothing --interval 0.5,0.5 --time-limit 4.5");
-    both.assert_correct();
-    let text = both.faults()[0]["text"].as_str().unwrap();
-    assert!(
-        text.ends_with("mark n1; took effect: `effect` says: n1") || text.contains("no client was active"),
-        "{both}"
-    );
-    assert!(!both.to_string().contains("transfer") && !is_marked(&folder), "{both}");
+    let flags = "--system system.toml --nemesis mark,pretend --interval 0.5,0.5 --time-limit 4.5";
+    // Without `--strict`, one kind of fault is enough for a verdict.
+    let run = decide(&mut command(folder.path(), flags));
+    run.assert_verdict("valid");
+    let texts: Vec<&str> = run.faults().iter().map(|fault| fault["text"].as_str().unwrap()).collect();
+    assert!(texts.iter().any(|text| text.ends_with("mark n1; took effect: `effect` says: n1")), "{run}");
+    assert_eq!(run.report["untested"][0]["fault"], "pretend", "{run}");
+    assert!(!run.to_string().contains("transfer") && !is_marked(&folder), "{run}");
     assert!(!folder.path().join("latest/cleanup.json").exists());
-    check_again(&folder, both.code.unwrap());
-
-    fs::copy(folder.path().join("latest/schedule.toml"), folder.path().join("schedule.toml")).unwrap();
-    let again = run(&folder, WITH_SCHEDULE);
-    assert_eq!(again.faults().first().map(|fault| &fault["fault"]), Some(&"mark".into()), "{again}");
-
-    let idle =
-        run(&folder, "--system system.toml --nemesis pretend,nothing --interval 0.5,0.5 --time-limit 4");
-    assert_eq!(idle.report["untested"][0]["fault"], "pretend", "{idle}");
-    // On a busy machine, the node can be too slow for a probe, which looks like an effect.
-    match idle.effective_faults().first() {
-        Some(fault) => assert!(!is_night() && fault["because"] == "n1 did not serve clients", "{idle}"),
-        None => idle.assert_verdict("unknown"),
-    }
+    check_again(&folder, 0);
 }
 
 #[test]
-fn fault_is_healed_after_an_error_an_interrupt_and_a_kill() {
-    let Some(folder) = system(&["refuse"], "lasting = '500s'\nfault = 'mark'") else { return };
+#[ignore = "night: real run"]
+fn fault_is_repeated_by_name() {
+    let Some(folder) = system(&[], "") else { return };
+    survives(&folder, "--system system.toml --nemesis mark --interval 0.5,0.5 --time-limit 3", &["mark"]);
+    fs::copy(folder.path().join("latest/schedule.toml"), folder.path().join("schedule.toml")).unwrap();
+    survives(&folder, &format!("{WITH_SCHEDULE} --time-limit 3"), &["mark"]);
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn faults_that_do_nothing_make_the_run_unknown() {
+    let Some(folder) = system(&[], "") else { return };
+    let idle =
+        run(&folder, "--system system.toml --nemesis pretend,nothing --interval 0.5,0.5 --time-limit 4");
+    idle.assert_verdict("unknown");
+    assert!(idle.faults().len() >= 2 && idle.reason().contains("none had an effect"), "{idle}");
+}
+
+const ENDLESS_MARK: &str = "lasting = '500s'\nfault = 'mark'";
+
+#[test]
+#[ignore = "night: real run"]
+fn fault_is_healed_after_an_error_and_an_interrupt() {
+    let Some(folder) = system(&["refuse"], ENDLESS_MARK) else { return };
     let failed = run(&folder, WITH_SCHEDULE);
     assert!(failed.code == Some(255) && failed.stderr.contains("exit 7: no route to host"), "{failed}");
     assert!(!is_marked(&folder));
     fs::remove_file(folder.path().join("refuse")).unwrap();
 
-    let _machine = share_machine();
     assert_eq!(end(begin(&folder), Signal::SIGINT).0, Some(2));
     assert!(!is_marked(&folder));
+}
 
+#[test]
+#[ignore = "night: real run"]
+fn fault_of_a_killed_run_can_be_healed() {
+    let Some(folder) = system(&[], ENDLESS_MARK) else { return };
     end(begin(&folder), Signal::SIGKILL);
     assert!(is_marked(&folder));
     assert_eq!((heal(&folder.path().join("latest"), "").code, is_marked(&folder)), (Some(0), false));
@@ -112,8 +124,7 @@ fn fault_is_healed_after_an_error_an_interrupt_and_a_kill() {
 
 #[test]
 fn last_line_says_what_could_not_be_healed() {
-    let Some(folder) = system(&["stuck"], "lasting = '500s'\nfault = 'mark'") else { return };
-    let _machine = share_machine();
+    let Some(folder) = system(&["stuck"], ENDLESS_MARK) else { return };
     let (code, last) = end(begin(&folder), Signal::SIGTERM);
     assert!(code == Some(255) && last.contains("left to heal or remove: the fault `mark n1`"), "{last}");
     assert!(last.contains(" heal /"), "{last}");
@@ -151,18 +162,15 @@ run --fail-fast --time-limit 60
 "#;
 
 #[test]
+#[ignore = "night: real run"]
 fn redis_in_namespaces_is_healed_and_loses_writes() {
     if !is_installed("redis-server") || !has_namespaces() {
         return;
     }
     let folder = folder(&[("test.sh", IN_CLUSTER)]);
-    let _machine = share_machine();
     let mut cluster = Command::new("sh");
     cluster.args(["examples/running-redis/cluster.sh", "sh", "test.sh"]).current_dir(&folder);
-    let run = Run::of(cluster.env("HARNESS", env!("CARGO_BIN_EXE_harness")));
+    let run = decide(cluster.env("HARNESS", env!("CARGO_BIN_EXE_harness")));
     assert!(run.stderr.contains("\nleft: .\n"), "{run}");
-    // On a busy machine, the Sentinels may not fail over in time.
-    if is_night() || run.report["verdict"] != "unknown" {
-        run.assert_verdict("invalid");
-    }
+    run.assert_verdict("invalid");
 }

@@ -7,10 +7,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use super::cleanup::{becomes_true, children, runs};
+use super::processes::{becomes_true, children, runs};
 use super::{
-    Run, command, evidence, folder, folder_with_step, has_fuse, has_namespaces, has_postgres, is_night, run,
-    run_alone, share_machine,
+    Run, assert_survives, command, decided, evidence, folder, folder_with_step, has_fuse, has_namespaces,
+    has_postgres, is_installed, run, survives,
 };
 
 /// The server of the manual syncs its file and renames it, but does not sync the folder.
@@ -31,49 +31,65 @@ nodes = 1
 
 const WRAPPED: &str = "--system system.toml --schedule schedule.toml --rate 100 --time-limit 8";
 
-fn survives(flags: &str) -> Option<(Run, TempDir)> {
-    let folder = has_fuse().then(|| folder(&[]))?;
-    let run = run(&folder, &format!("--rate 200 --interval 1,2 {flags}"));
-    if run.is_skipped() {
-        return None;
+/// The power of all nodes fails while one of them syncs, so that there is something to lose. Clients back off after
+/// the sync has stalled them, so the failure must last until they try again.
+const POWER_AT_A_SYNC: &str =
+    "after = 100\non = { sync = '*' }\nlasting = '2s'\nfault = 'power'\nnodes = 'all'";
+
+fn survives_a_power_failure(flags: &str) {
+    let folder = folder_with_step(POWER_AT_A_SYNC);
+    survives(&folder, &format!("--schedule schedule.toml --rate 200 --time-limit 7 {flags}"), &["power"]);
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn raft_node_survives_a_power_failure_in_a_private_network() {
+    if has_fuse() && has_namespaces() {
+        survives_a_power_failure("--network private");
     }
-    run.assert_correct();
-    Some((run, folder))
 }
 
 #[test]
-fn raft_node_survives_power_failures_in_a_private_network() {
-    if has_namespaces() {
-        survives("--nemesis power --network private --time-limit 10");
+fn projections_survive_a_power_failure() {
+    if has_fuse() {
+        survives_a_power_failure("--system event-store --workload projection");
     }
 }
 
 #[test]
-fn event_store_survives_power_failures() {
-    survives("--system event-store --nemesis power --time-limit 10");
+#[ignore = "night: real run"]
+fn event_store_survives_random_power_failures() {
+    if has_fuse() {
+        let flags = "--system event-store --nemesis power --interval 1,2 --rate 200 --time-limit 10";
+        survives(&folder(&[]), flags, &["power"]);
+    }
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn postgres_survives_a_power_failure() {
-    let flags = "--system postgres --workload set --nemesis power --time-limit 4";
-    let Some((run, folder)) = has_postgres().then(|| survives(flags)).flatten() else { return };
-    if run.is_valid() {
-        assert!(evidence(&folder, "power")[0]["lost"]["n1"]["bytes"].as_u64() > Some(0), "{run}");
+    if has_fuse() && has_postgres() {
+        survives_a_power_failure("--system postgres --workload set");
     }
 }
 
 #[test]
 fn etcd_survives_sick_disks() {
-    survives("--system etcd --nemesis slow-disk,full-disk,failed-sync --time-limit 10");
+    if has_fuse() && is_installed("etcd") {
+        let faults = "--nemesis slow-disk,full-disk,failed-sync --interval 1,2 --seed 1";
+        let flags = format!("--system etcd {faults} --rate 200 --time-limit 10");
+        survives(&folder(&[]), &flags, &["slow-disk", "full-disk", "failed-sync"]);
+    }
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn missing_sync_is_detected() {
     if has_fuse() {
         let folder = folder_with_step(&format!("every = '4s'\n{POWER_FAILS}"));
         let flags =
-            "--schedule schedule.toml --rate 200 --fail-fast --time-limit 300 --nodes 1 --bug skip-sync";
-        run_alone(&folder, flags).assert_verdict("invalid");
+            "--schedule schedule.toml --rate 200 --fail-fast --time-limit 40 --nodes 1 --bug skip-sync";
+        decided(&folder, flags).assert_verdict("invalid");
     }
 }
 
@@ -85,7 +101,7 @@ fn power_failure_at_a_sync_reveals_a_lost_rename() {
     }
     let folder =
         folder_with_step(&format!("on = {{ sync = '*.new', nth = 5 }}\nevery = '3s'\n{POWER_FAILS}"));
-    let run = run_alone(&folder, &format!("{OWN_SYSTEM} --workload register --fail-fast --time-limit 300"));
+    let run = decided(&folder, &format!("{OWN_SYSTEM} --workload register --fail-fast --time-limit 40"));
     run.assert_verdict("invalid");
     assert!(run.stderr.contains("n1 is held at `sync values.json.new`"), "{run}");
     assert!(run.report["notes"].to_string().contains("`rename values.json.new to values.json`"), "{run}");
@@ -97,6 +113,7 @@ fn power_failure_at_a_sync_reveals_a_lost_rename() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn step_begins_at_a_line_or_says_that_none_came() {
     let kill_at = |line: &str| {
         format!("on = {{ output = '{line}', nth = 2 }}\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'")
@@ -111,6 +128,7 @@ fn step_begins_at_a_line_or_says_that_none_came() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn node_that_hangs_after_power_is_shown_with_its_output() {
     if !has_fuse() {
         return;
@@ -125,6 +143,7 @@ fn node_that_hangs_after_power_is_shown_with_its_output() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn power_names_its_files_and_a_node_that_never_syncs() {
     if !has_fuse() {
         return;
@@ -137,6 +156,7 @@ fn power_names_its_files_and_a_node_that_never_syncs() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn file_that_is_hidden_from_its_node_is_unknown() {
     if !has_fuse() {
         return;
@@ -150,22 +170,33 @@ fn file_that_is_hidden_from_its_node_is_unknown() {
     assert!(run.reason().contains("`settings` in the data folder of n1 was changed"), "{run}");
 }
 
+/// A node that starts only once on the same data, and a step of this fault.
+fn with_stale_lock(fault: &str) -> TempDir {
+    let once = r#"if ! mkdir "$HARNESS_DATA/lock"; then echo the lock is stale >&2; exit 7; fi"#;
+    wrapped(once, &POWER_FAILS.replace("after = 50", "at = '0s'").replace("power", fault))
+}
+
 #[test]
 fn node_that_does_not_start_after_power_is_invalid() {
     if !has_fuse() {
         return;
     }
-    let once = r#"if ! mkdir "$HARNESS_DATA/lock"; then echo the lock is stale >&2; exit 7; fi"#;
-    let folder = wrapped(once, &POWER_FAILS.replace("after = 50", "at = '0s'"));
-    let run = run(&folder, WRAPPED);
+    let run = decided(&with_stale_lock("power"), &WRAPPED.replace("limit 8", "limit 2"));
     run.assert_verdict("invalid");
     let finding =
         "n1 does not start after a power failure (exit 7); last line of its output: the lock is stale";
     assert_eq!(run.reason(), finding);
+}
 
-    // After a kill, that is no promise.
-    let folder = wrapped(once, &POWER_FAILS.replace("after = 50", "at = '0s'").replace("power", "kill"));
-    super::run(&folder, &format!("{WRAPPED} --disk faulty")).assert_verdict("unknown");
+/// After a kill, a start is no promise.
+#[test]
+#[ignore = "night: real run"]
+fn node_that_does_not_start_after_a_kill_is_unknown() {
+    if has_fuse() {
+        let run = run(&with_stale_lock("kill"), &format!("{WRAPPED} --disk faulty"));
+        run.assert_verdict("unknown");
+        assert!(run.reason().contains("the lock is stale"), "{run}");
+    }
 }
 
 #[test]
@@ -178,13 +209,13 @@ fn node_may_refuse_to_start_with_a_flipped_bit() {
         r#"f="$HARNESS_DATA/f"; [ -e "$f" ] || echo intact >"$f"; echo intact | cmp - "$f" >&2 || exit 3"#;
     let step = "at = '0s'\nlasting = '2s'\nfault = 'bit-flip'\nnodes = 'all'";
     let folder = wrapped(&format!("{checks}; HARNESS_DATA=."), step);
-    let run = run(&folder, WRAPPED);
-    run.assert_correct();
+    let run = survives(&folder, &WRAPPED.replace("limit 8", "limit 5"), &["bit-flip"]);
     let refusal = &evidence(&folder, "heal-bit-flip")[0]["refusals"][0];
     assert!(refusal["words"].as_str().is_some_and(|words| words.contains("differ")), "{run}");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn node_can_be_paused_and_killed_during_a_stuck_sync() {
     if !has_fuse() {
         return;
@@ -192,16 +223,17 @@ fn node_can_be_paused_and_killed_during_a_stuck_sync() {
     let steps = "at = '0s'\nuntil = '7s'\nfault = 'slow-disk'\nnodes = 'all'\npace = 'stuck'\n\
                  [[step]]\nat = '1s'\nlasting = '500ms'\nfault = 'pause'\nnodes = 'all'\n\
                  [[step]]\nat = '3s'\nlasting = '500ms'\nfault = 'kill'\nnodes = 'all'";
-    run(&folder_with_step(steps), &format!("{OWN_SYSTEM} --time-limit 9")).assert_correct();
+    let folder = folder_with_step(steps);
+    assert_survives(&mut command(folder.path(), &format!("{OWN_SYSTEM} --time-limit 9")), &["pause", "kill"]);
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn sigkill_during_a_stuck_sync_leaves_nothing() {
     if !has_fuse() {
         return;
     }
-    let _machine = share_machine();
-    for _ in 0..if is_night() { 20 } else { 1 } {
+    for _ in 0..20 {
         let stuck = "at = '0s'\nlasting = '600s'\nfault = 'slow-disk'\nnodes = 'all'\npace = 'stuck'";
         let folder = folder_with_step(stuck);
         let mut harness =

@@ -5,7 +5,7 @@ use std::fs;
 use nemesis::{Aim, Schedule};
 use tempfile::TempDir;
 
-use super::{check_again, evidence, folder, folder_with_step, is_night, record, run};
+use super::{check_again, decided, evidence, folder, folder_with_step, record, survives};
 
 /// Once clients have made progress, the leader is isolated for two seconds.
 pub(super) const ISOLATE_LEADER: &str =
@@ -18,79 +18,142 @@ pub(super) const KILL_ALL: &str =
 pub(super) fn assert_no_false_alarm(workload: &str, step: &str, flags: &str) {
     let folder = folder_with_step(step);
     let plan = "--schedule schedule.toml --rate 300 --time-limit 4";
-    let run = run(&folder, &format!("--workload {workload} {plan} {flags}"));
-    run.assert_correct();
-    assert_eq!(run.report["checks"][0]["name"], workload, "{run}");
-    if run.is_valid() {
-        let printed = check_again(&folder, 0);
-        assert!(printed.contains(&format!("checked as {workload} in ")), "{printed}");
-    }
+    let fault = if step == KILL_ALL { "kill" } else { "partition" };
+    survives(&folder, &format!("--workload {workload} {plan} {flags}"), &[fault]);
+    assert_checked_as(&folder, workload);
+}
+
+fn assert_checked_as(folder: &TempDir, workload: &str) {
+    assert_eq!(record(folder, "results.json")["checks"][0]["name"], workload);
+    let printed = check_again(folder, 0);
+    assert!(printed.contains(&format!("checked as {workload} in ")), "{printed}");
+}
+
+/// Wrong clocks, and then each fault of a process.
+const FAULTS_OF_PROCESSES: &str = "
+[[step]]
+at = '0.5s'
+lasting = '1s'
+fault = 'clock'
+nodes = 'all'
+skew = { drift = 20 }
+
+[[step]]
+at = '2s'
+lasting = '1s'
+fault = 'pause'
+nodes = 'leader'
+
+[[step]]
+at = '4s'
+lasting = '0.5s'
+fault = 'restart'
+nodes = ['n2']
+
+[[step]]
+at = '6s'
+lasting = '0.5s'
+fault = 'kill'
+nodes = 'all'
+";
+
+#[test]
+fn watches_survive_faults_of_processes_and_clocks() {
+    let folder = folder(&[("schedule.toml", FAULTS_OF_PROCESSES)]);
+    let flags =
+        "--workload watch --concurrency 12 --schedule schedule.toml --rate 150 --time-limit 8 --seed 7";
+    survives(&folder, flags, &["clock", "pause", "restart", "kill"]);
+    assert_checked_as(&folder, "watch");
+
+    // The evidence is what the kernel has said.
+    assert_eq!(evidence(&folder, "pause")[0]["states"][0]["state"], "T");
+    assert_ne!(evidence(&folder, "heal-pause")[0]["states"][0]["state"], "T");
+    assert_eq!(evidence(&folder, "restart")[0]["deaths"][0]["status"], "exit 0");
+    assert_eq!(evidence(&folder, "kill")[0]["deaths"][0]["status"], "signal 9");
+
+    // The folder has what is needed to examine and repeat the run.
+    let record = record(&folder, "run.json");
+    let harness = fs::canonicalize(env!("CARGO_BIN_EXE_harness")).unwrap();
+    assert_eq!(record["nodes"]["n1"]["program"], harness.to_str().unwrap(), "the file that ran");
+    assert_eq!((&record["disk"], &record["seed"]), (&"real".into(), &7.into()));
+    assert!(record["binary"]["crc32c"].is_string());
+    assert_eq!(fault_targets(&folder).len(), 4);
+    let page = fs::read_to_string(folder.path().join("latest/report.html")).unwrap();
+    assert!(page.contains("raft, watch, faults: ") && page.contains("seed 7"));
+    assert!(folder.path().join("latest/nodes/n1/stderr").exists());
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn register_survives_an_isolated_leader() {
     assert_no_false_alarm("register", ISOLATE_LEADER, "--concurrency 96");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn set_survives_an_isolated_leader() {
     assert_no_false_alarm("set", ISOLATE_LEADER, "--concurrency 96");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn unique_ids_survive_an_isolated_leader() {
     assert_no_false_alarm("unique-ids", ISOLATE_LEADER, "--concurrency 96");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn bank_survives_an_isolated_leader() {
     assert_no_false_alarm("bank", ISOLATE_LEADER, "--concurrency 12");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn watch_survives_an_isolated_leader() {
     assert_no_false_alarm("watch", ISOLATE_LEADER, "--concurrency 24");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn watch_accepts_automatic_compaction_and_periodic_progress() {
     let compaction = "--set auto-compaction-mode=revision --set auto-compaction-retention=5";
     let flags = format!("{compaction} --set watch-progress-notify-interval=20ms");
-    run(&folder(&[]), &format!("--workload watch --time-limit 3 --rate 300 {flags}")).assert_correct();
+    decided(&folder(&[]), &format!("--workload watch --time-limit 3 --rate 300 {flags}"))
+        .assert_verdict("valid");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn lease_survives_an_isolated_leader() {
     assert_no_false_alarm("lease", ISOLATE_LEADER, "--concurrency 12");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn counter_survives_restarts_from_snapshots() {
     let snapshots = "--set snapshot-count=5 --set snapshot-catchup-entries=2";
     assert_no_false_alarm("counter", KILL_ALL, &format!("--nodes 1 --concurrency 1 {snapshots}"));
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn synced_writes_survive_kills_on_a_lossy_disk() {
     assert_no_false_alarm("register", KILL_ALL, "--nodes 1 --disk lossy");
 }
 
 /// The kernel keeps what a killed process has written.
 #[test]
+#[ignore = "night: real run"]
 fn missing_sync_does_not_show_on_a_real_disk() {
     assert_no_false_alarm("register", KILL_ALL, "--nodes 1 --disk real --bug skip-sync");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn transactions_are_strict_serializable() {
     let folder = folder(&[]);
-    run(&folder, "--workload list-append --time-limit 3 --rate 100").assert_verdict("valid");
+    decided(&folder, "--workload list-append --time-limit 3 --rate 100").assert_verdict("valid");
     check_again(&folder, 0);
-
-    let record = record(&folder, "run.json");
-    let harness = fs::canonicalize(env!("CARGO_BIN_EXE_harness")).unwrap();
-    assert_eq!(record["nodes"]["n1"]["program"], harness.to_str().unwrap(), "the file that ran");
-    assert_eq!(record["disk"], "real");
 }
 
 /// The targets of the faults in the latest run.
@@ -101,22 +164,21 @@ fn fault_targets(folder: &TempDir) -> Vec<Aim> {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn schedule_repeats_faults_on_the_same_nodes() {
     let folder = folder(&[]);
     let short = "--time-limit 7 --rate 100";
-    run(&folder, &format!("{short} --nemesis kill,partition --interval 1,1 --seed 5")).assert_correct();
+    let faults = ["kill", "partition"];
+    survives(&folder, &format!("{short} --nemesis kill,partition --interval 1,1 --seed 5"), &faults);
     let resolved = fault_targets(&folder);
     fs::copy(folder.path().join("latest/schedule.toml"), folder.path().join("first.toml")).unwrap();
 
-    let again = run(&folder, &format!("{short} --seed 6 --schedule first.toml"));
-    again.assert_correct();
-    // A fault at the leader is skipped if no node leads in time. None may be added or changed.
-    let repeated = fault_targets(&folder);
-    assert!(repeated.iter().all(|target| resolved.contains(target)), "{repeated:?} after {resolved:?}");
-    if again.report["skipped"].as_array().unwrap().is_empty() {
-        assert_eq!(repeated, resolved, "neither the seed nor the current leader makes a difference");
-    }
-    assert!(resolved.len() >= if is_night() { 2 } else { 1 }, "{resolved:?}");
+    survives(&folder, &format!("{short} --seed 6 --schedule first.toml"), &faults);
+    assert_eq!(
+        fault_targets(&folder),
+        resolved,
+        "neither the seed nor the current leader makes a difference"
+    );
 }
 
 #[test]
@@ -126,6 +188,7 @@ fn member_is_replaced_twice() {
 
 /// Each request takes longer here than the harness waits between two of them.
 #[test]
+#[ignore = "night: real run"]
 fn member_is_replaced_twice_over_slow_links() {
     replace_member_twice(30);
 }
@@ -136,13 +199,7 @@ fn replace_member_twice(delay: u32) {
         |at: u8| format!("[[step]]\nat = '{at}s'\nlasting = '1s'\nfault = 'membership'\nnodes = ['n2']\n");
     let folder = folder(&[("schedule.toml", &[step(1), step(8)].concat())]);
     let flags = format!("--time-limit 12 --rate 100 --link-delay {delay} --schedule schedule.toml");
-    let run = run(&folder, &flags);
-    run.assert_correct();
-    // A slow machine may need the whole run for the first replacement.
-    if run.effective_faults().len() < 2 {
-        assert!(!is_night(), "{run}");
-        return;
-    }
+    survives(&folder, &format!("--workload counter {flags}"), &["membership", "membership"]);
 
     let removals = evidence(&folder, "membership");
     let joinings = evidence(&folder, "heal-membership");
@@ -154,12 +211,13 @@ fn replace_member_twice(delay: u32) {
 
 /// Without a quorum, no member can be removed. The fault says so, the member stays, and the run goes on.
 #[test]
+#[ignore = "night: real run"]
 fn failed_removal_of_a_member_is_reported() {
     let schedule = "[[step]]\nat = '1s'\nuntil = '12s'\nfault = 'kill'\nnodes = ['n2', 'n3']\n\
                     [[step]]\nat = '2s'\nlasting = '1s'\nfault = 'membership'\nnodes = ['n1']\n";
     let folder = folder(&[("schedule.toml", schedule)]);
-    let run = run(&folder, "--time-limit 14 --rate 100 --schedule schedule.toml");
-    run.assert_correct();
+    let run = decided(&folder, "--time-limit 14 --rate 100 --schedule schedule.toml");
+    run.assert_verdict("valid");
     let mut untested = run.report["untested"].as_array().unwrap().iter();
     assert!(untested.any(|untested| untested["fault"] == "membership"), "{run}");
     let refused = &evidence(&folder, "membership")[0]["removals"]["n1"]["refused"];

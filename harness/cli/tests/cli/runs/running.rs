@@ -9,8 +9,8 @@ use std::{fs, thread};
 use nemesis_net::{Launch, Port, Process, Supervisor};
 use tempfile::TempDir;
 
-use super::cleanup::becomes_true;
-use super::{Run, command, folder, has_namespaces, has_postgres, is_installed, run, share_machine};
+use super::processes::becomes_true;
+use super::{Run, assert_survives, command, decide, folder, has_namespaces, has_postgres, is_installed, run};
 
 /// It has all that needs an escape in a URL, a shell or `.pgpass`.
 const PASSWORD: &str = "s3cr/et:p@ss";
@@ -83,19 +83,34 @@ impl Server {
         self.run_with(&[], flags)
     }
 
-    /// Carries out a run, and asserts that it has shown the password nowhere.
+    /// Carries out a run until it has a verdict.
     fn run_with(&self, variables: &[(&str, &str)], flags: &str) -> Run {
-        let _machine = share_machine();
+        self.keeping_the_password(decide(self.command(flags).envs(variables.iter().copied())))
+    }
+
+    fn command(&self, flags: &str) -> Command {
         let mut harness = command(self.folder.path(), &self.fill(flags));
-        let run = Run::of(harness.env("HOME", self.folder.path()).envs(variables.iter().copied()));
+        harness.env("HOME", self.folder.path());
+        harness
+    }
+
+    /// Asserts that the run has shown the password nowhere.
+    fn keeping_the_password(&self, run: Run) -> Run {
         assert!(!run.to_string().contains("s3cr"), "{run}");
         assert_eq!(self.shell("! [ -e latest ] || grep -rl s3cr latest/ || true"), "");
         run
     }
 
+    /// Asserts that each workload that a SQL client serves, other than transactions, is valid.
+    fn assert_sql_workloads(&self, url: &str) {
+        for workload in ["cas-register", "set", "counter", "unique-ids", "bank", "lock"] {
+            self.run(&format!("--system {url} --workload {workload} --time-limit 1")).assert_verdict("valid");
+        }
+    }
+
     #[track_caller]
     fn assert_refuses(&self, url: &str, why: &str) {
-        let run = self.run(&format!("--system {url}"));
+        let run = self.run(&format!("--system {url} --time-limit 1"));
         let sentence = run.stderr.lines().last().unwrap_or_default();
         assert!(
             run.code == Some(254) && sentence.starts_with("harness: ") && sentence.contains(why),
@@ -117,6 +132,8 @@ exec postgres -D data -h 127.0.0.1 -p $PORT -k "$PWD" -c fsync=off -c deadlock_t
     -c ssl=on -c ssl_cert_file=../server.pem -c ssl_key_file=../server.key
 "#;
 const PSQL: &str = r#"psql -X -h "$PWD" -p $PORT -U tester scratch -tA"#;
+const WRITE_PGPASS: &str =
+    r"printf '%s\n' 'localhost:*:scratch:tester:s3cr/et\:p@ss' >.pgpass; chmod 600 .pgpass";
 
 #[test]
 fn postgres_is_left_as_it_was_found() {
@@ -133,15 +150,14 @@ fn postgres_is_left_as_it_was_found() {
     let first = server.run(&format!("--system postgres://tester:{IN_URL}@{flags} {SHORT}"));
     first.assert_verdict("valid");
     assert!(first.stderr.contains("this run creates the tables harness_"), "{first}");
-    server.shell(r"printf '%s\n' 'localhost:*:scratch:tester:s3cr/et\:p@ss' >.pgpass; chmod 600 .pgpass");
-    server.run(&format!("--system postgres://tester@{flags} {SHORT}")).assert_verdict("valid");
+    server.shell(WRITE_PGPASS);
+    server.assert_sql_workloads("postgres://tester@HOST/scratch?ca=ca.pem");
     assert_eq!(dump(), before);
 
     // Cutting the clients off leaves transactions open, which must not keep the tables alive.
-    let cut = server.run(&format!(
-        "--system postgres://tester@{flags} --nemesis partition:clients->node --interval 1,1 --time-limit 4"
-    ));
-    cut.assert_correct();
+    let fault = "--nemesis partition:clients->node --interval 1,1 --time-limit 4";
+    let mut cut = server.command(&format!("--system postgres://tester@{flags} {fault}"));
+    let cut = server.keeping_the_password(assert_survives(&mut cut, &["partition"]));
     assert_eq!((cut.faults().len(), dump()), (1, before), "{cut}");
 
     server.assert_refuses(
@@ -155,8 +171,17 @@ fn postgres_is_left_as_it_was_found() {
     server.assert_refuses(&any_name.replace("ca.pem", "other.pem"), "not from a trusted authority");
     server.assert_refuses("postgres://tester@HOST/postgres?ca=ca.pem", "no password was found");
     server.assert_refuses("postgres://tester@HOST/scratch?ca=missing.pem", "missing.pem");
+}
 
-    // An application on this machine, whose invariant asks that database.
+/// The application starts on this machine.
+#[test]
+#[ignore = "night: real run"]
+fn invariant_asks_a_database_that_already_runs() {
+    if !has_postgres() || !has_namespaces() {
+        return;
+    }
+    let server = Server::start(POSTGRES, &format!("{PSQL} -c 'CREATE TABLE lists AS SELECT 7 AS id'"));
+    server.shell(WRITE_PGPASS);
     let file = server.fill(APPLICATION);
     fs::write(server.folder.path().join("system.toml"), file).unwrap();
     let mixed = server.run(&format!("--system system.toml {SHORT}"));
@@ -194,9 +219,7 @@ fn mariadb_is_left_as_it_was_found() {
         format!("[client]\nuser=tester\npassword=\"{PASSWORD}\"\n"),
     )
     .unwrap();
-    server
-        .run(&format!("--system mysql://HOST/scratch?ssl-ca=ca.pem --workload set {SHORT}"))
-        .assert_verdict("valid");
+    server.assert_sql_workloads("mysql://HOST/scratch?ssl-ca=ca.pem");
 
     // The user's own statements get no tables from the harness, and do not repeat the values of an earlier run.
     let file = "protocol = 'mysql'\naddresses = 'mysql://HOST/scratch?ca=ca.pem'\n\
@@ -233,10 +256,9 @@ fn redis_keeps_its_other_keys() {
     let workloads =
         "cas-register set counter unique-ids bank list-append cached-reads cache-transactions lock,--fencing";
     for workload in workloads.split(' ') {
-        let flags = format!("--system {url} --time-limit 0.7 --workload {}", workload.replace(',', " "));
+        let flags = format!("--system {url} --time-limit 1 --workload {}", workload.replace(',', " "));
         let run = server.run_with(&[("REDISCLI_AUTH", PASSWORD)], &flags);
-        run.assert_correct();
-        assert!(run.report["figures"]["ops"]["ok"].as_u64() > Some(0), "{run}");
+        run.assert_verdict("valid");
         assert!(!run.to_string().contains("NOPERM"), "{run}");
         assert_eq!(keys(), before, "{workload}");
     }
@@ -259,15 +281,14 @@ fn redis_keeps_its_other_keys() {
     }
 
     // A run that is killed leaves its keys, and one command removes them.
-    let mut harness =
-        command(server.folder.path(), &server.fill(&format!("--system {url} --time-limit 600")));
+    let mut harness = command(server.folder.path(), &server.fill(&format!("--system {url} --time-limit 30")));
     let mut killed = harness.env("REDISCLI_AUTH", PASSWORD).stderr(Stdio::null()).spawn().unwrap();
     assert!(becomes_true(|| keys() != before));
     assert!(heal(&server.folder.path().join("latest"), PASSWORD).stderr.contains("still going on"));
     killed.kill().unwrap();
     killed.wait().unwrap();
     let killed = fs::canonicalize(server.folder.path().join("latest")).unwrap();
-    let next = server.run(&format!("--system {with_password} --time-limit 0.1"));
+    let next = Run::of(&mut server.command(&format!("--system {with_password} --time-limit 0.1")));
     assert!(next.stderr.contains(&format!("heal {}\n", killed.display())), "{next}");
     let refused = heal(&killed, "wrong");
     assert!(
@@ -308,9 +329,9 @@ fn etcd_keeps_its_other_keys_leases_and_old_revisions() {
     assert_eq!(content(), "k0\nnew\nk0\nold\n");
 
     let url = format!("etcds://tester:{IN_URL}@HOST?ca=ca.pem");
-    for workload in ["cas-register", "bank", "list-append", "set", "lock"] {
+    for workload in ["cas-register", "bank", "list-append", "set", "counter", "unique-ids", "lock"] {
         let run = server.run(&format!("--system {url} --workload {workload} --time-limit 1"));
-        run.assert_correct();
+        run.assert_verdict("valid");
         assert!(!run.to_string().contains("permission denied"), "{run}");
         assert_eq!(content(), "k0\nnew\nk0\nold\n", "{workload}");
     }

@@ -1,10 +1,12 @@
-//! Searches that need luck, or a database of others to misbehave. Only `.ci/nightly` runs them, with a quota.
+//! Searches that need luck, or a database of others to misbehave. Only `.ci/nightly` runs them, one at a time and with a
+//! quota.
 //!
 //! A search that always ends *invalid* proves nothing either. So where a bug is switched on, the same plan must be
 //! valid without it.
 
+use super::manual::{Example, assert_examples};
 use super::raft_node::{ISOLATE_LEADER, KILL_ALL};
-use super::{Run, check_again, folder, folder_with_step, has_namespaces, is_installed, run_alone};
+use super::{Run, check_again, folder, folder_with_step, has_namespaces, is_installed, survives};
 
 /// Many clients are cut off with the leader, and each continues until its first op that needs a quorum. The rate is
 /// low, so that a lost write is read before it is overwritten.
@@ -17,17 +19,17 @@ fn assert_detected(workload: &str, bug: &str, step: &str, flags: &str) {
     let folder = folder_with_step(step);
     let flags = format!("--workload {workload} --schedule schedule.toml {flags}");
 
-    let run = run_alone(&folder, &format!("{flags} --bug {bug} --fail-fast"));
+    let run = super::run(&folder, &format!("{flags} --bug {bug} --fail-fast"));
     run.assert_verdict("invalid");
     assert_eq!(run.report["checks"][0]["verdict"], "invalid", "{run}");
     check_again(&folder, 1);
 
-    run_alone(&folder, &flags).assert_verdict("valid");
+    super::run(&folder, &flags).assert_verdict("valid");
 }
 
 /// Asserts that a run with a system of others is invalid. Returns `None` if the system is not installed.
 fn finding(flags: &str) -> Option<Run> {
-    let run = run_alone(&folder(&[]), flags);
+    let run = super::run(&folder(&[]), flags);
     if run.is_skipped() {
         return None;
     }
@@ -80,7 +82,7 @@ fn etcd_loses_the_deletion_at_a_compaction() {
     let flags = "--system etcd --workload watch --no-progress-requests --time-limit 15";
     let Some(run) = finding(flags) else { return };
     assert!(run.reason().contains("without a deletion"), "{run}");
-    run_alone(&folder(&[]), &format!("{flags} --no-compaction-at-deletions")).assert_verdict("valid");
+    super::run(&folder(&[]), &format!("{flags} --no-compaction-at-deletions")).assert_verdict("valid");
 }
 
 #[test]
@@ -120,7 +122,7 @@ fn split_transaction_is_detected() {
     let kills = "--nemesis kill --interval 1,1 --link-delay 15 --concurrency 24 --rate 600";
     let flags = format!("--system cache --workload cache-transactions {kills}");
     finding(&format!("{flags} --time-limit 40 --fail-fast --bug split-transaction"));
-    run_alone(&folder(&[]), &format!("{flags} --time-limit 10")).assert_correct();
+    survives(&folder(&[]), &format!("{flags} --time-limit 10"), &["kill"]);
 }
 
 #[test]
@@ -177,4 +179,10 @@ fn galera_recovers_from_a_kill_of_all() {
     let Some(run) = finding(&format!("--system galera --isolation repeatable-read {kills}")) else { return };
     assert_eq!(run.faults()[0]["took_effect"], true, "{run}");
     assert_eq!(run.report["failings"]["stuck"], serde_json::json!([]), "{run}");
+}
+
+#[test]
+#[ignore = "night: needs luck"]
+fn runs_of_the_manual_find_what_it_says() {
+    assert_examples(Example::is_real_detection);
 }

@@ -1,11 +1,11 @@
 //! SQL databases, where they are installed.
 
-use super::{folder, has_namespaces, has_postgres, is_installed, run};
+use super::{decided, folder, has_namespaces, has_postgres, is_installed, survives};
 
 /// Asserts that runs without faults are valid with each of these flags.
 fn assert_valid(system: &str, variants: &[&str]) {
     for flags in variants {
-        let run = run(&folder(&[]), &format!("--system {system} --time-limit 2 --rate 200 {flags}"));
+        let run = decided(&folder(&[]), &format!("--system {system} --time-limit 2 --rate 200 {flags}"));
         if run.is_skipped() {
             return;
         }
@@ -23,6 +23,7 @@ const OTHER_WORKLOADS: [&str; 6] = [
 ];
 
 #[test]
+#[ignore = "night: real run"]
 fn postgres_keeps_its_weak_levels() {
     assert_valid("postgres", &["--isolation read-committed", "--isolation repeatable-read"]);
 }
@@ -33,17 +34,20 @@ fn mariadb_is_serializable() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn other_workloads_work_with_postgres() {
     assert_valid("postgres", &OTHER_WORKLOADS);
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn other_workloads_work_with_mariadb() {
     assert_valid("mariadb", &OTHER_WORKLOADS);
 }
 
 /// Any database with one of the protocols can be described by a file.
 #[test]
+#[ignore = "night: real run"]
 fn system_file_can_name_a_sql_database() {
     if is_installed("mariadbd") {
         assert_valid("examples/own-system/mariadb.toml", &["--workload register"]);
@@ -52,22 +56,21 @@ fn system_file_can_name_a_sql_database() {
 
 #[test]
 fn killed_postgres_loses_no_transaction() {
-    let faults = "--nemesis kill,pause,restart --strict --interval 1,1 --time-limit 9 --rate 200";
-    let run = run(&folder(&[]), &format!("--system postgres --isolation read-committed {faults}"));
-    if !run.is_skipped() {
-        run.assert_correct();
+    if has_postgres() {
+        let faults = "--nemesis kill,pause,restart --interval 1,1 --time-limit 9 --rate 200";
+        let flags = format!("--system postgres --isolation read-committed {faults}");
+        survives(&folder(&[]), &flags, &["kill", "pause", "restart"]);
     }
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn postgres_replicas_catch_up_with_their_isolated_primary() {
     if !has_postgres() || !has_namespaces() {
         return;
     }
     let flags = "--isolation repeatable-read --nemesis partition --interval 3,1 --time-limit 5 --rate 200";
-    let run = run(&folder(&[]), &format!("--system examples/postgres-replicas/system.toml {flags}"));
-    run.assert_correct();
-    if run.is_valid() {
-        assert_eq!(run.faults()[0]["blocks"][0][0], "n1", "{run}");
-    }
+    let flags = format!("--system examples/postgres-replicas/system.toml {flags}");
+    let run = survives(&folder(&[]), &flags, &["partition"]);
+    assert_eq!(run.faults()[0]["blocks"][0][0], "n1", "{run}");
 }

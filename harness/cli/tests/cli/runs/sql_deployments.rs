@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{Run, folder, has_namespaces, has_postgres, is_installed, run, share_machine};
+use super::{Run, folder, has_namespaces, has_postgres, is_installed, run};
 
 /// Starts PostgreSQL in the folder `$1` with the other arguments as flags, after it has run `init.sql` once.
 const POSTGRES: &str = r#"set -e
@@ -69,6 +69,7 @@ fn assert_refused(run: &Run, cause: &str) {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn level_holds_behind_a_pooler() {
     // One table takes longer to create than the server allows the statements of clients.
     let slow_table = "CREATE FUNCTION slow() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN \
@@ -86,6 +87,7 @@ fn level_holds_behind_a_pooler() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn pooler_without_transactions_is_refused() {
     let Some(folder) = deployment("postgres", r#"start = ["sh", "pooler.sh", "statement"]"#, "") else {
         return;
@@ -99,6 +101,7 @@ fn pooler_without_transactions_is_refused() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn database_that_refuses_every_write_is_unknown() {
     let reader = "CREATE USER reader\nGRANT CREATE ON SCHEMA public TO reader\n\
          ALTER DEFAULT PRIVILEGES FOR ROLE reader REVOKE INSERT, UPDATE ON TABLES FROM reader\n";
@@ -108,7 +111,6 @@ fn database_that_refuses_every_write_is_unknown() {
     run.assert_verdict("unknown");
     assert!(run.report["figures"]["ops"]["ok"].as_u64() > Some(0), "reads succeed: {run}");
 
-    let _machine = share_machine();
     let mut check = Command::new(env!("CARGO_BIN_EXE_harness"));
     check.args("run --system system.toml --rate 200 --out . --check".split(' ')).current_dir(folder.path());
     let output = check.output().unwrap();
@@ -118,6 +120,7 @@ fn database_that_refuses_every_write_is_unknown() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn tables_are_created_at_the_primary_and_awaited() {
     let keys = r#"nodes = 2
 start = ["sh", "-c", """
@@ -134,6 +137,7 @@ start = ["sh", "-c", """
 
 /// The settings would leave transactions open that clients take for committed.
 #[test]
+#[ignore = "night: real run"]
 fn database_of_the_user_stays_as_it_was() {
     // This engine keeps its rows as text, so they can be read without a server.
     let own_table = "CREATE TABLE test.lists (id VARCHAR(64) NOT NULL, value TEXT NOT NULL) ENGINE = CSV;\n\
@@ -151,6 +155,7 @@ fn database_of_the_user_stays_as_it_was() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn user_who_may_write_to_a_replica_is_refused() {
     let keys = r#"nodes = 2
 start = ["sh", "-c", """
@@ -165,6 +170,7 @@ start = ["sh", "-c", """
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn table_that_vanishes_is_a_loss() {
     let start = r#"start = ["sh", "mariadb.sh", "{data}"]"#;
     let Some(folder) = deployment("mysql", start, "DROP DATABASE test;\nCREATE DATABASE test;\n") else {

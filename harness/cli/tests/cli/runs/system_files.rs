@@ -8,7 +8,8 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{folder, has_namespaces, is_installed, record, run};
+use super::attempts::repeat_until;
+use super::{Run, command, decided, folder, has_namespaces, is_installed, record, run, survives};
 
 /// Registers in files. A rename is atomic, so they are linearizable.
 const CLIENT: &str = r#"
@@ -62,33 +63,30 @@ fn seconds(time: &serde_json::Value) -> f64 {
 #[test]
 fn fault_lasts_until_another_node_takes_writes() {
     let Some(folder) = system(ELECTION) else { return };
-    let run = run(&folder, "--system system.toml --nemesis kill --set takeover=6 --time-limit 14");
+    // By itself, the fault would last five seconds.
+    let run =
+        survives(&folder, "--system system.toml --nemesis kill --set takeover=6 --time-limit 10", &["kill"]);
 
-    run.assert_correct();
     assert_eq!(run.report["leader"], json!({ "source": "observed" }));
-    if run.is_valid() {
-        let (kill, change) = (&run.faults()[0], &run.report["leaders"][0]);
-        assert_ne!(kill["nodes"][0], change["leader"], "{run}");
-        assert!(change["seconds"].as_f64().unwrap() < seconds(&kill["heal_requested"]), "{run}");
-        let history = fs::read_to_string(folder.path().join("latest/history.jsonl")).unwrap();
-        assert!(history.contains(&format!("\"node\":{}", change["leader"])), "clients follow the leader");
-    }
+    let (kill, change) = (&run.faults()[0], &run.report["leaders"][0]);
+    assert_ne!(kill["nodes"][0], change["leader"], "{run}");
+    assert!(change["seconds"].as_f64().unwrap() < seconds(&kill["heal_requested"]), "{run}");
+    let history = fs::read_to_string(folder.path().join("latest/history.jsonl")).unwrap();
+    assert!(history.contains(&format!("\"node\":{}", change["leader"])), "clients follow the leader");
 }
 
 #[test]
 fn run_without_the_promised_failover_is_unknown() {
     let Some(folder) = system(ELECTION) else { return };
-    let run = run(
-        &folder,
-        "--system system.toml --nemesis kill --set takeover=1000 --failover-timeout 1 --time-limit 7",
-    );
+    let flags = "--system system.toml --nemesis kill --set takeover=1000 --failover-timeout 1 --time-limit 7";
+    let run = repeat_until(&mut command(folder.path(), flags), |run| !run.faults().is_empty());
 
     run.assert_verdict("unknown");
-    let was_injected = !run.faults().is_empty();
-    assert!(!was_injected || run.reason().contains("no other node took over from"), "{run}");
+    assert!(run.reason().contains("no other node took over from"), "{run}");
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn several_leaders_are_reported_before_the_run() {
     let Some(folder) = system(&ELECTION.replace(r#"["grep", "-qx", "{node}", "leader"]"#, r#"["true"]"#))
     else {
@@ -101,6 +99,7 @@ fn several_leaders_are_reported_before_the_run() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn leader_that_is_not_observed_is_called_assumed() {
     let Some(folder) = system(&format!("{ONE_NODE}version = ['echo', 'db v1.2.3 (test)']")) else { return };
     let run = run(&folder, "--system system.toml --time-limit 1 --op-timeout 60");
@@ -113,6 +112,7 @@ fn leader_that_is_not_observed_is_called_assumed() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn clock_starts_when_the_clients_have_answered() {
     let Some(folder) = system(&format!("{ONE_NODE}options.delay.default = 2\ntimeouts.client = '1m'")) else {
         return;
@@ -125,6 +125,7 @@ fn clock_starts_when_the_clients_have_answered() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn client_that_never_answers_ends_the_run_at_once() {
     let Some(folder) = system(&format!("{ONE_NODE}options.delay.default = 1000\ntimeouts.client = '100ms'"))
     else {
@@ -137,6 +138,7 @@ fn client_that_never_answers_ends_the_run_at_once() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn final_reads_wait_for_the_command_agree() {
     // It succeeds at the start, fails once at the end, and then succeeds again.
     let agree = "agree = ['sh', '-c', 'echo >>asked; [ $(wc -l <asked) != 2 ]']";
@@ -169,9 +171,9 @@ fn roles_start_in_order_and_take_their_own_faults() {
     let Some(folder) = system(ROLES).filter(|_| has_namespaces()) else { return };
     fs::write(folder.path().join("app.conf"), "{greeting} {workload}\nstore {store.each.node}\n").unwrap();
     let faults = "--nemesis kill:store.all --interval 1,1 --time-limit 4";
-    let run = run(&folder, &format!("--system system.toml --nodes store=2 --set greeting=hi {faults}"));
+    let flags = format!("--system system.toml --nodes store=2 --set greeting=hi {faults}");
+    let run = survives(&folder, &flags, &["kill"]);
 
-    run.assert_correct();
     assert_eq!(run.report["roles"], json!({ "app": ["n1"], "store": ["n2", "n3"] }));
     assert!(run.faults().iter().all(|fault| fault["nodes"] == json!(["n2", "n3"])), "{run}");
     let read = |path: &str| fs::read_to_string(folder.path().join(path)).unwrap();
@@ -181,10 +183,11 @@ fn roles_start_in_order_and_take_their_own_faults() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn system_of_the_program_can_be_a_role() {
     let file = "protocol = 'etcd'\nconnect-to = 'store'\n[role.other]\nsystem = 'raft'\nnodes = 2\n[role.store]\nsystem = 'raft'\nnodes = 1";
     if has_namespaces() {
-        let run = run(
+        let run = decided(
             &folder(&[("system.toml", file)]),
             "--system system.toml --time-limit 1 --rate 50 --op-timeout 60",
         );
@@ -193,45 +196,53 @@ fn system_of_the_program_can_be_a_role() {
     }
 }
 
+const WITHOUT_READY: &str = "nodes = 1\nstart = ['sleep', '1000']\n";
+
+#[track_caller]
+fn assert_refused(text: &str, flags: &str, expected: &str) {
+    let Some(folder) = system(text) else { return };
+    let run = run(&folder, &format!("--system system.toml {flags}"));
+    assert!(run.code == Some(254) && run.stderr.contains(expected), "{text}: {run}");
+}
+
 #[test]
-fn mistake_gets_one_sentence_before_the_run() {
-    let node = "nodes = 1\nstart = ['sleep', '1000']\n";
-    for (text, flags, expected) in [
-        (
-            format!("{node}needs.no-such-db = 'apt-get install it'"),
-            "",
-            "no-such-db is not installed: apt-get install it",
-        ),
-        (
-            format!("{node}prepare = ['sh', '-c', 'echo no licence; exit 7']"),
-            "",
-            "`prepare` failed on n1 (exit 7); its output:\n  no licence",
-        ),
-        ("start = ['sh', '-c', 'echo only on stdout; exit 3']".to_owned(), "", "only on stdout"),
-        (node.to_owned(), "--start-timeout 1", "within 1 s: n1"),
-        (format!("{node}timeouts.failover = '1m'"), "", "`timeouts.failover` needs the key `leader`"),
-        (format!("{ONE_NODE}leader = ['false']"), "--start-timeout 5", "none of n1 says that it leads"),
-        (node.to_owned(), "--nodes etcd=1", "there is no role `etcd`"),
-        (node.to_owned(), "--nemesis kill:db.leader", "--nemesis: unknown role `db`"),
+fn mistake_in_the_file_or_flags_gets_one_sentence() {
+    for (keys, flags, expected) in [
+        ("needs.no-such-db = 'apt-get install it'", "", "no-such-db is not installed: apt-get install it"),
+        ("timeouts.failover = '1m'", "", "`timeouts.failover` needs the key `leader`"),
+        ("", "--nodes etcd=1", "there is no role `etcd`"),
+        ("", "--nemesis kill:db.leader", "--nemesis: unknown role `db`"),
     ] {
-        let Some(folder) = system(&text) else { return };
-        let run = run(&folder, &format!("--system system.toml {flags}"));
-        assert!(run.code == Some(254) && run.stderr.contains(expected), "{text}: {run}");
+        assert_refused(&format!("{WITHOUT_READY}{keys}"), flags, expected);
     }
 }
 
 #[test]
-fn init_copies_a_system_that_runs() {
+#[ignore = "night: real run"]
+fn node_that_does_not_come_up_gets_one_sentence() {
+    let prepare = format!("{WITHOUT_READY}prepare = ['sh', '-c', 'echo no licence; exit 7']");
+    assert_refused(&prepare, "", "`prepare` failed on n1 (exit 7); its output:\n  no licence");
+    assert_refused("start = ['sh', '-c', 'echo only on stdout; exit 3']", "", "only on stdout");
+    assert_refused(WITHOUT_READY, "--start-timeout 1", "within 1 s: n1");
+    let without_leader = format!("{ONE_NODE}leader = ['false']");
+    assert_refused(&without_leader, "--start-timeout 5", "none of n1 says that it leads");
+}
+
+#[test]
+fn init_copies_a_system_that_can_be_tested() {
     let folder = folder(&[]);
-    let init =
-        || Command::new(env!("CARGO_BIN_EXE_harness")).arg("init").current_dir(&folder).output().unwrap();
-    assert!(init().status.success());
-    assert_eq!(init().status.code(), Some(254), "files are never overwritten");
+    let harness = |words: &str| {
+        Run::of(Command::new(env!("CARGO_BIN_EXE_harness")).args(words.split(' ')).current_dir(&folder))
+    };
+    assert_eq!(harness("init").code, Some(0));
+    assert_eq!(harness("init").code, Some(254), "files are never overwritten");
 
     if is_installed("python3") {
-        for system in ["example/system.toml", "example"] {
-            run(&folder, &format!("--system {system} --time-limit 1 --rate 50 --op-timeout 60"))
-                .assert_verdict("valid");
+        let trial =
+            harness("run --system example --workload cas-register --check --rate 50 --op-timeout 60 --out .");
+        assert_eq!(trial.code, Some(0), "{trial}");
+        for line in ["cas: works\n", "read: works\n", "write: works\n", "can be tested with cas-register\n"] {
+            assert!(trial.stdout.contains(line), "{trial}");
         }
     }
 }

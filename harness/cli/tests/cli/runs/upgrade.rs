@@ -3,7 +3,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use super::{folder, run};
+use tempfile::TempDir;
+
+use super::{decided, folder, is_installed, run, survives};
 
 const SYSTEM: &str = r#"
 protocol = "redis"
@@ -12,32 +14,32 @@ start = ["redis-server", "--bind", "{host}", "--port", "{port}", "--dir", "{data
 defaults = { workload = "set", rate = 100 }
 "#;
 
+const UPGRADE: &str = "--system system.toml --upgrade-to ./new";
+
+/// A folder in which the program `new` is Redis with these flags. None without Redis.
+fn with_new_version(flags: &str) -> Option<TempDir> {
+    let program = format!("#!/bin/sh\nexec redis-server \"$@\" {flags}\n");
+    let schedule = "[[step]]\nafter = 50\nlasting = '100ms'\nfault = 'restart'\nnodes = 'all'\n";
+    let folder = folder(&[("system.toml", SYSTEM), ("new", &program), ("schedule.toml", schedule)]);
+    fs::set_permissions(folder.path().join("new"), fs::Permissions::from_mode(0o755)).unwrap();
+    is_installed("redis-server").then_some(folder)
+}
+
 #[test]
-fn new_program_must_keep_the_data_of_the_old_one() {
-    if !super::is_installed("redis-server") {
-        return;
-    }
-    let folder = folder(&[
-        ("system.toml", SYSTEM),
-        ("good", "#!/bin/sh\nexec redis-server \"$@\"\n"),
-        ("bad", "#!/bin/sh\nexec redis-server \"$@\" --appendonly no --dbfilename other.rdb\n"),
-        (
-            "schedule.toml",
-            "[[step]]\nafter = 50\nlasting = \"100ms\"\nfault = \"restart\"\nnodes = \"all\"\n",
-        ),
-    ]);
-    let upgrade = |program: &str, flags: &str| {
-        fs::set_permissions(folder.path().join(program), fs::Permissions::from_mode(0o755)).unwrap();
-        run(&folder, &format!("--system system.toml --upgrade-to ./{program} {flags}"))
-    };
+fn new_program_that_loses_the_data_is_invalid() {
+    let Some(folder) = with_new_version("--appendonly no --dbfilename other.rdb") else { return };
+    let run = decided(&folder, &format!("{UPGRADE} --schedule schedule.toml --time-limit 3"));
+    run.assert_verdict("invalid");
+    assert!(run.report["notes"].to_string().contains("n1 was upgraded from "), "{run}");
+    assert!(run.report["commands"]["same_faults"].to_string().contains("/new"), "{run}");
+}
 
-    let good = upgrade("good", "--interval 1,1 --time-limit 6");
-    good.assert_correct();
-    assert!(good.report["notes"].to_string().contains("n1 was upgraded from "), "{good}");
-    assert!(good.report["commands"]["same_faults"].to_string().contains("/good"), "{good}");
-
-    upgrade("bad", "--schedule schedule.toml --time-limit 8").assert_verdict("invalid");
-    let short = upgrade("good", "--time-limit 1");
+#[test]
+#[ignore = "night: real run"]
+fn new_program_that_keeps_the_data_is_valid() {
+    let Some(folder) = with_new_version("") else { return };
+    survives(&folder, &format!("{UPGRADE} --interval 1,1 --time-limit 6"), &["restart"]);
+    let short = run(&folder, &format!("{UPGRADE} --time-limit 1"));
     assert!(short.reason().contains("ended before the upgrade of n1"), "{short}");
 }
 

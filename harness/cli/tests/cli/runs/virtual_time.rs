@@ -8,8 +8,9 @@ use std::sync::LazyLock;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::cleanup::{becomes_true, children, runs};
-use super::{Run, folder, share_machine};
+use super::machine::PYTHON_PATH;
+use super::processes::{becomes_true, children, runs};
+use super::{Run, folder};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 /// Short runs of our Raft core.
@@ -43,7 +44,6 @@ pub(super) fn is_skipped() -> bool {
 }
 
 fn raft(folder: &TempDir, flags: &str, bug: &str) -> Run {
-    let _machine = share_machine();
     let words = format!("maelstrom test --json {RAFT} {flags} -- maelstrom example-node {bug}");
     let mut words: Vec<&str> = words.split_whitespace().collect();
     words.splice(2..2, ["--bin", HARNESS]);
@@ -233,13 +233,16 @@ for count, line in enumerate(sys.stdin):
     fs::set_permissions(folder.path().join("node.py"), fs::Permissions::from_mode(0o755)).unwrap();
     let words = "maelstrom test --json -w lin-kv --node-count 1 --bin node.py --time-limit 1 --rate 200 \
                  --concurrency 4 --nemesis kill --nemesis-interval 0.4 --seeds 0..8";
-    let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&folder));
+    let run =
+        Run::of(Command::new(HARNESS).args(words.split(' ')).env("PATH", &*PYTHON_PATH).current_dir(&folder));
     run.assert_verdict("unknown");
     assert!(run.report["search"]["overwhelmed"].as_u64() > Some(4), "{run}");
 
     // A part and the merge follow the same rule.
     for words in [&format!("{words} --part 1/1 --out parts"), "merge --json parts"] {
-        let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&folder));
+        let run = Run::of(
+            Command::new(HARNESS).args(words.split(' ')).env("PATH", &*PYTHON_PATH).current_dir(&folder),
+        );
         run.assert_verdict("unknown");
         assert!(run.report["doubts"].to_string().contains("most runs were overwhelmed"), "{run}");
     }
@@ -247,7 +250,7 @@ for count, line in enumerate(sys.stdin):
 
 #[test]
 fn runs_are_in_real_time_where_tracing_is_forbidden() {
-    let (folder, harness) = echo(":", "--seeds 0..2");
+    let (folder, harness) = echo(":", "--seed 0");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/runs/without_ptrace.c");
     let wrapper = folder.path().join("without-ptrace");
     assert!(Command::new("cc").args([source, "-o"]).arg(&wrapper).status().unwrap().success());

@@ -1,0 +1,57 @@
+//! What this machine offers. A test that lacks something says so and is skipped, which the gate counts as a failure.
+#![expect(clippy::print_stdout, reason = "a test that is skipped says why")]
+
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+use std::{env, fs};
+
+/// `PATH` with the interpreter's own folder first. A wrapper such as pyenv's would run at each start of each node.
+pub(crate) static PYTHON_PATH: LazyLock<String> = LazyLock::new(|| {
+    let script = "import os, sys; print(os.path.dirname(sys.executable))";
+    let usual = env::var("PATH").unwrap();
+    let Ok(output) = Command::new("python3").args(["-c", script]).output() else { return usual };
+    format!("{}:{usual}", String::from_utf8(output.stdout).unwrap().trim())
+});
+
+/// Whether the machine allows a private network. Another program finds that out, so that a bug skips no test.
+pub(super) fn has_namespaces() -> bool {
+    let tried = Command::new("unshare")
+        .args("--map-root-user --net --pid --fork --mount-proc true".split(' '))
+        .status();
+    let has = tried.is_ok_and(|status| status.success());
+    if !has {
+        println!("skipped: this machine allows no user namespaces");
+    }
+    has
+}
+
+/// Whether this user can mount a FUSE file system.
+pub(super) fn has_fuse() -> bool {
+    let opens =
+        Command::new("unshare").args(["--map-root-user", "--mount", "sh", "-c", ": <>/dev/fuse"]).output();
+    let has = opens.is_ok_and(|output| output.status.success());
+    if !has {
+        println!("skipped: the test needs user namespaces and access to /dev/fuse");
+    }
+    has
+}
+
+/// Whether a program is installed. If not, the test is skipped with a message.
+pub(super) fn is_installed(program: &str) -> bool {
+    let asked = Command::new(program).arg("--version").stdout(Stdio::null()).status();
+    let installed = asked.is_ok_and(|status| status.success());
+    if !installed {
+        println!("skipped: {program} is not installed");
+    }
+    installed
+}
+
+/// Whether Debian's PostgreSQL server is installed. Its folder also exists if only the client is.
+pub(super) fn has_postgres() -> bool {
+    let mut versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let has = versions.any(|version| version.path().join("bin/initdb").exists());
+    if !has {
+        println!("skipped: the test needs PostgreSQL from Debian");
+    }
+    has
+}
