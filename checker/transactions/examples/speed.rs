@@ -1,5 +1,5 @@
 //! Compares the speed and memory of this checker with those of `adya`, for histories of a serializable store:
-//! `cargo run --release -p transactions --example speed`.
+//! `cargo run --release -p transactions --features measure --example speed`.
 //!
 //! Each check runs in a process of its own, so that the peak of its memory is its own.
 #![expect(clippy::print_stdout, reason = "an example shows its result")]

@@ -1,4 +1,4 @@
-//! A crate depends on lower layers only, pure crates do no I/O, and no crate has a second test program.
+//! A crate depends on lower layers only, and pure crates do no I/O.
 //!
 //! The rules for each crate come from the table in `contributing/architecture.md`, so the page cannot go out of date.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 const ARCHITECTURE: &str = include_str!("../../contributing/architecture.md");
 const TABLE_HEADER: &str = "| Layer | Crate | Directory | Pure | Also uses | Contents |";
@@ -65,7 +65,7 @@ fn table() -> BTreeMap<&'static str, Row> {
 }
 
 /// What Cargo knows about each crate of the workspace.
-fn packages() -> Vec<Value> {
+pub(crate) fn packages() -> Vec<Value> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--no-deps", "--locked", "--offline"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
@@ -152,22 +152,4 @@ fn wrong_dependencies_are_found() {
     assert!(is_wrong("runner", "raft"), "a server that is linked");
     assert!(is_wrong("unknown", "raft"), "a crate without a layer");
     assert!(!is_wrong("wal", "raft"), "the same layer, allowed");
-}
-
-/// The names of a crate's programs of integration tests.
-fn test_programs(package: &Value) -> Vec<&str> {
-    let targets = package["targets"].as_array().unwrap().iter();
-    let tests = targets.filter(|target| target["kind"] == json!(["test"]));
-    tests.map(|target| target["name"].as_str().unwrap()).collect()
-}
-
-/// Each program is linked separately, and Cargo runs them one after the other, so their waits do not overlap.
-#[test]
-fn crates_have_at_most_one_test_program() {
-    let packages = packages();
-    for package in &packages {
-        let (name, programs) = (&package["name"], test_programs(package));
-        assert!(programs.len() <= 1, "{name} has {programs:?}: make them modules of one tests/NAME/main.rs");
-    }
-    assert!(packages.iter().any(|package| test_programs(package) == ["docs"]), "this program is not found");
 }

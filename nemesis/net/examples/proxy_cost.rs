@@ -1,7 +1,7 @@
 //! What a link's proxy costs, and how exact its delays are:
 //!
 //! ```console
-//! cargo run --release -p nemesis-net --example proxy_cost
+//! cargo run --release -p nemesis-net --features measure --example proxy_cost
 //! ```
 //!
 //! Direct and proxied connections are measured in turns, so that a machine that changes its speed changes both.

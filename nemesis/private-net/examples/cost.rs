@@ -1,7 +1,7 @@
 //! How long a network takes to open, and what a round trip costs through the switch and through a proxy, in turns:
 //!
 //! ```console
-//! cargo run --release -p private-net --example cost
+//! cargo run --release -p private-net --features measure --example cost
 //! ```
 #![expect(clippy::print_stdout, clippy::unwrap_used, reason = "an example prints its results")]
 

@@ -2,7 +2,7 @@
 //! leaves, and how even the result is.
 //!
 //! ```sh
-//! cargo run --release -p cache --example placement
+//! cargo run --release -p cache --features measure --example placement
 //! ```
 #![expect(clippy::print_stdout, reason = "the table is the result")]
 

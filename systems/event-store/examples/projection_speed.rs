@@ -1,4 +1,4 @@
-//! Measures projections of a running server: `cargo run --release -p event-store --example projection_speed -- [EVENTS] [KEYS]`.
+//! Measures projections of a running server: `cargo run --release -p event-store --features measure --example projection_speed -- [EVENTS] [KEYS]`.
 //!
 //! It fills a store with events of 256 bytes, and times how long new projections need for all of them. If the program
 //! `sqlite3` is there, it computes the same sum from a table with the same events.
