@@ -1,4 +1,5 @@
-# The gate, for each push and pull request: the same script as on a laptop.
+# The gate, for each push and pull request: the same script as on a laptop. The records of the releases are not in this
+# repository, so here it checks the lints, the tests and their budget, but not the promises of compatibility.
 name: ci
 on:
   push:
@@ -10,6 +11,7 @@ concurrency:
   cancel-in-progress: true
 jobs:
   gate:
+    name: gate without the comparison with releases
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -17,3 +19,4 @@ jobs:
       - run: rustup toolchain install 1.95 --profile minimal --component rustfmt --component clippy && rustup default 1.95
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
+      - run: echo "::notice::Public items, flags and stored data were not compared with the releases."

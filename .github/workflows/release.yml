@@ -1,4 +1,4 @@
-# For each tag: a release with a tarball and a Python wheel for each architecture.
+# For each tag: a release with a tarball and a Python wheel for x86-64.
 name: release
 on:
   push:
@@ -7,10 +7,7 @@ permissions:
   contents: read
 jobs:
   package:
-    strategy:
-      matrix:
-        machine: [ubuntu-24.04, ubuntu-24.04-arm]
-    runs-on: ${{ matrix.machine }}
+    runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v7
@@ -29,7 +26,7 @@ jobs:
           ! grep '^skipped: ' "$RUNNER_TEMP/tried"
       - uses: actions/upload-artifact@v7
         with:
-          name: ${{ matrix.machine }}
+          name: packages
           path: target/packages
   release:
     needs: package
