@@ -3,24 +3,33 @@
 //! When a parent dies, the kernel kills the node, but not the processes that the node has started. So each
 //! harness has a small helper process that reads from a pipe which groups exist. When the pipe closes, the
 //! harness has ended, and the helper kills the remaining groups. It also deletes the sockets that nodes leave behind.
+//!
+//! A program can start others before the harness learns its process id. So each new process announces itself, before it
+//! executes its program.
 
 use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Each line is the number of a new group, or of an ended one after a minus sign. The argument is the folder
-/// with sockets, if there is one.
+use nix::sys::signal::{SigHandler, Signal, signal};
+use nix::unistd::{getpid, write};
+
+/// Each line is the number of a new group, of an ended one after a minus sign, or of the one that is starting after a
+/// plus sign. A plus sign alone ends the start. The argument is the folder with sockets, if there is one.
 const SCRIPT: &str = "\
 groups=' '
+starting=
 while read -r line; do
     case $line in
+        +*) starting=${line#+} ;;
         -*) groups=\"${groups%% ${line#-} *} ${groups#* ${line#-} }\" ;;
         *) groups=\"$groups$line \" ;;
     esac
 done
-for group in $groups; do kill -s KILL -- \"-$group\" \"$group\" 2>/dev/null; done
+for group in $groups $starting; do kill -s KILL -- \"-$group\" \"$group\" 2>/dev/null; done
 [ -z \"$1\" ] || exec find \"$1\" -xdev -type s -delete";
 
 /// Knows all groups. Clones share one helper process.
@@ -42,6 +51,39 @@ impl Guard {
             .stderr(Stdio::null())
             .process_group(0);
         Ok(Guard(Arc::new(Mutex::new(Watcher(command.spawn()?)))))
+    }
+
+    /// Makes the process of this command announce its group. One process starts at a time, and [`Guard::started`] must
+    /// follow.
+    #[expect(unsafe_code, reason = "only code that runs between fork and exec comes before the program")]
+    pub(crate) fn announce(&self, command: &mut Command) -> io::Result<()> {
+        let watcher = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let pipe = watcher.0.stdin.as_ref().expect("it was piped").as_fd().try_clone_to_owned()?;
+        let announce = move || {
+            let mut line = io::Cursor::new([0; 16]);
+            writeln!(line, "+{}", getpid())?;
+            let length = usize::try_from(line.position()).unwrap_or_default();
+            // The program must also start if the helper has ended.
+            // SAFETY: No handler is installed; the signal is ignored, and then treated as before.
+            let usual = unsafe { signal(Signal::SIGPIPE, SigHandler::SigIgn) }?;
+            let _ = write(&pipe, &line.get_ref()[..length]);
+            // SAFETY: As above.
+            unsafe { signal(Signal::SIGPIPE, usual) }?;
+            Ok(())
+        };
+        // SAFETY: The closure neither allocates nor locks, and its calls getpid, signal and write are async-signal-safe.
+        unsafe {
+            command.pre_exec(announce);
+        }
+        Ok(())
+    }
+
+    /// Ends a start, and adds the new group if the program runs.
+    pub(crate) fn started(&self, group: Option<u32>) {
+        if let Some(group) = group {
+            self.watch(group);
+        }
+        self.send("+\n");
     }
 
     /// Adds a new group.
@@ -92,5 +134,19 @@ mod tests {
         assert_eq!(left("11\n12\n112\n-12\n13\n"), "11 112 13 ");
         assert_eq!(left("11\n-11\n12\n-12\n"), "");
         assert_eq!(left("11\n-11\n11\n"), "11 ");
+        assert_eq!(left("+11\n11\n+\n-11\n+12\n+\n+13\n"), "13 ");
+    }
+
+    /// The harness ends after the program has begun, and before it has told the guard.
+    #[test]
+    fn guard_kills_a_group_that_is_starting() {
+        let guard = Guard::start(None).unwrap();
+        let mut command = Command::new("sleep");
+        command.arg("60").process_group(0);
+        guard.announce(&mut command).unwrap();
+        let mut child = command.spawn().unwrap();
+        drop(command);
+        drop(guard);
+        assert!(!child.wait().unwrap().success(), "it has slept to the end");
     }
 }

@@ -172,14 +172,12 @@ impl Supervisor {
                 let spawned = match &restricted {
                     // Some machines refuse only a later step, so only an attempt tells.
                     Ok(()) if own_shared_memory => {
-                        spawn(&launch, piped, true).or_else(|_| spawn(&launch, piped, false))
+                        spawn(&launch, &guard, piped, true).or_else(|_| spawn(&launch, &guard, piped, false))
                     }
-                    Ok(()) => spawn(&launch, piped, false),
+                    Ok(()) => spawn(&launch, &guard, piped, false),
                     Err(error) => Err(LaunchError::Cores(error.kind().into())),
                 };
-                if let Ok(child) = &spawned {
-                    guard.watch(child.id());
-                }
+                guard.started(spawned.as_ref().ok().map(Child::id));
                 // If the caller has gone, the child is returned in the error, and must be killed.
                 if let Err(mpsc::SendError(Ok(child))) = reply.send(spawned) {
                     drop(Process::new(child, None, guard));
@@ -214,7 +212,7 @@ impl Supervisor {
     }
 }
 
-fn spawn(launch: &Launch, piped: bool, own_shared_memory: bool) -> Started {
+fn spawn(launch: &Launch, guard: &Guard, piped: bool, own_shared_memory: bool) -> Started {
     let mut command = Command::new(&launch.program);
     if let Some(name) = &launch.name {
         command.arg0(name);
@@ -246,6 +244,7 @@ fn spawn(launch: &Launch, piped: bool, own_shared_memory: bool) -> Started {
         separate_shared_memory(&mut command, launch);
     }
     die_with_parent(&mut command);
+    guard.announce(&mut command).map_err(LaunchError::Supervisor)?;
     command.spawn().map_err(|source| {
         let source = if hides_root && source.kind() != io::ErrorKind::NotFound {
             let why = "it refuses to run as root, and this machine allows no user namespace to hide that";
