@@ -22,7 +22,7 @@ jobs:
   part:
     needs: list
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:

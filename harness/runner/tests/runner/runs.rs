@@ -55,10 +55,22 @@ async fn go_until(mut plan: Plan, is_enough: impl Fn(&Report) -> bool) -> Report
         if is_enough(&report) {
             return report;
         }
-        assert_ne!(report.verdict, "invalid", "{}", reasons_and_notes(&report));
+        assert_no_false_alarm(&report);
         assert!(plan.time_limit < LONG, "{:?}, {:?}", report.figures.ops, report.faults);
         plan.time_limit *= 2;
     }
+}
+
+/// `.ci/nightly` lets no quota excuse a message that begins with `false alarm:`.
+#[track_caller]
+fn assert_no_false_alarm(report: &Report) {
+    assert!(report.verdict != "invalid", "false alarm: {}", reasons_and_notes(report));
+}
+
+#[track_caller]
+fn assert_valid(report: &Report) {
+    assert_no_false_alarm(report);
+    assert_eq!((report.verdict, report.exit_code()), ("valid", 0), "{}", reasons_and_notes(report));
 }
 
 /// Whether the history is long enough for a verdict.
@@ -91,7 +103,7 @@ fn lines(folder: &Path, f: &str) -> Vec<Value> {
 async fn correct_run_is_valid_and_its_folder_is_complete() {
     let out = tempfile::tempdir().unwrap();
     let report = go_until(plan(&out), has_many_ops).await;
-    assert_eq!((report.verdict, report.exit_code()), ("valid", 0), "{:?}", report.reason);
+    assert_valid(&report);
     assert!(report.figures.p50_ms.is_some());
 
     let folder = out.path().join("latest");
@@ -234,7 +246,7 @@ async fn fail_fast_ends_the_run_at_the_first_violation() {
 async fn fail_fast_does_not_end_a_valid_run() {
     let out = tempfile::tempdir().unwrap();
     let report = go_until(Plan { fail_fast: true, ..plan(&out) }, has_many_ops).await;
-    assert_eq!(report.verdict, "valid", "{}", reasons_and_notes(&report));
+    assert_valid(&report);
     assert_eq!(lines(&report.folder, "await-health").len(), 2);
 }
 
@@ -282,7 +294,7 @@ async fn kinds_of_fault_without_time_are_reported_as_untested() {
     let rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
     let short = Plan { nemesis: Kinds::of([Kind::Pause, Kind::Kill]), rhythm, ..plan(&out) };
     let report = go_until(short, has_ops_and_effective_fault).await;
-    assert_eq!(report.verdict, "valid", "{}", reasons_and_notes(&report));
+    assert_valid(&report);
     let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     assert_eq!(results["untested"].as_array().unwrap().len(), 1);
@@ -337,7 +349,7 @@ async fn paused_node_loses_no_data() {
     let out = tempfile::tempdir().unwrap();
     let paused = Plan { nemesis: Kinds::of([Kind::Pause]), ..plan(&out) };
     let report = go_until(paused, has_ops_and_effective_fault).await;
-    assert_eq!(report.verdict, "valid", "{}", reasons_and_notes(&report));
+    assert_valid(&report);
     let state = |f: &str| lines(&report.folder, f)[1]["value"]["evidence"]["states"][0].clone();
     let (before, after) = (state("pause"), state("heal-pause"));
     assert_eq!((&before["node"], &before["state"]), (&Value::from("n1"), &Value::from("T")));

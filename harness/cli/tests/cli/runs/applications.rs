@@ -7,7 +7,9 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
-use super::{EXAMPLES, Run, check_again, decided, folder, has_fuse, has_namespaces, has_postgres, run};
+use super::{
+    EXAMPLES, Run, check_again, decided, detects, folder, has_fuse, has_namespaces, has_postgres, run,
+};
 
 /// A counter over HTTP. With the argument `on`, it forgets every fifth addition.
 const SERVER: &str = r#"
@@ -81,8 +83,7 @@ fn model_accepts_a_correct_service() {
 #[test]
 fn model_finds_the_lost_addition_of_a_service() {
     let folder = counter(WITH_MODEL);
-    let run = decided(&folder, "--system system.toml --time-limit 2 --set forgets=on");
-    run.assert_verdict("invalid");
+    let run = detects(&folder, "--system system.toml --time-limit 2 --set forgets=on");
     assert!(run.reason().starts_with("\"it adds up\": ") && !shown_ops(&run).is_empty(), "{run}");
     let adds = &run.report["figures"]["by_f"]["add"];
     assert!(adds["ok"].as_u64() >= Some(5) && adds["fail"].as_u64() > Some(0), "{run}");

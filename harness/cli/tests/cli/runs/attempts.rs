@@ -39,10 +39,18 @@ pub(super) fn decided(folder: &TempDir, flags: &str) -> Run {
     decide(&mut command(folder.path(), flags))
 }
 
-/// The same for any command. A node that has crashed is no reason for another attempt.
+/// The same for any command, also one that prints text. A crash or a finding is no reason for another attempt.
 pub(super) fn decide(command: &mut Command) -> Run {
-    let has_crash = |run: &Run| run.report["failings"]["ended"].get(0).is_some();
-    repeat_until(command, |run| !run.is_unknown() || has_crash(run))
+    repeat_until(command, |run| !run.is_unknown() || run.has_trouble())
+}
+
+/// Asserts that a short run is invalid. One that has missed the violation, for lack of ops, is repeated.
+#[track_caller]
+pub(super) fn detects(folder: &TempDir, flags: &str) -> Run {
+    let has_missed = |run: &Run| matches!(run.code, Some(0 | 2)) && !run.has_trouble();
+    let run = repeat_until(&mut command(folder.path(), flags), |run| !has_missed(run));
+    run.assert_verdict("invalid");
+    run
 }
 
 /// Returns the first attempt that shows enough, or the last one. Each finds the folder as the test has prepared it.

@@ -1,9 +1,10 @@
 //! `harness bench cache` with real servers. No test asserts a speed.
 
-use std::process::{Command, Output};
+use std::process::Command;
 
 use serde_json::Value;
 
+use super::attempts::repeat_until;
 use super::is_installed;
 
 fn bench(arguments: &[&str]) -> Command {
@@ -12,10 +13,12 @@ fn bench(arguments: &[&str]) -> Command {
     command
 }
 
+/// A busy machine can spoil a turn, so a benchmark without figures is repeated.
 fn measured(arguments: &[&str]) -> Value {
-    let Output { status, stdout, stderr } = bench(arguments).output().unwrap();
-    assert!(status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&stderr));
-    serde_json::from_slice(&stdout).unwrap()
+    let folder = tempfile::tempdir().unwrap();
+    let run = repeat_until(bench(arguments).current_dir(&folder), |run| run.code == Some(0));
+    assert_eq!(run.code, Some(0), "{arguments:?}: {run}");
+    run.report
 }
 
 /// A short measurement of a few keys. In each turn a command must be answered, also on a busy machine.

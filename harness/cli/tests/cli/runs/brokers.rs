@@ -50,6 +50,6 @@ fn queue_is_drained_and_its_losses_are_counted() {
 
 #[test]
 fn event_store_keeps_its_topics_under_faults() {
-    let flags = "--system event-store --workload topic --nemesis partition,kill --interval 2,1 --time-limit 8 --rate 200";
+    let flags = "--system event-store --workload topic --nemesis partition,kill --interval 2,1 --time-limit 8 --rate 200 --seed 1";
     survives(&folder(&[]), flags, &["partition", "kill"]);
 }

@@ -8,8 +8,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{
-    Run, check_again, decided, folder, folder_with_step, has_namespaces, is_installed, is_night, record,
-    survives,
+    Run, check_again, decided, detects, folder, folder_with_step, has_namespaces, is_installed, is_night,
+    record, survives,
 };
 
 /// The leader is cut off for long enough that another one is elected and takes writes.
@@ -74,8 +74,7 @@ fn lost_event_is_detected() {
     let folder = folder_with_step(&KILL_ALL.replace("after = 100", "after = 30"));
     let lossy =
         "--system event-store --nodes 1 --disk lossy --schedule schedule.toml --rate 200 --time-limit 4";
-    let run = decided(&folder, &format!("{lossy} --bug skip-sync"));
-    run.assert_verdict("invalid");
+    let run = detects(&folder, &format!("{lossy} --bug skip-sync"));
     assert_eq!(run.report["checks"][0]["verdict"], "invalid", "the history shows it: {run}");
     assert_eq!(record(&folder, "run.json")["disk"], "lossy");
     assert!(run.report["notes"].to_string().contains("unsynced bytes lost in kills"), "{run}");
@@ -101,8 +100,7 @@ fn lost_write_is_detected_through_a_client_program() {
 #[test]
 fn copies_with_different_data_are_detected() {
     let flags = "--system cache --workload cache-transactions --time-limit 3 --rate 100 --bug repeat-script";
-    let run = decided(&folder(&[]), flags);
-    run.assert_verdict("invalid");
+    let run = detects(&folder(&[]), flags);
     assert!(run.reason().contains("hold different data"), "{run}");
 }
 

@@ -3,8 +3,8 @@
 //! The gate has one real run for each protocol, each mechanism of a fault and each kind of detection, and
 //! `.ci/budget.toml` limits their number. The others are marked `#[ignore]`, and `.ci/nightly` runs them.
 //!
-//! A test demands the same by day and at night. A correct system must be *valid*, and its faults must have taken effect:
-//! see [`survives`]. Load can keep a fault from meeting any client, so a run that shows too little is repeated twice.
+//! A correct system must be *valid*, and its faults must have taken effect: see [`survives`]. Load can keep a fault from
+//! meeting any client, so a run that shows too little is repeated twice.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -13,7 +13,7 @@ use std::{env, fs};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use self::attempts::{assert_survives, decide, decided, survives};
+use self::attempts::{assert_survives, decide, decided, detects, survives};
 use self::machine::{has_fuse, has_namespaces, has_postgres, is_installed};
 use self::outcome::Run;
 

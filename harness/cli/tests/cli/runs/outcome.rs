@@ -49,6 +49,11 @@ impl Run {
         assert_eq!(self.report["failings"]["stuck"], json!([]), "{self}");
     }
 
+    /// Whether a node has crashed, or the two checks of the history disagree.
+    pub(super) fn has_trouble(&self) -> bool {
+        ["ended by itself", "the check during the run found"].iter().any(|words| self.stdout.contains(words))
+    }
+
     pub(super) fn is_unknown(&self) -> bool {
         self.code == Some(2)
     }

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::processes::{becomes_true, children, runs};
 use super::{
-    Run, assert_survives, command, decided, evidence, folder, folder_with_step, has_fuse, has_namespaces,
+    Run, command, decided, detects, evidence, folder, folder_with_step, has_fuse, has_namespaces,
     has_postgres, is_installed, run, survives,
 };
 
@@ -93,16 +93,16 @@ fn missing_sync_is_detected() {
     }
 }
 
-/// At this moment, the rename of the last acknowledged write is certain to be unsynced.
+/// At this moment, the rename of the last acknowledged write is certain to be unsynced. The loss shows only if a read
+/// comes before the next write, so there is one client, and the power fails often.
 #[test]
 fn power_failure_at_a_sync_reveals_a_lost_rename() {
     if !has_fuse() {
         return;
     }
     let folder =
-        folder_with_step(&format!("on = {{ sync = '*.new', nth = 5 }}\nevery = '3s'\n{POWER_FAILS}"));
-    let run = decided(&folder, &format!("{OWN_SYSTEM} --workload register --fail-fast --time-limit 40"));
-    run.assert_verdict("invalid");
+        folder_with_step(&format!("on = {{ sync = '*.new', nth = 5 }}\nevery = '1500ms'\n{POWER_FAILS}"));
+    let run = detects(&folder, &format!("{OWN_SYSTEM} --concurrency 1 --fail-fast --time-limit 40"));
     assert!(run.stderr.contains("n1 is held at `sync values.json.new`"), "{run}");
     assert!(run.report["notes"].to_string().contains("`rename values.json.new to values.json`"), "{run}");
 
@@ -224,7 +224,7 @@ fn node_can_be_paused_and_killed_during_a_stuck_sync() {
                  [[step]]\nat = '1s'\nlasting = '500ms'\nfault = 'pause'\nnodes = 'all'\n\
                  [[step]]\nat = '3s'\nlasting = '500ms'\nfault = 'kill'\nnodes = 'all'";
     let folder = folder_with_step(steps);
-    assert_survives(&mut command(folder.path(), &format!("{OWN_SYSTEM} --time-limit 9")), &["pause", "kill"]);
+    survives(&folder, &format!("{OWN_SYSTEM} --time-limit 9"), &["slow-disk", "pause", "kill"]);
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn system_file_can_name_a_sql_database() {
 #[test]
 fn killed_postgres_loses_no_transaction() {
     if has_postgres() {
-        let faults = "--nemesis kill,pause,restart --interval 1,1 --time-limit 9 --rate 200";
+        let faults = "--nemesis kill,pause,restart --interval 1,1 --time-limit 9 --rate 200 --seed 1";
         let flags = format!("--system postgres --isolation read-committed {faults}");
         survives(&folder(&[]), &flags, &["kill", "pause", "restart"]);
     }

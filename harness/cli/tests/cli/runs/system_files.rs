@@ -79,8 +79,9 @@ fn fault_lasts_until_another_node_takes_writes() {
 fn run_without_the_promised_failover_is_unknown() {
     let Some(folder) = system(ELECTION) else { return };
     let flags = "--system system.toml --nemesis kill --set takeover=1000 --failover-timeout 1 --time-limit 7";
-    let run = repeat_until(&mut command(folder.path(), flags), |run| !run.faults().is_empty());
+    let run = repeat_until(&mut command(folder.path(), flags), |run| run.lacks_effects(&["kill"]).is_empty());
 
+    assert_eq!(run.lacks_effects(&["kill"]), [""; 0], "{run}");
     run.assert_verdict("unknown");
     assert!(run.reason().contains("no other node took over from"), "{run}");
 }
