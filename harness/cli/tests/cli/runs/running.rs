@@ -16,6 +16,8 @@ use super::{Run, assert_survives, command, decide, folder, has_namespaces, has_p
 const PASSWORD: &str = "s3cr/et:p@ss";
 const IN_URL: &str = "s3cr%2Fet%3Ap%40ss";
 const SHORT: &str = "--time-limit 1.5";
+/// Logins with TLS and SCRAM are slow without optimization, and count towards the timeout of a client's first op.
+const FEW_LOGINS: &str = "--concurrency 2";
 
 /// Makes the authority `ca`, a certificate from it for `localhost`, and the self-signed certificate `other`.
 const CERTIFICATES: &str = "set -e
@@ -104,7 +106,8 @@ impl Server {
     /// Asserts that each workload that a SQL client serves, other than transactions, is valid.
     fn assert_sql_workloads(&self, url: &str) {
         for workload in ["cas-register", "set", "counter", "unique-ids", "bank", "lock"] {
-            self.run(&format!("--system {url} --workload {workload} --time-limit 1")).assert_verdict("valid");
+            self.run(&format!("--system {url} --workload {workload} {FEW_LOGINS} --time-limit 2"))
+                .assert_verdict("valid");
         }
     }
 
@@ -146,7 +149,7 @@ fn postgres_is_left_as_it_was_found() {
     let before = dump();
     assert!(before.contains("COPY public.lists (id)"), "{before}");
 
-    let flags = "HOST/scratch?sslrootcert=ca.pem --isolation read-committed";
+    let flags = format!("HOST/scratch?sslrootcert=ca.pem --isolation read-committed {FEW_LOGINS}");
     let first = server.run(&format!("--system postgres://tester:{IN_URL}@{flags} {SHORT}"));
     first.assert_verdict("valid");
     assert!(first.stderr.contains("this run creates the tables harness_"), "{first}");
