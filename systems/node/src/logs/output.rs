@@ -180,16 +180,15 @@ mod tests {
     #[test]
     fn lines_lost_on_full_disk_are_counted() {
         let (output, allow, text) = gated();
-        for answer in [Ok(100), Ok(4), full(), full()] {
-            allow.send(answer).unwrap();
-        }
+        // All lines are queued before the first write fails. Otherwise a report could come between them.
         for line in ["first\n", "second\n", "third\n"] {
             output.push(line.into());
         }
-        // The rest of the second line and the whole third one were rejected.
-        while output.waiting().bytes > 0 {
-            std::thread::yield_now();
+        // The rest of the second line and the whole third one are rejected.
+        for answer in [Ok(100), Ok(4), full(), full()] {
+            allow.send(answer).unwrap();
         }
+        output.flush(LONG);
         drop(allow);
         output.push("fourth\n".into());
         output.flush(LONG);
@@ -204,9 +203,7 @@ mod tests {
         let (output, allow, text) = gated();
         allow.send(full()).unwrap();
         output.push("first\n".into());
-        while output.waiting().bytes > 0 {
-            std::thread::yield_now();
-        }
+        output.flush(LONG);
         drop(allow);
         output.push("second\n".into());
         output.flush(LONG);
