@@ -299,7 +299,7 @@ impl<D: Disk> Wal<D> {
         self.steps.push_back(Step::Done(self.group));
         if self.waiting.is_empty() {
             let early = self.advance();
-            debug_assert!(!matches!(early, Some(Completion::Durable(_))), "a group takes at least one sync");
+            assert!(!matches!(early, Some(Completion::Durable(_))), "a group takes at least one sync");
         }
         self.failed.clone().map_or(Ok(self.group), Err)
     }
@@ -432,7 +432,7 @@ impl<D: Disk> Wal<D> {
         self.steps.extend(steps);
         if self.waiting.is_empty() && self.failed.is_none() {
             let early = self.advance();
-            debug_assert!(early.is_none(), "each of these steps takes a sync");
+            assert!(early.is_none(), "each of these steps takes a sync");
         }
     }
 
