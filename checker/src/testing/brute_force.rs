@@ -254,6 +254,11 @@ pub(crate) fn without_stall(check: impl Fn() -> Verdict) -> Verdict {
     check()
 }
 
+/// So many cases in `.ci/nightly`, and a quarter of them otherwise.
+pub(crate) fn cases(at_night: u32) -> u32 {
+    if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 4 }
+}
+
 /// Runs at least so many cases; `PROPTEST_CASES` can increase it.
 pub(crate) fn runner(cases: u32) -> TestRunner {
     let asked = Config::default();
@@ -297,9 +302,8 @@ fn default_engine_agrees_with_brute_force() {
     agrees(Setup::default(), 12_000);
 }
 
-/// Compares so many cases in `.ci/nightly`, and a quarter of them otherwise.
-fn agrees(setup: Setup, cases: u32) {
-    let cases = if std::env::var_os("HARNESS_NIGHT").is_some() { cases } else { cases / 4 };
+fn agrees(setup: Setup, cases_at_night: u32) {
+    let cases = cases(cases_at_night);
     let seen = std::cell::Cell::new((0, 0));
     let outcome = runner(cases).run(&histories(Values::Few), |history| {
         let (valid, invalid) = seen.get();
@@ -330,7 +334,7 @@ fn agrees(setup: Setup, cases: u32) {
 #[test]
 fn named_ops_contradict_each_other_with_unique_writes() {
     let refuted = std::cell::Cell::new(0);
-    let outcome = runner(12_000).run(&histories(Values::Unique), |history| {
+    let outcome = runner(cases(12_000)).run(&histories(Values::Unique), |history| {
         if let Verdict::Invalid { witness } = without_stall(|| register().check(&history, &Budget::default()))
         {
             refuted.set(refuted.get() + 1);
@@ -356,7 +360,7 @@ fn named_ops_contradict_each_other_with_unique_writes() {
         Ok(())
     });
     outcome.unwrap();
-    assert!(refuted.get() > 2_000, "{} invalid histories", refuted.get());
+    assert!(refuted.get() > cases(2_000), "{} invalid histories", refuted.get());
 }
 
 /// After how many histories a broken checker is noticed; `None` if it is not.

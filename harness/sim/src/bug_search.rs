@@ -277,40 +277,9 @@ mod tests {
     }
 
     #[test]
-    fn bug_is_found_and_control_has_no_false_alarm() {
-        let stop = AtomicBool::new(false);
-        let budget = Duration::from_mins(10);
-        let result = search_raft(Bug::AckBeforeQuorum, Visibility::WhiteBox, budget, &mut |_| {}, &stop);
-        let found = result.found.expect("the bug breaks an invariant at the first election");
-        assert_eq!(found.plan.run(found.seed).outcome.to_string(), found.sentence, "the seed repeats it");
-        let control = control(Visibility::WhiteBox, budget, &mut |_| {}, &stop);
-        assert!(
-            false_alarm(&control, Visibility::WhiteBox).is_none(),
-            "{:?}",
-            false_alarm(&control, Visibility::WhiteBox)
-        );
-        assert!(control.lasted >= budget.as_nanos() && !control.stopped);
-    }
-
-    #[test]
-    fn black_box_search_finds_fewer_bugs_but_some() {
-        let stop = AtomicBool::new(false);
-        let budget = Duration::from_mins(5);
-        let found = |bug, visibility| search_raft(bug, visibility, budget, &mut |_| {}, &stop).found;
-        assert!(found(Bug::ForgetVote, Visibility::WhiteBox).is_some());
-        assert!(
-            found(Bug::ForgetVote, Visibility::BlackBox).is_none(),
-            "two votes in one term are not visible to clients by themselves"
-        );
-        let lost =
-            found(Bug::CountHalf, Visibility::BlackBox).expect("two halves of the cluster can both decide");
-        let ended = lost.kind == OutcomeKind::Broken && lost.sentence.contains(" halted: ");
-        assert!(
-            ended || matches!(lost.kind, OutcomeKind::Invalid | OutcomeKind::Stuck),
-            "no client sees: {}",
-            lost.sentence
-        );
-        let kinds: Vec<Kinds> = plans(Visibility::BlackBox).into_iter().map(|plan| plan.kinds).collect();
-        assert!(kinds.iter().all(|kinds| kinds.as_slice().iter().all(|kind| PROCESS_FAULTS.contains(kind))));
+    fn black_box_plans_have_only_faults_of_real_processes() {
+        for plan in plans(Visibility::BlackBox) {
+            assert!(plan.kinds.as_slice().iter().all(|kind| PROCESS_FAULTS.contains(kind)), "{plan:?}");
+        }
     }
 }

@@ -109,12 +109,12 @@ mod tests {
     use crate::register::Register;
     use crate::span::{by_key, spans};
     use crate::testing::Mutant;
-    use crate::testing::brute_force::{Values, explainable, histories, runner};
+    use crate::testing::brute_force::{Values, cases, explainable, histories, runner};
 
     #[test]
     fn explainable_history_has_no_impossible_answer() {
         let found = std::cell::Cell::new(0);
-        let outcome = runner(8_000).run(&histories(Values::Unique), |history| {
+        let outcome = runner(cases(8_000)).run(&histories(Values::Unique), |history| {
             for (_, attempts) in by_key(&history) {
                 let (meter, spans) =
                     (Meter::new(&Budget::default()), spans(&attempts, u64::MAX, Mutant::None));
@@ -131,6 +131,6 @@ mod tests {
             Ok(())
         });
         outcome.unwrap();
-        assert!(found.get() > 100, "{} were first_impossible_answer", found.get());
+        assert!(found.get() > cases(100), "{} answers were impossible", found.get());
     }
 }

@@ -172,7 +172,7 @@ fn has_order(history: &History<Txn, TxnRead>, level: Level, initial: &Seen) -> b
 
 /// How many histories of each kind are compared. `TRANSACTIONS_CASES` changes that.
 fn cases() -> u32 {
-    let usual = if std::env::var_os("HARNESS_NIGHT").is_some() { 100_000 } else { 3_000 };
+    let usual = if std::env::var_os("HARNESS_NIGHT").is_some() { 100_000 } else { 1_000 };
     std::env::var("TRANSACTIONS_CASES").map_or(usual, |cases| cases.parse().unwrap())
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn combined_verdict(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use checker::Witness;
 
     use super::*;
@@ -46,14 +46,9 @@ mod tests {
         Check { name: "register", verdict, remarks: Vec::new() }
     }
 
-    fn valid() -> Check {
-        check(Verdict::Valid { linearization: None })
-    }
-
-    #[test]
-    fn contradiction_decides_over_doubts_and_doubts_over_valid() {
+    pub(crate) fn invalid(sentence: &str) -> Verdict {
         let witness = Witness {
-            sentence: "n1 answered 1 after 2".to_owned(),
+            sentence: sentence.to_owned(),
             key: None,
             by: checker::By { engine: "zones".into(), since: "every value is written once".into() },
             prefix_ends: 3,
@@ -64,7 +59,16 @@ mod tests {
             others: 0,
             states: Vec::new(),
         };
-        let invalid = check(Verdict::Invalid { witness: Box::new(witness) });
+        Verdict::Invalid { witness: Box::new(witness) }
+    }
+
+    fn valid() -> Check {
+        check(Verdict::Valid { linearization: None })
+    }
+
+    #[test]
+    fn contradiction_decides_over_doubts_and_doubts_over_valid() {
+        let invalid = check(invalid("n1 answered 1 after 2"));
         let doubt = ["no fault took effect".to_owned()];
         assert_eq!(combined_verdict(&[valid()], &[], None, &[]), ("valid", None));
         assert_eq!(combined_verdict(&[valid()], &[], None, &doubt), ("unknown", Some(doubt[0].clone())));

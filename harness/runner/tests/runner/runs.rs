@@ -82,9 +82,11 @@ fn has_ops_and_effective_fault(report: &Report) -> bool {
     has_many_ops(report) && report.faults.iter().any(|fault| fault.took_effect)
 }
 
-/// Whether every fault had an effect, unless no client was active meanwhile.
+/// Whether some fault had an effect, and so had every other one during which a client was active.
 fn faults_took_effect(report: &Report) -> bool {
-    !report.faults.is_empty() && report.faults.iter().all(|fault| fault.took_effect || fault.ops == 0)
+    let faults = &report.faults;
+    faults.iter().any(|fault| fault.took_effect)
+        && faults.iter().all(|fault| fault.took_effect || fault.ops == 0)
 }
 
 /// All reasons and notes of a report.

@@ -408,24 +408,3 @@ impl Shrinker<'_> {
 fn cost(result: &RunResult) -> u64 {
     RUN_COST + result.coverage.events
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// If repeating a run changed it, rare failures would be lost at once.
-    #[test]
-    fn recorded_ops_repeat_the_same_run() {
-        let kinds = nemesis::Kinds::of(nemesis::Kind::SIMULATED);
-        let plan = Plan { kinds, time_limit: Duration::from_secs(10), ..Plan::default() };
-        let other: Vec<u64> = (0..40)
-            .filter(|seed| {
-                let config = plan.config(*seed);
-                let observed = plan.observe(&config, RunOptions::none());
-                let again = Case::of(&plan, &config, &observed).run(RunOptions::none());
-                again.result.digest != observed.result.digest
-            })
-            .collect();
-        assert!(other.is_empty(), "{other:?}");
-    }
-}

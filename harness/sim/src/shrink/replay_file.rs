@@ -310,6 +310,15 @@ impl Plan {
         self.observe(&self.config(seed), options).into()
     }
 
+    /// The whole run of this seed, which minimizing starts from.
+    // Public for its test. A unit test that runs a whole simulation would make Cargo optimize all of it a second time.
+    #[doc(hidden)]
+    pub fn replay_file(&self, seed: u64) -> ReplayFile {
+        let config = self.config(seed);
+        let observed = self.observe(&config, RunOptions::none());
+        ReplayFile::of(&Case::of(self, &config, &observed))
+    }
+
     /// Minimizes the failed run of this seed. `progress` is called with the numbers of ops and faults that are left,
     /// and with the events of all runs so far. When `stop` is raised, the smallest case so far is returned.
     ///

@@ -60,3 +60,13 @@ fn replay_file_repeats_its_run() {
     assert_eq!(first.result.trace, again.result.trace);
     assert_eq!(first.history, again.history);
 }
+
+/// If repeating a run changed it, minimizing would lose rare failures at once.
+#[test]
+fn recorded_ops_repeat_the_same_run() {
+    let plan = plan(Name::Register, 10);
+    for seed in 0..crate::seeds(10) {
+        let again = plan.replay_file(seed).run(RunOptions::none()).unwrap();
+        assert_eq!(again.result.digest, plan.run(seed).digest, "seed {seed}");
+    }
+}

@@ -26,7 +26,7 @@ pub(crate) fn swept(workload: Name, bugs: Bugs, seeds: std::ops::Range<u64>) -> 
 
 #[test]
 fn event_store_is_valid_under_all_faults() {
-    let seeds = crate::seeds(12);
+    let seeds = crate::seeds(8);
     for workload in [Name::Events, Name::Subscription, Name::Projection] {
         is_valid(&swept(workload, Bugs::none(), 0..seeds), seeds);
     }

@@ -11,6 +11,7 @@ mod members;
 mod power;
 mod rot;
 mod scripts;
+mod searching;
 mod sessions;
 mod shrinking;
 mod slow;

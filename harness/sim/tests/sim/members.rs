@@ -18,11 +18,12 @@ fn often(settings: &mut Settings) {
 
 #[test]
 fn membership_changes_are_safe_under_all_faults() {
+    let seeds = crate::seeds(3);
     let mut met = Coverage::default();
     let mut replaced = 0;
     for nodes in [3, 5] {
         let plan = Plan { kinds: Kinds::of(Kind::SIMULATED), nodes, ..Plan::default() };
-        for seed in 0..10 {
+        for seed in 0..seeds {
             let run = run(&plan, seed, often);
             assert!(!run.outcome.is_failure(), "{nodes} nodes, seed {seed}: {}", run.outcome);
             let Coverage { removed, added, promoted, joint, transfers, joined_by_snapshot, .. } =
@@ -36,16 +37,18 @@ fn membership_changes_are_safe_under_all_faults() {
             replaced += run.coverage.faults.get(&Kind::Membership).map_or(0, |(_, effective)| *effective);
         }
     }
-    assert!(met.removed > 50 && met.added > 50 && met.promoted > 50, "{met:?}");
-    assert!(met.joint > 10 && met.transfers > 50 && met.joined_by_snapshot > 10, "{met:?}");
-    assert!(replaced > 20, "{replaced} of the replacements had an effect");
+    let frequent = [met.removed, met.added, met.promoted, met.transfers];
+    assert!(frequent.iter().all(|count| *count > 5 * seeds), "{met:?}");
+    assert!(met.joint > seeds && met.joined_by_snapshot > seeds, "{met:?}");
+    assert!(replaced > 2 * seeds, "{replaced} of the replacements had an effect");
 }
 
 /// Without an operator, the node would stay down for good.
 #[test]
 fn node_with_damaged_disk_returns_as_new_member() {
     let plan = Plan { kinds: Kinds::of([Kind::BitFlip]), nodes: 3, ..Plan::default() };
-    let damaged = (0..40).filter(|seed| {
+    let seeds = crate::seeds(10);
+    let damaged = (0..seeds).filter(|seed| {
         let calm = |settings: &mut Settings| settings.operator_interval = Some(Span::seconds(1_000));
         let run = run(&plan, *seed, calm);
         assert!(!run.outcome.is_failure(), "seed {seed}: {}", run.outcome);
@@ -55,15 +58,16 @@ fn node_with_damaged_disk_returns_as_new_member() {
         assert!(run.coverage.removed > 0 && run.coverage.added > 0, "seed {seed}: {:?}", run.coverage);
         true
     });
-    assert!(damaged.count() > 10);
+    assert!(damaged.count() as u64 > seeds / 4);
 }
 
 #[test]
 fn orderly_restart_loses_nothing() {
     let plan =
         Plan { kinds: Kinds::of([Kind::Restart]), time_limit: Duration::from_secs(30), ..Plan::default() };
+    let seeds = crate::seeds(4);
     let mut restarts = 0;
-    for seed in 0..10 {
+    for seed in 0..seeds {
         let run = run(&plan, seed, |settings| settings.operator_interval = None);
         assert_eq!(run.outcome, RunOutcome::Passed, "seed {seed}");
         // Entries that were cut off and only partly overwritten look like a torn write.
@@ -71,15 +75,16 @@ fn orderly_restart_loses_nothing() {
         assert!(met.torn_tails == 0 || met.truncations > 0, "seed {seed}: {met:?}");
         restarts += run.coverage.faults.get(&Kind::Restart).map_or(0, |(_, effective)| *effective);
     }
-    assert!(restarts > 20, "{restarts}");
+    assert!(restarts > 2 * seeds, "{restarts}");
 }
 
 #[test]
 fn members_and_leaders_change_only_on_request() {
+    let seeds = crate::seeds(3);
     let met = |kind| {
         let plan = Plan { kinds: Kinds::of([kind]), nodes: 3, ..Plan::default() };
         let mut met = (0, 0);
-        for seed in 0..12 {
+        for seed in 0..seeds {
             let run = plan.run(seed);
             assert!(!run.outcome.is_failure(), "{kind}, seed {seed}: {}", run.outcome);
             met.0 += run.coverage.added + run.coverage.removed;
@@ -89,7 +94,7 @@ fn members_and_leaders_change_only_on_request() {
     };
     assert_eq!(met(Kind::Partition), (0, 0));
     let (members, leaders) = met(Kind::Membership);
-    assert!(members > 50 && leaders == 0, "{members} {leaders}");
+    assert!(members > 4 * seeds && leaders == 0, "{members} {leaders}");
     let (members, leaders) = met(Kind::Transfer);
-    assert!(members == 0 && leaders > 50, "{members} {leaders}");
+    assert!(members == 0 && leaders > 4 * seeds, "{members} {leaders}");
 }

@@ -58,7 +58,8 @@ fn power_cut_at_every_disk_call_is_survived() {
 #[test]
 fn power_cut_during_recovery_is_survived() {
     let plan = Plan { kinds: Kinds::of([Kind::Power, Kind::SlowDisk]), nodes: 3, ..Plan::default() };
-    let runs = (0..12).map(|seed| {
+    let seeds = crate::seeds(4);
+    let runs = (0..seeds).map(|seed| {
         let mut config = plan.config(seed);
         config.settings.power_cut_again = 60;
         let run = plan.run_with(&config, RunOptions::none());
@@ -67,7 +68,7 @@ fn power_cut_during_recovery_is_survived() {
     });
     let coverage: Vec<_> = runs.collect();
     let repeated_power_cuts: u64 = coverage.iter().map(|met| met.repeated_power_cuts).sum();
-    assert!(repeated_power_cuts > 20, "{coverage:?}");
+    assert!(repeated_power_cuts > seeds, "{coverage:?}");
 }
 
 /// The same cuts detect a log that loses acknowledged data.

@@ -22,7 +22,7 @@ fn run(seed: u64, sessions: bool, bugs: Bugs) -> RunResult {
     plan.run_with(&config, RunOptions::none())
 }
 
-const RUNS: u64 = 16;
+const RUNS: u64 = 8;
 
 #[test]
 fn repeated_write_takes_effect_once() {

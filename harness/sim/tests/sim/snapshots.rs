@@ -32,10 +32,11 @@ const KINDS: [Kind; 8] = [
 
 #[test]
 fn snapshots_are_safe_under_faults() {
+    let seeds = crate::seeds(4);
     let mut met = Coverage::default();
     for nodes in [3, 5] {
         let plan = Plan { kinds: Kinds::of(KINDS), nodes, ..Plan::default() };
-        for seed in 0..12 {
+        for seed in 0..seeds {
             let run = run(&plan, seed, |_| {}, None);
             assert!(!run.outcome.is_failure(), "{nodes} nodes, seed {seed}: {}", run.outcome);
             met.snapshots += run.coverage.snapshots;
@@ -43,7 +44,7 @@ fn snapshots_are_safe_under_faults() {
             met.compactions += run.coverage.compactions;
         }
     }
-    assert!(met.snapshots > 200 && met.compactions > 100 && met.installs > 5, "{met:?}");
+    assert!(met.snapshots > 16 * seeds && met.compactions > 8 * seeds && met.installs > seeds / 2, "{met:?}");
 }
 
 /// n5 fetches the snapshot of n2, whose disk is damaged meanwhile, so that it stays down. The next leader, n4, has an

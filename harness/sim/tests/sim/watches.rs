@@ -14,10 +14,13 @@ use crate::stored_seeds::replay;
 
 #[test]
 fn watches_and_leases_are_valid_under_all_faults() {
-    for (workload, own_situations) in [(Name::Watch, 5), (Name::Lock, 6)] {
-        let swept = swept(workload, Bugs::none(), 0..20);
+    // A renewal rarely beats an expiry, so locks need more seeds.
+    for (workload, seeds, own_situations) in [(Name::Watch, 8, 5), (Name::Lock, 20, 6)] {
+        let seeds = crate::seeds(seeds);
+        let swept = swept(workload, Bugs::none(), 0..seeds);
         assert!(swept.failed.is_none(), "{:?}", swept.failed.map(|(seed, run)| (seed, run.outcome)));
-        assert!(swept.conclusive > 17 && swept.counts.ok > 5000, "{:?} {:?}", swept.unproven, swept.counts);
+        assert!(swept.conclusive >= seeds * 9 / 10, "{:?}", swept.unproven);
+        assert!(swept.counts.ok > 250 * seeds, "{:?}", swept.counts);
         let own = swept.table.situations.iter().filter(|(name, _)| !sim::SITUATIONS.contains(name));
         let occurred = own.filter(|(_, (runs, _))| *runs > 0).count();
         assert_eq!(occurred, own_situations, "{:?}", swept.table.situations);

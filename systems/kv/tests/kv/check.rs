@@ -73,7 +73,7 @@ fn write() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(crate::cases(2000))]
 
     #[test]
     fn branch_is_refused_if_two_writes_collide(steps in vec(write(), 2..6)) {

@@ -256,7 +256,7 @@ fn everything(revision: i64) -> Range {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(800))]
+    #![proptest_config(crate::cases(800))]
 
     #[test]
     fn store_behaves_like_reference_at_every_revision(

@@ -24,10 +24,20 @@ pub(super) fn survives(folder: &TempDir, flags: &str, faults: &[&str]) -> Run {
 /// The same for any command that prints the JSON of a run.
 #[track_caller]
 pub(super) fn assert_survives(command: &mut Command, faults: &[&str]) -> Run {
+    assert_survives_until(command, faults, || true)
+}
+
+/// The same for a test that needs more evidence than the effect of each fault, and must assert it afterwards.
+#[track_caller]
+pub(super) fn assert_survives_until(
+    command: &mut Command,
+    faults: &[&str],
+    has_evidence: impl Fn() -> bool,
+) -> Run {
     assert!(!faults.is_empty(), "a run without faults survives nothing: use `decided`");
     let run = repeat_until(command, |run| {
         run.assert_harmless();
-        !run.is_unknown() && run.lacks_effects(faults).is_empty()
+        !run.is_unknown() && run.lacks_effects(faults).is_empty() && has_evidence()
     });
     run.assert_verdict("valid");
     assert_eq!(run.lacks_effects(faults), [""; 0], "these faults had no effect: {run}");

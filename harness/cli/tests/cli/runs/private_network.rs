@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
+use super::attempts::assert_survives_until;
 use super::processes::becomes_true;
 use super::{
     EXAMPLES, Run, assert_survives, command, decided, evidence, folder, has_namespaces, is_installed, run,
@@ -37,7 +38,13 @@ fn ordinary_user_gets_bad_packets_partitions_and_a_capture() {
     let out = folder(&[("schedule.toml", &format!("{bad_packets}[[step]]\n{cut_clients}"))]);
     let flags = "--schedule schedule.toml --time-limit 7 --capture";
     let mut as_user = command_in("unshare --map-user=1000 --map-group=1000", &out, flags);
-    assert_survives(&mut as_user, &["packets", "partition"]);
+    let fates = [("lost", "dropped: lost"), ("duplicated", "duplicate\0"), ("overtaken", "reordered")];
+    let packets = |fate: &str| -> u64 {
+        let links = evidence(&out, "heal-packets").remove(0)["packets"].take();
+        links.as_object().unwrap().values().map(|link| link[fate].as_u64().unwrap()).sum()
+    };
+    let has_all_fates = || fates.iter().all(|(fate, _)| packets(fate) > 0);
+    assert_survives_until(&mut as_user, &["packets", "partition"], has_all_fates);
 
     // Each of the six clients can have had one reply in flight when the partition began.
     let history = fs::read_to_string(out.path().join("latest/history.jsonl")).unwrap();
@@ -48,13 +55,10 @@ fn ordinary_user_gets_bad_packets_partitions_and_a_capture() {
     assert!(successes <= 6 && during.len() > successes, "{during:#?}");
     assert!(evidence(&out, "heal-partition")[0]["links"]["clients→n1"]["bytes"].as_u64() > Some(0));
 
-    let links = evidence(&out, "heal-packets").remove(0)["packets"].take();
     let capture = fs::read(out.path().join("latest/traffic.pcapng")).unwrap();
     let capture = String::from_utf8_lossy(&capture);
-    for (count, comment) in
-        [("lost", "dropped: lost"), ("duplicated", "duplicate\0"), ("overtaken", "reordered")]
-    {
-        let count: u64 = links.as_object().unwrap().values().map(|link| link[count].as_u64().unwrap()).sum();
+    for (fate, comment) in fates {
+        let count = packets(fate);
         assert!(count <= capture.matches(comment).count() as u64, "{count} × {comment}");
         assert!(count > 0, "no packet was {comment}");
     }

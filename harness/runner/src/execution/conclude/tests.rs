@@ -1,9 +1,10 @@
 //! The rules by which a history without a contradiction is still not valid. No node runs here.
 
-use checker::{Witness, Writes};
+use checker::Writes;
 use nemesis::{Fault, Kind, Kinds, Time};
 
 use super::*;
+use crate::execution::verdict::tests::invalid;
 use crate::overrides::Overrides;
 use crate::recorder::Counts;
 use crate::report::{FaultReport, Standing};
@@ -69,19 +70,7 @@ fn assert_verdict(verdict: &str, words: &str, change: impl FnOnce(&mut Facts)) {
 }
 
 fn contradict(facts: &mut Facts) {
-    let witness = Witness {
-        sentence: "a read was stale".to_owned(),
-        key: None,
-        by: checker::By { engine: "zones".into(), since: "every value is written once".into() },
-        prefix_ends: 3,
-        shortest: true,
-        ops: Vec::new(),
-        minimal: true,
-        since: None,
-        others: 0,
-        states: Vec::new(),
-    };
-    facts.checked.checks[0].verdict = Verdict::Invalid { witness: Box::new(witness) };
+    facts.checked.checks[0].verdict = invalid("a read was stale");
 }
 
 #[test]
