@@ -170,10 +170,9 @@ fn has_order(history: &History<Txn, TxnRead>, level: Level, initial: &Seen) -> b
     })
 }
 
-/// How many histories of each kind are compared. `TRANSACTIONS_CASES` changes that.
+/// How many histories of each kind are compared. `.ci/nightly` asks for more, in an optimized build.
 fn cases() -> u32 {
-    let usual = if std::env::var_os("HARNESS_NIGHT").is_some() { 100_000 } else { 1_000 };
-    std::env::var("TRANSACTIONS_CASES").map_or(usual, |cases| cases.parse().unwrap())
+    std::env::var("TRANSACTIONS_CASES").map_or(1_000, |cases| cases.parse().unwrap())
 }
 
 fn assert_agreement(data: Data, repeats_values: bool) {

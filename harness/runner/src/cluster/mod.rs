@@ -173,13 +173,7 @@ impl Cluster {
 
     /// Why it proves nothing if data is lost after these nodes have ended together.
     pub(crate) fn excuse(&self, ended: &Nodes) -> Option<String> {
-        let nodes = itertools::join(ended, " ");
-        (self.system.loses_data() && ended.len() > 1).then(|| {
-            format!(
-                "{nodes} went down at the same time, and {} keeps its data only in memory",
-                self.system.name()
-            )
-        })
+        excuse_for_memory(self.system.name(), ended).filter(|_| self.loses_data())
     }
 
     /// A report on every node that ended by itself, including those that were started again when a fault was
@@ -416,9 +410,23 @@ fn excerpt(path: &Path) -> String {
     format!("{}\n[{left_out} lines left out]\n{}", first.join("\n"), last.join("\n"))
 }
 
+/// A system that keeps its data only in memory must survive the end of one node, but not of several.
+fn excuse_for_memory(system: &str, ended: &Nodes) -> Option<String> {
+    let nodes = ended.iter().join(" ");
+    let excuse = format!("{nodes} went down at the same time, and {system} keeps its data only in memory");
+    (ended.len() > 1).then_some(excuse)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn end_of_one_node_excuses_no_loss() {
+        assert_eq!(excuse_for_memory("cache", &[NodeId(1)].into()), None);
+        let excuse = excuse_for_memory("cache", &[NodeId(1), NodeId(3)].into()).unwrap();
+        assert!(excuse.starts_with("n1 n3 went down at the same time"), "{excuse}");
+    }
 
     #[test]
     fn excerpt_has_the_first_and_the_last_lines() {

@@ -75,6 +75,20 @@ async fn late_answer_is_not_used_for_the_next_command() {
 }
 
 #[tokio::test]
+async fn write_is_in_doubt_if_its_connection_breaks() {
+    let _clock = stop_clock();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoints = Endpoints::at(listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let mut stream = listener.accept().await.unwrap().0;
+        let _command = stream.read(&mut [0; 256]).await;
+    });
+    let mut client = Redis(Dialect::Redis).client(NodeId(1), &endpoints, Reads::Local);
+    let written = ask(&mut *client, WRITE).await.unwrap();
+    assert!(matches!(&written, Outcome::Info(why) if !why.contains("no answer within")), "{written:?}");
+}
+
+#[tokio::test]
 async fn refused_connection_means_fail_and_wrong_data_is_invalid() {
     let _clock = stop_clock();
     let port = nemesis_net::Port::reserve().unwrap();

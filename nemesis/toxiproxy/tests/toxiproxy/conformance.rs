@@ -68,6 +68,13 @@ async fn proxies_and_toxics_are_controlled(client: &Client) {
     client.remove_toxic(name, &upstream.name).await.unwrap();
     assert_eq!(refusal(client.remove_toxic(name, &upstream.name).await), (404, "toxic not found".to_owned()));
 
+    let limit = |bytes| Toxic::new(Stream::Upstream, Attributes::LimitData { bytes });
+    client.add_toxic(name, &limit(100)).await.unwrap();
+    assert!(echoes(&proxy.listen).await);
+    client.update_toxic(name, &limit(2)).await.unwrap();
+    assert!(!echoes(&proxy.listen).await, "an update applies to the traffic");
+    client.remove_toxic(name, &limit(2).name).await.unwrap();
+
     assert!(!client.enable(name, false).await.unwrap().enabled);
     assert!(!echoes(&proxy.listen).await);
     assert_eq!(client.proxy(name).await.unwrap().toxics.len(), 1, "a closed proxy keeps its toxics");

@@ -87,6 +87,28 @@ fn scan_returns_keys_that_stay_while_others_come_and_go() {
 }
 
 #[test]
+fn any_change_of_a_watched_key_aborts_the_transaction() {
+    let server = Running::start();
+    let [mut client, mut other] = [server.address; 2].map(Client::of);
+    let changes = [
+        "SET k 2",
+        "DEL k",
+        "EXPIRE k 100",
+        "RENAME k new",
+        "RENAME old k",
+        "COPY old k REPLACE",
+        "MOVE k 1",
+        "SWAPDB 0 1",
+        "FLUSHALL",
+    ];
+    for change in changes {
+        assert_eq!(client.ask("FLUSHALL; MSET k 1 old 1; WATCH k"), "+OK");
+        let answer = other.ask(change);
+        assert_eq!(client.ask("MULTI; SET k 3; EXEC"), "*-1", "{change} was answered {answer}");
+    }
+}
+
+#[test]
 fn expiry_of_a_watched_key_aborts_the_transaction() {
     let server = Running::start();
     let mut client = Client::of(server.address);

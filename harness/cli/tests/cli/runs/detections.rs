@@ -68,12 +68,11 @@ fn lost_write_of_the_cache_is_detected() {
     detected(ISOLATE_LEADER, "--system cache --concurrency 24 --rate 400 --bug answer-writes-at-once");
 }
 
-/// Events are checked only at the end of a run, so it is short. A few of them before the first kill are enough.
+/// No fault is needed: a run of events ends with a kill of all nodes, and reads again after it.
 #[test]
 fn lost_event_is_detected() {
-    let folder = folder_with_step(&KILL_ALL.replace("after = 100", "after = 30"));
-    let lossy =
-        "--system event-store --nodes 1 --disk lossy --schedule schedule.toml --rate 200 --time-limit 4";
+    let folder = folder(&[]);
+    let lossy = "--system event-store --nodes 1 --disk lossy --rate 200 --time-limit 2";
     let run = detects(&folder, &format!("{lossy} --bug skip-sync"));
     assert_eq!(run.report["checks"][0]["verdict"], "invalid", "the history shows it: {run}");
     assert_eq!(record(&folder, "run.json")["disk"], "lossy");
