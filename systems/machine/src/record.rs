@@ -4,10 +4,16 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::thread;
+use std::time::Duration;
 
 /// How often an incomplete record is read again. A writer needs one system call for a record, so a second try
 /// is nearly always enough.
-const ATTEMPTS: usize = 100;
+const ATTEMPTS: u32 = 100;
+
+/// Each pause between attempts is longer by this much, in case the writer was preempted within its system call. All
+/// pauses together take half a second.
+const BACKOFF: Duration = Duration::from_micros(100);
 
 /// A file with a record of `N` numbers.
 #[derive(Debug)]
@@ -25,7 +31,8 @@ impl<const N: usize> Record<N> {
     /// The numbers, or none if none were written.
     pub fn read(&self) -> io::Result<Option<[u64; N]>> {
         let mut bytes = vec![0; 8 * N + 4];
-        for _ in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS {
+            thread::sleep(attempt * BACKOFF);
             if self.file.read_at(&mut bytes, 0)? < bytes.len() {
                 return Ok(None);
             }
@@ -56,15 +63,16 @@ mod tests {
         let path = folder.path().join("record");
         let (writer, reader) = (Record::<8>::open(&path).unwrap(), Record::<8>::open(&path).unwrap());
         assert_eq!(reader.read().unwrap(), None);
-        std::thread::scope(|scope| {
-            scope.spawn(|| (0..10_000).for_each(|number| writer.write([number; 8]).unwrap()));
+        thread::scope(|scope| {
+            let writing = scope.spawn(|| (0..10_000).for_each(|number| writer.write([number; 8]).unwrap()));
             let mut last = 0;
-            while last < 9_999 {
+            while !writing.is_finished() {
                 let Some(numbers) = reader.read().unwrap() else { continue };
                 assert!(numbers == [numbers[0]; 8] && numbers[0] >= last, "{numbers:?} after {last}");
                 last = numbers[0];
             }
         });
+        assert_eq!(reader.read().unwrap(), Some([9_999; 8]));
     }
 
     #[test]
