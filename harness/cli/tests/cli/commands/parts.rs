@@ -82,12 +82,19 @@ fn failure_in_one_part_decides_the_merge() {
 fn killed_part_continues_with_its_unfinished_seeds() {
     let folder = tempdir().unwrap();
     let (folder, line) = (folder.path(), format!("{VALID} --seeds 0..400 --part 1/1 --out"));
-    let mut first = command(folder, &format!("{line} .")).stdout(Stdio::null()).spawn().unwrap();
-    while json(folder, "merge .")["runs"] == 0 && first.try_wait().unwrap().is_none() {
-        std::thread::sleep(Duration::from_millis(5));
+    let mut first =
+        command(folder, &format!("{line} .")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    // It runs in short turns, so that it cannot finish during a slow merge. A stopped process keeps its lock.
+    let pid = Pid::from_raw(first.id().try_into().unwrap());
+    loop {
+        std::thread::sleep(Duration::from_millis(20));
+        kill(pid, Signal::SIGSTOP).unwrap();
+        if json(folder, "merge .")["runs"].as_u64() > Some(0) {
+            break;
+        }
+        assert_eq!(first.try_wait().unwrap(), None, "it has ended without a run");
+        kill(pid, Signal::SIGCONT).unwrap();
     }
-    // A stopped process keeps its lock, and cannot finish while the second one starts.
-    kill(Pid::from_raw(first.id().try_into().unwrap()), Signal::SIGSTOP).unwrap();
     let second = json(folder, &format!("{line} ."));
     first.kill().unwrap();
     first.wait().unwrap();

@@ -202,13 +202,14 @@ fn suite_finds_event_store_bug_and_replay_repeats_it() {
     assert!(words(&small).contains("event-store on 3 nodes, with seal-drops-last;"), "{}", words(&small));
 }
 
-/// Waits until the process handles Ctrl-C.
-fn listening(child: &mut Child) {
+/// Waits until the process handles Ctrl-C. The kernel shows a handler a moment before it works, so this waits for the
+/// handler of SIGTERM, which is installed after it.
+pub(super) fn listening(child: &mut Child) {
     let status = format!("/proc/{}/status", child.id());
     let catches = || {
         let text = std::fs::read_to_string(&status).unwrap();
         let mask = text.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
-        u64::from_str_radix(mask.trim(), 16).unwrap() & (1 << (Signal::SIGINT as u64 - 1)) != 0
+        u64::from_str_radix(mask.trim(), 16).unwrap() & (1 << (Signal::SIGTERM as u64 - 1)) != 0
     };
     while !catches() {
         assert_eq!(child.try_wait().unwrap(), None, "it has ended already");

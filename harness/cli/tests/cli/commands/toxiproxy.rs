@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::sim::listening;
+
 fn toxiproxy(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
     command
@@ -35,6 +37,7 @@ fn server_opens_the_proxies_of_a_file_and_ends_on_a_signal() {
         client.read_to_string(&mut reply).unwrap();
         assert!(reply.contains(r#"{"redis":{"name":"redis","listen":"127.0.0.1:"#), "{reply}");
 
+        listening(&mut server);
         kill(Pid::from_raw(i32::try_from(server.id()).unwrap()), signal).unwrap();
         assert_eq!(server.wait().unwrap().code(), Some(0));
     }
