@@ -17,7 +17,7 @@ const NOT_FOUND_IN_RAFT: [&str; 4] =
     ["trust-clocks", "reuse-read-round", "change-before-own-commit", "skip-quorum-check"];
 
 /// The bugs of the cache without a stored seed. The model checker's tests replay steps for the first four. A recorded
-/// history shows `split-transaction`, and a real run `repeat-script`. Only the night searches for `report-again`.
+/// history shows `split-transaction`, and a real run `repeat-script`. A test of the map shows `report-again`.
 const NOT_FOUND_IN_CACHE: [&str; 7] = [
     "ignore-since",
     "skip-takeover",

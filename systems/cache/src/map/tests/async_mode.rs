@@ -90,6 +90,23 @@ fn primary_replaced_before_its_report_loses_nothing() {
     assert_eq!(map.async_mode.replaced[&(0, Index(6))].last, Some(38));
 }
 
+/// The second primary has answered writes of its own, so the numbers of the third say nothing about the first.
+#[test]
+fn later_report_does_not_change_an_earlier_one() {
+    let survivors_of_the_first = |bugs| {
+        let mut map = founded_async();
+        assert!(proposed(&mut map, 7, 20, change(6, 2, &[2, 3])));
+        assert!(report(&mut map, 8, 20, 7, 40));
+        let force = Proposal::Force { by: Incarnation(30), shards: vec![change(7, 3, &[3])] };
+        assert!(map.apply(Index(9), &force));
+        assert!(map.change_async(&Proposal::Report { by: Incarnation(30), shards: term(9, 55) }, bugs));
+        map.async_mode.replaced[&(0, Index(6))].last
+    };
+    assert_eq!(survivors_of_the_first(Bugs::none()), Some(40));
+    #[cfg(feature = "bugs")]
+    assert_eq!(survivors_of_the_first(Bugs::of([crate::Bug::ReportAgain])), Some(55));
+}
+
 #[test]
 fn process_that_ends_before_it_has_counted_is_one_unknown_loss() {
     let mut map = founded_async();
