@@ -40,6 +40,20 @@ fn cache_is_valid_under_all_faults() {
     assert_eq!(untested, []);
 }
 
+/// The log is slow in this run, so a replaced primary needs long to count its losses.
+#[test]
+fn random_proposals_do_not_flood_a_slow_log() {
+    let plan = Plan {
+        concurrency: 10,
+        rate: 100.0,
+        time_limit: Duration::from_secs(1),
+        kinds: Kinds::default(),
+        ..plan(Name::AsyncSet, 5)
+    };
+    let outcome = plan.run(191).outcome;
+    assert!(!outcome.is_failure(), "{outcome}");
+}
+
 #[test]
 fn run_of_the_cache_is_identical_when_repeated() {
     let plan = plan(Name::Set, 3);

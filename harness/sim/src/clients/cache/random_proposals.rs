@@ -1,11 +1,12 @@
 //! Random and late proposals for the map. Any node may propose any change at any time, so safety must not depend on the policy,
 //! which makes only sensible ones. And any proposal may arrive late, or twice.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cache::map::{Change, Proposal};
 use cache::replication::Node;
+use raft::Index;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -25,6 +26,9 @@ pub(super) struct RandomProposals {
     next: Duration,
     /// The proposals that are still under way, and when they arrive; `None` if none is late.
     late: Option<Vec<(Duration, Proposal)>>,
+    /// For each shard, the epoch of the last proposal. Only one proposal for an epoch can succeed. Each causes passes at
+    /// all nodes, so repeating it in each pass would flood a slow log.
+    proposed: BTreeMap<usize, Index>,
 }
 
 impl RandomProposals {
@@ -36,6 +40,7 @@ impl RandomProposals {
             rng,
             next,
             late: are_late.then(Vec::new),
+            proposed: BTreeMap::new(),
         })
     }
 
@@ -74,6 +79,7 @@ impl RandomProposals {
         let map = node.map();
         let uncounted = map.async_mode.replaced.keys().map(|(shard, _)| *shard);
         let uncounted = uncounted.filter(|shard| map.shards[*shard].primary != Some(node.id()));
+        let uncounted = uncounted.filter(|shard| self.proposed.get(shard) != Some(&map.shards[*shard].epoch));
         let again = uncounted.choose(&mut self.rng).filter(|_| self.rng.random_bool(AGAIN));
         if now < self.next && again.is_none() {
             return None;
@@ -94,6 +100,7 @@ impl RandomProposals {
             }
             members.remove(&node.id());
         }
+        self.proposed.insert(shard, known.epoch);
         let change = Change { shard, epoch: known.epoch, primary, members, added: None };
         Some(Proposal::Change { by: node.incarnation(), shards: vec![change] })
     }
