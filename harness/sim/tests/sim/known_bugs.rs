@@ -16,13 +16,14 @@ use crate::stored_seeds::replay;
 const NOT_FOUND_IN_RAFT: [&str; 4] =
     ["trust-clocks", "reuse-read-round", "change-before-own-commit", "skip-quorum-check"];
 
-/// The bugs of the cache without a stored seed. The model checker's tests replay steps for the first four. A recorded
+/// The bugs of the cache without a stored seed. The model checker's tests replay steps for the first five. A recorded
 /// history shows `split-transaction`, and a real run `repeat-script`. A test of the map shows `report-again`.
-const NOT_FOUND_IN_CACHE: [&str; 7] = [
+const NOT_FOUND_IN_CACHE: [&str; 8] = [
     "ignore-since",
     "skip-takeover",
     "reuse-copy",
     "expire-during-handover",
+    "require-after-proposal",
     "split-transaction",
     "repeat-script",
     "report-again",

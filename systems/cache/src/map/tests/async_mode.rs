@@ -104,7 +104,7 @@ fn later_report_does_not_change_an_earlier_one() {
     };
     assert_eq!(survivors_of_the_first(Bugs::none()), Some(40));
     #[cfg(feature = "bugs")]
-    assert_eq!(survivors_of_the_first(Bugs::of([crate::Bug::ReportAgain])), Some(55));
+    assert_eq!(survivors_of_the_first(Bugs::of([Bug::ReportAgain])), Some(55));
 }
 
 #[test]
