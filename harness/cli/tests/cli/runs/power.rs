@@ -207,7 +207,7 @@ fn node_may_refuse_to_start_with_a_flipped_bit() {
     // The server saves its values elsewhere, so the bit is in the file that the script checks.
     let checks =
         r#"f="$HARNESS_DATA/f"; [ -e "$f" ] || echo intact >"$f"; echo intact | cmp - "$f" >&2 || exit 3"#;
-    let step = "at = '0s'\nlasting = '2s'\nfault = 'bit-flip'\nnodes = 'all'";
+    let step = "after = 20\nlasting = '1s'\nfault = 'bit-flip'\nnodes = 'all'";
     let folder = wrapped(&format!("{checks}; HARNESS_DATA=."), step);
     let run = survives(&folder, &WRAPPED.replace("limit 8", "limit 5"), &["bit-flip"]);
     let refusal = &evidence(&folder, "heal-bit-flip")[0]["refusals"][0];

@@ -185,7 +185,8 @@ fn lack_of_descriptors_is_not_blamed_on_the_node() {
         shell.args(["-c", &format!(r#"ulimit {limit} && exec "$0" "$@""#), HARNESS]);
         shell.args(harness.get_args()).current_dir(&folder).output().unwrap().status.code()
     };
-    let codes: Vec<_> = (12..32).map(|limit| code_with(&format!("-n {limit}"))).collect();
+    // Which limit is enough depends on when the thread for signals opens its own descriptors.
+    let codes: Vec<_> = (8..28).map(|limit| code_with(&format!("-n {limit}"))).collect();
     assert!(codes.contains(&Some(255)) && !codes.contains(&Some(1)), "{codes:?}");
     assert_eq!(code_with("-S -n 16"), Some(0));
 }
