@@ -19,11 +19,12 @@ const CONTROL: u32 = 5;
 /// The first seed of the control.
 const FIRST: u64 = 1_000_000;
 
-/// Bugs of the cache that the simulator cannot find or has not found, and why. The model checker or real runs find them.
-const NOT_SIMULATED: [(&str, &str); 5] = [
+/// Bugs of the cache that the simulator cannot find or has not found, and why. Other tests find them.
+const NOT_SIMULATED: [(&str, &str); 6] = [
     ("ignore-since", "it needs a record that arrives after two changes of the primary"),
     ("skip-takeover", "it needs a primary that is replaced and returns before it reads a map"),
     ("reuse-copy", "it needs a new member that becomes the primary right after a failed proposal"),
+    ("report-again", "it needs a second failover with losses before the first primary has counted its own"),
     ("split-transaction", "it needs transactions, which only real runs of cache-transactions have"),
     ("repeat-script", "it needs scripts, which only real runs of cache-transactions have"),
 ];
