@@ -38,8 +38,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use runner::Password;
-use runner::system::split_password;
-use terminal::exit::{self, Exit};
+use terminal::exit::{self, Exit, Refusal};
 
 use args::{Command, Harness};
 
@@ -67,9 +66,12 @@ fn main() -> ExitCode {
 }
 
 fn harness(mut arguments: Vec<OsString>) -> Exit {
-    let password = take_password(&mut arguments);
+    let json = arguments.iter().take_while(|word| *word != "--").any(|word| word == "--json");
+    let password = match take_password(&mut arguments) {
+        Ok(password) => password,
+        Err(refusal) => return refusal.tell_all(json),
+    };
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    let json = words.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     #[cfg(not(feature = "full"))]
     if let Some(command) = partial_build::command(&words) {
         return partial_build::build_and_continue(command).tell_all(json);
@@ -116,21 +118,26 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
 }
 
 /// Takes the password out of the URL of `--system`, before any message or record can repeat it.
-fn take_password(arguments: &mut [OsString]) -> Option<Password> {
+fn take_password(arguments: &mut [OsString]) -> Result<Option<Password>, Refusal> {
     let is_run = arguments.get(1).is_some_and(|command| command == "run");
     let (mut password, mut previous) = (None, String::new());
     for argument in arguments.iter_mut().take_while(|argument| *argument != "--") {
         let word = argument.to_string_lossy().into_owned();
-        // The error about a URL without its flag repeats the URL, too.
-        let is_system = previous == "--system"
-            || (is_run && !["--set", "--toxiproxy"].contains(&previous.as_str()) && word.contains("://"));
-        if let Some(value) = word.strip_prefix("--system=").or(is_system.then_some(word.as_str()))
-            && let (url, Some(found)) = split_password(value)
+        // The error about a URL without its flag, or with a wrong one, repeats the URL, too.
+        let is_stray =
+            is_run && !["--set", "--toxiproxy"].contains(&previous.as_str()) && word.contains("://");
+        let system = match word.strip_prefix("--system=") {
+            Some(value) => Some(value),
+            None if previous == "--system" => Some(word.as_str()),
+            None => Some(word.as_str()).filter(|word| is_stray && !word.starts_with('-')),
+        };
+        if let Some(system) = system
+            && let (url, Some(found)) = runner::system::take_password(system).map_err(Refusal::wrong)?
         {
-            *argument = word.replace(value, &url).into();
+            *argument = word.replace(system, &url).into();
             password = Some(found);
         }
         previous = word;
     }
-    password
+    Ok(password)
 }

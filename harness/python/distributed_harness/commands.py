@@ -72,6 +72,13 @@ class Result:
             raise AssertionError("\n".join([f"expected {expected}, but the verdict is {self.verdict}", *lines]))
 
 
+class _Arguments:
+    """The words of a command. They are not in its `repr`."""
+
+    def __init__(self, command: str, flags: Mapping[str, object], rest: Sequence[PathLike] = ()) -> None:
+        self.words = [command, "--json", *_words_of(flags), *(["--", *rest] if rest else [])]
+
+
 @dataclass(frozen=True)
 class Harness:
     """The program. Each keyword argument of its methods is a flag: `time_limit=20` is `--time-limit 20`.
@@ -87,13 +94,19 @@ class Harness:
 
     def run(self, system: PathLike, **flags: object) -> Result:
         """Tests a system of `harness list`, or that of a system file."""
-        if "seeds" in flags or "check" in flags:
+        __tracebackhide__ = True
+        # A URL or a flag may have a password, and tracebacks show the variables of each frame.
+        arguments = _Arguments("run", {"system": system, "out": self.out, **flags})
+        is_one_run = "seeds" not in flags and "check" not in flags
+        del system, flags
+        if not is_one_run:
             raise TypeError("a result is about one whole run: use `seed` in place of `seeds`, and omit `check`")
-        return _result_in_folder(*self._call("run", {"system": system, "out": self.out, **flags}, []))
+        return _result_in_folder(*self._call(arguments))
 
     def check(self, history: PathLike, **flags: object) -> Result:
         """Checks a history file, or the folder of a run. `html=PATH` also writes a page."""
-        verdict, report = self._call("check", flags, [history])
+        __tracebackhide__ = True
+        verdict, report = self._call(_Arguments("check", flags, [history]))
         [file] = report["files"]
         page = Path(str(flags["html"])).absolute() if flags.get("html") else None
         # The reason comes from the checker, from the run, or from a limit of the search.
@@ -102,18 +115,14 @@ class Harness:
 
     def crash(self, program: Sequence[PathLike], *, check: str, **flags: object) -> Result:
         """Runs the shell command `check` on each state that a power failure during `program` can leave."""
+        __tracebackhide__ = True
         if isinstance(program, str):
             raise TypeError('`program` is a list of words, such as ["./save.py", "{data}"]')
-        return _result_in_folder(*self._call("crash", {"check": check, "out": self.out, **flags}, program))
+        return _result_in_folder(*self._call(_Arguments("crash", {"check": check, "out": self.out, **flags}, program)))
 
-    def _call(
-        self, command: str, flags: Mapping[str, object], rest: Sequence[PathLike]
-    ) -> tuple[Verdict, dict[str, Any]]:
-        words = [self.program or _installed_program(), command, "--json", *_words_of(flags)]
-        words += ["--", *rest] if rest else []
-        # `python3` in a system file should be this Python, even if its environment is not activated.
-        environment = {**os.environ, "PATH": _search_path()}
-        with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, env=environment) as process:
+    def _call(self, arguments: _Arguments) -> tuple[Verdict, dict[str, Any]]:
+        __tracebackhide__ = True
+        with _start(self.program or _installed_program(), arguments) as process:
             try:
                 output, _ = process.communicate()
             except BaseException:
@@ -129,6 +138,24 @@ class Harness:
             why = report.get("error") or report.get("left")
             raise HarnessError(why or f"the harness ended with the code {process.returncode}")
         return VERDICTS[process.returncode], report
+
+
+class _Process(subprocess.Popen[str]):
+    """A process whose `repr` does not show its command line."""
+
+    def __repr__(self) -> str:
+        return f"<harness, process {self.pid}>"
+
+
+def _start(program: PathLike, arguments: _Arguments) -> subprocess.Popen[str]:
+    try:
+        # `python3` in a system file should be this Python, even if its environment is not activated.
+        return _Process(
+            [program, *arguments.words], stdout=subprocess.PIPE, text=True, env={**os.environ, "PATH": _search_path()}
+        )
+    except (OSError, ValueError) as error:
+        # The frames of `subprocess` have the command line and the environment.
+        raise error.with_traceback(None) from None
 
 
 def _result_in_folder(verdict: Verdict, report: dict[str, Any]) -> Result:

@@ -20,8 +20,8 @@ use crate::again::{program, quote};
 use crate::cluster::programs::Programs;
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::login::{GivenLogin, Password};
-use crate::running::{Running, Url, is_prefix};
+use crate::login::Password;
+use crate::running::{Running, is_prefix};
 
 const FILE: &str = "cleanup.json";
 const FORMAT: u32 = 1;
@@ -99,11 +99,12 @@ impl Item {
             }
             Item::Data { url, prefix, password } => {
                 // The file may have been edited, and an empty prefix would match all keys.
-                let parsed = Url::parse(url).ok().filter(|_| is_prefix(prefix));
-                let parsed =
-                    parsed.ok_or_else(|| format!("data whose URL or prefix in {FILE} is damaged"))?;
-                let given = GivenLogin { password: password.clone(), ..GivenLogin::default() };
-                let running = Running { prefix: prefix.clone(), ..Running::new(parsed, &given) };
+                if !is_prefix(prefix) {
+                    return Err(format!("data whose prefix in {FILE} is damaged"));
+                }
+                let running = Running::of_record(url, prefix, password.clone());
+                let running =
+                    running.map_err(|why| format!("data whose URL in {FILE} cannot be used ({why})"))?;
                 match remove_data(&running, run_folder, retry_for).await {
                     Ok(()) => Ok(format!("removed {}", running.data())),
                     Err(why) => Err(format!("{} ({})", running.data(), running.explain(&why))),

@@ -11,6 +11,17 @@ pub(crate) struct Login {
     pub(crate) password: Password,
     pub(crate) database: String,
     pub(crate) transport: Transport,
+    pub(crate) startup: Startup,
+}
+
+/// What a URL can add to the login at PostgreSQL. An empty text is not sent.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Startup {
+    /// Flags for the server, such as `-c search_path=scratch`.
+    pub(crate) options: String,
+    pub(crate) application_name: String,
+    /// Whether the server must prove that it both knows the password and is the other end of the TLS connection.
+    pub(crate) binds_channel: bool,
 }
 
 /// The parts of a login that a system file gives.
@@ -28,7 +39,7 @@ impl GivenLogin {
             user: self.user.clone().unwrap_or(usual.user),
             password: self.password.clone().unwrap_or(usual.password),
             database: self.database.clone().unwrap_or(usual.database),
-            transport: usual.transport,
+            ..usual
         }
     }
 }

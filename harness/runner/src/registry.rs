@@ -11,6 +11,7 @@ use crate::cluster::places::{self, Opening, Place};
 use crate::error::Error;
 use crate::login::Login;
 use crate::protocol::Protocol;
+use crate::running::{Survey, Surveyed};
 use crate::system::ClusterMap;
 use crate::{etcd, kurrent, redis, sql};
 
@@ -47,11 +48,17 @@ pub struct ClientEntry {
     pub(crate) login: Option<(&'static str, &'static str)>,
     pub(crate) create: fn(Login) -> Box<dyn Protocol>,
     /// The client for a system that already runs, if there is one.
-    pub(crate) for_running: Option<CreateWithPrefix>,
+    pub(crate) for_running: Option<ForRunning>,
 }
 
-/// Creates a client that touches only tables or keys with this prefix, and whose `clean_up` removes them all.
-type CreateWithPrefix = fn(Login, &str) -> Box<dyn Protocol>;
+/// What a client needs to work beside the data of others.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ForRunning {
+    /// Creates a client that touches only tables or keys with this prefix, and whose `clean_up` removes them all.
+    pub(crate) create: fn(Login, &str) -> Box<dyn Protocol>,
+    /// Looks at one node without changing anything.
+    pub(crate) survey: for<'a> fn(&'a Login, Surveyed) -> BoxFuture<'a, Result<Survey, String>>,
+}
 
 impl ClientEntry {
     /// Its name.

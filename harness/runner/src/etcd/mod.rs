@@ -48,7 +48,7 @@ use crate::cluster::membership::Membership as _;
 use crate::grpc::{COMPACT, LEASE_GRANT, LEASE_KEEP_ALIVE, LEASE_REVOKE, PUT, RANGE, TXN};
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, PendingOp, Protocol};
-use crate::registry::ClientEntry;
+use crate::registry::{ClientEntry, ForRunning};
 use crate::system::addresses::{Endpoints, Ports};
 
 /// The errors after which an op certainly did not happen, in etcd's words. The node checked the request and
@@ -85,7 +85,10 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     description: "the gRPC API of etcd v3",
     login: None,
     create: |_| Box::new(Etcd),
-    for_running: Some(|login, prefix| Box::new(running::RunningEtcd::new(login, prefix))),
+    for_running: Some(ForRunning {
+        create: |login, prefix| Box::new(running::RunningEtcd::new(login, prefix)),
+        survey: |login, node| running::survey(login, node).boxed(),
+    }),
 };
 
 impl Protocol for Etcd {

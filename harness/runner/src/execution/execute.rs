@@ -109,7 +109,7 @@ async fn start(
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
 ) -> Result<Results, Error> {
-    plan.move_password(&mut overrides);
+    plan.move_password(&mut overrides)?;
     let system = plan.check_with(&overrides)?;
     let mut layout = plan.layout(&*system)?;
     if layout.has_running_nodes() {
@@ -219,7 +219,7 @@ impl Run {
             // The addresses of a private network mean other machines after the run, so no command may be repeated then.
             let is_private = self.plan.is_private() || self.system.needs_private_network();
             cluster.cleanup = (!is_private).then(|| self.cleanup.clone());
-            if let Some(Err(error)) = self.cancel.run_until_cancelled(self.prepare(cluster)).await {
+            if let Some(Err(error)) = self.cancel.clone().run_until_cancelled(self.prepare(cluster)).await {
                 if let Err(left) = self.stop(cluster).await {
                     tracing::warn!("{left}");
                 }
@@ -274,14 +274,18 @@ impl Run {
     }
 
     /// Says what the run will change outside its own processes, and makes sure that it can be undone.
-    async fn record_changes(&self, cluster: &Cluster) -> Result<(), Error> {
+    async fn record_changes(&mut self, cluster: &Cluster) -> Result<(), Error> {
         let (_, own_faults) = self.overrides.targets.split(&self.plan.faults());
-        let data = self.own_data();
+        let data = self.own_data().cloned();
         if data.is_none() && (cluster.cleanup.is_none() || own_faults.is_empty()) {
             return Ok(());
         }
         if let Some(running) = data {
-            self.cleanup.add_data(running).await?;
+            let addresses: Vec<_> = cluster.addresses().into_values().collect();
+            for warning in running.survey(&addresses).await.map_err(Error::Plan)? {
+                self.warn(warning);
+            }
+            self.cleanup.add_data(&running).await?;
             self.progress
                 .announce(&format!("this run creates {}, and removes them at its end", running.data()));
         }
@@ -316,7 +320,7 @@ impl Run {
     }
 
     /// Creates what clients need, and refuses a cluster that cannot be tested.
-    async fn prepare(&self, cluster: &Cluster) -> Result<(), Error> {
+    async fn prepare(&mut self, cluster: &Cluster) -> Result<(), Error> {
         self.record_changes(cluster).await?;
         let (protocol, nodes) = (self.system.protocol(), cluster.addresses());
         let limit = self.layout.timeouts.for_setup().max(PREPARATION);

@@ -35,7 +35,7 @@ use workload::registry::Entry;
 use crate::login::Login;
 use crate::plan::Reads;
 use crate::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
-use crate::registry::ClientEntry;
+use crate::registry::{ClientEntry, ForRunning};
 use crate::running::Stream;
 use crate::system::addresses::{Endpoints, Ports};
 use kept::Kept;
@@ -53,7 +53,10 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     description: "Redis, with Sentinel or as Redis Cluster",
     login: None,
     create: |_| Box::new(Redis(Dialect::Redis)),
-    for_running: Some(|login, prefix| Box::new(running::RunningRedis::new(login, prefix))),
+    for_running: Some(ForRunning {
+        create: |login, prefix| Box::new(running::RunningRedis::new(login, prefix)),
+        survey: |login, node| running::survey(login, node).boxed(),
+    }),
 };
 
 impl Protocol for Redis {
@@ -250,7 +253,7 @@ impl Connection {
     }
 
     async fn open_as(address: SocketAddr, login: &Login) -> io::Result<Connection> {
-        let Login { user, password, database, transport } = login;
+        let Login { user, password, database, transport, .. } = login;
         let mut connection = Connection { stream: transport.connect(address).await?, read: BytesMut::new() };
         if !user.is_empty() || !password.is_empty() {
             let user = Some(user.as_str()).filter(|user| !user.is_empty());

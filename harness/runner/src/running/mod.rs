@@ -3,23 +3,25 @@
 //! Such a system has a [`Url`]. Built-in clients use only tables or keys with a prefix that is new in each run, and
 //! [`cleanup`](crate::cleanup) removes these. The password is kept apart from the URL, which is printed and recorded.
 
-mod password;
+mod survey;
 #[cfg_attr(not(feature = "tls"), path = "without_tls.rs")]
 mod tls;
 mod transport;
 mod url;
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-pub(crate) use self::transport::{Stream, Transport};
-pub use self::url::split_password;
-pub(crate) use self::url::{Host, Url, is_url};
-use crate::login::{GivenLogin, Login};
+pub(crate) use self::survey::{MIN_FREE_BYTES, Survey, Surveyed};
+pub(crate) use self::transport::{Secured, Stream, Transport};
+use self::url::{Environment, Url};
+pub(crate) use self::url::{Host, WrittenUrl, is_url};
+pub use self::url::{split_password, take_password};
+use crate::login::{GivenLogin, Login, Password};
 use crate::protocol::Protocol;
 use crate::registry::{self, ClientEntry};
 
@@ -56,25 +58,50 @@ pub(crate) fn is_prefix(text: &str) -> bool {
 }
 
 impl Running {
-    /// `given` has the password, if the user gave one, and the parts of the login that the URL may lack.
-    pub(crate) fn new(mut url: Url, given: &GivenLogin) -> Running {
-        let usual = registry::client(url.protocol()).and_then(ClientEntry::default_login).unwrap_or_default();
-        let user =
-            url.user.take().or(given.user.clone()).or_else(|| password::user_for(&url)).unwrap_or(usual.user);
-        // PostgreSQL's own clients use the database that has the name of the user.
-        let usual_database = if url.protocol() == "postgres" { user.clone() } else { usual.database };
-        let database = url.database.take().or(given.database.clone()).unwrap_or(usual_database);
-        url.user = Some(user.clone()).filter(|user| !user.is_empty());
-        url.database = Some(database.clone()).filter(|database| !database.is_empty());
+    /// `given` has the parts of the login that the URL may lack.
+    pub(crate) fn of_url(url: &WrittenUrl, given: &GivenLogin) -> Result<Running, String> {
+        let (url, password) = url.resolve(given, &Environment::of_process())?;
+        Ok(Running::new(url, password, new_prefix()))
+    }
 
-        let password = given.password.clone().or_else(|| password::find(&url)).unwrap_or_default();
-        let login = Login { user, password, database, transport: Transport::remote(url.tls.clone()) };
-        Running { url, login, prefix: new_prefix() }
+    /// For a list of addresses. Its default login is that of nodes which the harness starts.
+    pub(crate) fn of_list(list: &WrittenUrl, given: &GivenLogin) -> Result<Running, String> {
+        let usual =
+            registry::client(list.protocol()).and_then(ClientEntry::default_login).unwrap_or_default();
+        let mut environment = Environment::of_process();
+        environment.user = Some(usual.user);
+        let (mut url, password) = list.resolve(given, &environment)?;
+        if url.database.is_empty() {
+            url.database = usual.database;
+        }
+        Ok(Running::new(url, password, new_prefix()))
+    }
+
+    /// The system of an earlier run. Today's environment may give its password, but must not lead to another place.
+    pub(crate) fn of_record(url: &str, prefix: &str, password: Option<Password>) -> Result<Running, String> {
+        let written = WrittenUrl::parse(url)?;
+        let (url, _) = written.resolve(&GivenLogin::default(), &Environment::default())?;
+        let password = match password {
+            Some(password) => password,
+            None => Running::of_url(&written, &GivenLogin::default())?.login.password,
+        };
+        Ok(Running::new(url, password, prefix.to_owned()))
+    }
+
+    fn new(url: Url, password: Password, prefix: String) -> Running {
+        let login = Login {
+            user: url.user.clone(),
+            password,
+            database: url.database.clone(),
+            transport: Transport::remote(url.tls.clone()),
+            startup: url.startup.clone(),
+        };
+        Running { url, login, prefix }
     }
 
     /// Its built-in client, if its protocol has one.
     pub(crate) fn protocol(&self) -> Option<Box<dyn Protocol>> {
-        let create = registry::client(self.url.protocol())?.for_running?;
+        let create = registry::client(self.url.protocol())?.for_running?.create;
         Some(create(self.login.clone(), &self.prefix))
     }
 
@@ -100,8 +127,12 @@ impl Running {
         self.login.transport.load_certificates()?;
         let mut addresses = Vec::new();
         for host in &self.url.hosts {
-            let address =
-                look_up(host).await.map_err(|why| format!("cannot find the host {}: {why}", host.name))?;
+            let address = if host.socket.is_some() {
+                let position = self.url.hosts.iter().take_while(|other| other.socket != host.socket).count();
+                SocketAddr::from((Ipv4Addr::from_bits(position as u32), 0))
+            } else {
+                look_up(host).await.map_err(|why| format!("cannot find the host {}: {why}", host.name))?
+            };
             if addresses.contains(&address) {
                 return Err(format!("{host} is the same node as an earlier address, {address}"));
             }
@@ -117,8 +148,12 @@ impl Running {
         let is_about_login = has(&["password", "noauth", "access denied", "user name is empty"]);
         let remedy = if has(&["unknownissuer", "badsignature", "causedasendentity"]) {
             return "its certificate is not from a trusted authority; name that authority, or a self-signed certificate, with ?ca=FILE".to_owned();
+        } else if has(&["unsupportedcertversion"]) {
+            return "its certificate has version 1, which cannot name a host; issue one with a subjectAltName".to_owned();
+        } else if has(&["no database selected"]) {
+            "; end the URL with /DATABASE".to_owned()
         } else if is_about_login && self.login.password.is_empty() {
-            format!("; no password was found in the URL or in {}", password::sources(&self.url))
+            format!("; no password was found in the URL or in {}", self.url.password_sources())
         } else if has(&["does not offer tls", "does not have this capability"]) {
             "; ?sslmode=disable connects without encryption".to_owned()
         } else if self.url.tls.is_none() && has(&["no encryption", "insecure transport"]) {

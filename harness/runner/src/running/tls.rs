@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use itertools::Itertools as _;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -17,7 +16,7 @@ use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-use super::transport::Stream;
+use super::transport::{Secured, Stream};
 use super::url::TlsSettings;
 
 /// The certificates of a URL, read and checked.
@@ -69,15 +68,18 @@ impl Tls {
 
     pub(super) async fn connect(
         &self,
-        stream: TcpStream,
+        stream: Stream,
         name: String,
         alpn: Option<&str>,
-    ) -> io::Result<Stream> {
+    ) -> io::Result<Secured> {
         let mut config = self.config.clone();
         config.alpn_protocols.extend(alpn.map(Vec::from));
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
         let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-        Ok(Box::new(connected.map_err(|error| io::Error::new(error.kind(), format!("TLS: {error}")))?))
+        let stream = connected.map_err(|error| io::Error::new(error.kind(), format!("TLS: {error}")))?;
+        let (_, connection) = stream.get_ref();
+        let certificate = connection.peer_certificates().and_then(<[_]>::first).map(|shown| shown.to_vec());
+        Ok(Secured { stream: Box::new(stream), certificate })
     }
 
     #[cfg(feature = "mysql")]
@@ -133,7 +135,7 @@ impl ServerCertVerifier for Verifier {
         let is_pinned = self.pinned.contains(shown);
         let is_excused = match error {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-                self.ignores_name
+                self.ignores_name || is_pinned
             }
             // `rustls` has no variant of its own for an authority's certificate in the place of a server's.
             CertificateError::Other(why) => is_pinned && format!("{why:?}").contains("CaUsedAsEndEntity"),

@@ -2,6 +2,7 @@
 //!
 //! A run knows each node by an IP address and a port. For a node that already runs, that is not enough: TLS needs its
 //! name, the name may point to another machine after a failover, and a proxy of the harness may stand in front of it.
+//! A node behind a Unix socket has an address with the port 0, at which no connection can arrive by mistake.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 
 use super::tls::Tls;
 use super::url::{Host, TlsSettings};
@@ -25,6 +26,13 @@ pub(crate) type Stream = Box<dyn Duplex>;
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
+
+/// A connection after the handshake of TLS, if there was one.
+pub(crate) struct Secured {
+    pub(crate) stream: Stream,
+    /// The server's certificate in DER.
+    pub(crate) certificate: Option<Vec<u8>>,
+}
 
 /// Connects to nodes. By default, it makes a plain connection to the given address.
 #[derive(Clone, Default)]
@@ -96,26 +104,30 @@ impl Transport {
 
     /// Connects, with TLS from the first byte if the URL asks for it.
     pub(crate) async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
-        self.secure(self.tcp(address).await?, address, None).await
+        Ok(self.secure(self.plain(address).await?, address, None).await?.stream)
     }
 
-    pub(crate) async fn tcp(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        let Host { name, port } = self.destination(address);
+    /// Connects without TLS.
+    pub(crate) async fn plain(&self, address: SocketAddr) -> io::Result<Stream> {
+        let Host { name, port, socket } = self.destination(address);
+        if let Some(path) = socket {
+            return Ok(Box::new(UnixStream::connect(path).await?));
+        }
         let stream = TcpStream::connect((name, port)).await?;
         stream.set_nodelay(true)?;
-        Ok(stream)
+        Ok(Box::new(stream))
     }
 
     /// Begins TLS, if the URL asks for it. `alpn` names the protocol inside, for servers that need that.
     pub(crate) async fn secure(
         &self,
-        stream: TcpStream,
+        stream: Stream,
         address: SocketAddr,
         alpn: Option<&str>,
-    ) -> io::Result<Stream> {
+    ) -> io::Result<Secured> {
         match self.tls() {
             Some(tls) => tls.connect(stream, self.host(address).name, alpn).await,
-            None => Ok(Box::new(stream)),
+            None => Ok(Secured { stream, certificate: None }),
         }
     }
 

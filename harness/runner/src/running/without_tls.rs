@@ -3,9 +3,7 @@
 use std::future::Ready;
 use std::io;
 
-use tokio::net::TcpStream;
-
-use super::transport::Stream;
+use super::transport::{Secured, Stream};
 use super::url::TlsSettings;
 
 pub(super) enum Tls {}
@@ -15,7 +13,7 @@ impl Tls {
         Err("built without the feature `tls`".to_owned())
     }
 
-    pub(super) fn connect(&self, _: TcpStream, _: String, _: Option<&str>) -> Ready<io::Result<Stream>> {
+    pub(super) fn connect(&self, _: Stream, _: String, _: Option<&str>) -> Ready<io::Result<Secured>> {
         match *self {}
     }
 }

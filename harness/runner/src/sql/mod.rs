@@ -8,6 +8,7 @@
 //! may forget too early.
 
 mod application;
+mod channel_binding;
 mod copies;
 mod dialect;
 mod lists;
@@ -19,6 +20,7 @@ mod probe;
 mod session;
 mod setup;
 mod shared;
+mod survey;
 mod tables;
 mod transaction;
 
@@ -51,7 +53,7 @@ use self::transaction::{Stop, Transaction};
 use crate::login::Login;
 use crate::plan::{Plan, Reads};
 use crate::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
-use crate::registry::ClientEntry;
+use crate::registry::{ClientEntry, ForRunning};
 use crate::system::addresses::{Endpoints, Ports};
 
 /// The workloads, the most telling one first.
@@ -120,7 +122,10 @@ pub(crate) const POSTGRES: ClientEntry = ClientEntry {
     description: "PostgreSQL, and databases with its protocol",
     login: Some(("postgres", "postgres")),
     create: |login| Box::new(Sql::new(Dialect::Postgres, login)),
-    for_running: Some(|login, prefix| Box::new(Sql::for_running(Dialect::Postgres, login, prefix))),
+    for_running: Some(ForRunning {
+        create: |login, prefix| Box::new(Sql::for_running(Dialect::Postgres, login, prefix)),
+        survey: |login, node| survey::survey(Dialect::Postgres, login, node).boxed(),
+    }),
 };
 
 pub(crate) const MYSQL: ClientEntry = ClientEntry {
@@ -128,7 +133,10 @@ pub(crate) const MYSQL: ClientEntry = ClientEntry {
     description: "MySQL and MariaDB, and databases with their protocol",
     login: Some(("root", "test")),
     create: |login| Box::new(Sql::new(Dialect::MySql, login)),
-    for_running: Some(|login, prefix| Box::new(Sql::for_running(Dialect::MySql, login, prefix))),
+    for_running: Some(ForRunning {
+        create: |login, prefix| Box::new(Sql::for_running(Dialect::MySql, login, prefix)),
+        survey: |login, node| survey::survey(Dialect::MySql, login, node).boxed(),
+    }),
 };
 
 impl Protocol for Sql {

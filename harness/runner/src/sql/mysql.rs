@@ -41,10 +41,11 @@ pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Conn, Fai
     let options = OptsBuilder::default()
         .ip_or_hostname(destination.name)
         .tcp_port(destination.port)
+        .socket(destination.socket.map(|path| path.to_string_lossy().into_owned()))
         .ssl_opts(login.transport.for_mysql(address))
         .user(Some(&login.user))
         .pass(Some(login.password.expose()).filter(|password| !password.is_empty()))
-        .db_name(Some(&login.database))
+        .db_name(Some(&login.database).filter(|database| !database.is_empty()))
         .prefer_socket(false)
         // Otherwise a row that an update leaves as it was does not count.
         .client_found_rows(true)

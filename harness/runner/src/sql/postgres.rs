@@ -13,14 +13,17 @@ use fallible_iterator::FallibleIterator as _;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use postgres_protocol::authentication::md5_hash;
-use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::authentication::sasl::{
+    ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
+};
 use postgres_protocol::message::backend::{DataRowBody, ErrorFields, Header, Message};
 use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use super::channel_binding;
 use super::session::{Answer, Failure, Session};
 use crate::login::Login;
-use crate::running::{Stream, Transport};
+use crate::running::{Secured, Stream, Transport};
 
 /// The longest message that is read, in bytes.
 const LONGEST: i32 = 64 << 20;
@@ -42,11 +45,18 @@ impl Session for Connection {
 impl Connection {
     /// Connects as this user.
     pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Connection, Failure> {
-        let stream = connect(&login.transport, address).await?;
+        let Secured { stream, certificate } = connect(&login.transport, address).await?;
         let mut connection = Connection { stream, read: BytesMut::new(), version: String::new() };
-        let startup = [("user", &*login.user), ("database", &*login.database), ("client_encoding", "UTF8")];
+        let startup = [
+            ("user", &*login.user),
+            ("database", &*login.database),
+            ("client_encoding", "UTF8"),
+            ("options", &*login.startup.options),
+            ("application_name", &*login.startup.application_name),
+        ];
+        let startup = startup.into_iter().filter(|(_, value)| !value.is_empty());
         connection.send(|out| frontend::startup_message(startup, out)).await?;
-        connection.authenticate(login).await?;
+        connection.authenticate(login, certificate.as_deref()).await?;
         loop {
             match connection.receive().await? {
                 Message::ParameterStatus(status) if status.name()? == "server_version" => {
@@ -59,10 +69,22 @@ impl Connection {
         }
     }
 
-    async fn authenticate(&mut self, Login { user, password, .. }: &Login) -> Result<(), Failure> {
+    async fn authenticate(&mut self, login: &Login, certificate: Option<&[u8]>) -> Result<(), Failure> {
+        let Login { user, password, startup, .. } = login;
         let mut scram = None;
+        // Until the server has proven itself, only SCRAM may go on.
+        let mut awaits_binding = startup.binds_channel;
         loop {
             match self.receive().await? {
+                Message::AuthenticationOk
+                | Message::AuthenticationCleartextPassword
+                | Message::AuthenticationMd5Password(_)
+                    if awaits_binding =>
+                {
+                    return Err(Failure::Lost(
+                        "channel_binding=require, but the server does not use SCRAM".into(),
+                    ));
+                }
                 Message::AuthenticationOk => return Ok(()),
                 Message::AuthenticationCleartextPassword => {
                     self.send(|out| frontend::password_message(password.expose().as_bytes(), out)).await?;
@@ -72,9 +94,9 @@ impl Connection {
                     self.send(|out| frontend::password_message(hash.as_bytes(), out)).await?;
                 }
                 Message::AuthenticationSasl(_) => {
-                    let client =
-                        ScramSha256::new(password.expose().as_bytes(), ChannelBinding::unsupported());
-                    self.send(|out| frontend::sasl_initial_response(SCRAM_SHA_256, client.message(), out))
+                    let (mechanism, binding) = mechanism(startup.binds_channel, certificate)?;
+                    let client = ScramSha256::new(password.expose().as_bytes(), binding);
+                    self.send(|out| frontend::sasl_initial_response(mechanism, client.message(), out))
                         .await?;
                     scram = Some(client);
                 }
@@ -86,6 +108,7 @@ impl Connection {
                 }
                 Message::AuthenticationSaslFinal(body) => {
                     scram.as_mut().ok_or_else(unexpected)?.finish(body.data())?;
+                    awaits_binding = false;
                 }
                 Message::ErrorResponse(body) => return Err(refusal(body.fields())),
                 _ => {
@@ -156,9 +179,22 @@ impl Connection {
     }
 }
 
+fn mechanism(
+    binds_channel: bool,
+    certificate: Option<&[u8]>,
+) -> Result<(&'static str, ChannelBinding), Failure> {
+    if !binds_channel {
+        return Ok((SCRAM_SHA_256, ChannelBinding::unsupported()));
+    }
+    let no_hash =
+        || Failure::Lost("channel_binding=require is not supported for the server's certificate".to_owned());
+    let hash = certificate.and_then(channel_binding::of_certificate).ok_or_else(no_hash)?;
+    Ok((SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(hash)))
+}
+
 /// A client must ask for TLS before it begins.
-async fn connect(transport: &Transport, address: SocketAddr) -> io::Result<Stream> {
-    let mut stream = transport.tcp(address).await?;
+async fn connect(transport: &Transport, address: SocketAddr) -> io::Result<Secured> {
+    let mut stream = transport.plain(address).await?;
     if transport.is_encrypted() {
         let mut request = BytesMut::new();
         frontend::ssl_request(&mut request);

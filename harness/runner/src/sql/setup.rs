@@ -21,7 +21,7 @@ use super::{Sql, open};
 use crate::plan::Plan;
 
 /// How long a node may take to answer a question.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it may take until a node takes writes, and then until all nodes show the tables.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval of checks while waiting for either.

@@ -17,7 +17,7 @@ pub use layout::{Commands, Layout, LeaderSource, Timeouts};
 pub use programs::is_file;
 pub use register::{find, find_with};
 
-pub use crate::running::split_password;
+pub use crate::running::{split_password, take_password};
 
 #[doc(hidden)]
 pub use crate::released::systems::{PROTOCOLS, named, systems};

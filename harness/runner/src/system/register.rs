@@ -13,7 +13,7 @@ use crate::cluster::{disks, upgrade};
 use crate::error::Error;
 use crate::overrides::Overrides;
 use crate::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
-use crate::running::{is_url, split_password};
+use crate::running::{is_url, take_password};
 use crate::system::described::{Described, Description};
 use crate::system::interface::System;
 use crate::system::layout::Layout;
@@ -90,12 +90,13 @@ impl Plan {
     }
 
     /// Takes the password out of the system's URL and out of the command line, since both are recorded.
-    pub(crate) fn move_password(&mut self, overrides: &mut Overrides) {
-        let (system, Some(password)) = split_password(&self.system) else { return };
+    pub(crate) fn move_password(&mut self, overrides: &mut Overrides) -> Result<(), Error> {
+        let (system, Some(password)) = take_password(&self.system)? else { return Ok(()) };
         for word in &mut self.argv {
             *word = word.replace(&self.system, &system);
         }
         (self.system, overrides.password) = (system, Some(password));
+        Ok(())
     }
 
     /// Refuses a plan that cannot be run, before anything is started.

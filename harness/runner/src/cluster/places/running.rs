@@ -34,6 +34,9 @@ pub(super) async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<d
 
     let disturbs_links =
         plan.faults().as_slice().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
+    if let Some((_, host, ..)) = remote.iter().find(|(_, host, ..)| disturbs_links && host.socket.is_some()) {
+        return Err(Error::Plan(format!("faults of links need TCP, and {host} is a Unix socket")));
+    }
     let links = remote.iter().map(|(node, _, real, _)| (from_clients(*node), *real));
     let proxies = Network::open(links.filter(|_| disturbs_links).collect::<Vec<_>>()).await?;
     proxies.seed(plan.seed);

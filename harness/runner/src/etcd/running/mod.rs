@@ -6,6 +6,7 @@
 mod cleanup;
 mod namespace;
 mod probe;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,6 +23,7 @@ use workload::registry::Entry;
 pub(super) use self::namespace::Namespace;
 pub(crate) use self::namespace::{AuthenticateRequest, AuthenticateResponse};
 use self::probe::Probe;
+pub(super) use self::survey::survey;
 use super::{Client, Etcd};
 use crate::grpc::STATUS;
 use crate::login::Login;

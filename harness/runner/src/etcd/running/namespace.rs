@@ -152,14 +152,17 @@ impl Namespace {
     /// A channel that connects when it is first used, and again after the connection was lost.
     pub(super) fn channel(&self, address: SocketAddr) -> Channel {
         let transport = self.login.transport.clone();
-        let endpoint = Endpoint::from_shared(format!("http://{}", transport.host(address)));
+        let host = transport.host(address);
+        let authority = if host.socket.is_some() { "localhost".to_owned() } else { host.to_string() };
+        let endpoint = Endpoint::from_shared(format!("http://{authority}"));
         let endpoint = endpoint
             .expect("a host with a port makes a valid URL")
             .connect_timeout(transport.probe_timeout());
         endpoint.connect_with_connector_lazy(tower::service_fn(move |_| {
             let transport = transport.clone();
             async move {
-                transport.secure(transport.tcp(address).await?, address, Some("h2")).await.map(TokioIo::new)
+                let secured = transport.secure(transport.plain(address).await?, address, Some("h2")).await;
+                secured.map(|secured| TokioIo::new(secured.stream))
             }
         }))
     }

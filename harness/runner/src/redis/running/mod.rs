@@ -5,6 +5,7 @@
 mod cleanup;
 mod probe;
 mod session;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,17 +19,13 @@ use workload::redis::{Command, Dialect};
 use workload::registry::Entry;
 
 use self::probe::Probe;
-use self::session::Session;
-use super::probe::{Fields, text};
+pub(super) use self::survey::survey;
 use super::{Client, PORTS, replicas};
 use crate::cluster::claims::Claims;
 use crate::login::Login;
-use crate::plan::{Plan, Reads};
+use crate::plan::Reads;
 use crate::protocol::{self, NoAgreement, Protocol};
 use crate::system::addresses::{Endpoints, Ports};
-
-/// A server that evicts keys must have this much free memory, in bytes.
-const MIN_FREE_MEMORY: u64 = 64 << 20;
 
 pub(super) struct RunningRedis {
     login: Login,
@@ -45,43 +42,6 @@ impl RunningRedis {
             claims: Arc::default(),
             marks: replicas::Marks::default(),
         }
-    }
-
-    async fn find_obstacle(&self, nodes: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
-        for address in nodes.values() {
-            // A node that does not answer is reported later.
-            if let Ok(Some(why)) = self.obstacle_at(*address, nodes.len()).await {
-                return Some(format!("{} {why}", self.login.transport.host(*address)));
-            }
-        }
-        None
-    }
-
-    async fn obstacle_at(&self, address: SocketAddr, listed: usize) -> Result<Option<String>, String> {
-        let mut session = Session::open(address, &self.login).await?;
-        let info = session.info().await?;
-
-        // A cache that is full evicts a key for each new one, of the run or of others.
-        let limit = info.number("maxmemory").filter(|limit| *limit > 0);
-        let policy = info.get("maxmemory_policy").filter(|policy| *policy != "noeviction");
-        if let (Some(limit), Some(policy), Some(used)) = (limit, policy, info.number("used_memory"))
-            && limit.saturating_sub(used) < MIN_FREE_MEMORY
-        {
-            return Ok(Some(format!(
-                "has less than {} MiB free, so {policy} could evict other keys",
-                MIN_FREE_MEMORY >> 20
-            )));
-        }
-
-        if info.get("cluster_enabled") != Some("1") {
-            return Ok(None);
-        }
-        let cluster = session.call(&["CLUSTER".into(), "INFO".into()]).await?;
-        let primaries = Fields::of_lines(&text(&cluster).unwrap_or_default()).number("cluster_size");
-        let too_many = primaries.filter(|primaries| *primaries > listed as u64);
-        Ok(too_many.map(|primaries| {
-            format!("belongs to a cluster with {primaries} primaries; list all of its nodes")
-        }))
     }
 }
 
@@ -114,14 +74,6 @@ impl Protocol for RunningRedis {
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
         replicas::agreement(nodes, &self.login, &self.marks).boxed()
-    }
-
-    fn obstacle<'a>(
-        &'a self,
-        nodes: &'a BTreeMap<NodeId, SocketAddr>,
-        _: &'a Plan,
-    ) -> BoxFuture<'a, Option<String>> {
-        self.find_obstacle(nodes).boxed()
     }
 
     fn clean_up<'a>(

@@ -15,7 +15,7 @@ use crate::cluster::own_faults::FaultCommands;
 use crate::error::Error;
 use crate::login::{GivenLogin, Login, Password};
 use crate::plan::NetworkKind;
-use crate::running::{Running, Url, split_password};
+use crate::running::{Running, WrittenUrl};
 use crate::system::catalogue::Entry;
 use crate::system::file::Speaks;
 use crate::system::layout::Timeouts;
@@ -71,10 +71,9 @@ impl Description {
 
     /// The description of a system that already runs: the smallest file that says so.
     pub(crate) fn of_url(text: &str, password: Option<Password>) -> Result<Description, Error> {
-        let (text, in_url) = split_password(text);
         let refuse = |why: String| Error::Plan(format!("this URL cannot be used: {why}"));
         let folder = std::env::current_dir().map_err(Error::file(Path::new(".")))?;
-        let url = Url::parse(&text).map_err(refuse)?.relative_to(&folder);
+        let url = WrittenUrl::parse(text).map_err(refuse)?.relative_to(&folder);
         let protocol = url.protocol();
         if crate::registry::client(protocol).is_none() {
             return Err(refuse(
@@ -82,11 +81,12 @@ impl Description {
             ));
         }
 
-        let addresses = toml::Value::from(url.to_string());
+        let given = GivenLogin { password, ..GivenLogin::default() };
+        let running = Running::of_url(&url, &given).map_err(refuse)?;
+        let addresses = toml::Value::from(url.without_password());
         let file = format!("name = '{protocol}'\nprotocol = '{protocol}'\naddresses = {addresses}");
         let mut file = parse::description(&file, &Files::Folder(folder)).map_err(refuse)?;
-        let given = GivenLogin { password: in_url.or(password), ..GivenLogin::default() };
-        file.roles[0].runs = Runs::Already(Box::new(Running::new(url, &given)));
+        file.roles[0].runs = Runs::Already(Box::new(running));
         Ok(file)
     }
 

@@ -11,7 +11,7 @@ use super::reader::{Keys, Names, Reader};
 use super::role::{Context, NODE_KEYS, ROLE_KEYS};
 use crate::cluster::own_faults::FaultCommands;
 use crate::login::GivenLogin;
-use crate::running::{Running, Url, is_url, split_password};
+use crate::running::{Running, WrittenUrl, is_url};
 use crate::system::described::description::FaultSpec;
 use crate::system::described::placeholders::Known;
 
@@ -65,12 +65,11 @@ impl Reader<'_> {
         protocol: Option<&str>,
         context: &Context<'_>,
     ) -> Result<Running, String> {
-        let (url, password) = match addresses {
-            Names::One(text) if is_url(text) => {
-                let (text, password) = split_password(text);
-                (Url::parse(&text), password)
-            }
-            list => (Url::of_addresses(protocol.unwrap_or("command"), list.as_slice()), None),
+        let is_list = !matches!(addresses, Names::One(text) if is_url(text));
+        let url = if is_list {
+            WrittenUrl::of_addresses(protocol.unwrap_or("command"), addresses.as_slice())
+        } else {
+            WrittenUrl::parse(&addresses.as_slice()[0])
         };
         let url =
             url.map_err(|why| self.error(span.clone(), why))?.relative_to(&self.files.folder("".as_ref()));
@@ -82,14 +81,14 @@ impl Reader<'_> {
         // The file's login is that of its protocol, or else that of the database for its invariants.
         let has_own_client = ["http", "command"].contains(&context.protocol);
         let has_login = if has_own_client { url.is_sql() } else { url.protocol() == context.protocol };
-        let mut given = if has_login { context.login.clone() } else { GivenLogin::default() };
+        let given = if has_login { context.login.clone() } else { GivenLogin::default() };
         if given.database.is_some() && !url.is_sql() {
             return Err(
                 self.error(span, "`database` is only for SQL; the URL of Redis can end with a number")
             );
         }
-        given.password = password.or(given.password);
-        Ok(Running::new(url, &given))
+        let running = if is_list { Running::of_list(&url, &given) } else { Running::of_url(&url, &given) };
+        running.map_err(|why| self.error(span, why))
     }
 
     pub(super) fn own_faults(
