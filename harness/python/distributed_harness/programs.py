@@ -8,6 +8,7 @@ import sys
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import redirect_stdout
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import cache
 from typing import Any
@@ -99,20 +100,50 @@ def check_invariant(invariant: Callable[[list[Op]], object]) -> None:
 def serve_model(first: Any, step: Callable[[Any, str, Any], tuple[Any, Any]]) -> None:
     """Serves a model. `step(state, f, value)` returns the next state and the result that the op must have.
 
-    The result `...` allows any answer. States and results are JSON, so a tuple counts as a list.
+    A state is any object that `copy.deepcopy` can copy, and `step` may change the one that it gets. The result `...`
+    allows any answer. Other results are compared as JSON, so a tuple counts as a list.
     """
+    # Clients do not need it, and are started again after each timeout.
+    from ._states import States
+
+    states = States()
+
+    def outcome(state: Any, line: dict[str, Any]) -> tuple[Any, Any] | None:
+        try:
+            state, result = step(state, line["f"], deepcopy(line["value"]))
+        except Impossible:
+            return None
+        return state, result if result is ... else json.loads(json.dumps(result))
+
+    def is_alike(one: tuple[Any, Any] | None, other: tuple[Any, Any] | None) -> bool:
+        if one is None or other is None:
+            return one is other
+        return _is_same_json(one[1], other[1]) and states.shape_of(one[0]).key == states.shape_of(other[0]).key
 
     def take_step(line: dict[str, Any]) -> dict[str, Any]:
-        try:
-            state, result = step(line["state"], line["f"], line["value"])
-        except Impossible:
+        name = line["state"]
+        found = outcome(states.copy(name), line)
+        if states.depends_on_order(name) and not is_alike(found, outcome(states.reversed_copy(name), line)):
+            states.keep_order()
+            return {"restart": True}
+        if found is None:
             return {"impossible": True}
-        if "result" in line and result is not ... and line["result"] != json.loads(json.dumps(result)):
+        state, result = found
+        if "result" in line and result is not ... and not _is_same_json(line["result"], result):
             return {"impossible": True}
-        return {"state": state}
+        return {"state": states.name_of(state)}
 
-    _print({"state": first})
+    _print({"state": states.name_of(first)})
     _answer_each_line(take_step)
+
+
+def _is_same_json(one: Any, other: Any) -> bool:
+    """For `==`, `true` would be 1."""
+    if isinstance(one, list) and isinstance(other, list):
+        return len(one) == len(other) and all(map(_is_same_json, one, other))
+    if isinstance(one, dict) and isinstance(other, dict):
+        return one.keys() == other.keys() and all(_is_same_json(one[key], other[key]) for key in one)
+    return bool(one == other) and isinstance(one, bool) == isinstance(other, bool)
 
 
 def _answer_each_line(answer: Callable[[dict[str, Any]], dict[str, Any]]) -> None:

@@ -37,8 +37,15 @@ macro_rules! python_files {
 }
 
 /// The path and the text of each file of the Python package `distributed_harness`.
-pub const PYTHON_PACKAGE: &[(&str, &str)] =
-    python_files!("__init__.py", "commands.py", "history.py", "programs.py", "pytest_plugin.py", "py.typed");
+pub const PYTHON_PACKAGE: &[(&str, &str)] = python_files!(
+    "__init__.py",
+    "commands.py",
+    "history.py",
+    "programs.py",
+    "pytest_plugin.py",
+    "_states.py",
+    "py.typed"
+);
 
 static ENTRIES: &[Entry] = &[
     entry!("etcd" in "catalogue/etcd": "system.toml"),

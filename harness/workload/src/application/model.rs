@@ -2,6 +2,8 @@
 //!
 //! The program gives the first state and decides single steps; the search, and the reduction of a contradiction to a few
 //! ops, are those of the built-in models. A search tries the same step many times, so each answer is remembered.
+//!
+//! A state is never parsed: the program gets back the text that it has printed.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -9,13 +11,14 @@ use checker::{Assessment, Budget, Caveat, Checker, Interval, Linearizable, Model
 use history::History;
 use rustc_hash::FxHashMap;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::call::Call;
 
 /// Remembered steps are dropped when their texts have this many bytes.
 const MAX_REMEMBERED: usize = 128 << 20;
 
-/// A state as JSON, with the fields of objects sorted.
+/// A state as the program has printed it.
 type State = Arc<str>;
 
 /// The lines to and from a model's program. Errors are sentences.
@@ -33,8 +36,11 @@ pub struct UserModel(Linearizable<Program>);
 impl UserModel {
     /// Reads the first state from the program.
     pub fn new(mut steps: Box<dyn Steps>) -> Result<UserModel, String> {
-        let first = state_in(&steps.receive()?)?.ok_or("its first line must give the first state")?;
-        let memory = Memory { steps, known: FxHashMap::default(), bytes: 0, failure: None };
+        let Answer::State(first) = Answer::of(&steps.receive()?)? else {
+            return Err("its first line must give the first state".to_owned());
+        };
+        let memory =
+            Memory { steps, known: FxHashMap::default(), bytes: 0, failure: None, must_restart: false };
         Ok(UserModel(Linearizable::new("user's model", Program { first, memory: Mutex::new(memory) })))
     }
 }
@@ -49,7 +55,13 @@ impl Checker<Call, Value> for UserModel {
     }
 
     fn assess(&self, history: &History<Call, Value>, budget: &Budget) -> Assessment {
-        let verdict = self.0.check(history, budget);
+        let mut verdict = self.0.check(history, budget);
+        if self.0.model().memory().restart() {
+            verdict = self.0.check(history, budget);
+        }
+        if self.0.model().memory().restart() {
+            self.0.model().memory().failure = Some("it has asked for a restart twice".to_owned());
+        }
         let Some(why) = self.0.model().memory().failure.clone() else {
             return Assessment::new(verdict, Vec::new());
         };
@@ -74,6 +86,8 @@ struct Memory {
     known: FxHashMap<String, Option<State>>,
     bytes: usize,
     failure: Option<String>,
+    /// Whether the program has taken back its earlier answers.
+    must_restart: bool,
 }
 
 impl Program {
@@ -83,13 +97,28 @@ impl Program {
 }
 
 impl Memory {
+    /// Forgets all answers if the program has asked for that. Returns whether it has.
+    fn restart(&mut self) -> bool {
+        if self.must_restart {
+            self.known.clear();
+        }
+        std::mem::take(&mut self.must_restart)
+    }
+
     fn step(&mut self, line: String) -> Result<Option<State>, String> {
         if let Some(next) = self.known.get(&line) {
             return Ok(next.clone());
         }
         self.steps.send(line.clone())?;
-        let answer = self.steps.receive().and_then(|answer| state_in(&answer));
-        let next = answer.map_err(|why| format!("when sent {line:.200}, {why}"))?;
+        let answer = self.steps.receive().and_then(|answer| Answer::of(&answer));
+        let next = match answer.map_err(|why| format!("when sent {line:.200}, {why}"))? {
+            Answer::State(state) => Some(state),
+            Answer::Impossible => None,
+            Answer::Restart => {
+                self.must_restart = true;
+                None
+            }
+        };
 
         self.bytes += line.len() + next.as_ref().map_or(0, |state| state.len());
         if self.bytes > MAX_REMEMBERED {
@@ -101,14 +130,26 @@ impl Memory {
     }
 }
 
-/// The state in an answer; none if it says that the step is impossible.
-fn state_in(line: &str) -> Result<Option<State>, String> {
-    let mut answer: Value = serde_json::from_str(line).unwrap_or_default();
-    answer.sort_all_objects();
-    match (answer.get("state"), &answer["impossible"]) {
-        (Some(state), Value::Null) => Ok(Some(state.to_string().into())),
-        (None, Value::Bool(true)) => Ok(None),
-        _ => Err(format!(r#"it printed `{line:.200}` instead of {{"state":…}} or {{"impossible":true}}"#)),
+/// A line of the program.
+enum Answer {
+    State(State),
+    Impossible,
+    /// It has merged states that turned out to differ. Its first state stays.
+    Restart,
+}
+
+impl Answer {
+    fn of(line: &str) -> Result<Answer, String> {
+        let fields: FxHashMap<String, &RawValue> = serde_json::from_str(line).unwrap_or_default();
+        let flag = |name: &str| fields.get(name).map(|flag| flag.get()).filter(|flag| *flag != "null");
+        match (fields.get("state"), flag("impossible"), flag("restart")) {
+            (Some(state), None, None) => Ok(Answer::State(state.get().into())),
+            (None, Some("true"), None) => Ok(Answer::Impossible),
+            (None, None, Some("true")) => Ok(Answer::Restart),
+            _ => {
+                Err(format!(r#"it printed `{line:.200}` instead of {{"state":…}} or {{"impossible":true}}"#))
+            }
+        }
     }
 }
 
@@ -122,8 +163,8 @@ impl Model for Program {
 
     fn advance(&self, state: &mut State, call: &Call, ret: Option<&Value>, _: Interval) -> Option<bool> {
         let mut memory = self.memory();
-        // After a failure every step is possible, which ends the search soonest. Its verdict is not used.
-        if memory.failure.is_some() {
+        // After a failure or before a restart, every step is possible, which ends the search soonest. Its verdict is not used.
+        if memory.failure.is_some() || memory.must_restart {
             return Some(true);
         }
         let f = Value::from(call.f.as_str());
@@ -142,6 +183,8 @@ impl Model for Program {
     }
 
     fn show(&self, state: &State) -> String {
-        format!("{state:.200}")
+        // A program whose states are no JSON describes them in a string.
+        let text = serde_json::from_str::<String>(state).ok().filter(|text| !text.is_empty());
+        format!("{:.200}", history::printable(text.as_deref().unwrap_or(state)))
     }
 }
