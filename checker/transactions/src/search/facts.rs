@@ -72,6 +72,8 @@ pub(super) struct Facts {
     pub(super) refutations: Vec<Refutation>,
     /// The answers that were assumed, and led to a contradiction.
     tried: FxHashMap<Answer, RefutationId>,
+    /// How many assumptions were retracted.
+    pub(super) dead_ends: usize,
     /// The bytes that were allocated since the last call of [`Facts::growth`].
     bytes: usize,
 }
@@ -129,6 +131,7 @@ impl Facts {
         let mut assumptions = self.assumptions_of(&contradiction);
         let Some(latest) = assumptions.pop() else { return Err(contradiction) };
         self.all[latest].is_retracted = true;
+        self.dead_ends += 1;
         let answer = self.all[latest].answer;
         let refutation = self.push_refutation(answer, Cause::Contradiction(contradiction), assumptions);
         self.tried.insert(answer, refutation);

@@ -13,13 +13,17 @@
 //!
 //! Step 4 is dynamic backtracking (Ginsberg, 1993), which is complete and terminates. It leaves assumptions about other
 //! parts of the history alone, so a long history costs as much as its parts together. The problem is NP-complete, and a
-//! search may run out of its budget.
+//! search may run out of its budget. If it is stuck at one place, it begins again, and first [saturates](saturate) that
+//! place.
 
 mod facts;
 mod order;
 mod problem;
 mod proof;
+mod saturate;
 mod sweep;
+
+use std::ops::ControlFlow;
 
 use checker::Why as Limit;
 
@@ -41,6 +45,18 @@ const BYTES_PER_WRITE: usize = 80;
 /// How many steps the restricted search may take for each transaction and each read.
 const STEPS_WITH_TIMELY_WRITES: u64 = 2_000;
 
+/// After so many dead ends without getting further, the search is stuck.
+const PATIENCE: usize = 200;
+/// How many points on each side of such a place are saturated at first, and at most.
+const FIRST_RADIUS: usize = 1 << 10;
+const MAX_RADIUS: usize = 1 << 12;
+
+#[cfg(test)]
+thread_local! {
+    /// Histories that are small enough for a brute force never get stuck.
+    pub(crate) static ALWAYS_SATURATES: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 /// What a search has found.
 pub(crate) enum Outcome {
     /// An order as [`explains`](crate::replay::explains) takes it.
@@ -52,12 +68,12 @@ pub(crate) enum Outcome {
 /// Searches for an order that explains the history at the level, which is at least read committed.
 pub(crate) fn search(problem: &Problem<'_>, meter: &mut Meter) -> Result<Outcome, Limit> {
     let paths = problem.level.paths();
-    meter.reserve(Order::size(problem.graph, paths) + BYTES_PER_WRITE * problem.accesses.writes.len())?;
+    meter.reserve(2 * Order::size(problem.graph, paths) + BYTES_PER_WRITE * problem.accesses.writes.len())?;
     if let Some(order) = with_timely_writes(problem, meter) {
         return Ok(Outcome::Order(order));
     }
     match Order::new(problem.graph, paths, |_, _| true, |point| problem.due(point)) {
-        Some(order) => complete(problem, order, meter),
+        Some(order) => complete(problem, &order, meter),
         None => Ok(Outcome::Refuted(cycles::among(paths, problem.graph, problem.transactions))),
     }
 }
@@ -77,26 +93,83 @@ fn with_timely_writes(problem: &Problem<'_>, meter: &mut Meter) -> Option<Vec<No
     };
     let order = Order::new(problem.graph, level.in_real_time().paths(), is_kept, |point| problem.due(point))?;
     let steps = STEPS_WITH_TIMELY_WRITES * (problem.transactions.len() + accesses.reads.len()) as u64;
-    match meter.share(steps, |meter| complete(problem, order, meter)) {
+    match meter.share(steps, |meter| complete(problem, &order, meter)) {
         Ok(Outcome::Order(order)) => Some(order),
         Ok(Outcome::Refuted(_)) | Err(_) => None,
     }
 }
 
 /// Changes an order until it explains the history, or until it is clear that none does.
-fn complete(problem: &Problem<'_>, order: Order, meter: &mut Meter) -> Result<Outcome, Limit> {
+fn complete(problem: &Problem<'_>, order: &Order, meter: &mut Meter) -> Result<Outcome, Limit> {
+    let mut hard_places: Vec<(Point, usize)> = Vec::new();
+    #[cfg(test)]
+    hard_places.extend(
+        order.points().first().filter(|_| ALWAYS_SATURATES.get()).map(|point| (*point, FIRST_RADIUS)),
+    );
+    let mut patience = PATIENCE;
+    loop {
+        let stuck_at =
+            match meter.scope(|meter| attempt(problem, order.clone(), &hard_places, patience, meter))? {
+                ControlFlow::Break(outcome) => return Ok(outcome),
+                ControlFlow::Continue(point) => point,
+            };
+        // There are only so many places, and the patience grows without a bound. So the search still ends.
+        let is_near = |(center, radius): &&mut (Point, usize)| {
+            order.place(*center).abs_diff(order.place(stuck_at)) < *radius / 2
+        };
+        if let Some((_, radius)) = hard_places.iter_mut().find(is_near) {
+            *radius = MAX_RADIUS.min(2 * *radius);
+            patience = patience.saturating_mul(4);
+        } else {
+            hard_places.push((stuck_at, FIRST_RADIUS));
+        }
+    }
+}
+
+/// Searches from the beginning. Ends with an outcome, or with the point at which it was stuck.
+fn attempt(
+    problem: &Problem<'_>,
+    order: Order,
+    hard_places: &[(Point, usize)],
+    patience: usize,
+    meter: &mut Meter,
+) -> Result<ControlFlow<Outcome, Point>, Limit> {
     let mut search = Search { problem, order, facts: Facts::default(), sweep: Sweep::new(problem) };
+    let refuted = |contradiction, facts: &Facts| {
+        Ok(ControlFlow::Break(Outcome::Refuted(proof::anomaly(&contradiction, facts, problem))))
+    };
+    for &(center, radius) in hard_places {
+        if let Some(contradiction) = search.saturate(center, radius, meter)? {
+            return refuted(contradiction, &search.facts);
+        }
+    }
+
+    let mut furthest = Progress::default();
     while let Some(point) = search.order.points().get(search.sweep.place).copied() {
+        if search.sweep.place > furthest.place {
+            furthest = Progress { place: search.sweep.place, point, dead_ends: search.facts.dead_ends };
+        }
         if let Err(violation) = search.sweep.advance(point, &search.order, &search.facts) {
             if let Err(contradiction) = search.repair(violation) {
-                return Ok(Outcome::Refuted(proof::anomaly(&contradiction, &search.facts, problem)));
+                return refuted(contradiction, &search.facts);
+            }
+            if search.facts.dead_ends - furthest.dead_ends > patience {
+                return Ok(ControlFlow::Continue(furthest.point));
             }
             meter.reserve(search.facts.growth())?;
         }
         meter.tick(std::mem::take(&mut search.sweep.steps))?;
     }
     let nodes = search.order.points().iter().map(|point| problem.node(*point));
-    Ok(Outcome::Order(nodes.filter(|node| search.sweep.commits(*node)).collect()))
+    Ok(ControlFlow::Break(Outcome::Order(nodes.filter(|node| search.sweep.commits(*node)).collect())))
+}
+
+/// The furthest place that a search has reached, and how things stood then.
+#[derive(Default)]
+struct Progress {
+    place: usize,
+    point: Point,
+    dead_ends: usize,
 }
 
 struct Search<'a> {

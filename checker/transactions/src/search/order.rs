@@ -23,6 +23,7 @@ pub(super) struct Link {
 /// A path: each edge, with the fact that added it unless the graph had it from the beginning.
 pub(super) type Path = Vec<(Link, Option<FactId>)>;
 
+#[derive(Clone)]
 pub(super) struct Order {
     /// The edges of the graph by their targets, and where those of each point begin.
     fixed: Vec<Link>,
@@ -125,6 +126,12 @@ impl Order {
 
     fn incoming(&self, point: Point) -> &[Link] {
         &self.fixed[self.first[point as usize] as usize..self.first[point as usize + 1] as usize]
+    }
+
+    /// The sources of all edges into a point, including those of facts that were retracted.
+    pub(super) fn predecessors(&self, point: Point) -> impl Iterator<Item = Point> {
+        let added = self.added[point as usize].iter().map(|(link, _)| link);
+        self.incoming(point).iter().chain(added).map(|link| link.from)
     }
 
     fn renumber(&mut self, places: Range<usize>) {

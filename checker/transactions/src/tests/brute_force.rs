@@ -180,7 +180,8 @@ fn assert_agreement(data: Data, repeats_values: bool) {
     let mut refuted: BTreeMap<&str, u32> = BTreeMap::new();
     for (has_initial, has_keys) in [(false, false), (true, false), (false, true)] {
         let shape = Shape { data, repeats_values, has_initial, has_keys };
-        for _ in 0..cases() {
+        for case in 0..cases() {
+            crate::search::ALWAYS_SATURATES.set(case % 2 == 1);
             let (history, initial) = random::history(&mut rng, shape);
             for level in Level::ALL.iter().copied().filter(|level| level.name() != "repeatable-read") {
                 let found =

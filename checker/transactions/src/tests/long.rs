@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use checker::{Budget, Checker as _, Verdict, Why};
 use history::{Attempt, History, Key, MicroOp, Moment, Outcome, Process, Seen, Txn, TxnRead};
-use rand::RngExt as _;
+use rand::{RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
 
 use super::random;
 use crate::{Check, Isolation};
@@ -19,15 +20,20 @@ struct Load {
     max_lag: usize,
     /// How many different values are written.
     values: i64,
+    /// The share of writes that follow a read of their key.
+    updates: f64,
 }
 
 const CLIENTS: usize = 20;
-const USUAL: Load = Load { transactions: 3_000, keys: 50, stale: 0.1, max_lag: 200, values: i64::MAX };
+const USUAL: Load =
+    Load { transactions: 3_000, keys: 50, stale: 0.1, max_lag: 200, values: i64::MAX, updates: 0.5 };
 
-/// A serializable history. Each transaction takes effect at some moment while it is open. Half of the writes follow a
-/// read of their key.
+/// A serializable history. Each transaction takes effect at some moment while it is open.
 fn history(load: Load) -> History<Txn, TxnRead> {
-    let mut rng = random::rng();
+    history_from(random::rng(), load)
+}
+
+fn history_from(mut rng: ChaCha8Rng, load: Load) -> History<Txn, TxnRead> {
     let keys: Vec<Key> = (0..load.keys).map(|key| Key::new(key.to_string())).collect();
     // The values of each key, each with the commit that wrote it.
     let mut versions: Vec<Vec<(usize, i64)>> = vec![Vec::new(); load.keys];
@@ -72,7 +78,7 @@ fn history(load: Load) -> History<Txn, TxnRead> {
         for _ in 0..rng.random_range(1..=4) {
             let key = rng.random_range(0..load.keys);
             let writes = !is_stale && rng.random_bool(0.5);
-            if !writes || rng.random_bool(0.5) {
+            if !writes || rng.random_bool(load.updates) {
                 let visible = versions[key].partition_point(|(commit, _)| *commit <= state);
                 reads.push(
                     versions[key][..visible].last().map_or(Seen::Nothing, |(_, value)| Seen::Value(*value)),
@@ -118,6 +124,30 @@ fn history_with_some_repeated_values_has_a_witness() {
     let history = history(Load { stale: 0.0, values: 1_000, ..USUAL });
     let findings = Check::new(Isolation::StrictSerializable).find(&history, &steps(100_000_000));
     assert!(findings.verdict.word() == "valid" && findings.ambiguous > 50, "{findings:?}");
+}
+
+/// Blind writes can be put in so many orders that assumptions alone lead nowhere.
+#[test]
+fn one_stale_read_of_a_writer_is_decided() {
+    let serial =
+        history_from(ChaCha8Rng::seed_from_u64(1), Load { keys: 100, stale: 0.0, updates: 0.0, ..USUAL });
+    // Each of these reads first, and then writes twice. Without saturation, the search finds no end.
+    for (stale, verdict) in [(2_082, "invalid"), (2_114, "valid")] {
+        let mut history = serial.clone();
+        let MicroOp::Read(key) = &serial.attempts[stale].op.0[0] else {
+            unreachable!("it begins with a read")
+        };
+        let earlier = serial.attempts[..stale].iter().rev().filter_map(|transaction| transaction.op.0.last());
+        let mut values = earlier.filter_map(|step| match step {
+            MicroOp::Write(other, value) if other == key => Some(*value),
+            _ => None,
+        });
+        let Outcome::Ok(TxnRead(reads)) = &mut history.attempts[stale].outcome else {
+            unreachable!("all commit")
+        };
+        reads[0] = Seen::Value(values.nth(1).unwrap());
+        assert_eq!(Check::new(Isolation::Serializable).check(&history, &steps(20_000_000)).word(), verdict);
+    }
 }
 
 #[test]
