@@ -154,7 +154,8 @@ fn appended_in_time(
     let asked = &facts.appends[append];
     // The position of the first event for which it is known.
     let Some(first) = asked.events.iter().find_map(|event| facts.position.get(event)) else { return Ok(()) };
-    if first.value > seen.value {
+    // Before the first answer, no op has seen a position, not even 0.
+    if first.value > seen.value || seen.by >= spans.len() {
         return Ok(());
     }
     let sentence = format!(

@@ -49,6 +49,7 @@ pub(super) fn check(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
             (Op::Watch(from), Some(Ret::Received(received))) => {
                 let from = from.unwrap_or(received.from);
                 claims.has_causes(op, from, &received.events)?;
+                claims.never_goes_back(op, from, received)?;
                 watches.push((op, from, received));
             }
             (Op::Watch(from), Some(Ret::Compacted { compacted })) => {
@@ -120,6 +121,19 @@ impl Claims<'_, '_> {
             self.note(Fact { revision: *revision, value: change.value, deleted: events.len() > 1 }, op)?;
         }
         Ok(())
+    }
+
+    /// A client resumes after the revision of a progress note. After one that is too low, it would get events again, or
+    /// events from before its start.
+    fn never_goes_back(&self, op: usize, from: u64, received: &Received) -> Result<(), Clash> {
+        let last_event = received.events.last().map(|event| event.0);
+        let reached = last_event.unwrap_or(from.saturating_sub(1));
+        let Some(note) = received.progress.filter(|note| *note < reached) else { return Ok(()) };
+        let before =
+            last_event.map_or(format!("began at revision {from}"), |last| format!("got revision {last}"));
+        let sentence =
+            format!("{} {before}, and then got a progress note for revision {note}", self.name(op));
+        Err(Clash { sentence, ops: vec![op] })
     }
 
     /// The watcher skips to `oldest`. A store may compact by itself, so no request is needed for that. But the watch must

@@ -2,8 +2,8 @@
 //!
 //! The key of an op names a group of keys. A *change* puts a value that is written only once, and may delete another key in
 //! the same revision. A watch of the group returns the events from a revision on, and perhaps a progress note. So it claims
-//! that there is no other event of the group from its first revision up to that of its last event or note. Each claim is
-//! compared with all acknowledged changes, and with what other watches have seen (`claims`).
+//! that there is no other event of the group from its first revision up to that of its last event or note. A note never
+//! goes back. Each claim is compared with all acknowledged changes, and with what other watches have seen (`claims`).
 //!
 //! As JSON:
 //!

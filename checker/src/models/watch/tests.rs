@@ -56,6 +56,22 @@ fn unanswered_change_may_be_seen_or_not() {
 }
 
 #[test]
+fn progress_note_must_not_go_back() {
+    let after = |from: u64, events: Value, note: u64| {
+        verdict(&[(from, json!({"from": from, "events": events, "progress": note}))])
+    };
+    assert_eq!(after(9, json!([]), 8), "valid");
+    assert_eq!(after(2, json!([[2, "a", 10]]), 2), "valid");
+    assert!(
+        after(9, json!([]), 7).ends_with("began at revision 9, and then got a progress note for revision 7")
+    );
+    assert!(
+        after(2, json!([[2, "a", 10]]), 1)
+            .ends_with("got revision 2, and then got a progress note for revision 1")
+    );
+}
+
+#[test]
 fn wrong_events_are_found() {
     for (events, expected) in [
         (
