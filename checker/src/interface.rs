@@ -155,6 +155,18 @@ pub enum Caveat {
 /// Finds the [`Caveat`] of a whole history, if it has one.
 pub type Audit<Op, Ret> = fn(&History<Op, Ret>) -> Option<Caveat>;
 
+/// What a checker needs to know about how much time has passed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum TimeUse {
+    /// Nothing: the order of the lines is enough.
+    None,
+    /// It reads times, and does not say *invalid* because they are missing or too short.
+    Optional,
+    /// Without times, its verdict means nothing.
+    Required,
+}
+
 /// Checks histories of one kind.
 pub trait Checker<Op, Ret>: Send + Sync {
     /// The name of the data type, for reports.
@@ -172,6 +184,11 @@ pub trait Checker<Op, Ret>: Send + Sync {
     fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
         let (verdict, remarks) = self.check_with_remarks(history, budget);
         Assessment::new(verdict, remarks)
+    }
+
+    /// Whether times matter in a history with this op. If so, a verdict holds only in the right unit.
+    fn time_use(&self, _op: &Op) -> TimeUse {
+        TimeUse::None
     }
 
     /// Whether only [`assess`](Checker::assess) tells all about a history, so that it cannot be checked line by line.

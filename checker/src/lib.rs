@@ -37,7 +37,7 @@ pub use evidence::explain::{Explanation, Refuted};
 pub use evidence::shrink::Contradiction;
 pub use evidence::writes::Writes;
 pub use evidence::{draw, proof};
-pub use interface::{Audit, Budget, Caveat, Checker, Interval, Model, RetOf};
+pub use interface::{Audit, Budget, Caveat, Checker, Interval, Model, RetOf, TimeUse};
 pub use linearizable::Linearizable;
 pub use models::{
     async_set, bank, cached, counter, events, kv, lock, log, mutex, projection, register, set, unique_ids,

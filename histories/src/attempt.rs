@@ -138,6 +138,8 @@ impl<Op, Ret> Pairing<Op, Ret> {
         let attempt = &mut self.history.attempts[open];
         attempt.completed = Some(at);
         attempt.outcome = outcome;
+        // Jepsen's clients add the node to the answer.
+        attempt.node = attempt.node.or(node);
     }
 
     /// Ends the history. Ops that are still open end with `Info`.

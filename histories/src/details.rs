@@ -3,6 +3,7 @@
 //! `{"type": "ok", "f": "dequeue", "value": 7, "offset": 3}` then means the same as with `"result": {"offset": 3}`. That
 //! holds only for ops that [say so](crate::Operation::HAS_DETAILS); for all others, these are unknown fields.
 
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
 /// The names of such fields.
@@ -10,6 +11,32 @@ pub const DETAILS: &[&str] = &["offset", "redelivered", "confirmed"];
 
 /// The details of one line.
 pub(crate) type Details = Vec<(&'static str, Value)>;
+
+/// The fields of a line that its op does not hold, and that a copy of the line must keep for checkers.
+#[derive(Clone, Debug, Default)]
+pub struct Extras {
+    pub(crate) details: Details,
+    /// The names of the switches that are on.
+    pub(crate) switches: Vec<String>,
+}
+
+impl Extras {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, Value)> {
+        let details = self.details.iter().map(|(name, value)| (*name, value.clone()));
+        details.chain(self.switches.iter().map(|name| (name.as_str(), Value::Bool(true))))
+    }
+
+    /// The result of a line, with its details in it. The error says why they do not fit.
+    pub fn merged_into(self, result: Option<Value>) -> Result<Option<Value>, String> {
+        with_details(result, self.details)
+    }
+}
+
+impl Serialize for Extras {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_map(self.fields())
+    }
+}
 
 /// The same name, if it is that of a detail.
 pub(crate) fn named(name: &str) -> Option<&'static str> {

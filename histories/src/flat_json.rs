@@ -6,7 +6,7 @@
 
 use serde_json::Value;
 
-use crate::details;
+use crate::details::{self, Extras};
 use crate::flat_steps::StepParser;
 use crate::json::{Actor, JsonLine, RawLine, Type};
 use crate::names::{Key, NodeId, Process};
@@ -65,7 +65,7 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
         node: node.flatten(),
         written: time,
         unknown: Vec::new(),
-        details,
+        extras: Extras { details, switches: Vec::new() },
         steps: parser.filter(|_| has_steps).map(|parser| parser.take(kind)),
         is_ambiguous: false,
     };

@@ -10,10 +10,11 @@ use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAcces
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use crate::details::{self, Details};
+use crate::details::{self, Extras};
 use crate::fields;
 use crate::names::{Key, NodeId, Process};
 use crate::ops::txn::{self, Steps};
+use crate::switches;
 use crate::times::Written;
 
 /// The fields of a line, not yet interpreted as an op.
@@ -41,9 +42,8 @@ pub(crate) struct RawLine {
     /// The names of unknown fields.
     #[serde(skip)]
     pub(crate) unknown: Vec<String>,
-    /// Fields that may belong to `result`.
-    #[serde(skip)]
-    pub(crate) details: Details,
+    #[serde(flatten)]
+    pub(crate) extras: Extras,
     /// The steps of a transaction, if a quick parser has read them. `value` is null then.
     #[serde(skip)]
     pub(crate) steps: Option<Steps>,
@@ -160,7 +160,7 @@ impl<'de> Visitor<'de> for LineVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<JsonLine, A::Error> {
         let (mut index, mut time, mut process, mut kind, mut f) = (None, None, None, None, None);
         let (mut key, mut value, mut result, mut error, mut node) = (None, None, None, None, None);
-        let (mut unknown, mut details) = (Vec::new(), Vec::new());
+        let (mut unknown, mut extras) = (Vec::new(), Extras::default());
         while let Some(name) = map.next_key::<Field>()? {
             match name {
                 Field::Index => read_once(&mut map, &mut index, "index")?,
@@ -175,7 +175,13 @@ impl<'de> Visitor<'de> for LineVisitor {
                 Field::Node => read_once(&mut map, &mut node, "node")?,
                 Field::Unknown(name) => {
                     if let Some(name) = details::named(&name) {
-                        details.push((name, map.next_value()?));
+                        extras.details.push((name, map.next_value()?));
+                    } else if let Some(switch) = switches::named(&name) {
+                        match map.next_value()? {
+                            Value::Bool(true) => extras.switches.push(switch.to_owned()),
+                            Value::Bool(false) | Value::Null => {}
+                            _ => unknown.push(name),
+                        }
                     } else {
                         map.next_value::<IgnoredAny>()?;
                         unknown.push(name);
@@ -205,7 +211,7 @@ impl<'de> Visitor<'de> for LineVisitor {
             }),
             written: time.flatten(),
             unknown,
-            details,
+            extras,
             steps: None,
             is_ambiguous: false,
         };

@@ -12,14 +12,14 @@ mod completions;
 mod ops;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, BufRead};
 use std::num::NonZero;
 use std::thread;
 
-use crate::attempt::{History, Pairing, Torn};
-use crate::details::with_details;
+use crate::attempt::{Attempt, History, Pairing, Torn};
+use crate::details::{Extras, with_details};
 use crate::fields;
 use crate::flat_steps::StepParser;
 use crate::formats::detect::Format;
@@ -27,23 +27,32 @@ use crate::formats::line::NotALine;
 use crate::formats::reading::{CasErrors, Reading};
 use crate::json::{Actor, RawLine, Type, misspelt_field};
 use crate::keys::Keys;
-use crate::names::{Key, NodeId, Process};
-use crate::observation::{Kind, Line, NemesisOp, Observation};
-use crate::ops::{Operation, Unreadable};
+use crate::names::{Key, Moment, NodeId, Process};
+use crate::observation::{Kind, Line, NemesisOp, Observation, Outcome};
+use crate::ops::plain::Plain;
+use crate::ops::{Answered, Operation, Unreadable};
 use crate::printable::printable;
 use crate::records::Records;
 use crate::rules::{Breach, Open, Rules};
+use crate::switches::{GUESSED_SECONDS, SEEK_TO_BEGINNING, UNTIMED};
 use crate::times::{Began, TimeUnit, Times, Written};
 use ops::Invocation;
 
 /// Yields the lines of a history. After an error it yields nothing more.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent settings and findings")]
 pub struct Reader<R, O> {
     records: Records<R>,
     rules: Rules<Begun<O>>,
     /// All keys so far; lines with the same key share its text.
     keys: Keys,
     unknown: BTreeSet<String>,
+    /// The first op with each switch that it does not know.
+    unread_switches: BTreeMap<String, u64>,
+    /// Those of the last line, if the lines are read to be copied.
+    extras: Option<Extras>,
+    takes_impossible_answers: bool,
+    impossible_answer: Option<Attempt<Plain, Answered>>,
     has_ambiguous_lines: bool,
     cas_errors: CasErrors,
     times: Times,
@@ -72,6 +81,7 @@ struct Begun<O> {
     node: Option<NodeId>,
     key: Option<Key>,
     began: Began,
+    has_switches: bool,
 }
 
 /// Why a history cannot be read, and where.
@@ -138,6 +148,10 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             rules: Rules::new(),
             keys,
             unknown: BTreeSet::new(),
+            unread_switches: BTreeMap::new(),
+            extras: None,
+            takes_impossible_answers: false,
+            impossible_answer: None,
             has_ambiguous_lines: false,
             cas_errors: CasErrors::default(),
             times: Times::default(),
@@ -185,6 +199,34 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     #[must_use]
     pub fn in_any_order(self) -> Reader<R, O> {
         Reader { any_order: true, ..self }
+    }
+
+    /// Reads on after a list of elements or balances with a null in it, which no correct system returns. That read is
+    /// passed on as failed, so the caller must look at [`Reader::impossible_answer`].
+    #[must_use]
+    pub fn with_impossible_answers(self) -> Reader<R, O> {
+        Reader { takes_impossible_answers: true, ..self }
+    }
+
+    /// The first such read so far.
+    pub fn impossible_answer(&self) -> Option<&Attempt<Plain, Answered>> {
+        self.impossible_answer.as_ref()
+    }
+
+    /// Keeps the fields that only some ops read, for [`Reader::take_extras`].
+    #[must_use]
+    pub fn for_copying(self) -> Reader<R, O> {
+        Reader { extras: Some(Extras::default()), ..self }
+    }
+
+    /// What a [copy](crate::Writer::copy) of the last line needs beside that line.
+    pub fn take_extras(&mut self) -> Extras {
+        self.extras.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// The [switches](crate::switches) that ops did not know, each with the index of the first such op.
+    pub fn unread_switches(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.unread_switches.iter().map(|(name, index)| (name.as_str(), *index))
     }
 
     /// The unit that the times so far suggest, if [none](Reader::in_unit) was named.
@@ -260,8 +302,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     fn interpret(&mut self, mut raw: RawLine) -> Result<Line<O, O::Ret>, Flaw> {
         self.rules.check_index(raw.index, self.records.may_skip_indexes())?;
-        let given = raw.written.map(|time| self.times.in_nanoseconds(time)).transpose();
-        let given = given.map_err(Flaw::Malformed)?;
+        let given = self.time_of(&mut raw).map_err(Flaw::Malformed)?;
         let is_exact = self.records.has_exact_times() && !O::TIMES_MAY_DECREASE;
         raw.time = match (raw.written, given) {
             (_, Some(time)) if self.any_order => time,
@@ -291,6 +332,24 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(line)
     }
 
+    /// The time of a line in nanoseconds. A copy has times in that unit, and switches that say what was guessed.
+    fn time_of(&mut self, raw: &mut RawLine) -> Result<Option<u64>, String> {
+        for switch in raw.extras.switches.extract_if(.., |name| name == GUESSED_SECONDS || name == UNTIMED) {
+            let written = raw.written.filter(|_| switch == GUESSED_SECONDS);
+            raw.written = written.map(|time| self.times.before_conversion(time));
+        }
+        let given = raw.written.map(|time| self.times.in_nanoseconds(time)).transpose()?;
+        if let Some(extras) = &mut self.extras {
+            let guess = match given {
+                None => self.times.has_any.then_some(UNTIMED),
+                Some(_) => (self.times.guessed() == Some(TimeUnit::Seconds)).then_some(GUESSED_SECONDS),
+            };
+            *extras =
+                Extras { details: Vec::new(), switches: guess.map(str::to_owned).into_iter().collect() };
+        }
+        Ok(given)
+    }
+
     /// What comes first for each line of a client.
     fn prepare(&mut self, raw: &mut RawLine) -> Result<(), Flaw> {
         self.has_ambiguous_lines |= raw.is_ambiguous;
@@ -300,8 +359,11 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         if O::TXN.is_some() {
             ops::split_tuple(raw);
         }
-        let details = std::mem::take(&mut raw.details);
-        if O::HAS_DETAILS && raw.kind == Type::Ok {
+        let details = std::mem::take(&mut raw.extras.details);
+        if let Some(extras) = &mut self.extras {
+            extras.details = details;
+            extras.switches.append(&mut raw.extras.switches);
+        } else if O::HAS_DETAILS && raw.kind == Type::Ok {
             raw.result = with_details(raw.result.take(), details).map_err(Flaw::Malformed)?;
         } else {
             raw.unknown.extend(details.into_iter().map(|(name, _)| name.to_owned()));
@@ -340,13 +402,23 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         at: Option<u64>,
     ) -> Result<Observation<O, O::Ret>, Flaw> {
         self.rules.check_invoke(process)?;
-        let (op, invocation) = Invocation::read(&mut raw, &mut self.keys)?;
-        let RawLine { index, time, f, key, node, .. } = raw;
+        let (mut op, mut invocation) = Invocation::read(&mut raw, &mut self.keys)?;
+        let RawLine { index, time, f, key, node, extras, .. } = raw;
+        let has_switches = !extras.switches.is_empty();
+        for switch in extras.switches {
+            if !invocation.switch(&mut op, &switch) {
+                self.unread_switches.entry(switch).or_insert(index);
+            }
+        }
         let key = key.map(|key| self.keys.named(key.as_str()));
         let first = if key.is_some() { &mut self.keyed } else { &mut self.keyless };
         first.get_or_insert(self.records.line);
         let began = self.times.began(at, index);
-        self.rules.began(index, process, Begun { invocation, f, node, key: key.clone(), began });
+        self.rules.began(
+            index,
+            process,
+            Begun { invocation, f, node, key: key.clone(), began, has_switches },
+        );
         Ok(Observation { index, time, process, node, key, kind: Kind::Invoke(op) })
     }
 
@@ -358,13 +430,32 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     ) -> Result<Observation<O, O::Ret>, Flaw> {
         let open = self.rules.check_end(process)?;
         open.check_matches(&raw)?;
-        let Begun { invocation, node, key, began, .. } = &open.data;
-        let (node, key) = (*node, key.clone());
+        let Begun { invocation, node, key, began, has_switches, .. } = &open.data;
+        let (node, key) = (node.or(raw.node), key.clone());
+        // The op has been passed on without them. Most of them only describe the answer.
+        for switch in raw.extras.switches.drain(..).filter(|_| !has_switches) {
+            if switch == SEEK_TO_BEGINNING {
+                self.unread_switches.entry(switch).or_insert(open.index);
+            } else {
+                self.unknown.insert(switch);
+            }
+        }
         let kind = if raw.kind == Type::Ok {
             if let Some(other) = self.times.answered(*began, at).filter(|_| !self.any_order) {
                 return Err(Breach::OutOfOrder { other }.into());
             }
-            Kind::Ok(invocation.read_answer(&mut raw)?)
+            if let Some((op, answered)) =
+                invocation.impossible_answer(&raw).filter(|_| self.takes_impossible_answers)
+            {
+                let invoked = Moment { index: open.index, time: raw.time };
+                let completed = Some(Moment { index: raw.index, time: raw.time });
+                let outcome = Outcome::Ok(answered);
+                let attempt = Attempt { process, node, key: key.clone(), op, invoked, completed, outcome };
+                self.impossible_answer.get_or_insert(attempt);
+                Kind::Fail("its answer is impossible".to_owned())
+            } else {
+                Kind::Ok(invocation.read_answer(&mut raw)?)
+            }
         } else {
             invocation.check_unanswered(&mut raw)?;
             let why = raw.error.unwrap_or_else(|| "no reason given".to_owned());
@@ -376,8 +467,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 }
 
 impl<O> Open<Begun<O>> {
-    /// The line must have the same `f`, key and node as the one that invoked the op. Key and node may be
-    /// absent.
+    /// The line must have the same `f`, key and node as the one that invoked the op. It may lack the key, and
+    /// either line may lack the node.
     fn check_matches(&self, raw: &RawLine) -> Result<(), Breach> {
         let begun = &self.data;
         let differs = |field, expected, found| Breach::OtherOp { field, expected, found, since: self.index };
@@ -387,7 +478,7 @@ impl<O> Open<Begun<O>> {
         if raw.key.is_some() && raw.key != begun.key {
             return Err(differs("key", text_or_none(begun.key.as_ref()), text_or_none(raw.key.as_ref())));
         }
-        if raw.node.is_some() && raw.node != begun.node {
+        if raw.node.is_some() && begun.node.is_some() && raw.node != begun.node {
             return Err(differs("node", text_or_none(begun.node.as_ref()), text_or_none(raw.node.as_ref())));
         }
         Ok(())

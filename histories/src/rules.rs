@@ -3,7 +3,8 @@
 //! The writer enforces them, and the reader checks them again:
 //! - indexes are dense from 0 (or from 1), and time never goes back;
 //! - a process has at most one op open, and only an open op can end;
-//! - the line that ends an op has the same `f`, key and node as the line that invoked it;
+//! - the line that ends an op has the same `f`, key and node as the line that invoked it, which may
+//!   leave out the node;
 //! - after an `info` its process is never used again: the op may still take effect, and a later op of the
 //!   same process would wrongly be ordered after it.
 
@@ -142,6 +143,11 @@ impl<T> Rules<T> {
     pub(crate) fn check_end(&self, process: Process) -> Result<&Open<T>, Breach> {
         self.check_not_retired(process)?;
         self.open.get(&process).ok_or(Breach::NothingOpen { process })
+    }
+
+    /// What is kept of the open op of this process.
+    pub(crate) fn open_mut(&mut self, process: Process) -> Option<&mut T> {
+        self.open.get_mut(&process).map(|open| &mut open.data)
     }
 
     fn check_not_retired(&self, process: Process) -> Result<(), Breach> {

@@ -127,6 +127,16 @@ impl Times {
         })
     }
 
+    /// The time that a converted line had before, in a unit that was only guessed.
+    pub(crate) fn before_conversion(&mut self, written: Written) -> Written {
+        self.has_fractions = true;
+        match written {
+            #[expect(clippy::cast_precision_loss, reason = "it was made of a float")]
+            Written::Whole(nanoseconds) => Written::Float(nanoseconds as f64 / 1e9),
+            Written::Float(_) => written,
+        }
+    }
+
     /// The unit that the numbers suggest, if the user has named none.
     pub(crate) fn guessed(&self) -> Option<TimeUnit> {
         match self.unit {

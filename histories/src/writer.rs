@@ -10,6 +10,7 @@
 use std::borrow::Cow;
 use std::io;
 
+use crate::details::Extras;
 use crate::formats::jepsen_edn;
 use crate::json::{Actor, RawLine, Type};
 use crate::names::{Key, NodeId, Process};
@@ -25,6 +26,8 @@ pub struct Writer<W, O> {
     rules: Rules<Open<O>>,
     /// The error of the first write that failed.
     failed: Option<String>,
+    /// What the line that is being copied has beside its op.
+    extras: Extras,
 }
 
 /// What the line that ends an op repeats.
@@ -53,7 +56,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
     /// Starts an empty history. `out` is flushed after each line, so it needs no buffer, or one for whole
     /// lines.
     pub fn new(out: W) -> Writer<W, O> {
-        Writer { out, encode: as_json, rules: Rules::new(), failed: None }
+        Writer { out, encode: as_json, rules: Rules::new(), failed: None, extras: Extras::default() }
     }
 
     /// The same, in Jepsen's EDN: one map per line.
@@ -73,7 +76,18 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
             Kind::Fail(why) => Outcome::Fail(why),
             Kind::Info(why) => Outcome::Info(why),
         };
+        if let Some(open) = self.rules.open_mut(process) {
+            open.node = open.node.or(node);
+        }
         self.complete(time, process, outcome).map(drop)
+    }
+
+    /// The same, with the fields that the [reader](crate::Reader::for_copying) has kept apart.
+    pub fn copy(&mut self, line: Line<O, O::Ret>, extras: Extras) -> Result<(), WriteError> {
+        self.extras = extras;
+        let written = self.line(line);
+        self.extras = Extras::default();
+        written
     }
 
     /// The index of the next line.
@@ -163,7 +177,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
             node: None,
             written: None,
             unknown: Vec::new(),
-            details: Vec::new(),
+            extras: self.extras.clone(),
             steps: None,
             is_ambiguous: false,
         }

@@ -28,6 +28,7 @@ use history::{Answered, Asked, Attempt, History, Operation, Unreadable};
 use nemesis::{Fault, Skew};
 use serde_json::{Value, json};
 
+use crate::TimeUse;
 use crate::evidence::explain::witness_op;
 use crate::evidence::proof;
 use crate::interface::{Audit, Budget, Caveat, Checker};
@@ -149,6 +150,11 @@ pub struct AsyncSet;
 impl Checker<Op, Ret> for AsyncSet {
     fn name(&self) -> &'static str {
         "async-set"
+    }
+
+    fn time_use(&self, op: &Op) -> TimeUse {
+        // Only a system that counts its losses has a window.
+        if op.ask().f == "losses" { TimeUse::Required } else { TimeUse::None }
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {

@@ -13,6 +13,7 @@ use history::{History, Key, Moment};
 use nemesis::{Fault, Kind};
 
 use super::register::{Op, Ret};
+use crate::TimeUse;
 use crate::evidence::explain::index;
 use crate::evidence::proof;
 use crate::interface::{Audit, Budget, Checker};
@@ -39,6 +40,10 @@ impl Default for CachedReads {
 impl Checker<Op, Ret> for CachedReads {
     fn name(&self) -> &'static str {
         "cached-reads"
+    }
+
+    fn time_use(&self, _: &Op) -> TimeUse {
+        TimeUse::Required
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {

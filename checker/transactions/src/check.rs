@@ -14,7 +14,7 @@ use crate::level::{Level, Visibility};
 use crate::meter::Meter;
 use crate::packed::Packed;
 use crate::replay::Stored;
-use crate::{Findings, Transaction, greedy, registers, replay, watch};
+use crate::{Findings, Transaction, deletions, greedy, registers, replay, watch};
 
 /// An estimate of the memory for each step of a transaction, to find and verify an order at once.
 const BYTES_PER_STEP_GREEDY: usize = 32;
@@ -64,7 +64,8 @@ impl Check {
                 }
             }
         }
-        None
+        let is_mixed = lists.values().any(|is_list| *is_list) && deletions::occur_in(history);
+        is_mixed.then(|| "a write of null is possible only in a history without lists".to_owned())
     }
 
     /// The only value that reads of registers show although no transaction wrote it. Registers may have begun with it.
@@ -112,6 +113,21 @@ impl Check {
         if self.unfit(history).is_some() {
             return findings;
         }
+        if deletions::occur_in(history) {
+            let check = self.clone().starting_from(deletions::as_value(&self.initial));
+            check.decide_each_database(&deletions::as_values(history), budget, &mut findings);
+        } else {
+            self.decide_each_database(history, budget, &mut findings);
+        }
+        findings
+    }
+
+    fn decide_each_database(
+        &self,
+        history: &History<Txn, TxnRead>,
+        budget: &Budget,
+        findings: &mut Findings,
+    ) {
         let mut databases: BTreeMap<Option<&Key>, Vec<&Transaction>> = BTreeMap::new();
         for transaction in &history.attempts {
             databases.entry(transaction.key.as_ref()).or_default().push(transaction);
@@ -121,7 +137,7 @@ impl Check {
         let mut orders = Vec::new();
         let mut worst = Verdict::Valid { linearization: None };
         for (key, transactions) in databases {
-            match meter.scope(|meter| self.decide(&transactions, meter, &mut findings)) {
+            match meter.scope(|meter| self.decide(&transactions, meter, findings)) {
                 Ok(Decision::Valid(level, order)) => {
                     orders.push(key_order(key, level, &order, &transactions[..]));
                 }
@@ -139,7 +155,6 @@ impl Check {
         if let Some(worst) = findings.anomalies.first() {
             findings.strongest = worst.refutes().weaker();
         }
-        findings
     }
 
     /// Decides the transactions of one database, and adds its anomalies to the findings.

@@ -23,6 +23,7 @@ mod anomaly;
 mod check;
 mod cycles;
 mod decide;
+mod deletions;
 mod durability;
 mod explain;
 mod graph;

@@ -1,10 +1,10 @@
 //! `harness check`: checks recorded histories.
 
 mod found;
+mod guesses;
 mod online;
 mod packed;
 mod report;
-mod time_unit;
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -15,20 +15,21 @@ use checker::{
     Budget, Checker, Linearizable, Model as DataType, RetOf, bank, cached, counter, kv, log, mutex, register,
     set,
 };
-use history::{Answered, Operation, Seen, printable, show_value, value_number};
+use history::{Answered, Operation, Plain, Seen, printable, show_value, value_number};
 use serde_json::{Value, json};
 use terminal::build_server::{Case, Outcome};
 use terminal::exit::{Exit, Refusal};
 use terminal::flags::{LONGEST, quote, seconds, writable_file};
+use terminal::memory::Mark;
 use terminal::render;
 use terminal::source::{Model, RunRecord, Source};
 use terminal::threads;
 use transactions::{Check, Isolation};
-use workload::Workload;
 use workload::registry::{self, Choice, Definition, Entry, Visitor};
+use workload::{Workload, application};
 
 use crate::args::CheckArgs;
-use found::{Findings, at_once, by_line, load, load_untimed};
+use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, at_once, by_line, load, load_untimed};
 use report::Checked;
 
 /// Checks every file and prints the results. The exit code is that of the worst one.
@@ -90,7 +91,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
 /// The data type decides how the ops of the file are parsed.
 fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<Checked, Refusal> {
     let unit = args.time_unit.map(Into::into);
-    let source = if args.together {
+    let mut source = if args.together {
         Source::together(files, args.format, args.semantics, unit)?
     } else {
         Source::open(&files[0], args.format, args.semantics)?.in_unit(unit)
@@ -104,6 +105,11 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     let no_levels = || Refusal::wrong("--isolation: only transactions have an isolation level");
     if args.expect.iter().any(|expected| expected.level().is_some()) {
         return Err(Refusal::wrong("--expect: to check an isolation level, use --isolation"));
+    }
+    // With `--online`, the last lines of a pipe may not exist yet.
+    let is_complete = !args.online || source.path.is_file();
+    if args.model_name == Model::Auto.name() && is_complete && args.initial.is_none() {
+        source.look_for_final_reads()?;
     }
     if let Some(workload) = source.workload(&args.model_name)? {
         return if args.isolation.is_some() { Err(no_levels()) } else { context.check_as(workload, source) };
@@ -267,13 +273,8 @@ impl Context<'_> {
             if args.online && !checker.needs_whole_history() {
                 return by_line(checker, args, source, run, budget, knows);
             }
-            let mut found = at_once(checker, args, load(checker.name(), args, source, knows)?, run, budget)?;
-            if args.online {
-                found
-                    .notes
-                    .push("--online had no effect: such a history can only be checked as a whole".to_owned());
-            }
-            Ok(found)
+            let found = at_once(checker, args, load(checker.name(), args, source, knows)?, run, budget)?;
+            Ok(found.noting_idle_online(args))
         })
     }
 
@@ -294,7 +295,13 @@ impl Context<'_> {
         let errors = tempfile::NamedTempFile::new().map_err(Refusal::broken)?;
         let model = runner::model_of(command, errors.path(), self.budget.time);
         let model = model.map_err(|error| Refusal::wrong(format_args!("--model-program: {error}")))?;
-        self.check(&model, source, |_| true)
+        self.report(model.name(), source, |source, run| {
+            // Only the whole file shows which field has the answers of each kind of op.
+            let Loaded { path, history, lines, remarks } =
+                load::<Plain>(model.name(), self.args, source, |_| true)?;
+            let loaded = Loaded { path, history: application::calls_of(history), lines, remarks };
+            Ok(at_once(&model, self.args, loaded, run, self.budget)?.noting_idle_online(self.args))
+        })
     }
 
     /// Like `check`, but the file may have no real time, and a valid history may never be unpacked.
@@ -333,6 +340,21 @@ impl Context<'_> {
         })
     }
 
+    /// A note if the user has set a limit, and the check has needed clearly more.
+    fn exceeded_limits(&self, took: Duration, bytes: Option<u64>) -> Option<String> {
+        let Budget { time, memory, .. } = *self.budget;
+        let bytes = bytes.unwrap_or_default();
+        let is_slow = time != DEFAULT_TIME_LIMIT && !self.args.online && took > time + Duration::from_secs(1);
+        let is_large = memory != Budget::default().memory && bytes > memory as u64 + (32 << 20);
+        (is_slow || is_large).then(|| {
+            format!(
+                "--time-limit and --max-memory bound only a search; with reading the file, this took {:.1} s and {} MiB",
+                took.as_secs_f64(),
+                bytes >> 20
+            )
+        })
+    }
+
     /// Adds what is known about the file to the findings of `check`.
     fn report(
         &self,
@@ -342,7 +364,10 @@ impl Context<'_> {
     ) -> Result<Checked, Refusal> {
         let (format, format_name, reading) = (source.format, source.format_name(), source.reading);
         let run = source.run.take();
-        let found = check(source, run.as_ref())?;
+        let began = Instant::now();
+        let memory = Mark::set();
+        let mut found = check(source, run.as_ref())?;
+        found.notes.extend(self.exceeded_limits(began.elapsed(), memory.and_then(|mark| mark.growth())));
         let page = self.args.html.clone();
         Ok(Checked { found, format, format_name, reading, model, level: None, page, run })
     }

@@ -5,7 +5,9 @@
 
 use std::io::{self, BufWriter, Write};
 
-use history::{History, Pairing, Plain, Reader, WriteError, Writer, printable, write_porcupine};
+use history::{
+    History, Kind, Line, Observation, Pairing, Plain, Reader, WriteError, Writer, printable, write_porcupine,
+};
 use terminal::exit::{Exit, Refusal};
 use terminal::overwrite;
 use terminal::source::{self, Source};
@@ -24,7 +26,7 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
     }
     source.require_real_time("converted")?;
     let (path, format) = (source.path.clone(), source.format);
-    let mut reader: Reader<_, Plain> = source.reader();
+    let mut reader: Reader<_, Plain> = source.reader().for_copying();
     let mut out = BufWriter::new(io::stdout().lock());
     let written = match args.to {
         Target::Jsonl => copy(&mut reader, Writer::new(Unflushed(&mut out))),
@@ -34,6 +36,7 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
     let written = written.and_then(|()| out.flush().map_err(Failed::Out));
     match written {
         Err(Failed::Read(error)) => Err(source::unreadable(&path, format, &error)),
+        Err(Failed::Unfit(why)) => Err(source::refuse(&path, why)),
         // A closed pipe (`| head`) is not an error.
         Err(Failed::Out(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
             Err(Refusal::broken(format_args!("standard output: {error}")))
@@ -55,6 +58,8 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
 /// Why the conversion stopped.
 enum Failed {
     Read(history::ReadError),
+    /// The target format cannot hold a line.
+    Unfit(String),
     Out(io::Error),
 }
 
@@ -62,8 +67,8 @@ fn copy<W: Write>(
     reader: &mut Reader<impl io::BufRead, Plain>,
     mut writer: Writer<W, Plain>,
 ) -> Result<(), Failed> {
-    for line in reader {
-        writer.line(line.map_err(Failed::Read)?).map_err(|error| match error {
+    while let Some(line) = reader.next() {
+        writer.copy(line.map_err(Failed::Read)?, reader.take_extras()).map_err(|error| match error {
             WriteError::Io(error) => Failed::Out(error),
             other => Failed::Out(io::Error::other(other)),
         })?;
@@ -73,8 +78,14 @@ fn copy<W: Write>(
 
 fn operations(reader: &mut Reader<impl io::BufRead, Plain>, out: &mut impl Write) -> Result<(), Failed> {
     let mut pairing = Pairing::default();
-    for line in reader {
-        pairing.push(line.map_err(Failed::Read)?);
+    while let Some(line) = reader.next() {
+        let mut line = line.map_err(Failed::Read)?;
+        // Porcupine's ops have no place for other fields than their input and output.
+        if let Line::Client(Observation { index, kind: Kind::Ok(answered), .. }) = &mut line {
+            let result = reader.take_extras().merged_into(answered.result.take());
+            answered.result = result.map_err(|why| Failed::Unfit(format!("index {index}: {why}")))?;
+        }
+        pairing.push(line);
     }
     let history: History<Plain, _> = pairing.finish();
     write_porcupine(out, &history).map_err(Failed::Out)

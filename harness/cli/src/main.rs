@@ -9,6 +9,7 @@
 //! All `unsafe` code is in `allocator` and `name_service`.
 #![deny(unsafe_code)]
 
+mod abort;
 #[cfg(feature = "full")]
 mod allocator;
 mod args;
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
         Some("event-store") => return event_store::main_from(arguments),
         _ => {}
     }
+    abort::exit_on_abort();
     match std::panic::catch_unwind(|| harness(arguments)) {
         Ok(exit) => exit.into(),
         Err(_) => Exit::Broken.into(),
@@ -119,11 +121,12 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
 
 /// Takes the password out of the URL of `--system`, before any message or record can repeat it.
 fn take_password(arguments: &mut [OsString]) -> Result<Option<Password>, Refusal> {
-    let is_run = arguments.get(1).is_some_and(|command| command == "run");
+    let is_run =
+        arguments.get(1).is_some_and(|command| command == "run" || command.to_string_lossy().contains("://"));
     let (mut password, mut previous) = (None, String::new());
     for argument in arguments.iter_mut().take_while(|argument| *argument != "--") {
         let word = argument.to_string_lossy().into_owned();
-        // The error about a URL without its flag, or with a wrong one, repeats the URL, too.
+        // The error about a URL without its command or its flag repeats the URL, too.
         let is_stray =
             is_run && !["--set", "--toxiproxy"].contains(&previous.as_str()) && word.contains("://");
         let system = match word.strip_prefix("--system=") {

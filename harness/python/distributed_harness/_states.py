@@ -1,8 +1,8 @@
 """Keeps the states of a model as Python's objects. The harness gets only a name for each.
 
-A search ends in time only if equal states have one name. Concurrent ops fill a dict in any order, so dicts with the same
-items count as equal, as they do for `==`. That is wrong for a model that looks at the order. So each step is also tried
-with all dicts reversed. If that ever changes its outcome, the order counts from then on, and the search begins again.
+A search ends in time only if equal states have one name. Concurrent ops fill a dict in any order, so dicts with the
+same items count as equal, as they do for `==`. That is wrong for a model that looks at the order. So each step is also
+tried with all dicts reversed. If that ever changes its outcome, the order counts from then on, and the search restarts.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Shape:
 
     def _key_of(self, value: Any) -> Hashable:
         self.size += 1
-        kind = type(value)
+        kind: Any = type(value)
         if kind in SCALARS or isinstance(value, SHARED):
             return kind, value
         if kind is object:

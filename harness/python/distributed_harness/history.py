@@ -38,17 +38,31 @@ def read_history(path: str | os.PathLike[str]) -> list[Op]:
     """The ops of a `history.jsonl`, in the order of their invocations. `harness convert` writes other formats so."""
     ops: list[Op] = []
     open_ops: dict[int, int] = {}
+    answers: dict[int, dict[str, Any]] = {}
     with open(path, encoding="utf-8-sig") as file:
         for number, text in enumerate(filter(str.strip, file)):
             try:
-                _add(json.loads(text), number, ops, open_ops)
+                _add(json.loads(text), number, ops, open_ops, answers)
             except (ValueError, KeyError, TypeError) as error:
                 raise ValueError(f"{path}: record {number + 1} does not continue a history: {error!r}") from error
+    _fill_in_results(ops, answers)
     return ops
 
 
-def _add(line: dict[str, Any], number: int, ops: list[Op], open_ops: dict[int, int]) -> None:
-    """`open_ops` has the position in `ops` for each process with an open op."""
+def _fill_in_results(ops: list[Op], answers: dict[int, dict[str, Any]]) -> None:
+    """A `value` that equals the argument is an answer only if other ops of that name have their answers there."""
+    with_result = {ops[at].f for at, line in answers.items() if "result" in line}
+    with_value = {ops[at].f for at, line in answers.items() if line.get("value") not in (None, ops[at].value)}
+    for at, line in answers.items():
+        op, value = ops[at], line.get("value")
+        is_answer = value != op.value or (op.f in with_value and op.f not in with_result)
+        ops[at] = replace(op, result=line.get("result", value if is_answer else None))
+
+
+def _add(
+    line: dict[str, Any], number: int, ops: list[Op], open_ops: dict[int, int], answers: dict[int, dict[str, Any]]
+) -> None:
+    """`open_ops` has the position in `ops` for each process with an open op, and `answers` each `ok` line by that."""
     process, index, value = line["process"], line.get("index", number), line.get("value")
     if process == "nemesis":
         return
@@ -58,6 +72,7 @@ def _add(line: dict[str, Any], number: int, ops: list[Op], open_ops: dict[int, i
         return
     position = open_ops.pop(process)
     op = ops[position]
-    # A read has its answer in place of its argument.
-    result = line.get("result", None if value == op.value else value) if line["type"] == "ok" else None
-    ops[position] = replace(op, completed=index, type=line["type"], result=result, error=line.get("error"))
+    if line["type"] == "ok":
+        answers[position] = line
+    node = op.node or line.get("node")
+    ops[position] = replace(op, node=node, completed=index, type=line["type"], error=line.get("error"))

@@ -5,6 +5,7 @@ import json
 import os
 import sys
 import tempfile
+import traceback
 import unittest
 from pathlib import Path
 from unittest import mock
@@ -146,6 +147,18 @@ class PackageTest(unittest.TestCase):
             self.harness.run("nope")
         with self.assertRaisesRegex(HarnessError, "--time-limt"):
             self.harness.run("raft", time_limt=1)
+
+    def test_traceback_has_no_password(self):
+        url = "postgres://user:s3cr@localhost/db?no=1"
+        for harness, flags in [(self.harness, {}), (self.harness, {"seeds": 1}), (Harness("/no/harness"), {})]:
+            # `assertRaises` would clear the frames.
+            try:
+                harness.run(url, **flags)
+            except (HarnessError, TypeError, OSError) as error:
+                frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__.tb_next)]
+                self.assertNotIn("s3cr", repr([error, *(frame.f_locals for frame in frames)]))
+            else:
+                self.fail("there is no error")
 
     @unittest.skipUnless(os.environ.get("HAS_FUSE"), "needs /dev/fuse")
     def test_crash_finds_the_missing_sync(self):

@@ -41,8 +41,10 @@ pub struct Source {
     pub is_joined: bool,
     /// The unit of its times, if the user has named it.
     unit: Option<TimeUnit>,
-    /// What reading has shown about the files that it was joined from.
-    joined: Remarks,
+    /// What is known about its files before it is read.
+    remarks: Remarks,
+    /// Its model, if it has turned out to be only eventually consistent.
+    eventual: Option<&'static str>,
 }
 
 /// The history in the folder of a run, or of a Jepsen test.
@@ -50,6 +52,17 @@ fn history_in(folder: &Path) -> Result<PathBuf, Refusal> {
     let known = [HISTORY, "history.edn", "history.txt", "jepsen.log"];
     let found = known.iter().map(|name| folder.join(name)).find(|path| path.is_file());
     found.ok_or_else(|| refuse(folder, format_args!("contains no history: none of {}", known.join(", "))))
+}
+
+/// The model of a history at `store/WORKLOAD/TIME/`, if that workload of Maelstrom is eventually consistent. Its
+/// `history.txt` does not say which reads are final.
+fn eventual_in_maelstrom(history: &Path) -> Option<&'static str> {
+    let path = history.canonicalize().ok().filter(|path| path.with_file_name("results.edn").exists())?;
+    match path.ancestors().nth(2)?.file_name()?.to_str()? {
+        "g-counter" | "pn-counter" => Some("eventual-counter"),
+        "g-set" => Some("eventual-set"),
+        _ => None,
+    }
 }
 
 /// What to do with a file that is not text in UTF-8 or UTF-16, if its first bytes show that.
@@ -158,7 +171,8 @@ impl Source {
             run,
             is_joined: false,
             unit: None,
-            joined: Remarks::default(),
+            remarks: Remarks::default(),
+            eventual: None,
         })
     }
 
@@ -166,6 +180,31 @@ impl Source {
     #[must_use]
     pub fn in_unit(self, unit: Option<TimeUnit>) -> Source {
         Source { unit, ..self }
+    }
+
+    /// Finds out whether a set or a counter promises only eventual consistency. Final reads show that, and so does the
+    /// name of its workload in a store of Maelstrom. This may read the whole file.
+    pub fn look_for_final_reads(&mut self) -> Result<(), Refusal> {
+        if self.run.is_some() {
+            return Ok(());
+        }
+        let (model, why) = match (eventual_in_maelstrom(&self.path), self.inference.eventual_model()) {
+            (Some(model), _) if self.format != Format::JsonLines => {
+                (model, "Maelstrom asks only for convergence")
+            }
+            (_, Some(model))
+                if self.opening.has_final_reads().map_err(|error| refuse(&self.path, error))? =>
+            {
+                (model, "it has final reads")
+            }
+            _ => return Ok(()),
+        };
+        self.eventual = Some(model);
+        let strict = model.trim_start_matches("eventual-");
+        let note =
+            format!("{why}, so other reads than final ones may be stale; --model {strict} forbids that");
+        self.remarks.notes.push(note);
+        Ok(())
     }
 
     /// The data type: the chosen one, that of the run's workload, or the one that the ops show.
@@ -190,7 +229,8 @@ impl Source {
     /// one that has the first op.
     pub fn workload(&self, model_name: &str) -> Result<Option<&'static Entry>, Refusal> {
         let recorded = self.run.as_ref().and_then(|run| run.workload.as_deref());
-        let name = if model_name == Model::Auto.name() { recorded } else { Some(model_name) };
+        let name =
+            if model_name == Model::Auto.name() { recorded.or(self.eventual) } else { Some(model_name) };
         let found = workloads_without_model().find(|entry| match name {
             Some(name) => entry.name() == name,
             None => self.inference.unknown_op().is_some_and(|f| entry.has_op(f)),
@@ -209,9 +249,9 @@ impl Source {
         Choice::new(workload).with_flags(flags)
     }
 
-    /// What is known about its files before it is read: nothing, unless it was [joined](Source::together).
+    /// What is known about its files before it is read.
     pub fn remarks(&self) -> Remarks {
-        self.joined.clone()
+        self.remarks.clone()
     }
 
     /// Reads the whole history with ops of type `O`.

@@ -159,6 +159,11 @@ pub trait Workload: Send + Sync + 'static {
         Ok(outcome)
     }
 
+    /// Whether this op is not sent. Instead, its client ends without warning, and the process gets a new one.
+    fn ends_client(&self, _op: &Self::Op) -> bool {
+        false
+    }
+
     /// The same workload with clients that stand still now and then, if that can show something.
     #[must_use]
     fn with_pauses(self) -> Self

@@ -22,6 +22,7 @@ use crate::ops::Operation;
 use crate::ops::txn::{self, Txn, TxnRead};
 use crate::reader::{ReadError, Reader};
 use crate::records::Records;
+use crate::switches;
 use crate::untimed::Untimed;
 
 /// The format of a history.
@@ -202,6 +203,25 @@ impl<R: BufRead> Opening<R> {
     /// The kind of file, if it has transactions without their order in real time. Such a file cannot be read line by line.
     pub fn untimed(&self) -> Option<Untimed> {
         self.untimed
+    }
+
+    /// Whether any read of the history is marked as final. Those come last, so this takes the whole file into memory.
+    pub fn has_final_reads(&mut self) -> io::Result<bool> {
+        self.rest.read_to_end(&mut self.bytes)?;
+        // Most files need no parsing. Zero bytes are a sign of UTF-16.
+        let has_word = self.bytes.utf8_chunks().any(|chunk| chunk.valid().contains("final"));
+        let Some(format) = self.format.filter(|_| has_word || self.bytes.contains(&0)) else {
+            return Ok(false);
+        };
+        let mut records = Records::of(format, self.bytes.as_slice());
+        while let Ok(Some(raw)) = records.next(0) {
+            let is_final =
+                raw.value == "final" || raw.extras.switches.iter().any(|name| name == switches::FINAL);
+            if is_final && raw.f == "read" && raw.process != Actor::Nemesis {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Reads the whole history from lines like `w(key,value,session,txn)`. All its transactions overlap, and each

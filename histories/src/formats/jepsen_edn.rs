@@ -37,7 +37,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::details::DETAILS;
+use crate::details::{DETAILS, Extras};
 use crate::flat_edn::TxnMap;
 use crate::formats::edn::Edn;
 use crate::formats::edn::fields::Fields;
@@ -89,7 +89,8 @@ impl Decoder {
         for name in DETAILS {
             details.extend(fields.take(name).ok().flatten().map(|value| (*name, value.into_json())));
         }
-        Ok(RawLine { written, node, unknown: fields.unknown(), details, ..found.at(index) })
+        let extras = Extras { details, switches: fields.take_switches() };
+        Ok(RawLine { written, node, unknown: fields.unknown(), extras, ..found.at(index) })
     }
 
     /// The same for a map that the quick parser has read. None if the map has to be [read](Decoder::read) in full.
@@ -377,7 +378,9 @@ pub(crate) fn write(raw: &RawLine) -> Vec<u8> {
         ("error", raw.error.clone().map(Edn::Text)),
         ("node", raw.node.map(|node| Edn::Text(node.name().as_ref().to_owned()))),
     ];
-    let pairs = fields.into_iter().filter_map(|(name, datum)| Some((Edn::Keyword(name.to_owned()), datum?)));
+    let extras = raw.extras.fields().map(|(name, value)| (name, Some(Edn::from_json(&value))));
+    let all = fields.into_iter().chain(extras);
+    let pairs = all.filter_map(|(name, datum)| Some((Edn::keyword_or_text(name), datum?)));
     let mut line = Edn::Map(pairs.collect()).to_string().into_bytes();
     line.push(b'\n');
     line

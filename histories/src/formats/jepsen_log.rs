@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The first line is from 2014, the second from a current `jepsen.log`, the third from a `history.txt`. The
-//! columns are process, type, `f` and value, separated by tabs or spaces; newer files also have an error. No
+//! columns are process, type, `f` and value, separated by tabs or spaces; newer files also have an error,
+//! which may have several lines. No
 //! time can order the ops, so the order of the lines is the order of events.
 //!
 //! **The logs of 2014** are from the first test of etcd: one register without a name. Ambiguities are
@@ -48,6 +49,8 @@ const OP_LOGGER: &str = "jepsen.util";
 pub(crate) struct Log {
     kind: Option<Kind>,
     decoder: Decoder,
+    /// Whether the last op had an error, whose text may go on in the next lines.
+    is_in_error: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,7 +107,11 @@ impl Log {
         let columns = match kind {
             Kind::Log2014 => return read_log_2014(line, reading).map(|found| Some(found.at(index))),
             Kind::HistoryTxt => match columns(line)? {
-                Some(columns) => columns,
+                Some(columns) => {
+                    self.is_in_error = columns.iter().any(|(name, _)| name.name() == Some("error"));
+                    columns
+                }
+                None if self.is_in_error && !begins_with_process(line) => return Ok(None),
                 None => return Err(NotALine::Columns { found: line.split_whitespace().count() }),
             },
             Kind::JepsenLog => {
@@ -120,6 +127,12 @@ impl Log {
         };
         self.decoder.read_op(&mut Fields(columns), reading).map(|found| Some(found.at(index)))
     }
+}
+
+/// Whether this line is meant as an op, even a damaged one. Skipping it could drop an answer.
+fn begins_with_process(line: &str) -> bool {
+    let first_column = line.split_once('\t').map(|(first, _)| first.trim());
+    first_column.is_some_and(|first| first.parse::<u64>().is_ok()) || misspelt_type(line).is_some()
 }
 
 /// The error for a line that begins with a process and a keyword, which is no type. Skipping it would drop an answer.

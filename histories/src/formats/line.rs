@@ -5,6 +5,7 @@
 
 use serde_json::Value;
 
+use crate::details::Extras;
 use crate::formats::edn::{Edn, NotEdn};
 use crate::json::{Actor, RawLine, Type};
 use crate::names::{Key, Process};
@@ -63,7 +64,7 @@ impl LineFields {
             node,
             written,
             unknown,
-            details: Vec::new(),
+            extras: Extras::default(),
             steps,
             is_ambiguous,
         }

@@ -36,6 +36,11 @@ pub trait Operation: Sized + Clone {
     /// The op with these fields.
     fn read_ask(asked: &Asked) -> Result<Self, Unreadable>;
 
+    /// The same op with this [switch](crate::switches) on its invocation. `None` if it does not know that switch.
+    fn switched(&self, _name: &str) -> Option<Self> {
+        None
+    }
+
     /// The fields of an `ok` line with this answer.
     fn answer(&self, ret: &Self::Ret) -> Answered;
 

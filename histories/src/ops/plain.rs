@@ -9,6 +9,8 @@ pub struct Plain(pub Asked);
 impl Operation for Plain {
     type Ret = Answered;
 
+    const TIMES_MAY_DECREASE: bool = true;
+
     fn ask(&self) -> Asked {
         self.0.clone()
     }

@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | append to a list | `["append",9,1]` | the same |
 //! | write a register | `["w",9,1]` | the same |
+//! | delete a register | `["w",9,null]` | the same |
 //! | read either | `["r",9,null]` | `["r",9,[1,2]]` of a list, `["r",9,1]` of a register, `["r",9,null]` if the key is absent |
 //!
 //! As JSON: `"f":"txn","value":[["append",9,1],["r",9,null]]`.
@@ -236,6 +237,9 @@ pub(crate) fn tuple_key(value: &Value) -> Option<Key> {
 fn step(whole: &Value) -> Option<(MicroOp, Option<Seen>)> {
     let (name, key, value) = match whole.as_array()?.as_slice() {
         [name, key] => (name, key, &Value::Null),
+        [name, key, Value::Null] if name == "w" || name == "write" => {
+            return Some((MicroOp::Write(key_of(key)?, values::null_number()), None));
+        }
         [name, key, value] => (name, key, value),
         _ => return None,
     };

@@ -33,6 +33,11 @@ pub fn value_number(value: &Value) -> Option<i64> {
     }
 }
 
+/// The number that stands for null in a [write](crate::MicroOp::Write), which deletes its key.
+pub fn null_number() -> i64 {
+    RESERVED.end - 1
+}
+
 /// The value that a number in a transaction stands for, for people: `7` or `"a-1"`. Control characters are escaped.
 pub fn show_value(number: i64) -> String {
     printable(&to_json(number).to_string()).into_owned()
@@ -42,6 +47,9 @@ pub fn show_value(number: i64) -> String {
 pub(crate) fn to_json(number: i64) -> Value {
     if !RESERVED.contains(&number) {
         return number.into();
+    }
+    if number == null_number() {
+        return Value::Null;
     }
     let text = usize::try_from(number - RESERVED.start).ok().and_then(|place| OTHERS.text(place));
     text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_else(|| number.into())

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::json::{RawLine, Type, contradicts};
 use crate::keys::Keys;
+use crate::ops::plain::Plain;
 use crate::ops::txn::{self, Steps, TxnRead};
 use crate::ops::{Answered, Asked, Operation, Unreadable};
 
@@ -43,6 +44,27 @@ impl<O: Operation> Invocation<O> {
         };
         let has_result = raw.result.as_ref().is_some_and(|result| !result.is_null());
         Ok((op.clone(), Invocation { op, value, announced, has_result }))
+    }
+
+    /// Applies a switch of the line. Returns whether the op knows it.
+    pub(super) fn switch(&mut self, op: &mut O, name: &str) -> bool {
+        let Some(switched) = op.switched(name) else { return false };
+        self.op = switched.clone();
+        *op = switched;
+        true
+    }
+
+    /// The op and its answer, if that is a read with a null where the system should have returned a value.
+    pub(super) fn impossible_answer(&self, raw: &RawLine) -> Option<(Plain, Answered)> {
+        let has_null = match raw.result.as_ref().unwrap_or(&raw.value) {
+            Value::Array(all) => all.iter().any(Value::is_null),
+            Value::Object(all) => all.values().any(Value::is_null),
+            _ => false,
+        };
+        let answered = has_null.then(|| Answered { value: raw.value.clone(), result: raw.result.clone() })?;
+        let is_impossible =
+            self.op.is_read() && self.op.is_impossible(&answered) && self.op.read_answer(&answered).is_err();
+        is_impossible.then(|| (Plain(self.op.ask()), answered))
     }
 
     /// The answer on an `ok` line.

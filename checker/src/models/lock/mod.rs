@@ -28,6 +28,7 @@ use fencing::Fencing;
 use history::{Answered, Asked, Attempt, History, Key, Operation, Unreadable};
 use serde_json::Value;
 
+use crate::TimeUse;
 use crate::evidence::explain::index;
 use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::linearizable::Linearizable;
@@ -190,6 +191,10 @@ pub struct Leased(pub Duration);
 impl Checker<Op, Ret> for Leased {
     fn name(&self) -> &'static str {
         "lock"
+    }
+
+    fn time_use(&self, _: &Op) -> TimeUse {
+        TimeUse::Required
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {

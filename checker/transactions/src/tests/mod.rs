@@ -114,6 +114,17 @@ fn blind_writes_are_refuted_by_cases() {
 }
 
 #[test]
+fn write_of_null_deletes_a_register() {
+    let (write, delete) = (r#"[["w","x",1]]"#, r#"[["r","x",1],["w","x",null]]"#);
+    let (absent, present) = (r#"[["r","x",null]]"#, r#"[["r","x",1]]"#);
+    assert_eq!(sentence("strict-serializable", &[absent, write, delete, absent]), "valid");
+    assert_eq!(sentence("read-committed", &[r#"[["w","x",1],["w","x",null],["r","x",null]]"#]), "valid");
+    assert!(sentence("strict-serializable", &[write, delete, present]).starts_with("G-single-realtime"));
+    assert!(sentence("strict-serializable", &[write, absent, delete]).contains("realtime"));
+    assert_eq!(sentence("serializable", &[delete, r#"[["append","y",1]]"#]), "unknown");
+}
+
+#[test]
 fn repeated_element_hides_no_fork() {
     let appends = [1, 1, 2, 3].map(|element| format!(r#"[["append","x",{element}]]"#));
     let mut transactions: Vec<&str> = appends.iter().map(String::as_str).collect();

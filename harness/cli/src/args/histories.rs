@@ -71,7 +71,7 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     pub(crate) initial: Option<String>,
 
-    /// Time limit for each history; the verdict is unknown if the check takes longer
+    /// Time limit for the search in each history; the verdict is unknown if it takes longer
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = in_seconds)]
     pub(crate) time_limit: f64,
 

@@ -8,16 +8,17 @@ use terminal::source::{Model, workloads_without_model};
 use transactions::Isolation;
 use workload::registry::{Flag, Form, flags};
 
-/// The flags of workloads that were given. `SWITCHES` includes those that only change what clients do.
+/// The flags of workloads that were given. `IS_RUN` includes those that only change what clients do, and leaves out
+/// those that describe the clients of others.
 #[derive(Debug)]
-pub(crate) struct WorkloadFlags<const SWITCHES: bool>(pub(crate) Vec<Flag>);
+pub(crate) struct WorkloadFlags<const IS_RUN: bool>(pub(crate) Vec<Flag>);
 
-impl<const SWITCHES: bool> Args for WorkloadFlags<SWITCHES> {
+impl<const IS_RUN: bool> Args for WorkloadFlags<IS_RUN> {
     fn augment_args(command: Command) -> Command {
-        command.args(flags().into_iter().filter_map(|flag| {
+        command.args(flags_of(IS_RUN).filter_map(|flag| {
             let arg = Arg::new(flag.name()).long(flag.name());
             match flag.form() {
-                Form::Switch if SWITCHES => Some(arg.help(flag.help()).action(ArgAction::SetTrue)),
+                Form::Switch => Some(arg.help(flag.help()).action(ArgAction::SetTrue)),
                 Form::Seconds { value, max } => Some(
                     arg.help(format!("{} [default: {value}]", flag.help()))
                         .value_name("SECONDS")
@@ -34,10 +35,10 @@ impl<const SWITCHES: bool> Args for WorkloadFlags<SWITCHES> {
     }
 }
 
-impl<const SWITCHES: bool> FromArgMatches for WorkloadFlags<SWITCHES> {
+impl<const IS_RUN: bool> FromArgMatches for WorkloadFlags<IS_RUN> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = flags().into_iter().filter_map(|flag| match flag.form() {
-            Form::Switch if SWITCHES => matches.get_flag(flag.name()).then_some(flag),
+        let given = flags_of(IS_RUN).filter_map(|flag| match flag.form() {
+            Form::Switch => matches.get_flag(flag.name()).then_some(flag),
             Form::Seconds { .. } => matches.get_one(flag.name()).map(|value| flag.with_seconds(*value)),
             _ => None,
         });
@@ -48,6 +49,12 @@ impl<const SWITCHES: bool> FromArgMatches for WorkloadFlags<SWITCHES> {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+fn flags_of(is_run: bool) -> impl Iterator<Item = Flag> {
+    flags()
+        .into_iter()
+        .filter(move |flag| if is_run { flag.is_for_runs() } else { flag.form() != Form::Switch })
 }
 
 /// A value of `--expect`.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use checker::draw::html;
 use checker::draw::html::RunSummary;
 use checker::proof::unproven;
-use checker::{Assessment, Budget, Caveat, Checker, Fates, Verdict, Witness};
+use checker::{Assessment, Budget, By, Caveat, Checker, Fates, TimeUse, Verdict, Witness};
 use history::{History, Kind, Line, Observation, Operation, Pairing, Torn, Txn};
 use serde_json::Value;
 use terminal::exit::Refusal;
@@ -15,16 +15,16 @@ use terminal::source::{self, Remarks, RunRecord, Source};
 use terminal::{overwrite, threads};
 
 use super::online::{self, Lag};
-use super::{report, time_unit};
+use super::{guesses, report};
 use crate::args::CheckArgs;
 
 /// What `--time-limit` is if the user does not name it.
-const DEFAULT_TIME_LIMIT: Duration = Duration::from_mins(1);
+pub(super) const DEFAULT_TIME_LIMIT: Duration = Duration::from_mins(1);
 
 /// The result of a check.
 pub(super) struct Findings {
     pub(super) verdict: Verdict,
-    /// Why a valid history proves nothing, for example because no op was acknowledged.
+    /// Why the verdict proves nothing, for example because no op was acknowledged.
     pub(super) unproven: Option<String>,
     pub(super) ops: usize,
     pub(super) lines: u64,
@@ -40,6 +40,15 @@ impl Findings {
     /// The verdict as a word.
     pub(super) fn word(&self) -> &'static str {
         if self.unproven.is_some() { "unknown" } else { self.verdict.word() }
+    }
+
+    /// For a history that was checked as a whole.
+    pub(super) fn noting_idle_online(mut self, args: &CheckArgs) -> Findings {
+        if args.online {
+            self.notes
+                .push("--online had no effect: such a history can only be checked as a whole".to_owned());
+        }
+        self
     }
 }
 
@@ -76,7 +85,8 @@ pub(super) fn read_lines<O: Operation>(
     mut keep: impl FnMut(Line<O, O::Ret>),
 ) -> Result<(u64, Option<Torn>, Remarks), Refusal> {
     let (path, format, mut remarks) = (source.path.clone(), source.format, source.remarks());
-    let (mut reader, mut lines) = (source.reader::<O>().ahead_on(threads::count()), 0);
+    let (mut reader, mut lines) =
+        (source.reader::<O>().with_impossible_answers().ahead_on(threads::count()), 0);
     for line in reader.by_ref() {
         keep(line.map_err(|error| source::unfit_ops(&path, format, model, args.model(), &error))?);
         lines += 1;
@@ -103,26 +113,35 @@ pub(super) fn at_once<O: Operation>(
     run: Option<&RunRecord>,
     budget: &Budget,
 ) -> Result<Findings, Refusal> {
-    let has_doubts = remarks.doubt.is_some() || remarks.units.is_some();
-    let times_matter =
-        has_doubts && history.attempts.iter().any(|attempt| time_unit::matters(checker.name(), &attempt.op));
-    if times_matter {
-        time_unit::require_times(checker.name(), &path, &remarks)?;
-    }
+    let times =
+        history.attempts.iter().map(|attempt| checker.time_use(&attempt.op)).max().unwrap_or(TimeUse::None);
+    guesses::require_times(checker.name(), &path, times, &remarks)?;
     let unchecked = audit(checker, &path, &history)?;
     let started = Instant::now();
-    let Assessment { verdict, remarks: of_checker, caveat, fates, .. } = checker.assess(&history, budget);
+    let assessment = checker.assess(&history, budget);
     let took = started.elapsed();
-    let unchecked = unchecked.or(refuse_if_unfit(caveat, checker.name(), &path)?);
-    // Runs record nanoseconds.
-    if let Some(units) = remarks.units.filter(|_| times_matter && run.is_none()) {
-        time_unit::require_same_verdict(&path, &history, &verdict, units, |other| {
-            checker.check(other, budget)
+    let unchecked = unchecked.or(refuse_if_unfit(assessment.caveat.clone(), checker.name(), &path)?);
+
+    // Runs record nanoseconds. Times that are missing or too short have decided nothing.
+    let may_depend_on_unit = times != TimeUse::None && run.is_none() && remarks.doubt.is_none();
+    if let Some(units) = remarks.units.filter(|_| may_depend_on_unit) {
+        guesses::require_same_verdict(&path, &history, &assessment, units, |other| {
+            checker.assess(other, budget)
         })?;
     }
-    let doubt = remarks.doubt.filter(|_| args.html.is_some());
+    let Assessment { verdict, remarks: of_checker, fates, .. } = assessment;
+    let verdict = with_impossible_answer(verdict, &remarks);
+    let unread_switch = guesses::unread_switch(checker.name(), args, &verdict, &remarks);
+
+    let doubt = remarks.doubt;
     let mut notes = with_idle_flags(args, remarks);
-    notes.extend(doubt.map(|doubt| format!("the page shows times, and {doubt}")));
+    if let Some(doubt) = doubt {
+        if times != TimeUse::None && unchecked.is_some() {
+            notes.push(format!("times could decide this, but {doubt}"));
+        } else if args.html.is_some() {
+            notes.push(format!("the page shows times, and {doubt}"));
+        }
+    }
     notes.extend(of_checker.iter().cloned());
     if let Verdict::Invalid { witness } = &verdict
         && args.initial.is_none()
@@ -132,7 +151,7 @@ pub(super) fn at_once<O: Operation>(
     }
     let valid = matches!(verdict, Verdict::Valid { .. });
     let found = Findings {
-        unproven: if valid { unproven(&history).or(unchecked) } else { None },
+        unproven: if valid { unproven(&history).or(unchecked) } else { unread_switch },
         verdict,
         ops: history.attempts.len(),
         lines,
@@ -149,6 +168,15 @@ pub(super) fn at_once<O: Operation>(
         std::mem::forget(history);
     }
     Ok(found)
+}
+
+/// Adds the answer that was too wrong for the model to be asked, if there is one.
+fn with_impossible_answer(verdict: Verdict, remarks: &Remarks) -> Verdict {
+    let Some(op) = &remarks.impossible_answer else { return verdict };
+    let by = By { engine: "the reader".into(), since: "no op writes null".into() };
+    let index = op.completed.unwrap_or(op.invoked).index;
+    let sentence = format!("the answer to process {}'s read (index {index}) contains null", op.process);
+    verdict.and(Verdict::Invalid { witness: Box::new(Witness::of_rule(by, sentence, &[op])) })
 }
 
 /// Refuses a history that breaks an assumption of the checker. Returns why some answers are not checked, if so.
@@ -233,30 +261,30 @@ pub(super) fn by_line<O: Operation>(
     knows: impl Fn(&O) -> bool,
 ) -> Result<Findings, Refusal> {
     let (path, format, mut remarks) = (source.path.clone(), source.format, source.remarks());
-    let (mut unknown, mut times_matter) = (None, false);
+    let (mut unknown, mut times) = (None, TimeUse::None);
     let look = |line: &Line<O, O::Ret>| {
         let Line::Client(Observation { kind: Kind::Invoke(op), index, .. }) = line else { return };
-        times_matter = times_matter || time_unit::matters(checker.name(), op);
+        times = times.max(checker.time_use(op));
         if unknown.is_none() && !knows(op) {
             unknown = Some(unknown_op(checker.name(), &path, op, *index));
         }
     };
     let started = Instant::now();
-    let mut reader = source.reader();
+    let mut reader = source.reader().with_impossible_answers();
     let watched = online::watch(checker, reader.by_ref(), budget.memory, look);
-    let watched =
+    let mut watched =
         watched.map_err(|error| source::unfit_ops(&path, format, checker.name(), args.model(), &error))?;
     if let Some(refusal) = unknown {
         return Err(refusal);
     }
     remarks.add(&path, &reader)?;
-    if times_matter {
-        time_unit::require_times(checker.name(), &path, &remarks)?;
-        // The lines are gone, so they cannot be checked again in the other unit.
-        if let Some(units) = remarks.units.filter(|_| run.is_none()) {
-            return Err(time_unit::in_doubt(&path, units));
-        }
+    guesses::require_times(checker.name(), &path, times, &remarks)?;
+    // The lines are gone, so they cannot be checked again in the other unit.
+    if let Some(units) = remarks.units.filter(|_| times != TimeUse::None && run.is_none()) {
+        return Err(source::refuse(&path, guesses::ask_for_unit(units)));
     }
+    watched.verdict = with_impossible_answer(watched.verdict, &remarks);
+    let unread_switch = guesses::unread_switch(checker.name(), args, &watched.verdict, &remarks);
     let unchecked = audit(checker, &path, &watched.excerpt)?;
     let mut notes = with_idle_flags(args, remarks);
     notes.extend(watched.remarks);
@@ -266,10 +294,19 @@ pub(super) fn by_line<O: Operation>(
     if matches!(watched.verdict, Verdict::Invalid { .. }) && checker.name() != "transactions" {
         notes.push("--online keeps no earlier lines; without it, the evidence is more detailed".to_owned());
     }
+    let model = checker.name();
+    if matches!(watched.verdict, Verdict::Invalid { .. })
+        && guesses::may_be_eventual(model, args)
+        && !path.is_file()
+    {
+        notes.push(format!(
+            "if only the final reads, which are yet to come, must be fresh: --model eventual-{model}"
+        ));
+    }
     let valid = matches!(watched.verdict, Verdict::Valid { .. });
     Ok(Findings {
         verdict: watched.verdict,
-        unproven: if valid { unproven(&watched.excerpt).or(unchecked) } else { None },
+        unproven: if valid { unproven(&watched.excerpt).or(unchecked) } else { unread_switch },
         ops: watched.ops,
         lines: watched.lines,
         torn: reader.torn().is_some(),

@@ -136,10 +136,6 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
         })
         .collect();
     let Findings { verdict, ops, lines, torn, took, lag, .. } = &checked.found;
-    let mut verdict = verdict.clone();
-    if let Verdict::Valid { linearization } = &mut verdict {
-        *linearization = None;
-    }
     let mut object = json!({
         "file": name,
         "format": checked.format_name,

@@ -206,7 +206,9 @@ impl Watched {
         let reason = format!("at {node}, its query returned {shown}{more}");
 
         let mut finding = Finding::new(&self.invariant.name, Ruling::Invalid, reason);
-        let cells = quoted.iter().flatten().filter(|(column, _)| self.unique.contains(column));
+        // PostgreSQL folds the names of columns to lower case.
+        let argument = |column: &str| self.unique.iter().find(|name| name.eq_ignore_ascii_case(column));
+        let cells = quoted.iter().flatten().filter_map(|(column, text)| Some((argument(column)?, text)));
         finding.arguments =
             cells.filter_map(|(column, text)| Some((column.clone(), text.clone()?))).unique().collect();
         finding

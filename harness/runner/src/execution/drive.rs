@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use history::Process;
+use history::{Answered, Process};
 use nemesis::{NodeId, Time};
+use serde_json::Value;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use workload::{Remark, Turn};
@@ -210,12 +211,19 @@ impl<'a> Drive<'a> {
 
     fn begin(&mut self, process: Process, node: NodeId, mut op: Box<dyn AnyOp>) {
         let known = self.clients[self.ops.slots().place(process)].take();
-        let mut client = match known.filter(|(owner, target, _)| *owner == process && *target == node) {
-            Some((_, _, client)) => client,
-            None => (self.connect)(node, &self.nodes[&node]),
-        };
+        // A client that is dropped closes its connection. The new one connects at its first op.
+        let ends_client = op.ends_client();
+        let mut client =
+            match known.filter(|(owner, target, _)| *owner == process && *target == node && !ends_client) {
+                Some((_, _, client)) => client,
+                None => (self.connect)(node, &self.nodes[&node]),
+            };
         self.open.push(Box::pin(async move {
-            let result = client.ask(&mut *op).await;
+            let result = if ends_client {
+                op.answered(&Answered { value: Value::Null, result: None })
+            } else {
+                client.ask(&mut *op).await
+            };
             Ended { process, node, client, op, result }
         }));
     }
@@ -244,8 +252,7 @@ mod tests {
     use checker::register::{Op, Ret};
     use futures_util::FutureExt as _;
     use futures_util::future::ready;
-    use history::{Answered, Attempt, History, Kind, Observation, Operation as _};
-    use serde_json::Value;
+    use history::{Attempt, History, Kind, Observation, Operation as _};
     use workload::registry::Translations;
     use workload::store::InvalidResponse;
     use workload::{FIRST_REST, Generator, Next, Now, Registers};

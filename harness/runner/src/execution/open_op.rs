@@ -62,7 +62,11 @@ impl<W: Workload> Open<W> {
     }
 }
 
-impl<W: Workload> AnyOp for Open<W> {}
+impl<W: Workload> AnyOp for Open<W> {
+    fn ends_client(&self) -> bool {
+        self.workload.ends_client(&self.op)
+    }
+}
 
 impl<W: Workload> PendingOp for Open<W> {
     fn timeout(&self) -> Duration {

@@ -71,7 +71,10 @@ pub(crate) trait Ops: Send {
 }
 
 /// An op that a client carries out. It returns to the [`Ops`] that it is from.
-pub(crate) trait AnyOp: PendingOp + Any {}
+pub(crate) trait AnyOp: PendingOp + Any {
+    /// Whether it is carried out by [ending the client](Workload::ends_client).
+    fn ends_client(&self) -> bool;
+}
 
 /// Makes a page of a title, a verdict and the rest of a report.
 type Page = Box<dyn FnOnce(&str, &Verdict, &RunSummary) -> String>;

@@ -129,7 +129,10 @@ impl Running {
         for host in &self.url.hosts {
             let address = if host.socket.is_some() {
                 let position = self.url.hosts.iter().take_while(|other| other.socket != host.socket).count();
-                SocketAddr::from((Ipv4Addr::from_bits(position as u32), 0))
+                SocketAddr::from((
+                    Ipv4Addr::from_bits(u32::try_from(position).expect("a URL has few hosts")),
+                    0,
+                ))
             } else {
                 look_up(host).await.map_err(|why| format!("cannot find the host {}: {why}", host.name))?
             };

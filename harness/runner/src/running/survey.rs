@@ -11,7 +11,7 @@ use super::Running;
 use crate::registry;
 
 /// A store with a limit must have this much room, in bytes. At its limit, the writes of all users fail or evict keys.
-pub(crate) const MIN_FREE_BYTES: u64 = 64 << 20;
+pub(crate) const MIN_FREE_BYTES: u32 = 64 << 20;
 
 /// A node to look at.
 #[derive(Clone, Copy, Debug)]

@@ -110,6 +110,15 @@ impl Inference {
         self.found.is_some()
     }
 
+    /// The model for the same ops if they are only eventually consistent.
+    pub(crate) fn eventual_model(&self) -> Option<&'static str> {
+        match self.found? {
+            Model::Set => Some("eventual-set"),
+            Model::Counter => Some("eventual-counter"),
+            _ => None,
+        }
+    }
+
     /// The op that no [`Model`] has, if reading has stopped at one.
     pub(crate) fn unknown_op(&self) -> Option<&str> {
         self.unknown.as_deref()

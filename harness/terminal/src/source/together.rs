@@ -49,11 +49,11 @@ impl Source {
             let source = Source::open(path, format, semantics)?.in_unit(unit);
             source.require_real_time("joined with other files")?;
             let format = source.format;
-            let mut reader = source.reader::<Plain>().in_any_order().ahead();
-            for line in &mut reader {
+            let mut reader = source.reader::<Plain>().in_any_order().for_copying().ahead();
+            while let Some(line) = reader.next() {
                 let line = line.map_err(|error| unreadable(path, format, &error))?;
                 entries.push(Entry::of(file, &line));
-                lines.push(Some(line));
+                lines.push(Some((line, reader.take_extras())));
             }
             let earlier = remarks.notes.len();
             remarks.add(path, &reader)?;
@@ -78,18 +78,18 @@ impl Source {
         let joined = PathBuf::from(itertools::join(paths.iter().map(|path| path.display()), " "));
         let mut writer = Writer::new(Vec::new());
         for number in order(&entries) {
-            let Some(mut line) = lines[number].take() else { continue };
+            let Some((mut line, extras)) = lines[number].take() else { continue };
             if let (Line::Client(seen), Some(client)) = (&mut line, entries[number].client) {
                 seen.process = names[&client];
             }
-            writer.line(line).map_err(|error| refuse(&joined, error))?;
+            writer.copy(line, extras).map_err(|error| refuse(&joined, error))?;
         }
         let from = Box::new(Cursor::new(writer.into_inner()));
         let source = Source::from_lines(from, joined, FormatArg::Jsonl, semantics, None)?;
         remarks.notes.push("line numbers refer to all files merged in timestamp order".to_owned());
         // Only the joined history shows whether most ops are too short. Its times have been converted.
-        let (joined, unit) = (Remarks { doubt: None, ..remarks }, unit.and(Some(TimeUnit::Nanoseconds)));
-        Ok(Source { is_joined: true, unit, joined, ..source })
+        let (remarks, unit) = (Remarks { doubt: None, ..remarks }, unit.and(Some(TimeUnit::Nanoseconds)));
+        Ok(Source { is_joined: true, unit, remarks, ..source })
     }
 }
 

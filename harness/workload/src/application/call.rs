@@ -1,6 +1,8 @@
 //! An op of any name, whose argument and answer are any JSON.
 
-use history::{Answered, Asked, Operation, Unreadable};
+use std::collections::BTreeMap;
+
+use history::{Answered, Asked, Attempt, History, Operation, Outcome, Plain, Unreadable};
 use serde_json::Value;
 
 /// An op of the user.
@@ -9,6 +11,8 @@ pub struct Call {
     pub(super) f: String,
     pub(super) value: Value,
     pub(super) is_write: bool,
+    /// Whether its answer is taken to be null, although it may also be equal to its argument.
+    pub(super) is_answer_unclear: bool,
 }
 
 impl Call {
@@ -16,6 +20,53 @@ impl Call {
     pub fn argument(&self, name: &str) -> Option<&Value> {
         self.value.get(name)
     }
+}
+
+/// Where a file has the answers to one kind of op.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum AnswerField {
+    /// No line tells: each only repeats its argument.
+    Unclear,
+    Value,
+    Result,
+}
+
+/// The ops of a file. A line that ends an op with its own argument, and without a `result`, means what the other lines
+/// of that kind of op mean: Jepsen's clients put the answer in `value`, and others repeat the argument there.
+pub fn calls_of(history: History<Plain, Answered>) -> History<Call, Value> {
+    let mut fields: BTreeMap<String, AnswerField> = BTreeMap::new();
+    for attempt in &history.attempts {
+        let Plain(asked) = &attempt.op;
+        let field = match attempt.ret() {
+            Some(Answered { result: Some(_), .. }) => AnswerField::Result,
+            Some(Answered { value, .. }) if *value != asked.value && !value.is_null() => AnswerField::Value,
+            _ => AnswerField::Unclear,
+        };
+        let known = fields.entry(asked.f.clone()).or_insert(field);
+        *known = field.max(*known);
+    }
+
+    let History { attempts, nemesis, lines, torn } = history;
+    let attempts = attempts.into_iter().map(|attempt| {
+        let Attempt { process, node, key, op: Plain(asked), invoked, completed, outcome } = attempt;
+        let mut op = Call::read_ask(&asked).expect("a call has any name");
+        let outcome = match outcome {
+            Outcome::Ok(Answered { result: Some(answer), .. }) => Outcome::Ok(answer),
+            Outcome::Ok(Answered { value, .. })
+                if value != op.value || fields[&op.f] == AnswerField::Value =>
+            {
+                Outcome::Ok(value)
+            }
+            Outcome::Ok(_) => {
+                op.is_answer_unclear = fields[&op.f] == AnswerField::Unclear && !op.value.is_null();
+                Outcome::Ok(Value::Null)
+            }
+            Outcome::Fail(why) => Outcome::Fail(why),
+            Outcome::Info(why) => Outcome::Info(why),
+        };
+        Attempt { process, node, key, op, invoked, completed, outcome }
+    });
+    History { attempts: attempts.collect(), nemesis, lines, torn }
 }
 
 /// A text as it is, and any other value as JSON.
@@ -35,7 +86,7 @@ impl Operation for Call {
     fn read_ask(Asked { f, value }: &Asked) -> Result<Call, Unreadable> {
         // A history does not say which ops only read.
         let is_write = !matches!(f.as_str(), "read" | "get");
-        Ok(Call { f: f.clone(), value: value.clone(), is_write })
+        Ok(Call { f: f.clone(), value: value.clone(), is_write, is_answer_unclear: false })
     }
 
     fn answer(&self, ret: &Value) -> Answered {

@@ -61,7 +61,12 @@ impl Clients {
             };
             arguments.insert(name.clone(), value);
         }
-        Call { f: f.to_owned(), value: arguments.into(), is_write: !spec.only_reads }
+        Call {
+            f: f.to_owned(),
+            value: arguments.into(),
+            is_write: !spec.only_reads,
+            is_answer_unclear: false,
+        }
     }
 
     /// Keeps the parts of an answer that other ops take as arguments.

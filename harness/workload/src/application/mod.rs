@@ -17,7 +17,7 @@ use std::sync::Arc;
 use checker::Checker;
 use serde_json::Value;
 
-pub use self::call::{Call, text_of};
+pub use self::call::{Call, calls_of, text_of};
 pub use self::findings::{Finding, Ruling};
 pub use self::model::{Steps, UserModel};
 pub use self::ops::{Argument, OpSpec, Ops};

@@ -8,7 +8,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use checker::{Assessment, Budget, Caveat, Checker, Interval, Linearizable, Model, Verdict};
-use history::History;
+use history::{Attempt, History};
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -39,9 +39,49 @@ impl UserModel {
         let Answer::State(first) = Answer::of(&steps.receive()?)? else {
             return Err("its first line must give the first state".to_owned());
         };
-        let memory =
-            Memory { steps, known: FxHashMap::default(), bytes: 0, failure: None, must_restart: false };
+        let memory = Memory {
+            steps,
+            known: FxHashMap::default(),
+            bytes: 0,
+            failure: None,
+            must_restart: false,
+            ignores_unclear_answers: false,
+        };
         Ok(UserModel(Linearizable::new("user's model", Program { first, memory: Mutex::new(memory) })))
+    }
+
+    /// The search begins again if the program asks for that, but only once.
+    fn search(&self, history: &History<Call, Value>, budget: &Budget) -> Verdict {
+        let program = self.0.model();
+        let mut verdict = self.0.check(history, budget);
+        if program.memory().restart() {
+            verdict = self.0.check(history, budget);
+        }
+        if program.memory().restart() {
+            program.memory().failure = Some("it has asked for a restart twice".to_owned());
+        }
+        verdict
+    }
+
+    /// Refuses a history whose contradiction may come only from taking answers for null.
+    fn unclear_answer(
+        &self,
+        history: &History<Call, Value>,
+        budget: &Budget,
+        verdict: &Verdict,
+    ) -> Option<Caveat> {
+        let Verdict::Invalid { witness } = verdict else { return None };
+        let is_before = |attempt: &&Attempt<Call, Value>| attempt.invoked.index <= witness.prefix_ends;
+        let unclear =
+            history.attempts.iter().filter(is_before).rfind(|attempt| attempt.op.is_answer_unclear)?;
+        self.0.model().memory().ignores_unclear_answers = true;
+        let without_them = self.search(history, budget);
+        self.0.model().memory().ignores_unclear_answers = false;
+        let why = format!(
+            "each `{}` ends with its argument as `value`, which may or may not be its answer: record answers in `result`",
+            history::printable(&unclear.op.f)
+        );
+        (!matches!(without_them, Verdict::Invalid { .. })).then_some(Caveat::Unfit(why))
     }
 }
 
@@ -55,18 +95,16 @@ impl Checker<Call, Value> for UserModel {
     }
 
     fn assess(&self, history: &History<Call, Value>, budget: &Budget) -> Assessment {
-        let mut verdict = self.0.check(history, budget);
-        if self.0.model().memory().restart() {
-            verdict = self.0.check(history, budget);
-        }
-        if self.0.model().memory().restart() {
-            self.0.model().memory().failure = Some("it has asked for a restart twice".to_owned());
-        }
-        let Some(why) = self.0.model().memory().failure.clone() else {
+        let verdict = self.search(history, budget);
+        let unclear = self.unclear_answer(history, budget, &verdict);
+        let failure = self.0.model().memory().failure.clone();
+        let Some(caveat) =
+            failure.map(|why| Caveat::Unchecked(format!("the model has failed: {why}"))).or(unclear)
+        else {
             return Assessment::new(verdict, Vec::new());
         };
         let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
-        assessment.caveat = Some(Caveat::Unchecked(format!("the model has failed: {why}")));
+        assessment.caveat = Some(caveat);
         assessment
     }
 
@@ -88,6 +126,7 @@ struct Memory {
     failure: Option<String>,
     /// Whether the program has taken back its earlier answers.
     must_restart: bool,
+    ignores_unclear_answers: bool,
 }
 
 impl Program {
@@ -169,6 +208,7 @@ impl Model for Program {
         }
         let f = Value::from(call.f.as_str());
         let value = &call.value;
+        let ret = ret.filter(|_| !(call.is_answer_unclear && memory.ignores_unclear_answers));
         let result = ret.map_or_else(String::new, |result| format!(r#","result":{result}"#));
         match memory.step(format!(r#"{{"state":{state},"f":{f},"value":{value}{result}}}"#)) {
             Ok(Some(next)) => *state = next,

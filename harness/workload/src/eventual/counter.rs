@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use checker::{Assessment, Budget, Caveat, Checker, Verdict, Witness};
-use history::{Answered, Asked, Attempt, History, Operation, Unreadable};
+use history::{Answered, Asked, Attempt, History, Operation, Unreadable, switches};
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 
@@ -63,6 +63,10 @@ impl Operation for Op {
             "read" => Ok(Op::Read { is_final: is_final(asked)? }),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "add and read" }),
         }
+    }
+
+    fn switched(&self, name: &str) -> Option<Op> {
+        (name == switches::FINAL && self.is_read()).then_some(Op::Read { is_final: true })
     }
 
     fn answer(&self, ret: &i64) -> Answered {

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | add | `"f":"add","value":7` | `"value":7` |
 //! | read | `"f":"read","value":null` | `"value":[3,7]` of a set, `"value":10` of a counter |
-//! | final read | `"f":"read","value":"final"` | the same |
+//! | final read | `"f":"read","value":"final"`, or Jepsen's `:final? true` | the same |
 //!
 //! Left out: session guarantees, such as that a node never forgets what it has shown.
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use checker::{Assessment, Budget, Checker, Fates, Verdict, Witness};
-use history::{Answered, Asked, Attempt, History, Operation, Unreadable, printable};
+use history::{Answered, Asked, Attempt, History, Operation, Unreadable, printable, switches};
 use rand_chacha::ChaCha8Rng;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
@@ -96,6 +96,10 @@ impl Operation for Op {
             "read" => Ok(Op::Read { is_final: is_final(asked)? }),
             other => Err(Unreadable::UnknownF { f: other.to_owned(), known: "add, broadcast and read" }),
         }
+    }
+
+    fn switched(&self, name: &str) -> Option<Op> {
+        (name == switches::FINAL && self.is_read()).then_some(Op::Read { is_final: true })
     }
 
     fn answer(&self, elements: &Ret) -> Answered {

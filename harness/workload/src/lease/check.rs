@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use checker::lock::{Leased, Op, Ret};
-use checker::{Budget, By, Checker, Verdict, Witness};
+use checker::{Budget, By, Checker, TimeUse, Verdict, Witness};
 use history::{Attempt, History, Key};
 
-use super::{Claim, LONGEST_EXPIRY, Purpose, TTL, TTL_SECONDS};
+use super::{Claim, EXPIRY_FACTOR, Purpose};
 use crate::store::object;
 
-pub(super) struct LeasesEndOnTime;
+/// The checker for leases of this duration.
+pub(super) struct LeasesEndOnTime(pub(super) Duration);
 
 impl Checker<Op, Ret> for LeasesEndOnTime {
     fn name(&self) -> &'static str {
@@ -21,18 +22,27 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
     }
 
     fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
-        let holders = Leased(Duration::from_nanos(TTL / 2)).check(history, budget);
-        match never_freed(history) {
+        let holders = Leased(self.0 / 2).check(history, budget);
+        match never_freed(history, self.0) {
             Some(witness) if !matches!(holders, Verdict::Invalid { .. }) => {
                 Verdict::Invalid { witness: Box::new(witness) }
             }
             _ => holders,
         }
     }
+
+    fn check_with_remarks(&self, history: &History<Op, Ret>, budget: &Budget) -> (Verdict, Vec<String>) {
+        let assumed = format!("each lease is taken to last {} s (check --lease-time)", self.0.as_secs());
+        (self.check(history, budget), vec![assumed])
+    }
+
+    fn time_use(&self, _: &Op) -> TimeUse {
+        TimeUse::Required
+    }
 }
 
 /// Two refusals of a lock at the end that are too far apart, although no client can have got it in between.
-fn never_freed(history: &History<Op, Ret>) -> Option<Witness> {
+fn never_freed(history: &History<Op, Ret>, lease: Duration) -> Option<Witness> {
     let mut first_refusals: BTreeMap<Option<&Key>, &Attempt<Op, Ret>> = BTreeMap::new();
     for attempt in history.attempts.iter().filter(|attempt| !attempt.failed()) {
         let (Op::Acquire(number), key) = (attempt.op, attempt.key.as_ref()) else { continue };
@@ -41,13 +51,14 @@ fn never_freed(history: &History<Op, Ret>) -> Option<Witness> {
             continue;
         }
         let first = *first_refusals.entry(key).or_insert(attempt);
-        let waited = attempt.invoked.time.saturating_sub(first.invoked.time);
-        if waited >= LONGEST_EXPIRY {
+        let waited = Duration::from_nanos(attempt.invoked.time.saturating_sub(first.invoked.time));
+        if waited >= EXPIRY_FACTOR * lease {
             let sentence = format!(
-                "lock `{}` was refused for {} s after all faults were healed, although its lease of {TTL_SECONDS} s \
+                "lock `{}` was refused for {} s after all faults were healed, although its lease of {} s \
                  was not renewed",
                 object(key),
-                Duration::from_nanos(waited).as_secs(),
+                waited.as_secs(),
+                lease.as_secs(),
             );
             let by = By { engine: "the time of leases".into(), since: "every lease ends".into() };
             return Some(Witness::of_rule(by, sentence, &[first, attempt]));
@@ -75,7 +86,7 @@ mod tests {
                 pairing.push(Line::Client(Observation { index, time, process, node: None, key, kind }));
             }
         }
-        match LeasesEndOnTime.check(&pairing.finish(), &Budget::default()) {
+        match LeasesEndOnTime(Duration::from_secs(3)).check(&pairing.finish(), &Budget::default()) {
             Verdict::Invalid { witness } => witness.sentence,
             other => other.word().to_owned(),
         }

@@ -16,14 +16,20 @@ use history::Outcome;
 
 use crate::Locks;
 use crate::generator::{Generator, Workload};
-use crate::registry::Definition;
+use crate::registry::{Choice, Definition, Flag};
 
 /// How long a lease lasts, in seconds and in nanoseconds.
 const TTL_SECONDS: u64 = 3;
 const TTL: u64 = TTL_SECONDS * 1_000_000_000;
 
-/// How long a healed store may take to end a lease, in nanoseconds. Each election can restart its time.
-const LONGEST_EXPIRY: u64 = 5 * TTL;
+/// A healed store may take this many times as long to end a lease. Each election can restart its time.
+const EXPIRY_FACTOR: u32 = 5;
+const LONGEST_EXPIRY: u64 = EXPIRY_FACTOR as u64 * TTL;
+
+#[expect(clippy::cast_possible_truncation, reason = "a few seconds")]
+const LEASE_TIME: Flag =
+    Flag::seconds("lease-time", "How long each lease in the history lasts", TTL_SECONDS as u32, 86_400)
+        .only_for_histories();
 
 /// How a lock is acquired and released.
 const LOCKS: Locks = Locks { locks: 3, expiry_ms: TTL_SECONDS * 1000, clients_pause: false, fencing: false };
@@ -31,8 +37,16 @@ const LOCKS: Locks = Locks { locks: 3, expiry_ms: TTL_SECONDS * 1000, clients_pa
 pub(crate) fn definition() -> Definition<Leases> {
     let description = "as lock, and holders renew their leases, move their keys to new leases, or leave; \
             checked: no lease ends early, and every lease ends";
+    let checker = |choice: &Choice| {
+        let is_given = !choice.flags().is_empty();
+        is_given.then(|| Box::new(check::LeasesEndOnTime(choice.duration(LEASE_TIME))) as _)
+    };
     // A history with these ops and no name is taken for one of `lock`.
-    Definition::new("lease", description, |_| Leases).with_any_ops().for_stores()
+    Definition::new("lease", description, |_| Leases)
+        .with_flags(&[LEASE_TIME])
+        .with_other_checker(checker)
+        .with_any_ops()
+        .for_stores()
 }
 
 /// A workload of locks with leases that are renewed, replaced and abandoned.
@@ -49,7 +63,7 @@ impl Workload for Leases {
     }
 
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
-        vec![Box::new(check::LeasesEndOnTime)]
+        vec![Box::new(check::LeasesEndOnTime(Duration::from_secs(TTL_SECONDS)))]
     }
 
     fn taken(&self, op: &Op, outcome: Outcome<Ret>, took: Duration) -> Result<Outcome<Ret>, String> {

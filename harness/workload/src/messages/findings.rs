@@ -26,7 +26,11 @@ pub(crate) enum Anomaly {
     Unseen,
     /// A node has not returned a log up to its end.
     Unread,
+    /// Only an answer that the history lacks could decide what has become of a message.
+    Unanswered,
     Repeated,
+    /// A message came again after a consumer had given it back.
+    RepeatedAfterReturn,
     OvertakenByRedelivery,
     /// A skip or rewind between two polls of a member of a consumer group.
     Rebalanced,
@@ -99,7 +103,7 @@ impl Findings {
                     let witness = Witness::of_rule(by, format!("{anomaly}: {sentence}"), &ops);
                     assessment.verdict = Verdict::Invalid { witness: Box::new(witness) };
                 }
-                (Ruling::Unknown, _) if anomaly == Anomaly::Unread => {
+                (Ruling::Unknown, _) if anomaly != Anomaly::Unseen => {
                     assessment.caveat.get_or_insert(Caveat::Unchecked(sentence));
                 }
                 (Ruling::Unknown, _) => {

@@ -165,20 +165,20 @@ impl<'a, O: Operation> Ledger<'a, O> {
         }
     }
 
-    /// Counts the acknowledged messages, and returns those that are not kept, each with its send.
+    /// Counts the acknowledged messages, and returns the positions of those that are not kept, each with its send.
     pub(crate) fn undelivered(
         &self,
-        is_kept: impl Fn(&Entry<'a>) -> bool,
+        is_kept: impl Fn(usize, &Entry<'a>) -> bool,
         findings: &mut Findings,
-    ) -> Vec<(&Entry<'a>, usize)> {
+    ) -> Vec<(usize, usize)> {
         let mut undelivered = Vec::new();
-        for entry in &self.entries {
+        for (position, entry) in self.entries.iter().enumerate() {
             let Some(send) = entry.send.filter(|send| self.attempts[*send].ret().is_some()) else { continue };
             findings.fates.acknowledged += 1;
-            if is_kept(entry) {
+            if is_kept(position, entry) {
                 findings.fates.kept += 1;
             } else {
-                undelivered.push((entry, send));
+                undelivered.push((position, send));
             }
         }
         undelivered

@@ -10,5 +10,5 @@ pub(crate) mod testing;
 mod values;
 
 pub(crate) use findings::{Anomaly, Findings, Ruling, acknowledged, is_before, named};
-pub(crate) use ledger::Ledger;
+pub(crate) use ledger::{Entry, Ledger};
 pub(crate) use values::{Details, Message, Offset, bad, check_repeated, message_of};

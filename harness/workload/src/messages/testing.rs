@@ -15,6 +15,7 @@ pub(crate) struct Call<'a> {
     pub(crate) process: Process,
     pub(crate) node: NodeId,
     pub(crate) key: &'a str,
+    pub(crate) is_answer_lost: bool,
     pub(crate) rng: &'a mut ChaCha8Rng,
 }
 
@@ -80,10 +81,16 @@ pub(crate) fn run<W: Workload>(
         }
 
         let Kind::Invoke(op) = &invocation.kind else { unreachable!("it is an invocation") };
-        let mishap = if is_healed { u32::MAX } else { rng.random_range(0..30) };
+        let mishap = if is_healed || workload.ends_client(op) { u32::MAX } else { rng.random_range(0..30) };
         let key = invocation.key.as_ref().map_or("", history::Key::as_str);
-        let mut call =
-            Call { now, process: invocation.process, node: invocation.node.unwrap(), key, rng: &mut rng };
+        let mut call = Call {
+            now,
+            process: invocation.process,
+            node: invocation.node.unwrap(),
+            key,
+            is_answer_lost: mishap == 2,
+            rng: &mut rng,
+        };
         let outcome = match mishap {
             0 => Outcome::Fail("refused".to_owned()),
             1 => Outcome::Info("the request was lost".to_owned()),

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use history::{Answered, Unreadable, printable};
 use serde_json::{Map, Value, json};
 
-/// The identity of a message: a number, or a text.
+/// The identity of a message: a number, or a text. Brokers return bytes, so a text of digits is its number.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Message {
     Number(i64),
     Text(Arc<str>),
+    /// Any other JSON. It cannot be sent, so its delivery is a phantom.
+    Other(Arc<str>),
 }
 
 impl Message {
@@ -18,15 +20,23 @@ impl Message {
 
     pub(crate) fn read(value: &Value) -> Option<Message> {
         match value {
-            Value::String(text) => Some(Message::Text(text.as_str().into())),
+            Value::String(text) => {
+                Some(number_in(text).map_or_else(|| Message::Text(text.as_str().into()), Message::Number))
+            }
             other => other.as_i64().map(Message::Number),
         }
+    }
+
+    /// What a broker has returned in the place of a message.
+    pub(crate) fn delivered(value: &Value) -> Message {
+        Message::read(value).unwrap_or_else(|| Message::Other(value.to_string().into()))
     }
 
     pub(crate) fn to_json(&self) -> Value {
         match self {
             Message::Number(number) => json!(number),
             Message::Text(text) => json!(**text),
+            Message::Other(json) => serde_json::from_str(json).unwrap_or_default(),
         }
     }
 }
@@ -36,8 +46,14 @@ impl fmt::Display for Message {
         match self {
             Message::Number(number) => number.fmt(f),
             Message::Text(text) => write!(f, "\"{}\"", printable(text)),
+            Message::Other(json) => write!(f, "{:.200}", printable(json)),
         }
     }
+}
+
+/// The number that is written exactly like this text.
+fn number_in(text: &str) -> Option<i64> {
+    text.parse().ok().filter(|number: &i64| number.to_string() == text)
 }
 
 /// A position in a log: a number, or a pair such as the ids of Redis. Offsets may begin anywhere, and have gaps.
@@ -46,12 +62,15 @@ pub(crate) struct Offset(i64, Option<u32>);
 
 impl Offset {
     pub(crate) const EXPECTED: &str = "a whole number, or a pair such as [1700000000000, 0]";
+    /// Kafka's clients report this if they do not know the offset.
+    pub(crate) const NONE: Offset = Offset(-1, None);
 
     pub(crate) fn read(value: &Value) -> Option<Offset> {
         match value {
             Value::Array(pair) if pair.len() == 2 => {
                 Some(Offset(pair[0].as_i64()?, Some(pair[1].as_u64()?.try_into().ok()?)))
             }
+            Value::String(digits) if let Ok(number) = digits.parse::<i64>() => Some(number.into()),
             Value::String(id) => {
                 let (first, second) = id.split_once('-')?;
                 Some(Offset(first.parse().ok()?, Some(second.parse().ok()?)))
@@ -99,8 +118,9 @@ impl Details {
             let flag = |field| value.as_bool().ok_or_else(|| bad(field, f, "true or false", value));
             match name.as_str() {
                 "offset" if allowed.contains("offset") => {
-                    details.offset =
-                        Some(Offset::read(value).ok_or_else(|| bad("offset", f, Offset::EXPECTED, value))?);
+                    let offset =
+                        Offset::read(value).ok_or_else(|| bad("offset", f, Offset::EXPECTED, value))?;
+                    details.offset = Some(offset).filter(|offset| *offset != Offset::NONE);
                 }
                 "redelivered" if allowed.contains("redelivered") => {
                     details.redelivered = Some(flag("redelivered")?);

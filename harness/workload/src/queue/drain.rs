@@ -16,7 +16,7 @@ use super::op::{Op, Ret};
 /// An error within so many nanoseconds is no timeout.
 const QUICK: u64 = 250_000_000;
 
-/// The empty answers since the last message was enqueued or delivered.
+/// The empty answers since the last message was enqueued, delivered or given back.
 #[derive(Debug, Default)]
 pub(super) struct Drain {
     nodes: BTreeMap<Option<NodeId>, Node>,
@@ -39,8 +39,8 @@ impl Drain {
         op: &Op,
         outcome: &Outcome<Ret>,
     ) {
-        let has_messages =
-            matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. } | Ret::Drained(_)));
+        let has_messages = matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. }))
+            || op.may_have_returned(outcome);
         let serves = self.nodes.get(&node).is_some_and(|node| node.serves);
         let is_refusal = !serves && lasted.end.saturating_sub(lasted.start) < QUICK;
         if has_messages || (op.may_have_taken(outcome) && !is_refusal) {

@@ -1,6 +1,7 @@
 //! Producers and consumers of a queue, and the drain at the end.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use history::{Kind, Observation, Outcome, Process};
@@ -9,7 +10,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use super::drain::Drain;
-use super::op::{Op, Ret};
+use super::op::{Batch, Op, Ret, Wanted};
 use crate::generator::{Generator, Next, Now};
 use crate::messages::Message;
 
@@ -20,13 +21,19 @@ const MAX_BACKLOG: u64 = 2000;
 /// How long a client waits after an empty answer during the drain, in nanoseconds.
 const EMPTY_PAUSE: u64 = 100_000_000;
 
+/// The time between two messages that consumers abandon, in nanoseconds. Each costs the start of a client, and may hold up
+/// an ordered queue.
+const ABANDON_INTERVAL: Range<u64> = 500_000_000..1_500_000_000;
+
 pub(super) struct Clients {
     rng: ChaCha8Rng,
     last_message: i64,
     /// How many messages were enqueued and not delivered, roughly.
     backlog: u64,
-    /// The message that each consumer has to acknowledge next.
-    unacked: BTreeMap<Process, Message>,
+    /// What each consumer has to do next with the messages that it has taken, from the end.
+    due: BTreeMap<Process, Vec<Op>>,
+    /// From when on the next message is abandoned; none if no more are.
+    abandons_from: Option<u64>,
     /// The open op of each process, and when it began.
     open: BTreeMap<Process, (Op, u64)>,
     /// Present during the drain.
@@ -36,19 +43,29 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    pub(super) fn new(seed: u64, must_be_empty_for: Duration) -> Clients {
-        let (unacked, open, paused_until) = Default::default();
+    pub(super) fn new(seed: u64, must_be_empty_for: Duration, abandons: bool) -> Clients {
+        let (due, open, paused_until) = Default::default();
         let rng = ChaCha8Rng::seed_from_u64(seed);
         Clients {
             rng,
             last_message: 0,
             backlog: 0,
-            unacked,
+            due,
+            abandons_from: abandons.then_some(0),
             open,
             drain: None,
             must_be_empty_for,
             paused_until,
         }
+    }
+
+    /// What the consumer does next, in reverse.
+    fn after_delivery(&mut self, batch: &Batch, now: u64) -> Vec<Op> {
+        if self.abandons_from.is_some_and(|from| from <= now) {
+            self.abandons_from = Some(now + self.rng.random_range(ABANDON_INTERVAL));
+            return vec![Op::Close];
+        }
+        batch.messages().iter().rev().map(|message| Op::Ack(Batch::One(message.clone()))).collect()
     }
 
     fn is_drained(&self) -> bool {
@@ -62,7 +79,7 @@ impl Clients {
         }
         let ready_at = |process: &Process| self.paused_until.get(process).copied().unwrap_or(0);
         match now.free.iter().min_by_key(|process| ready_at(process)) {
-            Some(process) if ready_at(process) <= now.time => invoke(*process, Op::Dequeue(None)),
+            Some(process) if ready_at(process) <= now.time => invoke(*process, Op::Dequeue(Wanted::Any)),
             waiting => Next::Wait { until: waiting.map(ready_at) },
         }
     }
@@ -77,10 +94,9 @@ impl Generator for Clients {
     type Ret = Ret;
 
     fn next(&mut self, now: Now<'_>) -> Next<Op> {
-        if let Some((process, message)) =
-            now.free.iter().find_map(|process| self.unacked.remove_entry(process))
-        {
-            return invoke(process, Op::Ack(message));
+        let due = now.free.iter().find_map(|process| Some((*process, self.due.get_mut(process)?.pop()?)));
+        if let Some((process, op)) = due {
+            return invoke(process, op);
         }
         if self.drain.is_some() {
             return self.continue_drain(now);
@@ -88,7 +104,7 @@ impl Generator for Clients {
         let Some(&process) = now.free.choose(&mut self.rng) else { return Next::Wait { until: None } };
         let thirds = if self.backlog < MAX_BACKLOG { 2 } else { 1 };
         if !self.rng.random_ratio(thirds, 3) {
-            return invoke(process, Op::Dequeue(None));
+            return invoke(process, Op::Dequeue(Wanted::Any));
         }
         self.last_message += 1;
         invoke(process, Op::Enqueue(Message::Number(self.last_message)))
@@ -106,10 +122,16 @@ impl Generator for Clients {
         };
         match &outcome {
             Outcome::Ok(Ret::Enqueued(_)) => self.backlog += 1,
-            Outcome::Ok(Ret::Delivered { message, .. }) => {
-                self.backlog = self.backlog.saturating_sub(1);
-                self.unacked.insert(seen.process, message.clone());
+            Outcome::Ok(Ret::Delivered { batch, .. }) => {
+                self.backlog = self.backlog.saturating_sub(batch.messages().len() as u64);
+                let ops = self.after_delivery(batch, seen.time);
+                self.due.insert(seen.process, ops);
             }
+            // The broker may hold the message for as long as this consumer lives.
+            Outcome::Fail(_) if matches!(self.open.get(&seen.process), Some((Op::Ack(_), _))) => {
+                self.due.insert(seen.process, vec![Op::Close]);
+            }
+            Outcome::Info(_) => drop(self.due.remove(&seen.process)),
             Outcome::Ok(Ret::Empty) => {
                 self.backlog = 0;
                 self.paused_until.insert(seen.process, seen.time + EMPTY_PAUSE);
@@ -122,6 +144,7 @@ impl Generator for Clients {
     }
 
     fn conclude(&mut self) {
+        self.abandons_from = None;
         self.drain = Some(Drain::default());
     }
 }

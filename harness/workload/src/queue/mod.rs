@@ -1,15 +1,19 @@
 //! Queues: producers enqueue unique messages, and consumers dequeue and acknowledge them.
 //!
 //! By default, the checker asks for what brokers promise: each acknowledged message is delivered at least once. `ack` is
-//! an op of its own, so a dequeue that times out consumes nothing. A message is *lost* only if the queue is
+//! an op of its own, so a dequeue that times out consumes nothing. Now and then a consumer ends without an ack, and its
+//! message must come again. A message is *lost* only if the queue is
 //! [proven to be empty](drain) at the end; otherwise it is *unseen*, and the verdict is *unknown*.
 
+mod analysis;
 mod check;
 mod drain;
 mod generator;
 mod op;
+mod returns;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 
 use std::time::Duration;
 
@@ -24,6 +28,9 @@ const EXACTLY_ONCE: Flag = Flag::guarantee("exactly-once", "a queue delivers no 
 const FLAGGED_REPEATS: Flag =
     Flag::guarantee("flagged-repeats", "a queue marks each further delivery of a message as redelivered");
 
+const ALWAYS_ACK: Flag =
+    Flag::new("always-ack", "Consumers acknowledge every message, for a queue that never delivers one again");
+
 /// The final reads of a run must end within a minute.
 const REDELIVERY: Flag = Flag::seconds(
     "redelivery",
@@ -37,19 +44,22 @@ const MARGIN: Duration = Duration::from_secs(1);
 
 pub(crate) fn definition() -> Definition<Queue> {
     let description = "enqueues, dequeues and acks of unique messages; \
-            checked: each acknowledged message is delivered, and none after a confirmed ack";
+            checked: each message is delivered until a consumer acknowledges it, and none after a confirmed ack";
     Definition::new("queue", description, Queue::chosen)
-        .with_flags(&[FIFO, EXACTLY_ONCE, FLAGGED_REPEATS, REDELIVERY])
+        .with_flags(&[FIFO, EXACTLY_ONCE, FLAGGED_REPEATS, REDELIVERY, ALWAYS_ACK])
         .for_programs()
 }
 
 /// The workload, and its checker.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(crate) struct Queue {
     is_fifo: bool,
     is_exactly_once: bool,
     flags_repeats: bool,
     redelivery: Duration,
+    /// Whether some consumers end without an ack.
+    abandons: bool,
 }
 
 impl Queue {
@@ -59,6 +69,8 @@ impl Queue {
             is_exactly_once: choice.has(EXACTLY_ONCE),
             flags_repeats: choice.has(FLAGGED_REPEATS),
             redelivery: choice.duration(REDELIVERY),
+            // A queue may keep its promise of exactly one delivery by never repeating one.
+            abandons: !choice.has(ALWAYS_ACK) && !choice.has(EXACTLY_ONCE),
         }
     }
 
@@ -73,7 +85,11 @@ impl Workload for Queue {
     type Ret = Ret;
 
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
-        Box::new(generator::Clients::new(seed, self.empty_for()))
+        Box::new(generator::Clients::new(seed, self.empty_for(), self.abandons))
+    }
+
+    fn ends_client(&self, op: &Op) -> bool {
+        *op == Op::Close
     }
 
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {

@@ -1,7 +1,9 @@
 //! The ops of a queue.
 
+use std::slice;
+
 use history::{Answered, Asked, Operation, Outcome, Unreadable};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::messages::{Details, Message, Offset, bad, check_repeated, message_of};
 
@@ -9,12 +11,32 @@ use crate::messages::{Details, Message, Offset, bad, check_repeated, message_of}
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Op {
     Enqueue(Message),
-    /// Takes a message, which is delivered again unless it is acknowledged. Some recorders fill in the answer.
-    Dequeue(Option<Message>),
-    /// Acknowledges the last message that this client has taken.
-    Ack(Message),
+    /// Takes messages, which are delivered again unless they are acknowledged.
+    Dequeue(Wanted),
+    /// Acknowledges messages that this client has taken.
+    Ack(Batch),
+    /// Gives them back.
+    Nack(Batch),
+    /// Ends the connection of this client, which gives back all that it has not acknowledged.
+    Close,
     /// Takes all messages. Jepsen's tests end with it.
     Drain,
+}
+
+/// What the invocation of a dequeue says.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Wanted {
+    Any,
+    AtMost(usize),
+    /// Some recorders fill in the answer.
+    Announced(Message),
+}
+
+/// The messages of an ack or a nack.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Batch {
+    One(Message),
+    Several(Box<[Message]>),
 }
 
 /// The answer to such an op.
@@ -23,16 +45,40 @@ pub(crate) enum Ret {
     Enqueued(Option<Offset>),
     Empty,
     Delivered {
-        message: Message,
+        batch: Batch,
+        /// Only a single message has one.
         offset: Option<Offset>,
-        /// Whether the broker says that it may have delivered the message before.
+        /// Whether the broker says that it may have delivered them before.
         redelivered: Option<bool>,
     },
     Acked {
         /// Whether the broker has answered the ack.
         confirmed: bool,
     },
-    Drained(Box<[Message]>),
+    Done,
+}
+
+impl Batch {
+    fn read(value: &Value) -> Batch {
+        match value {
+            Value::Array(all) => Batch::Several(all.iter().map(Message::delivered).collect()),
+            one => Batch::One(Message::delivered(one)),
+        }
+    }
+
+    pub(super) fn messages(&self) -> &[Message] {
+        match self {
+            Batch::One(message) => slice::from_ref(message),
+            Batch::Several(messages) => messages,
+        }
+    }
+
+    fn to_json(&self) -> Value {
+        match self {
+            Batch::One(message) => message.to_json(),
+            Batch::Several(messages) => messages.iter().map(Message::to_json).collect(),
+        }
+    }
 }
 
 impl Op {
@@ -41,11 +87,18 @@ impl Op {
         matches!((self, outcome), (Op::Dequeue(_) | Op::Drain, Outcome::Info(_)))
     }
 
+    /// Whether it may have made messages available again.
+    pub(super) fn may_have_returned(&self, outcome: &Outcome<Ret>) -> bool {
+        matches!(self, Op::Nack(_) | Op::Close) && !matches!(outcome, Outcome::Fail(_))
+    }
+
     fn name(&self) -> &'static str {
         match self {
             Op::Enqueue(_) => "enqueue",
             Op::Dequeue(_) => "dequeue",
             Op::Ack(_) => "ack",
+            Op::Nack(_) => "nack",
+            Op::Close => "close",
             Op::Drain => "drain",
         }
     }
@@ -59,21 +112,36 @@ impl Operation for Op {
 
     fn ask(&self) -> Asked {
         let value = match self {
-            Op::Enqueue(message) | Op::Ack(message) => message.to_json(),
-            Op::Dequeue(_) | Op::Drain => Value::Null,
+            Op::Enqueue(message) => message.to_json(),
+            Op::Ack(batch) | Op::Nack(batch) => batch.to_json(),
+            Op::Dequeue(Wanted::AtMost(count)) => json!({ "max": count }),
+            Op::Dequeue(_) | Op::Close | Op::Drain => Value::Null,
         };
         Asked { f: self.name().to_owned(), value }
     }
 
     fn read_ask(Asked { f, value }: &Asked) -> Result<Op, Unreadable> {
-        match f.as_str() {
-            "enqueue" => message_of(f, value).map(Op::Enqueue),
-            "ack" => message_of(f, value).map(Op::Ack),
-            "dequeue" if value.is_null() => Ok(Op::Dequeue(None)),
-            "dequeue" => Ok(Op::Dequeue(Some(message_of(f, value)?))),
-            "drain" if value.is_null() => Ok(Op::Drain),
-            "drain" => Err(bad("value", f, "null in its invocation", value)),
-            _ => Err(Unreadable::UnknownF { f: f.clone(), known: "enqueue, dequeue, ack and drain" }),
+        match (f.as_str(), value) {
+            ("enqueue", _) => message_of(f, value).map(Op::Enqueue),
+            ("ack" | "nack", Value::Null) => Err(bad("value", f, "a message, or a list of them", value)),
+            ("ack", _) => Ok(Op::Ack(Batch::read(value))),
+            ("nack", _) => Ok(Op::Nack(Batch::read(value))),
+            ("dequeue", Value::Null) => Ok(Op::Dequeue(Wanted::Any)),
+            ("dequeue", Value::Object(fields)) => {
+                let count = value["max"].as_u64().and_then(|count| usize::try_from(count).ok());
+                let count = count.filter(|count| *count > 0 && fields.len() == 1);
+                let count =
+                    count.ok_or_else(|| bad("value", f, r#"null, or a limit such as {"max": 10}"#, value))?;
+                Ok(Op::Dequeue(Wanted::AtMost(count)))
+            }
+            ("dequeue", _) => Ok(Op::Dequeue(Wanted::Announced(message_of(f, value)?))),
+            ("close", Value::Null) => Ok(Op::Close),
+            ("drain", Value::Null) => Ok(Op::Drain),
+            ("close" | "drain", _) => Err(bad("value", f, "null in its invocation", value)),
+            _ => Err(Unreadable::UnknownF {
+                f: f.clone(),
+                known: "enqueue, dequeue, ack, nack, close and drain",
+            }),
         }
     }
 
@@ -82,13 +150,13 @@ impl Operation for Op {
         match ret {
             Ret::Enqueued(offset) => Details { offset: *offset, ..none }.with_value(self.ask().value),
             Ret::Empty => none.with_value(Value::Null),
-            Ret::Delivered { message, offset, redelivered } => {
-                Details { offset: *offset, redelivered: *redelivered, ..none }.with_value(message.to_json())
+            Ret::Delivered { batch, offset, redelivered } => {
+                Details { offset: *offset, redelivered: *redelivered, ..none }.with_value(batch.to_json())
             }
             Ret::Acked { confirmed } => {
                 Details { confirmed: Some(*confirmed), ..none }.with_value(self.ask().value)
             }
-            Ret::Drained(messages) => none.with_value(messages.iter().map(Message::to_json).collect()),
+            Ret::Done => none.with_value(self.ask().value),
         }
     }
 
@@ -99,28 +167,34 @@ impl Operation for Op {
                 check_repeated(f, message, answered)?;
                 Ok(Ret::Enqueued(Details::read(f, answered, "an object with `offset`")?.offset))
             }
-            Op::Ack(message) => {
-                check_repeated(f, message, answered)?;
+            Op::Ack(batch) | Op::Nack(batch) => {
+                if !value.is_null() && Batch::read(value) != *batch {
+                    return Err(bad("value", f, "the same as in its invocation, or null", value));
+                }
                 let Details { confirmed, .. } = Details::read(f, answered, "an object with `confirmed`")?;
                 Ok(Ret::Acked { confirmed: confirmed.unwrap_or(false) })
             }
-            Op::Dequeue(announced) => {
-                let Details { offset, redelivered, .. } =
-                    Details::read(f, answered, "an object with `offset` and `redelivered`")?;
-                match (announced, value) {
-                    (None, Value::Null) => Ok(Ret::Empty),
-                    (Some(message), _) if Message::read(value).as_ref() != Some(message) => {
-                        Err(bad("value", f, "the same as in its invocation, unless that is null", value))
-                    }
-                    _ => Ok(Ret::Delivered { message: message_of(f, value)?, offset, redelivered }),
-                }
+            Op::Dequeue(Wanted::Announced(message)) if Message::read(value).as_ref() != Some(message) => {
+                Err(bad("value", f, "the same as in its invocation, unless that is null", value))
             }
+            Op::Dequeue(_) => {
+                let allowed = match value {
+                    Value::Array(_) => "an object with `redelivered`",
+                    _ => "an object with `offset` and `redelivered`",
+                };
+                let Details { offset, redelivered, .. } = Details::read(f, answered, allowed)?;
+                let is_empty = value.is_null() || value.as_array().is_some_and(Vec::is_empty);
+                Ok(if is_empty {
+                    Ret::Empty
+                } else {
+                    Ret::Delivered { batch: Batch::read(value), offset, redelivered }
+                })
+            }
+            Op::Close => Details::read(f, answered, "absent").map(|_| Ret::Done),
+            Op::Drain if !value.is_array() => Err(bad("value", f, "a list of messages", value)),
             Op::Drain => {
                 Details::read(f, answered, "absent")?;
-                let messages = value.as_array().and_then(|all| all.iter().map(Message::read).collect());
-                messages
-                    .map(Ret::Drained)
-                    .ok_or_else(|| bad("value", f, "a list of whole numbers or texts", value))
+                Ok(Ret::Delivered { batch: Batch::read(value), offset: None, redelivered: None })
             }
         }
     }

@@ -4,6 +4,7 @@ use checker::{Budget, Caveat, Verdict};
 use history::{History, Outcome};
 use rand::RngExt as _;
 
+use super::op::{Batch, Wanted};
 use super::*;
 use crate::messages::testing::{Call, MILLISECOND, run, script};
 use crate::messages::{Anomaly, Message, Offset};
@@ -13,6 +14,7 @@ const AT_LEAST_ONCE: Queue = Queue {
     is_exactly_once: false,
     flags_repeats: false,
     redelivery: Duration::from_secs(3),
+    abandons: true,
 };
 const STRICT: Queue = Queue { is_fifo: true, flags_repeats: true, ..AT_LEAST_ONCE };
 
@@ -66,13 +68,13 @@ impl Broker {
                         stored.hidden_until.is_some() && self.bug != Some(Anomaly::UnflaggedRepeat);
                     stored.hidden_until = Some(call.now + 3000 * MILLISECOND);
                     Ret::Delivered {
-                        message: stored.message.clone(),
+                        batch: Batch::One(stored.message.clone()),
                         offset: Some(stored.offset),
                         redelivered: Some(redelivered),
                     }
                 })
             }
-            Op::Ack(message) => {
+            Op::Ack(Batch::One(message)) => {
                 let stored = self
                     .messages
                     .iter()
@@ -82,7 +84,8 @@ impl Broker {
                 }
                 Ret::Acked { confirmed: true }
             }
-            Op::Drain => unreachable!("clients do not send it"),
+            Op::Close => Ret::Done,
+            other => unreachable!("clients do not send {other:?}"),
         })
     }
 }
@@ -115,7 +118,13 @@ fn correct_broker_raises_no_alarm() {
     }
     assert_eq!(
         counted,
-        [Anomaly::Repeated, Anomaly::OvertakenByRedelivery, Anomaly::UnknownButDelivered].into()
+        [
+            Anomaly::Repeated,
+            Anomaly::RepeatedAfterReturn,
+            Anomaly::OvertakenByRedelivery,
+            Anomaly::UnknownButDelivered
+        ]
+        .into()
     );
 }
 
@@ -141,6 +150,88 @@ fn each_bug_is_found_as_its_anomaly() {
         assert_eq!(verdict(AT_LEAST_ONCE, &history) == "valid", is_optional, "{bug}");
     }
     assert_eq!(verdict(Queue { is_exactly_once: true, ..AT_LEAST_ONCE }, &history(None, 1, 600)), "repeated");
+}
+
+#[test]
+fn broker_that_forgets_what_it_has_delivered_loses_messages() {
+    let verdict_of = |queue: Queue| {
+        let mut broker = Broker::default();
+        let history = run(&queue, 1, 100, |call, op| {
+            // Lost answers would show the bug, too.
+            let outcome = if call.is_answer_lost { Outcome::Ok(Ret::Empty) } else { broker.serve(call, op) };
+            broker.messages.retain(|stored| stored.hidden_until.is_none());
+            outcome
+        });
+        verdict(queue, &history)
+    };
+    assert_eq!(verdict_of(AT_LEAST_ONCE), "lost");
+    assert_eq!(verdict_of(Queue { abandons: false, ..AT_LEAST_ONCE }), "valid");
+}
+
+#[test]
+fn message_that_was_given_back_must_come_again() {
+    const EMPTY: &str = "2 dequeue null -> ok null";
+    let exactly_once = Queue { is_exactly_once: true, ..AT_LEAST_ONCE };
+    let after = |ops: &[&str], empty_answers: usize| {
+        let first =
+            ["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2", "1 dequeue null -> ok [1,2]", "1 ack 2 -> ok 2"];
+        verdict(exactly_once, &script(&[&first, ops, &vec![EMPTY; empty_answers]].concat()).unwrap())
+    };
+    for back in ["1 close null -> ok null", "1 nack 1 -> ok 1", "1 nack [1] -> ok null"] {
+        assert_eq!(after(&[back], 5), "lost", "{back}");
+        assert_eq!(after(&[back], 4), "unknown", "{back}");
+        assert_eq!(after(&[EMPTY, EMPTY, back], 3), "unknown", "the time begins at {back}");
+        assert_eq!(after(&[back, "2 drain null -> ok []"], 0), "unknown", "the drain is too early");
+        assert_eq!(after(&[back, "2 dequeue null -> ok 1", "2 ack 1 -> ok 1"], 5), "valid");
+        assert_eq!(after(&[back, "2 dequeue null -> ok 2"], 0), "repeated");
+        assert_eq!(after(&[back, "2 dequeue null -> ok 1", "3 dequeue null -> ok 1"], 0), "repeated");
+    }
+    assert_eq!(after(&[], 0), "valid", "the consumer is still at work");
+    assert_eq!(after(&["1 ack 1 -> fail 1"], 5), "unknown", "the consumer may still hold it");
+    assert_eq!(after(&["1 ack 1 -> info 1"], 5), "valid");
+    assert_eq!(after(&["3 close null -> ok null"], 5), "unknown", "another consumer has ended");
+}
+
+#[test]
+fn timeout_excuses_only_the_messages_that_it_could_take() {
+    let fifo = Queue { is_fifo: true, ..AT_LEAST_ONCE };
+    let verdict_of = |ops: &str| {
+        let enqueues = (1..=4).map(|message| format!("0 enqueue {message} -> ok {message}"));
+        let dequeues = ops.split(' ').zip(1..).map(|(op, process)| match op.strip_prefix('?') {
+            Some("") => format!("{process} dequeue null -> info null"),
+            Some(max) => format!(r#"{process} dequeue {{"max":{max}}} -> info null"#),
+            None => format!("{process} dequeue null -> ok {op}"),
+        });
+        let ops: Vec<String> = enqueues.chain(dequeues).collect();
+        verdict(fifo, &script(&ops.iter().map(String::as_str).collect::<Vec<_>>()).unwrap())
+    };
+    for (ops, expected) in [
+        ("? 2 3 4 1", "valid"),
+        ("? 3 1 2 4", "overtaken"),
+        ("? ? 3 2 1 4", "valid"),
+        ("? 3 ? 1 2 4", "overtaken"),
+        ("? 2 1 ? 4 3", "valid"),
+        ("? 2 1 4 3", "overtaken"),
+        ("?3 4 1 2 3", "valid"),
+        ("?2 4 [1,2] 3", "overtaken"),
+        ("? [3,4] [1,2]", "valid"),
+        ("? 4 [1,2] 3", "unknown"),
+        ("[2,1] [3,4]", "overtaken"),
+    ] {
+        assert_eq!(verdict_of(ops), expected, "{ops}");
+    }
+}
+
+#[test]
+fn digits_are_their_number_and_any_other_answer_is_a_phantom() {
+    let after = |answer: &str| {
+        let dequeue = format!("1 dequeue null -> ok {answer}");
+        verdict(AT_LEAST_ONCE, &script(&[r#"0 enqueue 7 -> ok "7" "offset":-1"#, &dequeue]).unwrap())
+    };
+    assert_eq!(after(r#""7" "offset":"12""#), "valid");
+    for phantom in [r#""07""#, "7.5", "true", r#"{"id":7}"#, "[7,null]"] {
+        assert_eq!(after(phantom), "phantom", "{phantom}");
+    }
 }
 
 #[test]
@@ -196,7 +287,7 @@ fn timeout_at_one_node_restarts_the_drain_at_all() {
         ];
         for (node, began, ended, outcome) in ops {
             let lasted = began * MILLISECOND..ended * MILLISECOND;
-            drain.observe(Some(history::NodeId(node)), lasted, &Op::Dequeue(None), outcome);
+            drain.observe(Some(history::NodeId(node)), lasted, &Op::Dequeue(Wanted::Any), outcome);
         }
         drain.empty_for().unwrap().as_millis()
     };

@@ -8,6 +8,7 @@ pub struct Flag {
     name: &'static str,
     help: &'static str,
     form: Form,
+    is_for_runs: bool,
 }
 
 /// How a flag is written.
@@ -29,15 +30,24 @@ pub enum Form {
 
 impl Flag {
     pub(crate) const fn new(name: &'static str, help: &'static str) -> Flag {
-        Flag { name, help, form: Form::Switch }
+        Flag { name, help, form: Form::Switch, is_for_runs: true }
     }
 
     pub(crate) const fn guarantee(name: &'static str, help: &'static str) -> Flag {
-        Flag { name, help, form: Form::Guarantee }
+        Flag { form: Form::Guarantee, ..Flag::new(name, help) }
     }
 
     pub(crate) const fn seconds(name: &'static str, help: &'static str, default: u32, max: u32) -> Flag {
-        Flag { name, help, form: Form::Seconds { value: default, max } }
+        Flag { form: Form::Seconds { value: default, max }, ..Flag::new(name, help) }
+    }
+
+    pub(crate) const fn only_for_histories(self) -> Flag {
+        Flag { is_for_runs: false, ..self }
+    }
+
+    /// Whether a run takes it. If not, it describes the clients that have recorded a history.
+    pub fn is_for_runs(self) -> bool {
+        self.is_for_runs
     }
 
     /// Its name without dashes.

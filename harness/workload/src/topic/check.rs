@@ -66,7 +66,7 @@ fn rule(anomaly: Anomaly) -> (Ruling, Option<&'static str>) {
         Anomaly::Skip => (Ruling::Invalid, Some("poll-skip, int-poll-skip")),
         Anomaly::Rewind => (Ruling::Invalid, Some("nonmonotonic-poll, int-nonmonotonic-poll")),
         Anomaly::SendOrder => (Ruling::Invalid, Some("nonmonotonic-send, int-nonmonotonic-send")),
-        Anomaly::Unseen | Anomaly::Unread => (Ruling::Unknown, None),
+        Anomaly::Unseen | Anomaly::Unread | Anomaly::Unanswered => (Ruling::Unknown, None),
         Anomaly::Rebalanced => (Ruling::Allowed, Some("poll-skip, nonmonotonic-poll")),
         Anomaly::UnknownButDelivered => (Ruling::Allowed, None),
         _ => (Ruling::Invalid, None),
@@ -81,6 +81,9 @@ pub(super) fn find(attempts: &Attempts) -> Findings {
 fn find_with(attempts: &Attempts, group: fn(&Attempt<Op, Ret>) -> Option<Process>) -> Findings {
     let mut findings = Findings::default();
     let has_unanswered_poll = attempts.iter().any(|attempt| attempt.op.is_read() && attempt.ret().is_none());
+    let lacks_records = |attempt: &Attempt<Op, Ret>| matches!(attempt.ret(), Some(Ret::Steps(rets)) if rets.contains(&Ret::Missing));
+    let last_without_records = (0..attempts.len()).filter(|op| lacks_records(&attempts[*op]));
+    let last_without_records = last_without_records.max_by_key(|op| acknowledged(&attempts[*op]));
     for log in logs_of(attempts).values() {
         let mut ledger = Ledger::new(attempts);
         for &(op, message, offset) in &log.sends {
@@ -110,7 +113,7 @@ fn find_with(attempts: &Attempts, group: fn(&Attempt<Op, Ret>) -> Option<Process
         }
         analysis.find_divergence(&mut findings);
         analysis.find_unread(&mut findings);
-        analysis.find_missing(has_unanswered_poll, &mut findings);
+        analysis.find_missing(has_unanswered_poll, last_without_records, &mut findings);
     }
     findings
 }
@@ -269,7 +272,12 @@ impl Analysis<'_, '_> {
 
     /// A message is lost if a consumer has read past its offset, or from the start up to a message that was sent later.
     /// So is one that was polled, and that all complete final reads lack.
-    fn find_missing(&self, has_unanswered_poll: bool, findings: &mut Findings) {
+    fn find_missing(
+        &self,
+        has_unanswered_poll: bool,
+        without_records: Option<usize>,
+        findings: &mut Findings,
+    ) {
         let complete: Vec<_> =
             self.final_reads().into_iter().filter_map(|(pass, op)| Some((pass, op?))).collect();
         let at_end: FxHashSet<&Message> =
@@ -284,7 +292,7 @@ impl Analysis<'_, '_> {
         };
         let undelivered = self
             .ledger
-            .undelivered(|entry| entry.delivery.is_some() && !has_vanished(entry.message), findings);
+            .undelivered(|_, entry| entry.delivery.is_some() && !has_vanished(entry.message), findings);
         if undelivered.is_empty() {
             return;
         }
@@ -308,10 +316,25 @@ impl Analysis<'_, '_> {
             *furthest = so_far.expect("it was just set");
         }
 
-        for (entry, send) in undelivered {
+        for (position, send) in undelivered {
+            let entry = &self.ledger.entries[position];
             if let Some(op) = final_poll.filter(|_| entry.delivery.is_some()) {
                 let why = || format!(" from the read that ends with {}", self.named(op));
                 self.ledger.missing((entry, send), Some(op), why, findings);
+                continue;
+            }
+            if let Some(poll) =
+                without_records.filter(|poll| !is_before(&self.attempts[*poll], &self.attempts[send]))
+            {
+                findings.add(Anomaly::Unanswered, || {
+                    let sentence = format!(
+                        "{} has succeeded without an answer, so it may have returned {}, which no other poll has; \
+                         in a store of Jepsen, history.txt may have that answer",
+                        self.named(poll),
+                        entry.message
+                    );
+                    (sentence, vec![send, poll])
+                });
                 continue;
             }
             let offset = entry.offset.map(|(offset, _)| offset);

@@ -90,8 +90,8 @@ pub(super) fn logs_of(attempts: &[Attempt<Op, Ret>]) -> Logs<'_> {
             }
             (Op::Poll, Some(Ret::Polled(records))) => consumer.polled(&mut logs, key, op, records),
             (Op::Assign(from), Some(_)) => consumer.begin(&mut logs, key, Start::Assigned(op, *from)),
-            (Op::Select { keys, joins_group }, _) if !attempt.failed() => {
-                consumer.passes.retain(|key, _| key.is_some_and(|key| keys.contains(key)));
+            (Op::Select { keys, joins_group, starts_again }, _) if !attempt.failed() => {
+                consumer.passes.retain(|key, _| !starts_again && key.is_some_and(|key| keys.contains(key)));
                 consumer.is_in_group = *joins_group;
             }
             (Op::Steps(steps), rets) => {
@@ -106,6 +106,8 @@ pub(super) fn logs_of(attempts: &[Attempt<Op, Ret>]) -> Logs<'_> {
                                 consumer.polled(&mut logs, Some(key), op, records);
                             });
                         }
+                        // It has moved the positions, but not to known ones.
+                        (Step::Poll, Some(Ret::Missing)) => consumer.passes.clear(),
                         (Step::Poll, _) => {}
                     }
                 }

@@ -2,13 +2,13 @@
 //!
 //! An op of ours is about its key. One of Jepsen has no key, and a list of steps that name theirs.
 
-use history::{Answered, Asked, Key, Operation, Unreadable};
+use history::{Answered, Asked, Key, Operation, Unreadable, switches};
 use serde_json::{Map, Value, json};
 
 use crate::messages::{Details, Message, Offset, bad, check_repeated, message_of};
 
-const RECORDS: &str = "a list of records, such as [[0, 7], [1, 8]] for the messages 7 and 8";
-const STEPS: &str = "a list of steps that repeats those of its invocation, such as [[:send 1 [0 7]]] or [[:poll {1 [[0 7]]}]]";
+const RECORDS: &str = "a list of records, such as [[0, 7], [1, 8]] for the messages 7 and 8; -1 is no offset";
+const STEPS: &str = "a list of steps that repeats those of its invocation, such as [[:send 1 [0 7]]] or [[:poll {1 [[0 7]]}]]; -1 is no offset";
 
 /// An op on a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,6 +24,8 @@ pub(crate) enum Op {
     Select {
         keys: Box<[Key]>,
         joins_group: bool,
+        /// Whether it forgets its positions in these keys, too.
+        starts_again: bool,
     },
     /// An op of Jepsen that reads and changes nothing.
     Other(&'static str),
@@ -47,6 +49,8 @@ pub(crate) enum Ret {
     /// One answer for each step.
     Steps(Box<[Ret]>),
     PolledKeys(Box<[(Key, Box<[Record]>)]>),
+    /// A poll has succeeded, but the file does not have its records.
+    Missing,
 }
 
 impl Op {
@@ -98,7 +102,7 @@ impl Operation for Op {
             ("assign" | "subscribe", Value::Array(keys)) => {
                 let keys =
                     keys.iter().map(key_of).collect::<Option<_>>().ok_or_else(|| wrong("a list of keys"))?;
-                Ok(Op::Select { keys, joins_group: f == "subscribe" })
+                Ok(Op::Select { keys, joins_group: f == "subscribe", starts_again: false })
             }
             ("subscribe", _) => Err(wrong("a list of keys")),
             ("assign", _) => {
@@ -115,6 +119,12 @@ impl Operation for Op {
             ("debug-topic-partitions", _) => Ok(Op::Other("debug-topic-partitions")),
             _ => Err(Unreadable::UnknownF { f: f.clone(), known: "send, poll, assign and subscribe" }),
         }
+    }
+
+    fn switched(&self, name: &str) -> Option<Op> {
+        let Op::Select { keys, joins_group, .. } = self else { return None };
+        let switched = || Op::Select { keys: keys.clone(), joins_group: *joins_group, starts_again: true };
+        (name == switches::SEEK_TO_BEGINNING).then(switched)
     }
 
     fn answer(&self, ret: &Ret) -> Answered {
@@ -182,12 +192,14 @@ impl Step {
             {
                 let (offset, sent) = match sent.as_array().map(Vec::as_slice) {
                     Some([Value::Null, sent]) => (None, sent),
-                    Some([offset, sent]) => (Some(Offset::read(offset)?), sent),
+                    Some([offset, sent]) => {
+                        (Some(Offset::read(offset)?).filter(|known| *known != Offset::NONE), sent)
+                    }
                     _ => (None, sent),
                 };
                 (Message::read(sent)? == *message).then_some(Ret::Sent(offset))
             }
-            (Step::Poll, [name] | [name, Value::Null]) if name == "poll" => Some(Ret::PolledKeys([].into())),
+            (Step::Poll, [name] | [name, Value::Null]) if name == "poll" => Some(Ret::Missing),
             (Step::Poll, [name, Value::Object(keys)]) if name == "poll" => {
                 let keys =
                     keys.iter().map(|(key, records)| Some((Key::new(key.as_str()), read_records(records)?)));
@@ -223,7 +235,10 @@ fn key_of(value: &Value) -> Option<Key> {
 
 fn read_records(value: &Value) -> Option<Box<[Record]>> {
     let read = |record: &Value| match record.as_array()?.as_slice() {
-        [offset, message] => Offset::read(offset).zip(Message::read(message)),
+        [offset, message] => {
+            let offset = Offset::read(offset).filter(|offset| *offset != Offset::NONE)?;
+            Some((offset, Message::delivered(message)))
+        }
         _ => None,
     };
     value.as_array()?.iter().map(read).collect()

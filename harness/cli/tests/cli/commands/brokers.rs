@@ -7,7 +7,7 @@ use std::process::Command;
 const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/inputs/queues");
 
 /// The exit code and all output for this history.
-fn check(history: &[u8], flags: &str) -> (i32, String) {
+pub(super) fn check(history: &[u8], flags: &str) -> (i32, String) {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("history"), history).unwrap();
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
@@ -33,7 +33,7 @@ fn edn(ops: &[(u8, &str, &str, &str)]) -> Vec<u8> {
 }
 
 #[track_caller]
-fn assert_checks(history: &[u8], flags: &str, code: i32, words: &str) {
+pub(super) fn assert_checks(history: &[u8], flags: &str, code: i32, words: &str) {
     let (found, printed) = check(history, flags);
     assert!(found == code && printed.contains(words), "{flags}: exit code {found}\n{printed:.3000}");
 }

@@ -178,10 +178,19 @@ fn model_program_checks_a_recorded_history() {
 
 #[test]
 fn python_package_passes_its_tests() {
+    assert_python_tests_pass("test_package.py");
+}
+
+#[test]
+fn models_in_python_agree_with_a_brute_force() {
+    assert_python_tests_pass("test_models.py");
+}
+
+fn assert_python_tests_pass(file: &str) {
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../python");
     let programs = Path::new(env!("CARGO_BIN_EXE_harness")).parent().unwrap();
     let mut python = Command::new("python3");
-    python.arg(package.join("tests/test_package.py"));
+    python.arg(package.join("tests").join(file));
     python.env("PYTHONPATH", &package).env("PYTHONDONTWRITEBYTECODE", "1");
     python.env("PATH", format!("{}:{}", programs.display(), *PYTHON_PATH));
     python.envs(has_fuse().then_some(("HAS_FUSE", "1")));

@@ -1,5 +1,6 @@
 //! Systems that already run: the tests start them on loopback, with passwords, TLS and data of their own.
 
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -131,12 +132,23 @@ const POSTGRES: &str = r#"for folder in /usr/lib/postgresql/*/bin; do PATH=$fold
 initdb --no-sync --username postgres --auth trust data
 printf '%s\n' 'local all all trust' 'hostssl all all 127.0.0.1/32 scram-sha-256' >data/pg_hba.conf
 printf '%s\n' "CREATE USER tester PASSWORD '$PASSWORD'" 'CREATE DATABASE scratch OWNER tester' | postgres --single -D data postgres
-exec postgres -D data -h 127.0.0.1 -p $PORT -k "$PWD" -c fsync=off -c deadlock_timeout=10ms \
+exec postgres -D data -h 127.0.0.1 -p $PORT -k "$PWD" -c fsync=off -c deadlock_timeout=10ms -c wal_level=logical \
     -c ssl=on -c ssl_cert_file=../server.pem -c ssl_key_file=../server.key
 "#;
 const PSQL: &str = r#"psql -X -h "$PWD" -p $PORT -U tester scratch -tA"#;
 const WRITE_PGPASS: &str =
     r"printf '%s\n' 'localhost:*:scratch:tester:s3cr/et\:p@ss' >.pgpass; chmod 600 .pgpass";
+
+const LISTENERS: &str = "
+SELECT pg_create_logical_replication_slot('capture', 'test_decoding');
+SELECT pg_create_logical_replication_slot('harmless', 'pgoutput');
+CREATE PUBLICATION everything FOR ALL TABLES;
+CREATE PUBLICATION of_schema FOR TABLES IN SCHEMA public;
+CREATE PUBLICATION harmless FOR TABLE lists;
+CREATE FUNCTION stop() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE; END';
+CREATE EVENT TRIGGER harmless ON ddl_command_start WHEN TAG IN ('CREATE VIEW') EXECUTE FUNCTION stop();
+CREATE EVENT TRIGGER audit ON ddl_command_start EXECUTE FUNCTION stop();
+";
 
 #[test]
 fn postgres_is_left_as_it_was_found() {
@@ -150,7 +162,10 @@ fn postgres_is_left_as_it_was_found() {
     assert!(before.contains("COPY public.lists (id)"), "{before}");
 
     let flags = format!("HOST/scratch?sslrootcert=ca.pem --isolation read-committed {FEW_LOGINS}");
-    let first = server.run(&format!("--system postgres://tester:{IN_URL}@{flags} {SHORT}"));
+    let first = server.run(&format!(
+        "--system postgres://tester:{IN_URL}@{} {SHORT}",
+        flags.replace('?', "?channel_binding=require&connect_timeout=5&")
+    ));
     first.assert_verdict("valid");
     assert!(first.stderr.contains("this run creates the tables harness_"), "{first}");
     server.shell(WRITE_PGPASS);
@@ -174,6 +189,18 @@ fn postgres_is_left_as_it_was_found() {
     server.assert_refuses(&any_name.replace("ca.pem", "other.pem"), "not from a trusted authority");
     server.assert_refuses("postgres://tester@HOST/postgres?ca=ca.pem", "no password was found");
     server.assert_refuses("postgres://tester@HOST/scratch?ca=missing.pem", "missing.pem");
+
+    // The variables lead to the socket. There, nothing is created or dropped while anything would react to it.
+    server.shell(&format!(
+        r#"psql -X -h "$PWD" -p $PORT -U postgres scratch -v ON_ERROR_STOP=1 <<'END'{LISTENERS}END"#
+    ));
+    let (sockets, port) = (server.folder.path().to_str().unwrap(), server.fill("PORT"));
+    let variables = [("PGHOST", sockets), ("PGPORT", &port), ("PGUSER", "tester"), ("PGDATABASE", "scratch")];
+    let refused = server.run_with(&variables, "--system postgres://");
+    for name in ["publication `everything`", "publication `of_schema`", "slot `capture`", "trigger `audit`"] {
+        assert!(refused.code == Some(254) && refused.stderr.contains(name), "{name}: {refused}");
+    }
+    assert!(!refused.stderr.contains("harmless"), "{refused}");
 }
 
 /// The application starts on this machine.
@@ -238,12 +265,17 @@ fn mariadb_is_left_as_it_was_found() {
 
     server.assert_refuses("mysql://tester:s3cr-wrong@HOST/scratch?ca=ca.pem", "Access denied");
     server.assert_refuses("mysql://HOST/scratch?ca=other.pem", "not from a trusted authority");
+
+    // The source need not answer.
+    server.shell(r#"mariadb --no-defaults -S socket -u root -e "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=$SECOND_PORT""#);
+    fs::write(server.folder.path().join(".my.cnf"), "[client]\nuser=root\nsocket=socket\n").unwrap();
+    server.assert_refuses("mysql://localhost/scratch", "it is a replica that takes writes");
 }
 
 /// With a self-signed certificate. Its user cannot touch other keys, so every workload shows that it needs none.
 const REDIS: &str = r#"exec redis-server --bind 127.0.0.1 --port $SECOND_PORT --tls-port $PORT --save '' \
     --tls-cert-file other.pem --tls-key-file other.key --tls-auth-clients no \
-    --user tester on ">$PASSWORD" '~harness_*' +@all -config -flushall -flushdb"#;
+    --user tester on ">$PASSWORD" '~harness_*' '&*' +@all -config -flushall -flushdb"#;
 const REDIS_CLI: &str = "redis-cli -p $SECOND_PORT -n 2";
 
 #[test]
@@ -282,6 +314,15 @@ fn redis_keeps_its_other_keys() {
         server.assert_refuses(&with_password, why);
         server.shell(&format!("{REDIS_CLI} {undo}"));
     }
+
+    // Nor does a server that would tell others of each key.
+    server.shell(&format!("{REDIS_CLI} config set notify-keyspace-events EA"));
+    let mut listener = TcpStream::connect(server.ports[1].address()).unwrap();
+    listener.write_all(b"SUBSCRIBE __keyevent@2__:set\r\n").unwrap();
+    listener.read_exact(&mut [0]).unwrap();
+    server.assert_refuses(&with_password, "the subscribers of `__keyevent@2__:set`");
+    drop(listener);
+    server.shell(&format!("{REDIS_CLI} config set notify-keyspace-events ''"));
 
     // A run that is killed leaves its keys, and one command removes them.
     let mut harness = command(server.folder.path(), &server.fill(&format!("--system {url} --time-limit 30")));
@@ -371,9 +412,12 @@ fn what_needs_control_of_the_nodes_is_refused_before_any_connection() {
         assert!(run.code == Some(254) && run.stderr.contains(why), "{flags}: {run}");
         assert!(!run.to_string().contains("s3cr"), "{run}");
     }
-    for wrong in
-        ["redis://u:s3cr@localhost", "--system jdbc:mysql://u:s3cr@localhost", "--system redis://u:s3cr"]
-    {
+    for wrong in [
+        "redis://u:s3cr@localhost",
+        "--system password=s3cr",
+        "--system jdbc:mysql://u:s3cr@localhost",
+        "--system redis://u:s3cr",
+    ] {
         let run = run(&folder, wrong);
         assert!(run.code == Some(254) && !run.to_string().contains("s3cr"), "{run}");
     }

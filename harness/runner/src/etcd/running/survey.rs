@@ -25,7 +25,7 @@ fn of_metrics(page: &str) -> Survey {
 
     // The quota counts the file, including its free pages.
     match metric("etcd_server_quota_backend_bytes").zip(metric("etcd_mvcc_db_total_size_in_bytes")) {
-        Some((quota, size)) if quota > 0.0 && quota - size < MIN_FREE_BYTES as f64 => survey.hazards.push(format!(
+        Some((quota, size)) if quota > 0.0 && quota - size < f64::from(MIN_FREE_BYTES) => survey.hazards.push(format!(
             "it has less than {} MiB of its quota free, and the alarm NOSPACE would stop all writes to the cluster",
             MIN_FREE_BYTES >> 20
         )),

@@ -47,7 +47,7 @@ fn lack_of_memory(info: &Fields) -> Option<String> {
         "noeviction" => "the writes of others could fail".to_owned(),
         policy => format!("{policy} could evict other keys"),
     };
-    (free < MIN_FREE_BYTES)
+    (free < u64::from(MIN_FREE_BYTES))
         .then(|| format!("it has less than {} MiB free, so {effect}", MIN_FREE_BYTES >> 20))
 }
 

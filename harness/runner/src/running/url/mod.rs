@@ -119,7 +119,7 @@ impl TlsSettings {
         let tls = TlsSettings {
             ca: path(Key::Ca),
             certificate: path(Key::Certificate),
-            key: path(Key::PrivateKey),
+            key: path(Key::CertificateSecret),
             ignores_name: settings.get(Key::Mode) == Some("verify-ca"),
         };
         if tls.certificate.is_some() != tls.key.is_some() {

@@ -24,13 +24,14 @@ pub(super) enum Key {
     Mode,
     Ca,
     Certificate,
-    PrivateKey,
+    /// The file with the private key of the certificate.
+    CertificateSecret,
     ChannelBinding,
     Options,
     ApplicationName,
 }
 
-const CERTIFICATES: [Key; 3] = [Key::Ca, Key::Certificate, Key::PrivateKey];
+const CERTIFICATES: [Key; 3] = [Key::Ca, Key::Certificate, Key::CertificateSecret];
 
 /// What a parameter does.
 #[derive(Clone, Copy)]

@@ -203,7 +203,7 @@ fn no_part_of_a_password_is_ever_returned() {
         "postgres://db/x?user=u&password=*",
         "postgres://u@db:1?password=*&connect_timeout=1",
         "postgres://db/x?sslpassword=*",
-        "redis://*@db",
+        "redis://:*@db",
         "mysql://u:*@db/x",
         " jdbc:mysql:/u:*@db",
         "mongodb+srv://u:*@db",

@@ -115,7 +115,13 @@ impl Known {
         Err(format!("the name `{name}` may contain only lower-case letters, digits, - and _"))
     }
 
-    /// The same, and also a name that is a placeholder already.
+    /// The same for an op or its argument. These may have capitals, as the names of many APIs do.
+    pub(super) fn check_spelling_in_op(name: &str) -> Result<(), String> {
+        Known::check_spelling(&name.to_ascii_lowercase())
+            .map_err(|_| format!("the name `{name}` may contain only letters, digits, - and _"))
+    }
+
+    /// Refuses a name that cannot be written in a placeholder, or that is a placeholder already.
     pub(super) fn check_new_name(name: &str) -> Result<(), String> {
         if built_in().contains(&name) || node_number(name).is_some() {
             return Err(format!("`{name}` is a placeholder already; choose another name"));
@@ -214,8 +220,13 @@ pub(super) fn each_role(name: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// The names of the placeholders in a text.
-pub(super) fn names(mut text: &str) -> impl Iterator<Item = &str> {
+/// The names of the placeholders in a command or a template. `${HOME}` is none.
+pub(super) fn names(text: &str) -> impl Iterator<Item = &str> {
+    names_in_op(text).filter(|name| name.chars().all(is_of_name))
+}
+
+/// The names of the placeholders in the request or the statement of an op.
+pub(super) fn names_in_op(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let (_, name, after) = next(text)?;
         text = after;
@@ -243,7 +254,7 @@ fn next(text: &str) -> Option<(&str, &str, &str)> {
     loop {
         let open = from + text[from..].find('{')?;
         let inside = &text[open + 1..];
-        if let Some(length @ 1..) = inside.find(|letter| !is_of_name(letter))
+        if let Some(length @ 1..) = inside.find(|letter: char| !is_of_name(letter.to_ascii_lowercase()))
             && inside[length..].starts_with('}')
         {
             return Some((&text[..open], &inside[..length], &inside[length + 1..]));

@@ -27,7 +27,7 @@ const PARAMETERS: &[Parameter] = &[
 const TLS_VARIABLES: &[Parameter] = &[
     variable("", "ETCDCTL_CACERT", Sets(Key::Ca)),
     variable("", "ETCDCTL_CERT", Sets(Key::Certificate)),
-    variable("", "ETCDCTL_KEY", Sets(Key::PrivateKey)),
+    variable("", "ETCDCTL_KEY", Sets(Key::CertificateSecret)),
     variable("", "ETCDCTL_INSECURE_SKIP_TLS_VERIFY", Only(&["false", "0"])),
 ];
 

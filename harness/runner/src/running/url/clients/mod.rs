@@ -32,7 +32,7 @@ const COMMON: [Parameter; 5] = [
     parameter("sslmode ssl-mode", MODE),
     parameter("ca sslrootcert ssl-ca ssl_ca_certs cacert", Sets(Key::Ca)),
     parameter("cert sslcert ssl-cert ssl_certfile", Sets(Key::Certificate)),
-    parameter("key sslkey ssl-key ssl_keyfile", Sets(Key::PrivateKey)),
+    parameter("key sslkey ssl-key ssl_keyfile", Sets(Key::CertificateSecret)),
     parameter("password", Sets(Key::Password)),
 ];
 

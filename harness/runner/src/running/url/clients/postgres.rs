@@ -32,7 +32,7 @@ const PARAMETERS: &[Parameter] = &[
     variable("sslmode", "PGSSLMODE", MODE),
     variable("sslrootcert", "PGSSLROOTCERT", Sets(Key::Ca)),
     variable("sslcert", "PGSSLCERT", Sets(Key::Certificate)),
-    variable("sslkey", "PGSSLKEY", Sets(Key::PrivateKey)),
+    variable("sslkey", "PGSSLKEY", Sets(Key::CertificateSecret)),
     variable(
         "channel_binding",
         "PGCHANNELBINDING",
@@ -102,7 +102,7 @@ fn complete_tls(settings: &mut Settings, environment: &Environment) -> Result<()
         }
     }
     if let Some(path) = existing("postgresql.key").filter(|_| settings.get(Key::Certificate).is_some()) {
-        settings.set_default(Key::PrivateKey, &path.to_string_lossy());
+        settings.set_default(Key::CertificateSecret, &path.to_string_lossy());
     }
     Ok(())
 }

@@ -386,7 +386,8 @@ impl Reader<'_> {
         entries: BTreeMap<Spanned<String>, Scalar>,
     ) -> Result<BTreeMap<String, String>, String> {
         let of_workloads = workload::registry::flags().into_iter();
-        let with_values = of_workloads.filter(|flag| matches!(flag.form(), Form::Seconds { .. }));
+        let with_values =
+            of_workloads.filter(|flag| flag.is_for_runs() && matches!(flag.form(), Form::Seconds { .. }));
         let known: Vec<&str> = FLAGS.into_iter().chain(with_values.map(Flag::name)).collect();
         let mut defaults = BTreeMap::new();
         for (flag, value) in entries {

@@ -15,7 +15,7 @@ use super::reader::{Keys, Names, Reader};
 use super::sql_text::{self, Part};
 use crate::application::Application;
 use crate::application::http::{NAME as HTTP, Request};
-use crate::system::described::placeholders::{Known, names};
+use crate::system::described::placeholders::{Known, names_in_op};
 use crate::system::file::Speaks;
 
 const KEYS: [&str; 4] = ["arguments", "final", "only-reads", "weight"];
@@ -87,7 +87,7 @@ impl Reader<'_> {
         let mut requests = BTreeMap::new();
         let mut statements = BTreeMap::new();
         for (name, entry) in &entries {
-            Known::check_spelling(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
+            Known::check_spelling_in_op(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
             let mut spec = self.op(entry, &known)?;
             if own_keys == HTTP_KEYS {
                 let request = self.request(entry, name.span())?;
@@ -120,7 +120,7 @@ impl Reader<'_> {
         spec.is_final = entry.is_final;
         spec.only_reads = entry.only_reads.unwrap_or(entry.is_final);
         for (name, argument) in &entry.arguments {
-            Known::check_spelling(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
+            Known::check_spelling_in_op(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
             spec.arguments.insert(name.get_ref().clone(), self.argument(argument, name.span(), ops)?);
         }
         Ok(spec)
@@ -208,7 +208,8 @@ impl Reader<'_> {
                 match part {
                     Part::Code(text) => code.extend([text, " "]),
                     Part::Quoted(text) => {
-                        if let Some(name) = names(text).find(|name| entry.arguments.contains_key(*name)) {
+                        if let Some(name) = names_in_op(text).find(|name| entry.arguments.contains_key(*name))
+                        {
                             return refuse(format!(
                                 "`{{{name}}}` must not be within quotes or a comment: the harness quotes its value"
                             ));

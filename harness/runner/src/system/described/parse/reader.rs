@@ -91,9 +91,23 @@ impl Reader<'_> {
 
     pub(super) fn toml<T: serde::de::DeserializeOwned>(&self) -> Result<T, String> {
         toml::from_str(self.text).map_err(|error| {
-            let example = "expected a list such as [\"./server\", \"{port}\"]";
-            let message = error.message().replace("expected a sequence", example);
-            self.error(error.span().unwrap_or_default(), message)
+            let span = error.span().unwrap_or_default();
+            // The message would repeat the value.
+            let before = self.text.get(..span.start).unwrap_or_default();
+            if before.trim_end_matches([' ', '=']).ends_with("password") {
+                return self.error(span, "the password must be a string in quotes");
+            }
+            let found = self.text.get(span.clone()).unwrap_or_default();
+            let expected = match error.message().strip_prefix("invalid type: ").unwrap_or_default() {
+                kind if kind.starts_with("map") => {
+                    "expected a list; each table of a list has [[two brackets]]".into()
+                }
+                kind if kind.starts_with("string") => {
+                    r#"expected a list such as ["./server", "{port}"]"#.into()
+                }
+                _ => format!("expected a list such as [{found}]"),
+            };
+            self.error(span, error.message().replace("expected a sequence", &expected))
         })
     }
 

@@ -22,6 +22,14 @@ fn file_needs_protocol_start_and_client() {
 }
 
 #[test]
+fn ops_and_arguments_may_have_capitals() {
+    let op = "op.bookSeat = { request = 'PUT /{bookingId}', arguments.bookingId = 'unique' }";
+    assert!(parse(&format!("protocol = 'http'\nstart = ['sh', '-c', 'echo ${{HOME}}']\n{op}")).is_ok());
+    let arguments = serde_json::json!({ "bookingId": 7 });
+    assert_eq!(crate::application::fill("/{bookingId}", &arguments, ToString::to_string), "/7");
+}
+
+#[test]
 fn login_is_the_usual_one_unless_given() {
     let login = |text: &str| {
         let login = parse(&format!("start = [\"db\"]\n{text}")).unwrap().login.unwrap();
@@ -47,6 +55,12 @@ fn errors_name_the_line_and_the_nearest_match() {
         ("port = 0\nnetwork = \"private\"", "line 4: a port must be between 1"),
         ("nodes = 99", "line 4: the number of nodes must be between 1 and 15"),
         ("nodes = \"3\"", "line 4: "),
+        ("password = 1234", "line 4: the password must be a string in quotes"),
+        ("path = 7", "line 4: invalid type: integer `7`, expected a list such as [7]"),
+        (
+            "[invariant]",
+            "line 4: invalid type: map, expected a list; each table of a list has [[two brackets]]",
+        ),
         ("ready = \"udp\"", "line 4: `udp` must be `tcp`, an address"),
         (
             "ready = [\"pg_isready\", \"{prt}\"]",

@@ -1,0 +1,105 @@
+//! Keeps a verdict from resting on a unit of time that was guessed, or on a field that was not read.
+//!
+//! Every check passes through here, whatever its format and its model.
+
+use std::path::Path;
+
+use checker::{Assessment, TimeUse, Verdict};
+use history::{History, Operation, TimeUnit, printable, switches};
+use terminal::exit::Refusal;
+use terminal::source::{self, Model, Remarks};
+
+use crate::args::CheckArgs;
+
+/// Whether the model was inferred, and has an eventual twin with the same ops.
+pub(super) fn may_be_eventual(model: &str, args: &CheckArgs) -> bool {
+    args.model_name == Model::Auto.name() && ["set", "counter"].contains(&model)
+}
+
+/// Why a contradiction may not be one: an op before it has a switch that the model does not know.
+pub(super) fn unread_switch(
+    model: &str,
+    args: &CheckArgs,
+    verdict: &Verdict,
+    remarks: &Remarks,
+) -> Option<String> {
+    let Verdict::Invalid { witness } = verdict else { return None };
+    let mut unread = remarks.unread_switches.iter();
+
+    // Final reads come last, and would have chosen another model.
+    if may_be_eventual(model, args) && unread.clone().any(|(name, _)| name == switches::FINAL) {
+        return Some(format!(
+            "it has final reads, so others may be stale: choose --model {model} or eventual-{model}"
+        ));
+    }
+    let (name, index) =
+        unread.find(|(name, index)| name != switches::FINAL && *index <= witness.prefix_ends)?;
+    Some(format!(
+        "the op at index {index} has the field `{}`, which the model {model} does not read and which may explain \
+         this; if it has no such meaning, remove it",
+        printable(name)
+    ))
+}
+
+/// Refuses times that cannot say how much time has passed, if the model needs that.
+pub(super) fn require_times(
+    model: &str,
+    path: &Path,
+    times: TimeUse,
+    remarks: &Remarks,
+) -> Result<(), Refusal> {
+    match remarks.doubt.filter(|_| times == TimeUse::Required) {
+        Some(doubt) => Err(source::refuse(path, format_args!("{model} needs times, and {doubt}"))),
+        None => Ok(()),
+    }
+}
+
+/// The verdict as the user will see it.
+fn word(assessment: &Assessment) -> &'static str {
+    let is_unchecked = matches!(assessment.verdict, Verdict::Valid { .. }) && assessment.caveat.is_some();
+    if is_unchecked { "unknown" } else { assessment.verdict.word() }
+}
+
+/// Checks the history again in the other unit, and refuses it if the verdict changes.
+pub(super) fn require_same_verdict<O: Operation>(
+    path: &Path,
+    history: &History<O, O::Ret>,
+    assessment: &Assessment,
+    (guessed, other): (TimeUnit, TimeUnit),
+    assess: impl Fn(&History<O, O::Ret>) -> Assessment,
+) -> Result<(), Refusal> {
+    let convert = |time: &mut u64| {
+        let converted =
+            u128::from(*time) * u128::from(other.nanoseconds()) / u128::from(guessed.nanoseconds());
+        *time = u64::try_from(converted).unwrap_or(u64::MAX);
+    };
+    let mut history = history.clone();
+    for attempt in &mut history.attempts {
+        convert(&mut attempt.invoked.time);
+        attempt.completed.iter_mut().for_each(|end| convert(&mut end.time));
+    }
+    history.nemesis.iter_mut().for_each(|op| convert(&mut op.time));
+    if word(&assess(&history)) == word(assessment) {
+        return Ok(());
+    }
+    // The remarks of a valid history name the durations that the model has assumed.
+    let assumed = assessment.remarks.iter().filter(|_| word(assessment) == "valid");
+    let notes = assumed.map(|remark| format!("; {remark}"));
+    Err(source::refuse(path, itertools::chain([ask_for_unit((guessed, other))], notes).collect::<String>()))
+}
+
+pub(super) fn ask_for_unit((guessed, other): (TimeUnit, TimeUnit)) -> String {
+    let (guessed, other) = (name(guessed), name(other));
+    format!(
+        "its times may be {guessed} or {other}, and the verdict depends on that: name their unit (--time-unit)"
+    )
+}
+
+fn name(unit: TimeUnit) -> &'static str {
+    match unit {
+        TimeUnit::Nanoseconds => "nanoseconds",
+        TimeUnit::Microseconds => "microseconds",
+        TimeUnit::Milliseconds => "milliseconds",
+        TimeUnit::Seconds => "seconds",
+    }
+}

@@ -1,0 +1,226 @@
+//! Converting a history to each format and back never changes its verdict, whatever its model.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use clap::ValueEnum as _;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use serde_json::{Value, json};
+use terminal::source::{Model, workloads_without_model};
+use workload::registry::Entry;
+
+use super::{harness, words};
+
+/// A valid history of each model. An op is its process, its name, its key, its argument, and the fields of its answer.
+const SAMPLES: [(&str, &str); 21] = [
+    (
+        "register",
+        r#"[[0,"write","k",1,{}],[1,"read","k",null,{"value":1}],[0,"write","k",2,{}],[1,"read","k",null,{"value":2}],[1,"read","j",null,{}]]"#,
+    ),
+    (
+        "cas-register",
+        r#"[[0,"write",null,1,{}],[1,"cas",null,[1,2],{"result":true}],[0,"cas",null,[1,3],{"result":false}],[1,"read",null,null,{"value":2}]]"#,
+    ),
+    (
+        "cached-reads",
+        r#"[[0,"write","k",1,{}],[0,"write","k",2,{}],[1,"read","k",null,{"value":2}],[1,"read","k",null,{"value":2}]]"#,
+    ),
+    ("kv", r#"[[0,"put","k","1",{}],[0,"append","k","2",{}],[1,"get","k",null,{"value":"12"}]]"#),
+    (
+        "lock",
+        r#"[[0,"acquire","k",1,{}],[1,"acquire","k",2,{"result":false}],[0,"release","k",1,{}],[1,"acquire","k",2,{}]]"#,
+    ),
+    (
+        "mutex",
+        r#"[[0,"acquire",null,null,{}],[1,"release",null,null,{}],[1,"acquire",null,null,{}],[0,"release",null,null,{}]]"#,
+    ),
+    (
+        "lease",
+        r#"[[0,"acquire","k",1,{}],[1,"acquire","k",2,{"result":false}],[0,"release","k",1,{}],[1,"acquire","k",2,{}]]"#,
+    ),
+    (
+        "log",
+        r#"[[0,"append",null,1,{"result":0}],[0,"append",null,2,{"result":1}],[1,"read",null,1,{"result":[2]}]]"#,
+    ),
+    ("set", r#"[[0,"add",null,1,{}],[0,"add",null,2,{}],[1,"read",null,null,{"value":[1,2]}]]"#),
+    (
+        "async-set",
+        r#"[[0,"add","k",1,{}],[0,"add","k",2,{}],[1,"read","k",null,{"value":[1]}],[1,"losses","l",null,{"value":{"writes":1,"unknown":0,"window":3}}]]"#,
+    ),
+    (
+        "eventual-set",
+        r#"[[0,"add",null,1,{}],[1,"read",null,null,{"value":[]}],[1,"read",null,"final",{"value":[1]}]]"#,
+    ),
+    ("counter", r#"[[0,"add",null,1,{}],[0,"add",null,2,{}],[1,"read",null,null,{"value":3}]]"#),
+    (
+        "eventual-counter",
+        r#"[[0,"add",null,2,{}],[1,"read",null,null,{"value":0}],[1,"read",null,null,{"value":2,"final?":true}]]"#,
+    ),
+    (
+        "unique-ids",
+        r#"[[0,"generate",null,null,{"value":1}],[1,"generate",null,null,{"value":2}],[1,"generate",null,null,{"value":3}]]"#,
+    ),
+    (
+        "bank",
+        r#"[[1,"read",null,null,{"value":[3,0]}],[0,"transfer",null,{"from":0,"to":1,"amount":2},{}],[1,"read",null,null,{"value":[1,2]}]]"#,
+    ),
+    (
+        "events",
+        r#"[[0,"append","s",{"expected":"any","events":[1]},{"result":{"revision":0,"position":1}}],[1,"read","s",null,{"value":[[1,0,1]]}]]"#,
+    ),
+    (
+        "projection",
+        r#"[[0,"transfer","s",{"event":1,"from":"a","to":"b","amount":2},{"result":{"position":1}}],[1,"query","b",null,{"value":2,"result":1}],[1,"query","$all",null,{"value":[[1,1,"a","b",2]]}]]"#,
+    ),
+    (
+        "transactions",
+        r#"[[0,"txn",null,[["w","x",1],["w","y",2]],{}],[0,"txn",null,[["w","y",null]],{}],[1,"txn",null,[["r","x",null]],{"value":[["r","x",1]]}]]"#,
+    ),
+    (
+        "watch",
+        r#"[[0,"change","g",{"put":"a","value":1},{"result":{"revision":2}}],[1,"watch","g",2,{"result":{"from":2,"events":[[2,"a",1]],"progress":3}}]]"#,
+    ),
+    (
+        "queue",
+        r#"[[0,"enqueue",null,1,{"offset":1}],[0,"enqueue",null,2,{"offset":2}],[1,"dequeue",null,null,{"value":1,"offset":1,"redelivered":false}],[1,"ack",null,1,{"confirmed":true}],[1,"dequeue",null,null,{"value":2}],[1,"close",null,null,{}],[0,"dequeue",null,null,{"value":2,"redelivered":true}],[0,"ack",null,2,{}],[0,"dequeue",null,null,{}],[0,"dequeue",null,null,{}]]"#,
+    ),
+    (
+        "topic",
+        r#"[[0,"send",null,[["send",1,1]],{"value":[["send",1,[0,1]]]}],[1,"poll",null,[["poll"]],{"value":[["poll",{"1":[[0,1]]}]]}],[1,"assign",null,[1],{"seek-to-beginning?":true}],[1,"poll",null,[["poll"]],{"value":[["poll",{"1":[[0,1]]}]]}]]"#,
+    ),
+];
+
+/// The two lines of each op of a sample. The node is only in the answer, and a switch in both lines.
+fn ops_of(sample: &str) -> Vec<[Value; 2]> {
+    let ops: Vec<(u64, String, Value, Value, Value)> = serde_json::from_str(sample).unwrap();
+    let lines = |(process, f, key, value, answer): (u64, String, Value, Value, Value)| {
+        let mut invoke = json!({ "process": process, "type": "invoke", "f": f, "key": key, "value": value });
+        let mut ok = invoke.clone();
+        ok["type"] = "ok".into();
+        ok["node"] = format!("n{}", process + 1).into();
+        for (name, field) in answer.as_object().unwrap() {
+            ok[name] = field.clone();
+            if name.ends_with('?') {
+                invoke[name] = field.clone();
+            }
+        }
+        [invoke, ok]
+    };
+    ops.into_iter().map(lines).collect()
+}
+
+/// Changes one number or flag somewhere in a value, if the way that it takes leads to one.
+fn spoil(value: &mut Value, rng: &mut StdRng) {
+    match value {
+        Value::Number(_) => *value = rng.random_range(0..4).into(),
+        Value::Bool(flag) => *flag = !*flag,
+        Value::Array(all) if !all.is_empty() => {
+            let place = rng.random_range(0..all.len());
+            spoil(&mut all[place], rng);
+        }
+        Value::Object(all) => {
+            let place = rng.random_range(0..all.len());
+            spoil(all.values_mut().nth(place).unwrap(), rng);
+        }
+        _ => {}
+    }
+}
+
+/// The sample with one random change, and with times in one of several forms.
+fn variant(sample: &str, rng: &mut StdRng) -> String {
+    let mut ops = ops_of(sample);
+    let [one, other] = [(); 2].map(|()| rng.random_range(0..ops.len()));
+    match rng.random_range(0..6) {
+        0 => ops.swap(one, other),
+        1 => drop(ops.remove(one)),
+        2 => {
+            let mut end = ops[one][0].clone();
+            end["type"] = if rng.random() { "fail" } else { "info" }.into();
+            end["process"] = 9.into();
+            ops[one][0]["process"] = 9.into();
+            ops[one][1] = end;
+        }
+        _ => {
+            let fields = ["value", "result", "offset", "confirmed", "redelivered"];
+            let answer = ops[one][1].as_object_mut().unwrap();
+            answer
+                .iter_mut()
+                .filter(|(name, _)| fields.contains(&name.as_str()))
+                .for_each(|(_, field)| spoil(field, rng));
+        }
+    }
+    let form = rng.random_range(0..5);
+    let lines = ops.into_iter().flatten().zip(1_u32..).map(|(mut line, number)| {
+        line["time"] = match form {
+            0 => Value::Null,
+            // Seconds or milliseconds.
+            1 => json!(f64::from(number) * 2.0 + 0.5),
+            2 if number % 5 == 0 => Value::Null,
+            _ => json!(u64::from(number) * 400_000_000),
+        };
+        format!("{line}\n")
+    });
+    lines.collect()
+}
+
+/// The verdict on each file, or `refused`.
+fn verdicts(model: &str, files: &[String]) -> Vec<String> {
+    let flags = ["check", "--json", "--model", model].into_iter();
+    let output = harness(&flags.chain(files.iter().map(String::as_str)).collect::<Vec<_>>());
+    let report: Value =
+        serde_json::from_str(&words(&output)).unwrap_or_else(|_| panic!("{model}: {output:?}"));
+    let files = report["files"].as_array().unwrap().iter();
+    files.map(|file| file["verdict"].as_str().unwrap_or("refused").to_owned()).collect()
+}
+
+fn converted(files: &[String], format: &str) -> Vec<String> {
+    let convert = |file: &String| {
+        let output = harness(&["convert", file, "--to", format]);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let copy = format!("{file}.{format}");
+        fs::write(&copy, output.stdout).unwrap();
+        copy
+    };
+    files.iter().map(convert).collect()
+}
+
+fn write(folder: &Path, name: String, text: &str) -> String {
+    let path = folder.join(name);
+    fs::write(&path, text).unwrap();
+    path.to_str().unwrap().to_owned()
+}
+
+#[test]
+fn every_model_has_a_sample() {
+    let models = Model::value_variants().iter().map(|model| model.name());
+    let all: BTreeSet<&str> = models.chain(workloads_without_model().map(Entry::name)).collect();
+    // The verdicts of an application's invariants are lines of the nemesis, and no ops.
+    let sampled = SAMPLES.iter().map(|(model, _)| *model).chain(["auto", "application"]);
+    assert_eq!(all, sampled.collect());
+}
+
+#[test]
+fn conversion_keeps_the_verdict() {
+    let variants = if std::env::var_os("HARNESS_NIGHT").is_some() { 200 } else { 10 };
+    let folder = tempfile::tempdir().unwrap();
+    let mut rng = StdRng::seed_from_u64(1);
+    let mut seen = BTreeSet::new();
+    for (model, sample) in SAMPLES {
+        let files: Vec<String> = (0..variants)
+            .map(|number| write(folder.path(), format!("{model}-{number}"), &variant(sample, &mut rng)))
+            .collect();
+        let expected = verdicts(model, &files);
+        let as_edn = converted(&files, "edn");
+        for copies in [converted(&as_edn, "jsonl"), as_edn] {
+            for ((found, expected), file) in verdicts(model, &copies).iter().zip(&expected).zip(&files) {
+                assert_eq!(found, expected, "{model}:\n{}", fs::read_to_string(file).unwrap());
+            }
+        }
+        let has = |verdict: &str| expected.iter().any(|found| found == verdict);
+        assert!(variants < 100 || has("valid") && has("invalid"), "{model}: {expected:?}");
+        seen.extend(expected);
+    }
+    assert_eq!(seen.len(), 4, "{seen:?}");
+}

@@ -1,0 +1,162 @@
+//! No verdict of `harness check` rests on a field that was dropped, or on a unit that was guessed.
+
+use super::brokers::{assert_checks, check};
+
+/// EDN for whole ops, one after the other. Each is `PROCESS F ARGUMENT -> ANSWER`, and perhaps `| FIELDS` for both
+/// lines. `time` makes the time of a line from its number.
+fn timed(ops: &[&str], time: impl Fn(u32) -> String) -> Vec<u8> {
+    let lines = ops.iter().zip(0..).flat_map(|(op, number)| {
+        let (op, fields) = op.split_once(" | ").unwrap_or((op, ""));
+        let (asked, answer) = op.split_once(" -> ").unwrap();
+        let [process, f, argument] = asked.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{op}") };
+        [("invoke", argument, 2 * number), ("ok", answer, 2 * number + 1)].map(|(kind, value, line)| {
+            format!(
+                "{{:time {} :process {process} :type :{kind} :f :{f} :value {value} {fields}}}\n",
+                time(line)
+            )
+        })
+    });
+    lines.collect::<String>().into()
+}
+
+fn edn(ops: &[&str]) -> Vec<u8> {
+    timed(ops, |_| "nil".to_owned())
+}
+
+#[test]
+fn final_reads_make_a_set_or_a_counter_eventual() {
+    for (add, stale, whole, strict) in [("add", "0", "3", "counter"), ("add", "[]", "[3]", "set")] {
+        let ending_with = |last: &str, field: &str| {
+            edn(&[
+                &format!("0 {add} 3 -> 3"),
+                &format!("1 read nil -> {stale}"),
+                &format!("1 read nil -> {last} | {field}"),
+            ])
+        };
+        for field in [":final? true", ":final true"] {
+            assert_checks(&ending_with(whole, field), "", 0, &format!("checked as eventual-{strict}"));
+            assert_checks(&ending_with(stale, field), "", 1, "a final read");
+            assert_checks(&ending_with(whole, field), &format!("--model {strict}"), 1, "verdict: invalid");
+            assert_checks(&ending_with(whole, field), "--online", 0, "it has final reads");
+            assert_checks(&ending_with(whole, field), &format!("--initial {stale}"), 2, "it has final reads");
+        }
+        assert_checks(&ending_with(whole, ":final? false"), "", 1, "verdict: invalid");
+    }
+    assert_checks(&edn(&["0 broadcast 1 -> 1", "1 read nil -> [1] | :final? true"]), "", 0, "verdict: valid");
+}
+
+#[test]
+fn contradiction_after_an_unknown_switch_is_not_invalid() {
+    let with = |early: &str, late: &str| {
+        edn(&[
+            "0 write 1 -> 1",
+            "0 write 2 -> 2",
+            &format!("1 read nil -> 1 | {early}"),
+            &format!("1 read nil -> 2 | {late}"),
+        ])
+    };
+    assert_checks(&with(":stale-ok? true", ""), "", 2, "has the field `stale-ok?`");
+    assert_checks(&with(":stale-ok? true", ""), "--online", 2, "has the field `stale-ok?`");
+    for (early, late) in
+        [(":stale-ok? false", ""), (":latency 3", ""), (":final? true", ""), ("", ":stale-ok? true")]
+    {
+        assert_checks(&with(early, late), "", 1, "verdict: invalid");
+    }
+}
+
+#[test]
+fn poll_without_an_answer_may_have_had_any_message() {
+    let sends = ["0 send [[:send 1 7]] -> [[:send 1 [0 7]]]", "0 send [[:send 1 8]] -> [[:send 1 [1 8]]]"];
+    let after =
+        |poll: &str| edn(&[&sends[..], &[poll, "1 poll [[:poll]] -> [[:poll {1 [[1 8]]}]]"]].concat());
+    assert_checks(&after("1 poll [[:poll]] -> [[:poll {}]]"), "", 1, "lost");
+    assert_checks(
+        &after("1 poll [[:poll]] -> [[:poll]]"),
+        "",
+        2,
+        "poll (index 5) has succeeded without an answer",
+    );
+    assert_checks(
+        &after("1 poll [[:poll]] -> [[:poll nil]]"),
+        "--expect jepsen-rules",
+        2,
+        "without an answer",
+    );
+    assert_checks(&after(r#"1 poll [[:poll]] -> [[:poll {1 [["0" "7"]]}]]"#), "", 0, "verdict: valid");
+    assert_checks(&after("1 poll [[:poll]] -> [[:poll {1 [[0 {:id 7}]]}]]"), "", 1, "phantom");
+    assert_checks(&after("1 poll [[:poll]] -> [[:poll {1 [[-1 7]]}]]"), "", 254, "-1 is no offset");
+}
+
+#[test]
+fn null_among_the_elements_of_a_read_is_a_finding() {
+    for (model, write, read) in [
+        ("set", "0 add 1 -> 1", "[1 nil]"),
+        ("bank", "0 transfer {:from 0 :to 1 :amount 1} -> {:from 0 :to 1 :amount 1}", "{0 4, 1 nil}"),
+    ] {
+        let history = edn(&[write, &format!("1 read nil -> {read}")]);
+        for flags in ["", "--online", "--html page.html"] {
+            assert_checks(&history, &format!("--model {model} {flags}"), 1, "(index 3) contains null");
+        }
+    }
+}
+
+#[test]
+fn consumer_starts_again_only_if_its_assign_says_so() {
+    let poll = "1 poll [[:poll]] -> [[:poll {1 [[0 7]]}]]";
+    let with = |field: &str| {
+        edn(&[
+            "0 send [[:send 1 7]] -> [[:send 1 [0 7]]]",
+            poll,
+            &format!("1 assign [1] -> [1] | {field}"),
+            poll,
+        ])
+    };
+    assert_checks(&with(":seek-to-beginning? true"), "", 0, "verdict: valid");
+    assert_checks(&with(":seek-to-beginning? false"), "", 1, "rewind");
+}
+
+#[test]
+fn every_model_that_reads_times_asks_for_their_unit() {
+    let empty = "1 dequeue nil -> nil";
+    for (model, ops, in_seconds, in_milliseconds) in [
+        ("queue", &["0 enqueue 1 -> 1", empty, empty, empty, empty][..], 1, 2),
+        ("lease", &["0 acquire 1 -> 1", "1 acquire 2 -> 2"], 0, 1),
+        ("cached-reads", &["0 write 1 -> 1", "0 write 2 -> 2", "1 read nil -> 1"], 1, 0),
+    ] {
+        let history = timed(ops, |line| format!("{line}.5"));
+        assert_checks(&history, &format!("--model {model}"), 254, "may be seconds or milliseconds");
+        assert_checks(&history, &format!("--model {model} --time-unit s"), in_seconds, "verdict");
+        assert_checks(&history, &format!("--model {model} --time-unit ms"), in_milliseconds, "verdict");
+    }
+}
+
+#[test]
+fn time_of_a_lease_is_named_and_can_be_changed() {
+    let ops = ["0 acquire 1 -> 1", "1 acquire 2 -> 2"];
+    let history = timed(&ops, |line| format!("{line}000000000"));
+    assert_checks(&history, "--model lease", 0, "each lease is taken to last 3 s");
+    assert_checks(&history, "--model lease --lease-time 10", 1, "verdict: invalid");
+    assert_checks(&edn(&ops), "--model lease", 254, "lease needs times");
+}
+
+#[test]
+fn error_of_several_lines_hides_no_op() {
+    let with = |line: &str| {
+        let rest = "1\t:invoke\t:write\t2\n1\t:ok\t:write\t2\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t2\n";
+        format!("0\t:invoke\t:write\t1\n0\t:info\t:write\t1\tbad answer:\n\n{line}\n{rest}").into_bytes()
+    };
+    assert_checks(&with("{:type \"error\"}\n  3 more lines"), "", 0, "3 ops");
+    assert_checks(&with("2\t:okay\t:read\t7"), "", 254, "line 4");
+}
+
+#[test]
+fn json_has_the_order_that_explains_a_valid_history() {
+    let (_, printed) =
+        check(&edn(&["0 txn [[:r 1 nil]] -> [[:r 1 5]]", "1 txn [[:w 1 5]] -> [[:w 1 5]]"]), "--json");
+    let report: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    assert_eq!(
+        report["files"][0]["linearization"]["keys"][0]["order"],
+        serde_json::json!([2, 0]),
+        "{report}"
+    );
+}

@@ -1,0 +1,189 @@
+//! What has become of each message of one queue.
+//!
+//! This file follows the deliveries, and finds the repeats. `order` and `losses` then look at the result.
+
+mod losses;
+mod order;
+
+use super::Queue;
+use super::check::Attempts;
+use super::op::{Op, Ret};
+use super::returns::Returns;
+use crate::messages::{Anomaly, Findings, Ledger, Message, Offset, acknowledged, is_before, named};
+
+/// Ops are named by their positions in the history.
+pub(super) struct Analysis<'a> {
+    queue: &'a Queue,
+    attempts: &'a Attempts,
+    /// The ops of this queue, in the order in which they ended.
+    ops: Vec<usize>,
+    ledger: Ledger<'a, Op>,
+    /// For each entry of the ledger.
+    seen: Vec<Seen>,
+    returns: Returns<'a>,
+    /// The dequeues and drains without an answer, in the order of their invocations.
+    unanswered: Vec<usize>,
+    /// Whether consumers acknowledge messages. If not, a dequeue removes its message.
+    has_acks: bool,
+    deliveries: usize,
+    largest_batch: usize,
+}
+
+/// What consumers have done with a message.
+#[derive(Clone, Copy, Default)]
+struct Seen {
+    /// How many deliveries ended before its first one. This orders those of one batch, too.
+    rank: usize,
+    /// The delivery that began first, and the one that ended last.
+    earliest: Option<usize>,
+    latest: Option<usize>,
+    /// A delivery that claimed to be the first one.
+    unflagged: Option<usize>,
+    /// The first confirmed ack.
+    ack: Option<usize>,
+    /// Whether a drain or an ack may have removed it.
+    may_be_removed: bool,
+}
+
+impl<'a> Analysis<'a> {
+    /// `ops` are in the order of their invocations.
+    pub(super) fn of(
+        queue: &'a Queue,
+        attempts: &'a Attempts,
+        mut ops: Vec<usize>,
+        findings: &mut Findings,
+    ) -> Self {
+        let mut analysis = Analysis {
+            queue,
+            attempts,
+            ops: Vec::new(),
+            ledger: Ledger::new(attempts),
+            seen: Vec::new(),
+            returns: Returns::default(),
+            unanswered: Vec::new(),
+            has_acks: false,
+            deliveries: 0,
+            largest_batch: 0,
+        };
+        for &op in &ops {
+            analysis.began(op, findings);
+        }
+        analysis.has_acks |= !analysis.returns.is_empty();
+
+        ops.sort_by_key(|op| attempts[*op].completed.map_or(u64::MAX, |at| at.index));
+        for &op in &ops {
+            analysis.ended(op, findings);
+        }
+        analysis.seen.resize(analysis.ledger.entries.len(), Seen::default());
+        Analysis { ops, ..analysis }
+    }
+
+    fn began(&mut self, op: usize, findings: &mut Findings) {
+        let attempt = &self.attempts[op];
+        match &attempt.op {
+            Op::Enqueue(message) => {
+                let offset = if let Some(Ret::Enqueued(offset)) = attempt.ret() { *offset } else { None };
+                self.ledger.sent(message, op, offset, findings);
+            }
+            Op::Dequeue(_) | Op::Drain => self.unanswered.extend(attempt.is_open().then_some(op)),
+            Op::Ack(_) => self.has_acks = true,
+            Op::Nack(_) | Op::Close => self.returns.observe(op, attempt),
+        }
+    }
+
+    fn ended(&mut self, op: usize, findings: &mut Findings) {
+        let attempt = &self.attempts[op];
+        match (&attempt.op, attempt.ret()) {
+            (_, Some(Ret::Delivered { batch, offset, redelivered })) => {
+                if attempt.op != Op::Drain {
+                    self.largest_batch = self.largest_batch.max(batch.messages().len());
+                }
+                for message in batch.messages() {
+                    self.delivered(message, op, *offset, *redelivered, findings);
+                }
+            }
+            (Op::Ack(batch), ret) if !attempt.failed() => {
+                let is_confirmed = ret == Some(&Ret::Acked { confirmed: true });
+                for message in batch.messages() {
+                    let entry = self.ledger.position(message);
+                    let seen = self.seen_mut(entry);
+                    seen.may_be_removed = true;
+                    seen.ack = seen.ack.or(is_confirmed.then_some(op));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn seen_mut(&mut self, entry: usize) -> &mut Seen {
+        if entry >= self.seen.len() {
+            self.seen.resize(self.ledger.entries.len(), Seen::default());
+        }
+        &mut self.seen[entry]
+    }
+
+    /// The op that may have given a message back after this delivery.
+    fn return_after(&self, delivery: usize, message: &'a Message) -> Option<usize> {
+        self.returns.after(delivery, self.attempts[delivery].process, message)
+    }
+
+    fn delivered(
+        &mut self,
+        message: &'a Message,
+        op: usize,
+        offset: Option<Offset>,
+        redelivered: Option<bool>,
+        findings: &mut Findings,
+    ) {
+        let attempts = self.attempts;
+        let entry = self.ledger.delivered(message, op, offset, findings);
+        let rank = self.deliveries;
+        self.deliveries += 1;
+
+        let seen = self.seen_mut(entry);
+        let before = *seen;
+        if before.latest.is_none() {
+            seen.rank = rank;
+        }
+        seen.earliest = Some(seen.earliest.map_or(op, |earliest| earliest.min(op)));
+        seen.latest = Some(op);
+        seen.may_be_removed |= attempts[op].op == Op::Drain;
+        let both = |other: usize| {
+            format!("{} and {} both returned {message}", named(&attempts[other]), named(&attempts[op]))
+        };
+
+        if let Some(previous) = before.latest {
+            // A message that was given back has to come again.
+            let given_back = self.return_after(previous, message).filter(|_| !before.may_be_removed);
+            let is_due = given_back
+                .is_some_and(|back| Some(attempts[back].invoked.index) < acknowledged(&attempts[op]));
+            let anomaly = if is_due { Anomaly::RepeatedAfterReturn } else { Anomaly::Repeated };
+            findings.add(anomaly, || (both(previous), vec![previous, op]));
+        }
+        if let Some(ack) = before.ack.filter(|ack| is_before(&attempts[*ack], &attempts[op])) {
+            findings.add(Anomaly::DeliveredAfterAck, || {
+                let (dequeue, confirmed) = (named(&attempts[op]), named(&attempts[ack]));
+                let sentence = format!(
+                    "{dequeue} returned {message}, although {confirmed} had been confirmed before it began"
+                );
+                (sentence, vec![ack, op])
+            });
+        }
+
+        // A missing flag says nothing, unless the user expects flags.
+        let lacks_flag = redelivered.is_none() && self.queue.flags_repeats && attempts[op].op != Op::Drain;
+        if redelivered == Some(false) || lacks_flag {
+            let first = self.ledger.entries[entry].delivery;
+            let earlier = first.filter(|first| is_before(&attempts[*first], &attempts[op]));
+            if let Some(other) = before.unflagged.or(earlier) {
+                findings.add(Anomaly::UnflaggedRepeat, || {
+                    (
+                        format!("{}, and the second was not marked as redelivered", both(other)),
+                        vec![other, op],
+                    )
+                });
+            }
+            self.seen[entry].unflagged.get_or_insert(op);
+        }
+    }
+}
