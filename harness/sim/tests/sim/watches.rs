@@ -32,7 +32,7 @@ fn clients_detect_the_bugs_of_watches_and_leases() {
     for bug in Bug::ALL {
         let (workload, expected) = match bug {
             Bug::SkipEventsAtFailover | Bug::StartWatchLate => (Name::Watch, "but not revision"),
-            Bug::IgnoreFutureStart => (Name::Watch, "twice, or out of order"),
+            Bug::IgnoreFutureStart => (Name::Watch, "and then got a progress note"),
             Bug::ExpireAtFailover => (Name::Lock, "still held lock"),
             Bug::ForgetLeasedKeys => (Name::Lock, "outlived its lease"),
         };

@@ -196,7 +196,7 @@ fn postgres_is_left_as_it_was_found() {
     ));
     let (sockets, port) = (server.folder.path().to_str().unwrap(), server.fill("PORT"));
     let variables = [("PGHOST", sockets), ("PGPORT", &port), ("PGUSER", "tester"), ("PGDATABASE", "scratch")];
-    let refused = server.run_with(&variables, "--system postgres://");
+    let refused = server.run_with(&variables, "--system postgres:// --time-limit 1");
     for name in ["publication `everything`", "publication `of_schema`", "slot `capture`", "trigger `audit`"] {
         assert!(refused.code == Some(254) && refused.stderr.contains(name), "{name}: {refused}");
     }
