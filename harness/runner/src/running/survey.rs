@@ -10,7 +10,7 @@ use itertools::Itertools as _;
 use super::Running;
 use crate::registry;
 
-/// A store with a limit must have this much room, in bytes. At its limit, the writes of all users fail or evict keys.
+/// The free memory, in bytes, that a store with a memory limit needs. A full store rejects writes or evicts keys.
 pub(crate) const MIN_FREE_BYTES: u32 = 64 << 20;
 
 /// A node to look at.

@@ -127,7 +127,7 @@ impl Generator for Clients {
                 let ops = self.after_delivery(batch, seen.time);
                 self.due.insert(seen.process, ops);
             }
-            // The broker may hold the message for as long as this consumer lives.
+            // The broker may keep the message assigned to this consumer until it disconnects.
             Outcome::Fail(_) if matches!(self.open.get(&seen.process), Some((Op::Ack(_), _))) => {
                 self.due.insert(seen.process, vec![Op::Close]);
             }
