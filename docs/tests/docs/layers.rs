@@ -1,7 +1,10 @@
-//! A crate depends on lower layers only, and pure crates do no I/O.
+//! A crate depends on lower layers only, and pure crates do no I/O. The [`modules`] of `runner` have layers, too.
 //!
-//! The rules for each crate come from the table in `contributing/architecture.md`, so the page cannot go out of date.
+//! The rules come from the tables in `contributing/architecture.md`, so the page cannot go out of date.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod imports;
+mod modules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -42,25 +45,44 @@ struct Row {
     also_uses: Vec<&'static str>,
 }
 
-/// The rows of the table of layers, by crate name.
-fn table() -> BTreeMap<&'static str, Row> {
-    let unquote = |cell: &'static str| cell.trim().trim_matches('`');
-    let from_header = ARCHITECTURE.lines().skip_while(|line| *line != TABLE_HEADER);
+/// The cells of each row of the table with this header.
+fn rows_below<const CELLS: usize>(header: &str) -> Vec<[&'static str; CELLS]> {
+    let from_header = ARCHITECTURE.lines().skip_while(|line| *line != header);
     // The header and the line of dashes are not rows.
     let lines = from_header.skip(2).take_while(|line| line.starts_with('|'));
 
-    let mut rows = BTreeMap::new();
+    let mut rows = Vec::new();
     for line in lines {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(unquote).collect();
-        let [layer, name, directory, pure, also_uses, _contents] = cells[..] else {
-            panic!("this row of architecture.md does not have six cells: {line}");
-        };
+        let cells = cells.try_into();
+        rows.push(
+            cells.unwrap_or_else(|_| {
+                panic!("this row of architecture.md does not have {CELLS} cells: {line}")
+            }),
+        );
+    }
+    assert!(!rows.is_empty(), "architecture.md has no table with the header {header}");
+    rows
+}
+
+fn unquote(text: &str) -> &str {
+    text.trim().trim_matches('`')
+}
+
+/// The names between the commas of a cell.
+fn names_in(cell: &str) -> Vec<&str> {
+    cell.split(',').map(unquote).filter(|name| !name.is_empty()).collect()
+}
+
+/// The rows of the table of layers, by crate name.
+fn table() -> BTreeMap<&'static str, Row> {
+    let mut rows = BTreeMap::new();
+    for [layer, name, directory, pure, also_uses, _contents] in rows_below(TABLE_HEADER) {
         assert!(matches!(pure, "yes" | ""), "the cell `Pure` of {name} must be `yes` or empty");
-        let also_uses = also_uses.split(',').map(unquote).collect();
+        let also_uses = names_in(also_uses);
         let row = Row { layer: layer.parse().unwrap(), directory, is_pure: pure == "yes", also_uses };
         assert!(rows.insert(name, row).is_none(), "architecture.md lists {name} twice");
     }
-    assert!(!rows.is_empty(), "architecture.md has no table with the header {TABLE_HEADER}");
     rows
 }
 

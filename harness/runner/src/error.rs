@@ -114,6 +114,12 @@ pub enum Error {
     },
 }
 
+impl From<engine::FolderError> for Error {
+    fn from(engine::FolderError { path, source, is_users, .. }: engine::FolderError) -> Error {
+        if is_users { Error::Out { path, source } } else { Error::File { path, source } }
+    }
+}
+
 fn hint(status: ExitStatus) -> &'static str {
     if status.success() { ", but it must stay in the foreground" } else { "" }
 }
@@ -144,11 +150,5 @@ impl Error {
     pub(crate) fn file(path: &Path) -> impl FnOnce(io::Error) -> Error {
         let path = path.to_owned();
         |source| Error::File { path, source }
-    }
-
-    /// For `map_err`: an error about the run's folder.
-    pub(crate) fn out(path: &Path) -> impl FnOnce(io::Error) -> Error {
-        let path = path.to_owned();
-        |source| Error::Out { path, source }
     }
 }

@@ -1,23 +1,29 @@
 //! The three parts that a run combines, by name: a workload, a client, and a place for the nodes.
 //!
 //! They know nothing of each other. `harness list`, `--help`, system files and the messages about unknown names all
-//! read these lists. To add a client or a place, write its folder and a line here; workloads have their line in
-//! [`workload::registry`].
+//! read these lists. To add a client, write its folder and a line here. Workloads have their line in
+//! [`workload::registry`], and places in `cluster/places`.
 
-use futures_util::future::BoxFuture;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connection::Transport;
+use nemesis::NodeId;
+use system_file::HttpRequest;
 pub use workload::registry::entries as workloads;
 
-use crate::cluster::places::{self, Opening, Place};
-use crate::error::Error;
-use crate::login::Login;
-use crate::protocol::Protocol;
-use crate::running::{Survey, Surveyed};
-use crate::system::ClusterMap;
-use crate::{etcd, kurrent, redis, sql};
+use crate::clients::command::{Command, LaunchClient};
+use crate::clients::http::Http;
+use crate::clients::{etcd, kurrent, redis, sql};
+pub use crate::cluster::interface::client_entry::ClientEntry;
+use crate::cluster::interface::protocol::Protocol;
+use crate::cluster::interface::system::System;
+use crate::cluster::places::NETWORKS;
+pub use crate::cluster::places::PlaceEntry;
+use crate::cluster::programs::Programs;
 
 static CLIENTS: &[ClientEntry] = &[etcd::CLIENT, redis::CLIENT, kurrent::CLIENT, sql::POSTGRES, sql::MYSQL];
-
-static PLACES: &[PlaceEntry] = &[places::private::ENTRY, places::proxies::ENTRY];
 
 /// The built-in clients. A system file can also have a client program.
 pub fn clients() -> &'static [ClientEntry] {
@@ -29,80 +35,39 @@ pub fn client(name: &str) -> Option<&'static ClientEntry> {
     CLIENTS.iter().find(|entry| entry.name == name)
 }
 
+/// The client that sends these requests. `primary` is the node that is assumed to lead.
+pub(crate) fn http_client(
+    requests: Arc<BTreeMap<String, HttpRequest>>,
+    primary: NodeId,
+    transport: Transport,
+) -> Box<dyn Protocol> {
+    Box::new(Http { requests, primary, transport })
+}
+
+/// The client that runs a program of the user. If the system file has ops of its own, the program knows no others.
+pub(crate) fn program_client(
+    launch: LaunchClient,
+    programs: Programs,
+    primary: NodeId,
+    start_timeout: Duration,
+    has_own_ops: bool,
+) -> Box<dyn Protocol> {
+    Box::new(Command::new(launch, programs, primary, start_timeout, has_own_ops))
+}
+
+/// Our own servers. The systems of others are in the [catalogue](crate::system::catalogue).
+pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
+    [Arc::new(etcd::system::Raft), Arc::new(redis::cache::Cache), Arc::new(kurrent::EventStore)]
+}
+
 /// The places where nodes can run.
 pub fn places() -> &'static [PlaceEntry] {
-    PLACES
+    NETWORKS
 }
 
 /// The place with this name.
 pub fn place(name: &str) -> Option<&'static PlaceEntry> {
-    PLACES.iter().find(|entry| entry.name == name)
-}
-
-/// A built-in client, for the key `protocol` of a system file.
-#[derive(Debug)]
-pub struct ClientEntry {
-    pub(crate) name: &'static str,
-    pub(crate) description: &'static str,
-    /// The user and the database that a new installation has, if the client logs in.
-    pub(crate) login: Option<(&'static str, &'static str)>,
-    pub(crate) create: fn(Login) -> Box<dyn Protocol>,
-    /// The client for a system that already runs, if there is one.
-    pub(crate) for_running: Option<ForRunning>,
-}
-
-/// What a client needs to work beside the data of others.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ForRunning {
-    /// Creates a client that touches only tables or keys with this prefix, and whose `clean_up` removes them all.
-    pub(crate) create: fn(Login, &str) -> Box<dyn Protocol>,
-    /// Looks at one node without changing anything.
-    pub(crate) survey: for<'a> fn(&'a Login, Surveyed) -> BoxFuture<'a, Result<Survey, String>>,
-}
-
-impl ClientEntry {
-    /// Its name.
-    pub fn name(&self) -> &'static str {
-        self.name
-    }
-
-    /// A description in one line.
-    pub fn description(&self) -> &'static str {
-        self.description
-    }
-
-    /// The client with its default login.
-    pub fn protocol(&self) -> Box<dyn Protocol> {
-        (self.create)(self.default_login().unwrap_or_default())
-    }
-
-    pub(crate) fn default_login(&self) -> Option<Login> {
-        let (user, database) = self.login?;
-        Some(Login { user: user.to_owned(), database: database.to_owned(), ..Login::default() })
-    }
-}
-
-/// Opens a place, and writes the addresses of all nodes to the map.
-type Open = for<'a> fn(Opening<'a>, &'a mut ClusterMap) -> BoxFuture<'a, Result<Box<dyn Place>, Error>>;
-
-/// A place where nodes run, for `--network` and the key `network` of a system file.
-#[derive(Debug)]
-pub struct PlaceEntry {
-    pub(crate) name: &'static str,
-    pub(crate) description: &'static str,
-    pub(crate) open: Open,
-}
-
-impl PlaceEntry {
-    /// Its name.
-    pub fn name(&self) -> &'static str {
-        self.name
-    }
-
-    /// A description in one line.
-    pub fn description(&self) -> &'static str {
-        self.description
-    }
+    NETWORKS.iter().find(|entry| entry.name() == name)
 }
 
 #[cfg(test)]

@@ -1,28 +1,27 @@
 //! Adapters that only programs written against an earlier release need (`docs/contributing/compatibility.md`).
 
+pub mod system_file;
 pub(crate) mod systems;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::io;
 
 use history::{Answered, Attempt, History, Operation, Outcome, Plain, Process, Unreadable};
-use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
-use workload::registry::{Choice, Translations};
+use nemesis::NodeId;
+use workload::registry::Translations;
 use workload::store::InvalidResponse;
 use workload::{Askable, Generator};
 
+use crate::clients::{etcd, redis};
 use crate::cluster::Cluster;
-use crate::cluster::membership::Membership;
-use crate::drive::Drive;
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::protocol::Client;
+use crate::cluster::membership::{DefaultMembership, Membership};
 use crate::error::Error;
+use crate::execution::drive::Drive;
 use crate::execution::ops::{Ops, OpsOf, invalid_outcome};
-use crate::plan::Plan;
-use crate::protocol::Client;
-use crate::recorder::{PlainLine, Recorder, Tally};
-use crate::system::Endpoints;
-use crate::{etcd, redis};
+use crate::execution::recorder::{PlainLine, Recorder, Tally};
 
 #[doc(hidden)]
 impl<'a> Drive<'a> {
@@ -51,11 +50,6 @@ impl<'a> Drive<'a> {
         let ops: Box<dyn Ops + 'a> = Box::new(ops);
         Drive::holding(Box::new(ops), connect, recorder, nodes)
     }
-}
-
-/// The workload that a plan names by itself.
-pub(crate) fn workload_of(plan: &Plan) -> Choice {
-    Choice::of_plan_fields(plan.workload, plan.fencing, plan.requests_progress)
 }
 
 #[doc(hidden)]
@@ -92,31 +86,14 @@ fn typed<O: Operation>(attempt: Attempt<Plain, Answered>) -> Result<Attempt<O, O
 
 /// In release 1358362, the name of a system decides how its members are replaced, whatever its protocol. That still
 /// holds for a protocol that does not replace members itself.
-fn membership_by_name(cluster: &Cluster) -> Option<&'static dyn Membership> {
-    match cluster.system.name() {
-        // It can have any name.
-        _ if cluster.system.is_user_defined() => None,
-        "raft" | "event-store" | "etcd" => Some(&etcd::membership::Members),
-        "cache" => Some(&redis::cache::membership::Members),
-        _ => None,
+impl DefaultMembership for Cluster {
+    fn default_membership(&self) -> Option<&'static dyn Membership> {
+        match self.system.name() {
+            // It can have any name.
+            _ if self.system.is_user_defined() => None,
+            "raft" | "event-store" | "etcd" => Some(&etcd::membership::Members),
+            "cache" => Some(&redis::cache::membership::Members),
+            _ => None,
+        }
     }
-}
-
-/// The default of [`Protocol::use_disks`](crate::protocol::Protocol::use_disks).
-pub(crate) fn use_disks(cluster: &Cluster) {
-    if let Some(members) = membership_by_name(cluster) {
-        members.use_disks(cluster);
-    }
-}
-
-/// The default of [`Protocol::remove`](crate::protocol::Protocol::remove).
-pub(crate) fn remove(cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
-    let members = membership_by_name(cluster).ok_or(io::ErrorKind::Unsupported)?;
-    cluster.remove_member(members, node)
-}
-
-/// The default of [`Protocol::join`](crate::protocol::Protocol::join).
-pub(crate) fn join(cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
-    let members = membership_by_name(cluster).ok_or(io::ErrorKind::Unsupported)?;
-    members.join(cluster, node)
 }

@@ -8,7 +8,7 @@ use serde::ser::SerializeStruct as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::probe::Leadership;
+use crate::cluster::probe::Leadership;
 
 /// The most changes that are recorded, which bounds the memory of a very long run.
 const MOST: usize = 100_000;

@@ -20,6 +20,12 @@ pub(crate) trait Membership: Send + Sync {
     fn use_disks(&self, _cluster: &Cluster) {}
 }
 
+/// The [`Membership`] for a protocol that has none of its own. Protocols of earlier releases rely on one that is chosen by
+/// the name of the system. That choice names clients, so `released.rs` implements this trait for [`Cluster`].
+pub(crate) trait DefaultMembership {
+    fn default_membership(&self) -> Option<&'static dyn Membership>;
+}
+
 impl Cluster {
     /// As [`Target::remove`](nemesis::Target::remove): the steps that all protocols share, around those of `members`.
     pub(crate) fn remove_member(

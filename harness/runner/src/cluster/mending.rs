@@ -12,8 +12,8 @@ use std::time::Duration;
 use nemesis::{Link, LinkCounts, NodeId, Nodes, Target as _};
 
 use super::Cluster;
-use crate::protocol::NodeStatus;
-use crate::system::addresses::Links;
+use crate::cluster::addresses::Links;
+use crate::cluster::interface::protocol::NodeStatus;
 
 /// How long nodes may take to say whether they lead: the links must not stay cut for longer.
 const PATIENCE: Duration = Duration::from_millis(250);

@@ -2,12 +2,14 @@
 //!
 //! Faults act on a cluster. All processes end when the cluster is dropped or the harness ends.
 
+pub(crate) mod addresses;
 pub(crate) mod claims;
-mod clocks;
+pub(crate) mod cleanup;
+pub(crate) mod clocks;
 pub(crate) mod disks;
-pub(crate) mod faketime;
-pub(crate) mod foreign_clock;
+pub(crate) mod foreign_data;
 pub(crate) mod inquiries;
+pub(crate) mod interface;
 pub(crate) mod leaders;
 pub(crate) mod membership;
 mod mending;
@@ -19,17 +21,14 @@ pub(crate) mod programs;
 mod start;
 mod target;
 pub(crate) mod upgrade;
-#[cfg(feature = "bench")]
-pub(crate) mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use faulty_disk::Disk;
 use itertools::Itertools as _;
@@ -38,21 +37,22 @@ use nemesis_net::process::describe;
 use nemesis_net::{Launch, LaunchError, Process};
 use tokio::runtime::Handle;
 
-use crate::application::Invariant;
-use crate::cleanup::Cleanup;
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::cleanup::Cleanup;
+use crate::cluster::clocks::foreign_clock::ForeignClock;
 use crate::cluster::clocks::{Clocks, Folders};
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
-use crate::cluster::foreign_clock::ForeignClock;
+use crate::cluster::foreign_data::ForeignData;
+use crate::cluster::interface::invariant::Invariant;
+use crate::cluster::interface::system::System;
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::own_faults::OwnFault;
 use crate::cluster::places::Place;
+use crate::cluster::probe::Probes;
 use crate::cluster::programs::Programs;
 use crate::cluster::upgrade::Upgrade;
-use crate::probe::{MODEST_ROUND, Probes};
-use crate::system::addresses::Endpoints;
-use crate::system::interface::System;
-use crate::system::layout::Layout;
+use crate::settings::layout::Layout;
 
 /// How long to wait for the answer of a restarted node before the run continues.
 const RESTART: Duration = Duration::from_secs(10);
@@ -77,7 +77,9 @@ pub struct Cluster {
     pub(crate) invariants: Vec<Invariant>,
     own_faults: BTreeMap<String, OwnFault>,
     /// Records these faults while they are active, if they could outlive the nodes.
-    pub(crate) cleanup: Option<Cleanup>,
+    cleanup: Option<Cleanup>,
+    /// What the clients create in a system that belongs to others.
+    pub(crate) foreign_data: Option<ForeignData>,
     pub(crate) runtime: Handle,
     /// Dropped before the members: a process that waits for its disk cannot end.
     pub(crate) mounted: MountedDisks,
@@ -162,8 +164,23 @@ impl Cluster {
             {
                 return missing;
             }
-            tokio::time::sleep(if self.layout.has_running_nodes() { MODEST_ROUND } else { POLL }).await;
+            tokio::time::sleep(self.poll_interval(&self.layout.roles.nodes(), POLL)).await;
         }
+    }
+
+    /// The time from one question to these nodes to the next: `preferred`, unless their place needs more.
+    pub(crate) fn poll_interval(&self, nodes: &Nodes, preferred: Duration) -> Duration {
+        nodes.iter().map(|node| self.place.min_poll_interval(*node)).fold(preferred, Duration::max)
+    }
+
+    /// Whether the harness starts and ends the process of this node.
+    pub(crate) fn controls(&self, node: NodeId) -> bool {
+        self.place.controls(node)
+    }
+
+    /// Whether all nodes can be killed at once, and come back with their data.
+    pub(crate) fn can_restart_all(&self) -> bool {
+        !self.loses_data() && self.members.keys().all(|node| self.controls(*node))
     }
 
     /// Whether the system keeps its data only in memory, on several nodes.

@@ -3,7 +3,7 @@
 //! A node of a run, such as `n2`, is a slot: a name, ports and proxies. Its member can be removed from the
 //! cluster, and a new one takes the slot, at the same address, with an empty data folder and a new member id.
 //! So clients, links and roles know all nodes from the start, and a schedule that replaced a member can be
-//! repeated. The [protocol](crate::protocol::Protocol) says how members are changed.
+//! repeated. The [protocol](super::interface::protocol::Protocol) says how members are changed.
 
 use std::collections::BTreeSet;
 

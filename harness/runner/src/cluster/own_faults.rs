@@ -7,9 +7,10 @@ use futures_util::future::join_all;
 use itertools::Itertools as _;
 use nemesis::{NodeId, Nodes};
 use nemesis_net::Launch;
+use system_file::FaultCommands;
 
 use super::Cluster;
-use crate::cleanup::Item;
+use crate::cluster::cleanup::{Cleanup, Item};
 
 /// A fault of a system file.
 #[derive(Debug)]
@@ -19,17 +20,17 @@ pub(crate) struct OwnFault {
     pub(crate) commands: BTreeMap<NodeId, FaultCommands<Launch>>,
 }
 
-/// The commands of such a fault.
-#[derive(Clone, Debug)]
-pub(crate) struct FaultCommands<C> {
-    pub(crate) begin: C,
-    pub(crate) heal: C,
-    /// Exits with 0 while the fault has an effect.
-    pub(crate) effect: Option<C>,
-}
-
 /// These calls block, so they must not come from a thread of the async runtime.
 impl Cluster {
+    /// From now on, the user's faults are recorded there while they are active, if they can outlive the nodes.
+    pub(crate) fn record_own_faults_in(&mut self, cleanup: &Cleanup) {
+        self.cleanup = self.place.addresses_outlive_run().then(|| cleanup.clone());
+    }
+
+    pub(crate) fn records_own_faults(&self) -> bool {
+        self.cleanup.is_some()
+    }
+
     pub(crate) fn causes_failover(&self, name: &str) -> bool {
         self.own_faults[name].causes_failover
     }

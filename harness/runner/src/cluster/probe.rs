@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use connection::{PROBE_TIMEOUT, Transport};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use nemesis::{NodeId, Nodes};
@@ -16,17 +17,12 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::protocol::{NodeStatus, Probe};
-use crate::running::Transport;
-use crate::system::addresses::Endpoints;
-use crate::system::interface::System;
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::protocol::{NodeStatus, Probe};
+use crate::cluster::interface::system::System;
 
 /// How often all nodes are asked.
 pub(crate) const ROUND: Duration = Duration::from_millis(100);
-/// The same for nodes that already run. Each question may be a login, which their operators see in the log.
-pub(crate) const MODEST_ROUND: Duration = Duration::from_secs(1);
-/// How long a node may take to answer.
-pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The leader of a term.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

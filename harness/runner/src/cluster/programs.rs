@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
+use engine::words::quote;
 use nemesis_net::process::{LaunchError, describe};
 use nemesis_net::{Launch, Process, Supervisor};
 
 use super::inquiries::last_line;
-use crate::again::quote;
 
 /// The interval of checks whether a program has ended.
 const POLL: Duration = Duration::from_millis(5);

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use engine::run_log::{self, RunKind};
 use futures_util::future::try_join_all;
 use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Nodes};
@@ -18,23 +19,22 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::{Cluster, Member, POLL, excerpt, places};
+use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::clocks::Clocks;
+use crate::cluster::clocks::foreign_clock::{ForeignClock, patch_scope};
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::MountedDisks;
 use crate::cluster::disks::needs_mounts;
-use crate::cluster::foreign_clock::{ForeignClock, patch_scope};
+use crate::cluster::interface::system::{Commands, Stage, System};
 use crate::cluster::node_slots::NodeSlots;
+use crate::cluster::probe::Probes;
 use crate::cluster::programs::{Programs, exit_status};
 use crate::cluster::upgrade::Upgrade;
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::overrides::Overrides;
-use crate::plan::Plan;
-use crate::probe::{MODEST_ROUND, Probes};
-use crate::run_log::{self, RunKind};
-use crate::system::addresses::Endpoints;
-use crate::system::interface::System;
-use crate::system::layout::{Commands, Stage};
+use crate::settings::Settings;
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::Plan;
 
 /// The interval of checks that run a command of the system file.
 const SETTLE_POLL: Duration = Duration::from_millis(500);
@@ -48,84 +48,99 @@ enum Readiness {
     Serving,
 }
 
+impl Member {
+    /// A member whose process has not been started yet.
+    fn new(node: NodeId, system: &dyn System, settings: &Settings, map: &ClusterMap) -> io::Result<Member> {
+        let endpoints = map.nodes[&node].clone();
+        let mut launch = system.launch(node, map, &settings.plan);
+
+        // A system that does not make its clocks wrong itself gets them from outside.
+        let mut clock = None;
+        if settings.plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
+            let mut roles = settings.layout.roles.as_slice().iter();
+            let is_target = roles.any(|role| role.nodes().contains(&node) && role.allows(Kind::Clock));
+            let scope = if is_target { patch_scope(&system.program(&launch)) } else { None };
+            let (started, with_library) = ForeignClock::start(node, launch, scope, &endpoints.faults())?;
+            launch = with_library;
+            clock = Some(started);
+        }
+
+        launch.stdout = endpoints.folder.join("stdout");
+        launch.stderr = endpoints.folder.join("stderr");
+        let joining = system.joining(launch.clone());
+        Ok(Member { launch, joining, url: system.peer_url(node, map), endpoints, clock, process: None })
+    }
+}
+
 impl Cluster {
     /// Starts all nodes, and returns when each of them serves clients.
     pub async fn start(system: Arc<dyn System>, plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
         log(RunKind::Cluster, plan)?;
-        Cluster::start_with(system, plan, folder, &Overrides::default()).await
+        let settings = Settings::new(plan.clone(), Overrides::default(), plan.layout(&*system)?);
+        let (cluster, stages) = Cluster::open(system, &settings, folder).await?;
+        cluster.come_up(stages, folder).await
     }
 
-    /// The same for a run, with what the user changes about time limits and disks.
+    /// The same for a run.
     pub(crate) async fn start_for_run(
         system: Arc<dyn System>,
-        plan: &Plan,
+        settings: &Settings,
         folder: &Folder,
-        overrides: &Overrides,
     ) -> Result<Cluster, Error> {
-        let layout = plan.layout(&*system)?;
-        let mut nodes = layout.roles.as_slice().iter().flat_map(nemesis::Role::nodes);
-        let starts_nodes = nodes.any(|node| layout.running_at(*node).is_none());
+        let (cluster, stages) = Cluster::open(system, settings, folder).await?;
+        let starts_nodes = cluster.members.keys().any(|node| cluster.controls(*node));
         if starts_nodes {
-            log(RunKind::Real, plan)?;
+            log(RunKind::Real, &settings.plan)?;
         }
-        let cluster = Cluster::start_with(system, plan, folder, overrides).await?;
+        let cluster = cluster.come_up(stages, folder).await?;
         // A system that refuses the connection has had no run.
         if !starts_nodes {
-            log(RunKind::Attached, plan)?;
+            log(RunKind::Attached, &settings.plan)?;
         }
         Ok(cluster)
     }
 
-    async fn start_with(
+    /// A cluster in which no process has been started yet, and the stages that start them.
+    async fn open(
         system: Arc<dyn System>,
-        plan: &Plan,
+        settings: &Settings,
         folder: &Folder,
-        overrides: &Overrides,
-    ) -> Result<Cluster, Error> {
-        let mut layout = plan.layout(&*system)?;
-        layout.timeouts = overrides.timeouts.or(layout.timeouts);
-        let mounted =
-            MountedDisks::new(needs_mounts(plan, &*system, overrides).map(|_| overrides.disks), plan.seed);
-        let (place, map) =
-            places::open(places::Opening { system: &*system, layout: &layout, plan, folder }).await?;
-        let Commands { stages, agree, version, invariants, own_faults } = system.commands(&map, plan)?;
-        let keeps_clocks = plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir();
-        let member = |node: NodeId| {
-            let endpoints = map.nodes[&node].clone();
-            let output = |name: &str| endpoints.folder.join(name);
-            let (mut launch, mut clock) = (system.launch(node, &map, plan), None);
-            if keeps_clocks {
-                let mut roles = layout.roles.as_slice().iter();
-                let is_target = roles.any(|role| role.nodes().contains(&node) && role.allows(Kind::Clock));
-                let scope = if is_target { patch_scope(&system.program(&launch)) } else { None };
-                let (started, with_library) = ForeignClock::start(node, launch, scope, &endpoints.faults())?;
-                (launch, clock) = (with_library, Some(started));
-            }
-            let launch = Launch { stdout: output("stdout"), stderr: output("stderr"), ..launch };
-            let (joining, url) = (system.joining(launch.clone()), system.peer_url(node, &map));
-            Ok((node, Member { launch, joining, url, endpoints, clock, process: None }))
-        };
-        let in_folder = |source| Error::Machine { what: "the folder of wrong clocks", source };
-        let members = map.nodes.keys().copied().map(member).collect::<io::Result<_>>();
-        let members: BTreeMap<NodeId, Member> = members.map_err(in_folder)?;
+    ) -> Result<(Cluster, Vec<Stage>), Error> {
+        let Settings { plan, overrides, layout, .. } = settings;
+
+        // The place gives each node its addresses, which all commands depend on.
+        let (place, map) = places::open(places::Opening { system: &*system, settings, folder }).await?;
+        let Commands { stages, agree, version, invariants, own_faults, foreign_data } =
+            system.commands(&map, plan)?;
+        let mut members = BTreeMap::new();
+        for &node in map.nodes.keys() {
+            let member = Member::new(node, &*system, settings, &map);
+            members.insert(
+                node,
+                member.map_err(|source| Error::Machine { what: "the folder of wrong clocks", source })?,
+            );
+        }
+
+        // Prepare what observes the nodes, and what faults need.
         let probes = Probes::new(&*system, members.iter().map(|(node, member)| (*node, &member.endpoints)));
+        let disk_settings = needs_mounts(plan, &*system, overrides).map(|_| overrides.disks);
         let upgrade =
             overrides.upgrade_to.as_ref().map(|to| Upgrade::new(&*system, plan, &map, &layout.clients, to));
-        let runtime = Handle::current();
-        let mut cluster = Cluster {
+        let cluster = Cluster {
             system,
-            layout,
+            layout: layout.clone(),
             agree: agree.map(|launch| with_output(launch, folder.file("agree"))),
             version: version.map(|launch| with_output(launch, folder.file("version"))),
             programs: Programs::default(),
             invariants,
             own_faults,
             cleanup: None,
-            runtime,
+            foreign_data,
+            runtime: Handle::current(),
             place,
             cut_from_clients: [].into(),
             closing_notes: Vec::new(),
-            mounted,
+            mounted: MountedDisks::new(disk_settings, plan.seed),
             members,
             probes,
             unexpected_exits: Vec::new(),
@@ -135,19 +150,25 @@ impl Cluster {
             clocks: Clocks::default(),
             upgrade: upgrade.unwrap_or_default(),
         };
-        match cluster.come_up(stages, folder).await {
-            Err(error) if cluster.system.is_user_defined() => Err(Error::OwnSystem(Box::new(error))),
-            started => started.map(|()| cluster),
+        Ok((cluster, stages))
+    }
+
+    /// If a system of the user does not start, that is wrong input.
+    async fn come_up(mut self, stages: Vec<Stage>, folder: &Folder) -> Result<Cluster, Error> {
+        match self.start_stages(stages, folder).await {
+            Ok(()) => Ok(self),
+            Err(error) if self.system.is_user_defined() => Err(Error::OwnSystem(Box::new(error))),
+            Err(error) => Err(error),
         }
     }
 
-    async fn come_up(&mut self, stages: Vec<Stage>, folder: &Folder) -> Result<(), Error> {
+    async fn start_stages(&mut self, stages: Vec<Stage>, folder: &Folder) -> Result<(), Error> {
         for stage in stages {
-            if stage.nodes.iter().any(|node| self.layout.running_at(*node).is_some()) {
-                self.await_running(&stage.nodes).await?;
-                self.set_up(&stage, folder).await?;
-            } else {
+            if stage.nodes.iter().all(|node| self.controls(*node)) {
                 self.start_stage(stage, folder).await?;
+            } else {
+                self.await_uncontrolled(&stage.nodes).await?;
+                self.set_up(&stage, folder).await?;
             }
         }
         self.await_settled().await
@@ -175,18 +196,17 @@ impl Cluster {
         self.await_start(nodes, Readiness::Serving).await
     }
 
-    /// Nodes that already run must serve at once, unless there is a time limit for the start.
-    async fn await_running(&self, nodes: &Nodes) -> Result<(), Error> {
+    /// Nodes that the harness does not start must serve at once, unless there is a time limit for the start.
+    async fn await_uncontrolled(&self, nodes: &Nodes) -> Result<(), Error> {
         let deadline = Instant::now() + self.layout.timeouts.start.unwrap_or_default();
         while let Some(&node) = self.probes.only(nodes).missing().await.first() {
             if Instant::now() < deadline {
-                tokio::time::sleep(MODEST_ROUND).await;
+                tokio::time::sleep(self.poll_interval(nodes, POLL)).await;
                 continue;
             }
-            let running = self.layout.running_at(node).expect("a role runs as a whole");
-            let host = running.login.transport.host(self.members[&node].endpoints.client);
+            let host = self.place.name(node);
             let why = match self.probes.of(node).refusal().await {
-                Some(why) => running.explain(&why),
+                Some(why) => self.place.explain(node, &why),
                 None => format!("it is not ready{}", self.last_answer(node, "ready")),
             };
             return Err(Error::Plan(format!("cannot use {host}: {}", history::printable(&why))));

@@ -7,10 +7,10 @@ use nemesis::{Kind, NodeId, Nodes};
 use nemesis_net::Launch;
 
 use super::Cluster;
-use crate::plan::Plan;
-use crate::system::addresses::ClusterMap;
-use crate::system::interface::System;
-use crate::system::programs::{find_program_of, is_program};
+use crate::cluster::addresses::ClusterMap;
+use crate::cluster::interface::system::System;
+use crate::paths::{find_program_of, is_program};
+use crate::settings::plan::Plan;
 
 /// How far an upgrade has come.
 #[derive(Default)]

@@ -18,12 +18,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use workload::{Remark, Turn};
 
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::protocol::{Client, ClientError};
+use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::ops::{AnyOp, Ops};
-use crate::probe::Leadership;
-use crate::protocol::{Client, ClientError};
-use crate::recorder::Recorder;
-use crate::system::addresses::Endpoints;
+use crate::execution::recorder::Recorder;
 
 /// How long clients continue after a fault that was injected late.
 const MEET_FAULT: Duration = Duration::from_millis(500);
@@ -258,8 +258,8 @@ mod tests {
     use workload::{FIRST_REST, Generator, Next, Now, Registers};
 
     use super::*;
+    use crate::cluster::interface::protocol::PendingOp;
     use crate::execution::ops::OpsOf;
-    use crate::protocol::PendingOp;
 
     /// The op for which [`Scripted`] returns an invalid response.
     const RIDDLE: Op = Op::Write(13);

@@ -1,19 +1,24 @@
-//! The course of a run: clients, faults, the recorded history, and the verdict.
+//! The course of a run: clients, faults, and the recorded history. It ends with an [`Outcome`](outcome::Outcome), and
+//! decides no verdict.
 
-mod conclude;
+pub(crate) mod course;
 pub mod drive;
-pub mod execute;
 mod failover;
+pub(crate) mod findings;
+mod invariants;
+pub mod latency;
 mod moments;
 mod online_check;
 pub(crate) mod open_op;
 pub(crate) mod ops;
+pub(crate) mod outcome;
 mod own_faults;
 pub mod play;
+pub mod progress;
 pub mod recorder;
 mod run_record;
 mod schedule;
 mod untyped;
-mod verdict;
 
+pub use invariants::model::{ModelError, model_of};
 pub use schedule::time_for_all;

@@ -12,7 +12,7 @@ use workload::sql::Terms;
 use workload::store::{InvalidResponse, Reply, Request};
 
 use super::ops::AnyOp;
-use crate::protocol::{ClientError, PendingOp};
+use crate::cluster::interface::protocol::{ClientError, PendingOp};
 
 const IS_SERVED: &str = "a client gets only the ops of workloads that it serves";
 

@@ -17,14 +17,14 @@ use workload::sql::Terms;
 use workload::store::InvalidResponse;
 use workload::{ClientSlots, Generator, PATIENCE, Remark, Slots, Turn, Workload};
 
+use crate::cluster::interface::protocol::PendingOp;
 use crate::error::Error;
+use crate::execution::findings::Check;
 use crate::execution::online_check::{OnlineCheck, WAITING};
 use crate::execution::open_op::Open;
+use crate::execution::recorder::{PlainLine, Recorder};
 use crate::execution::untyped::untyped;
-use crate::plan::Plan;
-use crate::protocol::PendingOp;
-use crate::recorder::{PlainLine, Recorder};
-use crate::report::Check;
+use crate::settings::plan::Plan;
 
 /// The ops of a workload: which comes next, what has become of them, and whether the results are correct.
 pub(crate) trait Ops: Send {

@@ -10,10 +10,10 @@ use nemesis::{Effect, Fault, Nodes, Time};
 use serde_json::{Value, json};
 
 use super::play::Player;
+use crate::cluster::probe::Leadership;
 use crate::error::Error;
-use crate::probe::Leadership;
-use crate::recorder::ClientState;
-use crate::report::{OwnFaultReport, Standing, Untested};
+use crate::execution::findings::{OwnFaultReport, Standing, Untested};
+use crate::execution::recorder::ClientState;
 
 /// The user's faults of a run.
 #[derive(Default)]
@@ -59,7 +59,7 @@ impl OwnFaults {
     }
 
     /// Those of the requested ones that never had an effect.
-    pub(super) fn untested(&self, requested: &[&str]) -> Vec<Untested> {
+    pub(crate) fn untested(&self, requested: &[&str]) -> Vec<Untested> {
         let untested = requested.iter().filter_map(|name| {
             let effects =
                 self.reports.iter().filter(|report| report.fault == *name).map(|report| report.took_effect);

@@ -17,15 +17,15 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::Cluster;
+use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::failover::Failovers;
+use crate::execution::findings::{FaultReport, Standing, Untested};
 use crate::execution::moments::{self, Moments};
 use crate::execution::own_faults::{ActiveOwnFault, OwnFaults};
+use crate::execution::progress::Progress;
+use crate::execution::recorder::{ClientState, Recorder};
 use crate::folder::Folder;
-use crate::probe::Leadership;
-use crate::progress::Progress;
-use crate::recorder::{ClientState, Recorder};
-use crate::report::{FaultReport, Standing, Untested};
 
 /// The nemesis of a run, with all that it needs.
 pub struct Player {

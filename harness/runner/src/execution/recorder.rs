@@ -22,7 +22,7 @@ use serde_json::Value;
 use workload::store::InvalidResponse;
 
 use crate::error::Error;
-use crate::latency::Latencies;
+use crate::execution::latency::Latencies;
 
 /// Numbers of ops by outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]

@@ -6,20 +6,17 @@ use std::path::{Path, PathBuf};
 use nemesis::NodeId;
 use serde_json::{Value, json};
 use workload::Isolation;
-use workload::registry::Choice;
 
 use crate::cluster::{Cluster, Started};
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::plan::{NetworkKind, Plan};
-use crate::system::Timeouts;
-use crate::system::programs::find_program_of;
+use crate::paths::find_program_of;
+use crate::settings::Settings;
+use crate::settings::plan::NetworkKind;
 
 /// What is known of the nodes so far.
+#[derive(Default)]
 pub(super) struct RunRecord {
-    workload: Choice,
-    faults: String,
-    timeouts: Timeouts,
     /// The addresses and the command of each.
     pub(super) nodes: Value,
     /// The versions that they reported.
@@ -29,34 +26,30 @@ pub(super) struct RunRecord {
 }
 
 impl RunRecord {
-    /// The record of a run whose nodes have not started yet.
-    pub(super) fn new(workload: Choice, faults: String, timeouts: Timeouts) -> RunRecord {
-        RunRecord { workload, faults, timeouts, nodes: Value::Null, versions: BTreeMap::new(), binary: None }
-    }
-
     /// Replaces the record.
-    pub(super) fn write(&self, plan: &Plan, folder: &Folder) -> Result<(), Error> {
+    pub(super) fn write(&self, settings: &Settings, folder: &Folder) -> Result<(), Error> {
+        let Settings { plan, workload, layout, .. } = settings;
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let network = plan.network.unwrap_or(NetworkKind::Proxy);
         let is_asked = plan.argv.iter().any(|word| word.starts_with("--network"));
         let why = if is_asked { "--network" } else { "the default for this run on this machine" };
-        let flags: Vec<String> = self.workload.flags().iter().map(|flag| flag.to_record()).collect();
+        let flags: Vec<String> = workload.flags().iter().map(|flag| flag.to_record()).collect();
         let mut run = json!({
             "harness": env!("CARGO_PKG_VERSION"),
             "argv": plan.argv,
             "seed": plan.seed,
             "system": plan.system,
-            "workload": self.workload.entry().name(),
+            "workload": workload.entry().name(),
             "workload_flags": flags,
-            "nemesis": self.faults,
+            "nemesis": settings.fault_names(),
             "nodes": self.nodes,
             "versions": self.versions,
             "binary": self.binary,
             "concurrency": plan.concurrency(),
             "rate": plan.rate,
-            "op_timeout_s": self.timeouts.for_op().as_secs_f64(),
-            "start_timeout_s": self.timeouts.for_start().as_secs_f64(),
-            "failover_timeout_s": self.timeouts.failover.map(|limit| limit.as_secs_f64()),
+            "op_timeout_s": layout.timeouts.for_op().as_secs_f64(),
+            "start_timeout_s": layout.timeouts.for_start().as_secs_f64(),
+            "failover_timeout_s": layout.timeouts.failover.map(|limit| limit.as_secs_f64()),
             "time_limit_s": plan.time_limit.as_secs_f64(),
             "interval_s": [plan.rhythm.on.as_secs_f64(), plan.rhythm.off.as_secs_f64()],
             "bugs": plan.bugs,
@@ -73,7 +66,7 @@ impl RunRecord {
                 "cores": std::thread::available_parallelism().map_or(0, usize::from),
             },
         });
-        for (key, value) in self.workload.plan_fields() {
+        for (key, value) in workload.plan_fields() {
             run[key] = value.into();
         }
         folder.write_json("run.json", &run)

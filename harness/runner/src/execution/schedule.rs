@@ -9,8 +9,8 @@ use nemesis::{
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
-use crate::plan::Plan;
-use crate::system::interface::System;
+use crate::cluster::interface::system::System;
+use crate::settings::plan::Plan;
 
 /// The setting by which leaders of `raft-node` trust their clocks: the drift that they allow for, in thousandths.
 const READ_LEASE: &str = "read-lease";
@@ -200,8 +200,8 @@ mod tests {
     use nemesis::RandomFaults;
 
     use super::*;
-    use crate::etcd::systems::Raft;
-    use crate::redis::cache::Cache;
+    use crate::clients::etcd::system::Raft;
+    use crate::clients::redis::cache::Cache;
 
     #[test]
     fn faults_end_one_volatile_node_at_a_time() {

@@ -7,11 +7,14 @@ use std::sync::{Arc, LazyLock};
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
 
+use crate::cluster::addresses::{ClusterMap, Links};
+use crate::cluster::interface::client_entry::ClientEntry;
+use crate::cluster::interface::protocol::Protocol;
+use crate::cluster::interface::system::System;
 use crate::error::Error;
-use crate::plan::Plan;
-use crate::protocol::Protocol;
-use crate::registry::{self, ClientEntry};
-use crate::system::{ClusterMap, Links, System, find};
+use crate::registry;
+use crate::settings::plan::Plan;
+use crate::systems::find;
 
 /// The names of protocols, beside `command`.
 pub const PROTOCOLS: [&str; 5] = ["etcd", "redis", "kurrent", "postgres", "mysql"];

@@ -6,14 +6,15 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use history::printable;
+pub use engine::words::{program, quote};
 use serde::{Deserialize, Serialize};
+use system_file::Timeouts;
 use workload::registry::Choice;
 
-use crate::overrides::Overrides;
-use crate::plan::{Disk, Plan, Reads};
-use crate::system::programs::is_file;
-use crate::system::{Layout, Timeouts};
+use crate::paths::is_file;
+use crate::settings::layout::Layout;
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::{Disk, Plan, Reads};
 
 /// Shell commands that check or repeat a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -179,58 +180,11 @@ fn absolute(path: &Path) -> String {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).to_string_lossy().into_owned()
 }
 
-/// The name of this program, as the user typed it.
-pub fn program() -> &'static str {
-    // Cargo sets this for every program that it starts.
-    if std::env::var_os("CARGO").is_some() { "cargo harness" } else { "harness" }
-}
-
-/// A word, quoted for a shell if necessary.
-pub fn quote(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_=,./:@+%".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        word.to_owned()
-    } else if printable(word) == word {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    } else {
-        quote_with_escapes(word)
-    }
-}
-
-/// As `$'a\tb'`. A terminal is not sent control characters, and pasting would change them.
-fn quote_with_escapes(word: &str) -> String {
-    let mut quoted = "$'".to_owned();
-    for letter in word.chars() {
-        let text = letter.to_string();
-        match letter {
-            '\t' => quoted.push_str(r"\t"),
-            '\n' => quoted.push_str(r"\n"),
-            '\\' | '\'' => quoted.extend(['\\', letter]),
-            _ if printable(&text) == text => quoted.push(letter),
-            // An octal escape has three digits at most, whatever follows, and does not depend on the locale.
-            _ => quoted.extend(text.bytes().map(|byte| format!(r"\{byte:03o}"))),
-        }
-    }
-    quoted + "'"
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::PathBuf;
 
     use super::*;
-
-    #[test]
-    fn quoted_word_is_printable_and_means_the_same_to_a_shell() {
-        assert_eq!(quote("a\tb"), r"$'a\tb'");
-        for word in ["", "it's $HOME", "a\tb", "a\n'b'\\n\n", "\u{1b}7\r", "é\u{202e}1\u{9b}!`x`"] {
-            let quoted = quote(word);
-            assert_eq!(printable(&quoted), quoted);
-            let shell =
-                std::process::Command::new("bash").arg("-c").arg(format!("printf %s {quoted}")).output();
-            assert_eq!(shell.unwrap().stdout, word.as_bytes(), "{quoted}");
-        }
-    }
 
     #[test]
     fn commands_name_the_program_and_every_setting() {

@@ -1,22 +1,12 @@
 //! Figures of reports and benchmarks.
 
+pub use engine::words::count;
+
 /// The median; none without values.
 pub fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let last = values.len().checked_sub(1)?;
     Some(f64::midpoint(values[last / 2], values[values.len() / 2]))
-}
-
-/// `1 node`, `3 nodes`.
-pub fn count(number: u64, what: &str) -> String {
-    if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
-}
-
-/// Which system has the first turn alternates, so that none always pays for what the other leaves behind.
-#[cfg(feature = "bench")]
-pub(crate) fn order(round: usize, systems: usize) -> Vec<usize> {
-    let forth = 0..systems;
-    if round.is_multiple_of(2) { forth.collect() } else { forth.rev().collect() }
 }
 
 #[cfg(test)]

@@ -1,27 +1,30 @@
 //! The result of a run: verdict, evidence, figures, and the commands to repeat it.
 
 pub mod again;
+mod conclude;
 pub mod figures;
-pub mod folder;
-pub mod latency;
-pub mod progress;
 mod results;
+mod verdict;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use checker::draw::html::{self, RunSummary};
-use checker::{Verdict, Witness, WitnessOp};
-use nemesis::{Effect, Fault, Time};
+use nemesis::Time;
 use serde::{Serialize, Serializer};
 
-pub use self::results::{OwnFaultReport, Results};
-use crate::again::Commands;
+pub(crate) use self::conclude::conclude;
+pub use self::results::Results;
 use crate::cluster::leaders::LeaderChange;
-use crate::recorder::{Counts, Tally, Violation};
+pub use crate::execution::findings::{
+    Check, Failings, FaultReport, OwnFaultReport, Program, Sent, Standing, Untested,
+};
+use crate::execution::recorder::{Counts, Tally, Violation};
+pub use crate::execution::{latency, progress};
+pub use crate::folder::{self, KeptData};
+use crate::report::again::Commands;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -64,157 +67,6 @@ pub struct Report {
     pub commands: Commands,
 }
 
-/// The program under test.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct Program {
-    /// The name of the system on the command line.
-    pub system: String,
-    /// The version that the first node reported.
-    pub version: Option<String>,
-    /// The path of the program.
-    pub path: Option<PathBuf>,
-}
-
-impl fmt::Display for Program {
-    /// Such as `etcd 3.5.1 (/usr/bin/etcd)`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.system)?;
-        self.version.iter().try_for_each(|version| write!(f, " {version}"))?;
-        self.path.iter().try_for_each(|path| write!(f, " ({})", path.display()))
-    }
-}
-
-/// Data of nodes that was kept after the run.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct KeptData {
-    /// The folder with the folders of all nodes.
-    pub path: PathBuf,
-    /// The total size in bytes.
-    pub bytes: u64,
-}
-
-/// Failures of nodes that no client saw as a wrong result. A `disagreement` makes the verdict `invalid`; the
-/// others make it `unknown` unless it is `invalid` anyway.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct Failings {
-    /// Nodes that ended by themselves, with the last line of their output.
-    pub ended: Vec<String>,
-    /// What did not recover after all faults were healed. Slow final reads are not included: the machine may be
-    /// the cause.
-    pub stuck: Vec<String>,
-    /// A difference between the data of two nodes at the same revision, or one that did not end.
-    pub disagreement: Option<String>,
-}
-
-/// The verdict of one checker.
-#[derive(Clone, Debug, Serialize)]
-pub struct Check {
-    /// The model that the history was checked against.
-    pub name: &'static str,
-    /// The verdict.
-    #[serde(flatten)]
-    pub verdict: Verdict,
-    /// What else it has found.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub remarks: Vec<String>,
-}
-
-impl Check {
-    /// The name of the check for lost commits. It needs more than the history, and is listed only if it found one.
-    pub const DURABILITY: &str = "durability";
-}
-
-/// What a client sent for an op, such as SQL statements.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Sent {
-    /// The op: its process, and its lines in the history.
-    pub op: String,
-    /// Each request.
-    pub requests: Vec<String>,
-}
-
-impl Sent {
-    /// What was sent for this op.
-    pub(crate) fn of(witness: &Witness, op: &WitnessOp, requests: Vec<String>) -> Sent {
-        let name = witness.name_of(op).map_or_else(String::new, |name| format!("{name}, "));
-        let last = op.completed.map_or_else(String::new, |line| format!(" to {line}"));
-        Sent { op: format!("{name}process {}, index {}{last}", op.process, op.invoked), requests }
-    }
-}
-
-/// A kind of fault that was requested, and that the verdict says nothing about.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Untested {
-    /// The kind of fault.
-    pub fault: &'static str,
-    /// Why it was not tested.
-    pub why: &'static str,
-}
-
-impl Untested {
-    /// Why a kind of fault is untested, if it is. `effects` tells for each injected one whether it had an effect.
-    pub(crate) fn why(
-        missed_moment: bool,
-        effects: impl Iterator<Item = bool>,
-        was_skipped: bool,
-    ) -> Option<&'static str> {
-        match effects.max() {
-            _ if missed_moment => Some("was not injected by a step whose moment never came"),
-            Some(true) => None,
-            Some(false) => Some("had no effect"),
-            None if was_skipped => Some("could not be injected"),
-            None => Some("was not injected: the run was too short"),
-        }
-    }
-}
-
-impl fmt::Display for Untested {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.fault, self.why)
-    }
-}
-
-/// A fault that was injected and healed.
-#[derive(Clone, Debug, Serialize)]
-pub struct FaultReport {
-    /// The fault, with the names of the nodes or links.
-    #[serde(flatten)]
-    pub fault: Fault,
-    /// When it was requested.
-    pub began: Time,
-    /// When its end was requested.
-    pub heal_requested: Time,
-    /// When it was healed completely, and all nodes had been started again.
-    pub heal_effective: Time,
-    /// Client ops that were open when it took effect, or began before its end was requested.
-    pub ops: u64,
-    /// Whether it took effect.
-    pub took_effect: bool,
-    /// The fact that shows it, or that is missing.
-    pub because: String,
-    /// Both, as earlier releases wrote them.
-    #[doc(hidden)]
-    pub bite: Standing,
-}
-
-impl fmt::Display for FaultReport {
-    /// `2.003 s to 7.008 s: kill n1; took effect: n1 (process 81) ended by signal 9`
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&fault_line(
-            [self.began, self.heal_effective],
-            &self.fault,
-            self.took_effect,
-            &self.because,
-        ))
-    }
-}
-
-fn fault_line(times: [Time; 2], fault: &dyn fmt::Display, took_effect: bool, because: &str) -> String {
-    let [from, to] = times.map(|time| time.since(Time::default()).as_secs_f64());
-    let effect = if took_effect { "took effect" } else { "no effect" };
-    format!("{from:.3} s to {to:.3} s: {fault}; {effect}: {because}")
-}
-
 /// Each fault with a `text` for people.
 fn with_texts<S: Serializer>(faults: &[FaultReport], serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
@@ -224,22 +76,6 @@ fn with_texts<S: Serializer>(faults: &[FaultReport], serializer: S) -> Result<S:
         text: String,
     }
     serializer.collect_seq(faults.iter().map(|fault| WithText { fault, text: fault.to_string() }))
-}
-
-/// Whether a fault took effect, as earlier releases wrote it.
-#[doc(hidden)]
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Standing {
-    pub bit: bool,
-    pub because: String,
-}
-
-impl From<Effect> for Standing {
-    fn from(effect: Effect) -> Standing {
-        let bit = effect.is_observed();
-        let (Effect::Observed(because) | Effect::NotObserved(because)) = effect;
-        Standing { bit, because }
-    }
 }
 
 /// Figures of a run. They do not influence the verdict.
@@ -290,18 +126,23 @@ impl Figures {
 }
 
 impl Report {
+    /// The verdict as a type.
+    pub fn typed_verdict(&self) -> engine::Verdict {
+        engine::Verdict::of_word(self.verdict)
+    }
+
     /// The exit code: 0 valid, 1 invalid, 2 unknown.
     pub fn exit_code(&self) -> u8 {
-        match self.verdict {
-            "valid" => 0,
-            "invalid" => 1,
-            _ => 2,
+        match self.typed_verdict() {
+            engine::Verdict::Valid => 0,
+            engine::Verdict::Invalid => 1,
+            engine::Verdict::Unknown => 2,
         }
     }
 
     /// Whether the verdict is `valid`.
     pub fn is_valid(&self) -> bool {
-        self.exit_code() == 0
+        self.typed_verdict() == engine::Verdict::Valid
     }
 
     /// What the report page shows of it, beside the history. `harness check FOLDER` reads the same from `results.json`.

@@ -1,7 +1,6 @@
 //! A report, with the results that it has no field for.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use checker::Writes;
 use itertools::Itertools as _;
@@ -11,8 +10,8 @@ use serde::{Serialize, Serializer};
 use serde_json::json;
 use workload::application::Finding;
 
-use super::{Report, fault_line};
-use crate::system::{Layout, LeaderSource};
+use super::{OwnFaultReport, Report};
+use crate::settings::layout::{Layout, LeaderSource};
 
 /// All results of a run: the content of `results.json`.
 #[derive(Clone, Debug)]
@@ -32,35 +31,6 @@ pub struct Results {
     pub own_faults: Vec<OwnFaultReport>,
     /// What the run could not heal or remove, with the command that tries again.
     pub left: Option<String>,
-}
-
-/// A fault of the system file that was injected and healed. The fields mean the same as in a [`FaultReport`](super::FaultReport).
-#[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
-pub struct OwnFaultReport {
-    /// Its name.
-    pub fault: String,
-    /// The nodes for which its commands ran.
-    pub nodes: Nodes,
-    /// When it was requested.
-    pub began: Time,
-    /// When its end was requested.
-    pub heal_requested: Time,
-    /// When its command `heal` had ended.
-    pub heal_effective: Time,
-    /// The client ops that met it.
-    pub ops: u64,
-    /// Whether it took effect.
-    pub took_effect: bool,
-    /// The fact that shows it, or that is missing.
-    pub because: String,
-}
-
-impl fmt::Display for OwnFaultReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let fault = format!("{} {}", self.fault, self.nodes.iter().join(" "));
-        f.write_str(&fault_line([self.began, self.heal_effective], &fault, self.took_effect, &self.because))
-    }
 }
 
 impl Results {

@@ -13,17 +13,13 @@ use std::io;
 use std::sync::OnceLock;
 
 use nemesis::{Activity, DiskCounts, Kind, NodeId, Nodes, Trouble};
+use system_file::DISK_FAULTS;
 
 pub(crate) use self::recovery::FailedRecovery;
 use super::Cluster;
-use crate::overrides::Overrides;
-use crate::plan::Plan;
-use crate::system::find_with;
-use crate::system::interface::System;
-
-/// The faults that the file system of the harness can cause.
-pub(crate) const DISK_FAULTS: [Kind; 5] =
-    [Kind::Power, Kind::SlowDisk, Kind::FullDisk, Kind::FailedSync, Kind::BitFlip];
+use crate::cluster::interface::system::System;
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::Plan;
 
 /// The part of a run that needs the file system of the harness, if any.
 pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
@@ -34,14 +30,6 @@ pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrid
         Some("--schedule: the field `on`".to_owned())
     } else {
         overrides.mounts_disks.then(|| "--disk faulty".to_owned())
-    }
-}
-
-impl Plan {
-    /// Whether the nodes of this run get faulty disks.
-    pub fn mounts_disks(&self, overrides: &Overrides) -> bool {
-        find_with(&self.system, overrides)
-            .is_ok_and(|system| needs_mounts(self, &*system, overrides).is_some())
     }
 }
 

@@ -4,10 +4,9 @@
 //! writes it back when the run ends.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
 use faulty_disk::{Counts, Disk, Flip, Guard, HELPER, Settings};
 use itertools::Itertools as _;
@@ -17,7 +16,7 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
 use super::recovery::Recovery;
-use crate::system::addresses::Endpoints;
+use crate::cluster::addresses::Endpoints;
 
 /// The random stream of disks, apart from those of the schedule.
 const STREAM: u64 = 1 << 50;
@@ -43,8 +42,9 @@ pub(crate) struct NodeDisk {
     data: PathBuf,
     /// The plain folder when the disk took it over. The node does not see later changes.
     taken_over: Listing,
-    /// What it had done when each active trouble began, and when the node's process started.
-    before: Vec<(Trouble, Counts)>,
+    /// Each active trouble, with what the disk had done when it began.
+    troubles: Vec<(Trouble, Counts)>,
+    /// What the disk had done when the node's process started.
     at_start: Counts,
     /// The last flipped bit.
     flip: Option<Flip>,
@@ -67,21 +67,18 @@ impl MountedDisks {
         let Some(settings) = self.settings else { return Ok(()) };
         let data = endpoints.data();
         let disk = Disk::open(&data, &endpoints.folder.join("disk.sock"), settings)?;
-        let (before, at_start) = Default::default();
-        self.nodes.insert(
-            node,
-            NodeDisk {
-                disk,
-                taken_over: list(&data)?,
-                data,
-                damaged_files: Vec::new(),
-                before,
-                at_start,
-                flip: None,
-                power_failures: 0,
-                recovery: None,
-            },
-        );
+        let own = NodeDisk {
+            disk,
+            taken_over: list(&data)?,
+            data,
+            troubles: Vec::new(),
+            at_start: Counts::default(),
+            flip: None,
+            power_failures: 0,
+            damaged_files: Vec::new(),
+            recovery: None,
+        };
+        self.nodes.insert(node, own);
         Ok(())
     }
 
@@ -197,15 +194,16 @@ impl NodeDisk {
     }
 
     pub(super) fn begin(&mut self, trouble: Trouble) {
-        self.before.push((trouble, self.disk.counts()));
+        self.troubles.push((trouble, self.disk.counts()));
         self.set(trouble, true);
     }
 
     /// Returns what the trouble has done.
     pub(super) fn end(&mut self, trouble: Trouble) -> DiskCounts {
         self.set(trouble, false);
-        let before = self.before.extract_if(.., |(begun, _)| *begun == trouble).last();
-        let (before, now) = (before.map(|(_, counts)| counts).unwrap_or_default(), self.disk.counts());
+        let ended = self.troubles.extract_if(.., |(begun, _)| *begun == trouble).last();
+        let before = ended.map(|(_, counts)| counts).unwrap_or_default();
+        let now = self.disk.counts();
         match trouble {
             Trouble::Slow(_) => DiskCounts { slowed: now.slowed - before.slowed, ..DiskCounts::default() },
             Trouble::Full => DiskCounts { errors: now.refused - before.refused, ..DiskCounts::default() },
@@ -230,7 +228,10 @@ impl NodeDisk {
 
     /// Whether a process could start on it now.
     pub(super) fn is_usable(&self) -> bool {
-        !self.before.iter().any(|(trouble, _)| matches!(trouble, Trouble::Full | Trouble::Slow(Pace::Stuck)))
+        !self
+            .troubles
+            .iter()
+            .any(|(trouble, _)| matches!(trouble, Trouble::Full | Trouble::Slow(Pace::Stuck)))
     }
 
     /// Whether the node's process had a right to end: it got an error, or its data may be corrupt. A flipped bit can
@@ -256,7 +257,8 @@ impl NodeDisk {
     /// Deletes all files, for a new member.
     pub(crate) fn erase(&mut self) {
         self.disk.erase();
-        (self.flip, self.recovery) = (None, None);
+        self.flip = None;
+        self.recovery = None;
     }
 }
 
@@ -266,7 +268,8 @@ fn list(top: &Path) -> io::Result<Listing> {
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(top.join(&folder))? {
             let entry = entry?;
-            let (path, about) = (folder.join(entry.file_name()), entry.metadata()?);
+            let path = folder.join(entry.file_name());
+            let about = entry.metadata()?;
             if about.is_dir() {
                 folders.push(path.clone());
                 listing.insert(path, None);

@@ -1,30 +1,82 @@
 //! The interface for a place where nodes run: behind [`proxies`] on loopback, in a [`private`] network, or on
 //! hosts where they are [`running`] already.
 
-pub(crate) mod private;
-pub(crate) mod proxies;
+mod private;
+mod proxies;
 mod running;
 mod toxiproxy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever};
 use nemesis_net::{Launch, LaunchError, Process};
 
+use crate::cluster::addresses::ClusterMap;
+use crate::cluster::interface::system::System;
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::plan::{NetworkKind, Plan};
-use crate::registry;
-use crate::system::addresses::ClusterMap;
-use crate::system::interface::System;
-use crate::system::layout::Layout;
+use crate::settings::Settings;
+use crate::settings::plan::NetworkKind;
+
+/// The places that `--network` can choose.
+pub(crate) static NETWORKS: &[PlaceEntry] = &[private::ENTRY, proxies::ENTRY];
+
+/// Opens a place, and writes the addresses of all nodes to the map.
+type Open = for<'a> fn(Opening<'a>, &'a mut ClusterMap) -> BoxFuture<'a, Result<Box<dyn Place>, Error>>;
+
+/// A place where nodes run, for `--network` and the key `network` of a system file.
+#[derive(Debug)]
+pub struct PlaceEntry {
+    name: &'static str,
+    description: &'static str,
+    open: Open,
+}
+
+impl PlaceEntry {
+    /// Its name.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// A description in one line.
+    pub fn description(&self) -> &'static str {
+        self.description
+    }
+}
 
 /// Starts and connects the nodes, and carries out the faults of links. Those calls block.
 pub(crate) trait Place: Send + Sync {
     /// Starts a program on the host of this node.
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError>;
+
+    /// Whether the harness starts and ends the process of this node. If not, it only waits until the node serves.
+    fn controls(&self, _node: NodeId) -> bool {
+        true
+    }
+
+    /// The least time from one question to this node to the next.
+    fn min_poll_interval(&self, _node: NodeId) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Whether the addresses of the nodes mean the same after the run. Only then may `harness heal` repeat a command.
+    fn addresses_outlive_run(&self) -> bool {
+        true
+    }
+
+    /// The node as the user knows it.
+    fn name(&self, node: NodeId) -> String {
+        node.to_string()
+    }
+
+    /// Why this node does not serve, with the remedy if the place knows one.
+    fn explain(&self, _node: NodeId, refusal: &str) -> String {
+        refusal.to_owned()
+    }
 
     /// This process is the node from now on.
     fn announce(&self, _node: NodeId, _pid: u32) {}
@@ -65,26 +117,30 @@ pub(crate) trait Place: Send + Sync {
 #[derive(Clone, Copy)]
 pub(crate) struct Opening<'a> {
     pub(super) system: &'a dyn System,
-    pub(super) layout: &'a Layout,
-    pub(super) plan: &'a Plan,
+    pub(super) settings: &'a Settings,
     pub(super) folder: &'a Folder,
 }
 
 /// Opens the place of a run, and gives each node its addresses.
 pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap), Error> {
-    let is_private = run.plan.is_private() || run.system.needs_private_network();
-    let network = if is_private { NetworkKind::Private } else { NetworkKind::Proxy };
-    let entry = registry::place(network.as_str()).expect("the registry has every network");
-
-    let (nodes, dial, second_ports) = Default::default();
-    let mut map = ClusterMap { token: token(run.folder), nodes, dial, second_ports };
-    // No flag chooses the place of nodes that already run, so it is not in the registry.
-    let place = if run.layout.has_running_nodes() {
-        running::open(run, &mut map).await?
-    } else {
-        (entry.open)(run, &mut map).await?
+    let mut map = ClusterMap {
+        token: token(run.folder),
+        nodes: BTreeMap::new(),
+        dial: BTreeMap::new(),
+        second_ports: BTreeMap::new(),
     };
+    let place = (choose(run).open)(run, &mut map).await?;
     Ok((place, map))
+}
+
+fn choose(run: Opening<'_>) -> &'static PlaceEntry {
+    // The system decides on this place, and no flag does.
+    if run.settings.layout.has_running_nodes() {
+        return &running::ENTRY;
+    }
+    let is_private = run.settings.plan.is_private() || run.system.needs_private_network();
+    let network = if is_private { NetworkKind::Private } else { NetworkKind::Proxy };
+    NETWORKS.iter().find(|entry| entry.name == network.as_str()).expect("every network has a place")
 }
 
 /// The cluster's name. It differs in every run on this machine, so a node that connects to another run is

@@ -9,15 +9,14 @@ use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, Packet
 use nemesis_net::{Launch, LaunchError, Process, Supervisor, process};
 use private_net::{HELPER, Settings, address, on_host, variable_on_host};
 
-use super::{Opening, Place};
+use super::{Opening, Place, PlaceEntry};
+use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::error::Error;
-use crate::registry::PlaceEntry;
-use crate::system::addresses::{ClusterMap, Endpoints};
 
 /// The file of `--capture` in the folder of a run.
 const CAPTURE: &str = "traffic.pcapng";
 
-pub(crate) const ENTRY: PlaceEntry = PlaceEntry {
+pub(super) const ENTRY: PlaceEntry = PlaceEntry {
     name: "private",
     description: "each node has its own IP address, and faults act on individual packets; needs user namespaces",
     open: |run, map| Box::pin(async move { Private::open(run, map) }),
@@ -32,9 +31,11 @@ struct Private {
 
 impl Private {
     fn open(
-        Opening { layout, plan, folder, .. }: Opening<'_>,
+        Opening { settings, folder, .. }: Opening<'_>,
         map: &mut ClusterMap,
     ) -> Result<Box<dyn Place>, Error> {
+        let layout = &settings.layout;
+        let plan = &settings.plan;
         let failed = |source| Error::Machine { what: "the private network", source };
         let nodes = layout.roles.nodes();
         let capture = plan.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
@@ -79,6 +80,11 @@ impl Place for Private {
             refuses_root: false,
             ..launch
         })
+    }
+
+    /// After the run, they mean other machines.
+    fn addresses_outlive_run(&self) -> bool {
+        false
     }
 
     fn listening(&self, node: NodeId) -> BTreeSet<SocketAddr> {

@@ -9,12 +9,11 @@ use nemesis_net::process::Settings;
 use nemesis_net::{Launch, LaunchError, Port, Process, Supervisor};
 
 use super::toxiproxy::Toxiproxy;
-use super::{Opening, Place};
+use super::{Opening, Place, PlaceEntry};
+use crate::cluster::addresses::{ClusterMap, Endpoints, Links};
 use crate::error::Error;
-use crate::registry::PlaceEntry;
-use crate::system::addresses::{ClusterMap, Endpoints, Links};
 
-pub(crate) const ENTRY: PlaceEntry = PlaceEntry {
+pub(super) const ENTRY: PlaceEntry = PlaceEntry {
     name: "proxy",
     description: "all nodes are on loopback, and each link is a TCP proxy",
     open: |run, map| Box::pin(Proxies::open(run, map)),
@@ -31,7 +30,8 @@ struct Proxies {
 
 impl Proxies {
     async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-        let Opening { system, plan, folder, .. } = run;
+        let Opening { system, settings, folder } = run;
+        let plan = &settings.plan;
         let mut ports = Vec::new();
         let mut reserve = || match Port::reserve() {
             Ok(port) => Ok(ports.push_mut(port).address()),

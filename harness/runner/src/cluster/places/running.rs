@@ -5,16 +5,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::time::Duration;
 
+use connection::Remote;
 use nemesis::{ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, NodeId, Sever};
 use nemesis_net::process::Settings;
 use nemesis_net::{Launch, LaunchError, Network, Port, Process, Supervisor};
+use system_url::Host;
 
-use super::{Opening, Place};
+use super::{Opening, Place, PlaceEntry};
+use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::error::Error;
-use crate::system::addresses::{ClusterMap, Endpoints};
+
+/// How often a node that already runs is asked. Each question may be a login, which its operators see in the log.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) const ENTRY: PlaceEntry = PlaceEntry {
+    name: "running",
+    description: "some or all nodes already run, on any hosts",
+    open: |run, map| Box::pin(open(run, map)),
+};
 
 struct Hosts {
+    /// The host and the system of each node that already runs.
+    running: BTreeMap<NodeId, (Host, Remote)>,
     supervisor: Supervisor,
     /// None after the run: removing its data must not wait for a transaction on a connection that is held.
     proxies: Option<Network>,
@@ -23,27 +37,36 @@ struct Hosts {
 }
 
 /// The `peer` address of a node that already runs is its real one, and its `client` address may be a proxy.
-pub(super) async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-    let Opening { system, layout, plan, folder } = run;
-    let mut remote = Vec::new();
-    for (nodes, running) in &layout.running {
-        let addresses = running.open().await.map_err(Error::Plan)?;
-        let hosts = nodes.iter().zip(&running.url.hosts).zip(addresses);
-        remote.extend(hosts.map(|((node, host), real)| (*node, host, real, &running.login.transport)));
+async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
+    let Opening { system, settings, folder } = run;
+    let layout = &settings.layout;
+    let plan = &settings.plan;
+
+    // Look up the nodes that already run.
+    let mut running = BTreeMap::new();
+    let mut real_addresses = BTreeMap::new();
+    for (nodes, remote) in &layout.running {
+        let addresses = remote.open().await.map_err(|error| Error::Plan(error.to_string()))?;
+        real_addresses.extend(nodes.iter().copied().zip(addresses));
+        for (node, host) in nodes.iter().zip(&remote.url.hosts) {
+            running.insert(*node, (host.clone(), remote.clone()));
+        }
     }
 
+    // Put a proxy in front of each, if the run disturbs links.
     let disturbs_links =
         plan.faults().as_slice().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
-    if let Some((_, host, ..)) = remote.iter().find(|(_, host, ..)| disturbs_links && host.socket.is_some()) {
+    if let Some((host, _)) = running.values().find(|(host, _)| disturbs_links && host.socket.is_some()) {
         return Err(Error::Plan(format!("faults of links need TCP, and {host} is a Unix socket")));
     }
-    let links = remote.iter().map(|(node, _, real, _)| (from_clients(*node), *real));
+    let links = real_addresses.iter().map(|(node, real)| (from_clients(*node), *real));
     let proxies = Network::open(links.filter(|_| disturbs_links).collect::<Vec<_>>()).await?;
     proxies.seed(plan.seed);
-    for (node, host, real, transport) in remote {
+    for (node, real) in real_addresses {
+        let (host, remote) = &running[&node];
         let entrance = proxies.entrance(from_clients(node));
         if let Some(entrance) = entrance {
-            transport.add_route(entrance, host, real);
+            remote.login.transport.add_route(entrance, host, real);
             let routed = proxies.route_via(from_clients(node), real, &host.to_string());
             routed.map_err(|source| Error::Machine { what: "a proxy for clients", source })?;
         }
@@ -51,12 +74,13 @@ pub(super) async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<d
         map.nodes.insert(node, Endpoints { client, peer: real, metrics: real, folder: folder.node(node)? });
     }
 
+    // Give the other nodes ports on loopback.
     let mut ports = Vec::new();
     let mut reserve = || match Port::reserve() {
         Ok(port) => Ok(ports.push_mut(port).address()),
         Err(source) => Err(Error::Machine { what: "a free port on loopback", source }),
     };
-    for node in layout.roles.nodes().into_iter().filter(|node| layout.running_at(*node).is_none()) {
+    for node in layout.roles.nodes().into_iter().filter(|node| !running.contains_key(node)) {
         let client = reserve()?;
         let has_one_port = layout.ports[&node].peer == layout.ports[&node].client;
         let peer = if has_one_port { client } else { reserve()? };
@@ -66,6 +90,7 @@ pub(super) async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<d
     let settings = Settings::on(plan.cores).deleting_sockets_in(folder.file("nodes"));
     let settings = if system.leaves_shared_memory() { settings.with_own_shared_memory() } else { settings };
     Ok(Box::new(Hosts {
+        running,
         supervisor: Supervisor::start_with(settings)?,
         proxies: Some(proxies),
         _ports: ports,
@@ -90,6 +115,22 @@ impl Hosts {
 impl Place for Hosts {
     fn spawn(&self, _: NodeId, launch: Launch) -> Result<Process, LaunchError> {
         self.supervisor.spawn(launch)
+    }
+
+    fn controls(&self, node: NodeId) -> bool {
+        !self.running.contains_key(&node)
+    }
+
+    fn min_poll_interval(&self, node: NodeId) -> Duration {
+        if self.controls(node) { Duration::ZERO } else { POLL_INTERVAL }
+    }
+
+    fn name(&self, node: NodeId) -> String {
+        self.running.get(&node).map_or_else(|| node.to_string(), |(host, _)| host.to_string())
+    }
+
+    fn explain(&self, node: NodeId, refusal: &str) -> String {
+        self.running.get(&node).map_or_else(|| refusal.to_owned(), |(_, remote)| remote.explain(refusal))
     }
 
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {

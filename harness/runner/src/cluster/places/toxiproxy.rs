@@ -80,7 +80,7 @@ impl Toxiproxy {
         run: &str,
         network: &Network,
         links: Vec<(Link, SocketAddr)>,
-    ) -> Result<Toxiproxy, crate::Error> {
+    ) -> Result<Toxiproxy, crate::error::Error> {
         let client = Client::new(url)?;
         client.version().await?;
         let breakdown = Breakdown { cause: Arc::default(), ways: network.ways() };
@@ -109,7 +109,7 @@ impl Toxiproxy {
         network: &Network,
         link: Link,
         target: SocketAddr,
-    ) -> Result<(), crate::Error> {
+    ) -> Result<(), crate::error::Error> {
         let names = self.proxies.entry(link).or_default();
         let name = format!("{run}-{}-{}-{}", link.from, link.to, names.len() + 1);
         // It is removed again even if the answer does not come.
@@ -120,7 +120,7 @@ impl Toxiproxy {
         if let Err(error) = reached
             && error.kind() != io::ErrorKind::ConnectionReset
         {
-            return Err(crate::Error::Plan(format!(
+            return Err(crate::error::Error::Plan(format!(
                 "--toxiproxy {}: its proxy at {} cannot be reached ({error}); it must run on this machine",
                 self.client.url(),
                 proxy.listen

@@ -26,6 +26,7 @@ use wire::etcdserverpb as pb;
 use wire::etcdserverpb::cluster_server::{self, ClusterServer};
 use workload::redis::{Answer, Reply};
 
+use crate::clients::redis::resp;
 use crate::cluster::Cluster;
 use crate::folder::Folder;
 use crate::play::{Player, Recovery};
@@ -34,7 +35,7 @@ use crate::protocol::{Client, NodeStatus, Probe, Protocol};
 use crate::recorder::Recorder;
 use crate::redis::cache::Cache;
 use crate::system::{ClusterMap, Endpoints, System};
-use crate::{Plan, Reads, Silent, etcd, kurrent, redis};
+use crate::{Plan, Reads, Silent, etcd, kurrent};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
@@ -267,7 +268,7 @@ async fn serve_cache(listener: TcpListener, n2: SocketAddr, commands: mpsc::Send
     let mut member = 7;
     loop {
         let (mut stream, _) = listener.accept().await.unwrap();
-        let received = redis::resp::receive(&mut stream, &mut BytesMut::new()).await;
+        let received = resp::receive(&mut stream, &mut BytesMut::new()).await;
         let Ok(Answer::Reply(Reply::List(words))) = received else { continue };
         let words = words.iter().map(|word| match word {
             Reply::Text(text) => String::from_utf8_lossy(text),

@@ -1,0 +1,111 @@
+//! A module of `runner` imports from lower layers only, so there is no circle among them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use super::imports::{Graph, Import, graph};
+use super::{names_in, rows_below};
+
+const TABLE_HEADER: &str = "| Layer | Module | Used only by | Contents |";
+
+/// A module's row in the table of layers.
+struct Row {
+    layer: u8,
+    /// Empty if all higher layers may use it.
+    users: Vec<&'static str>,
+}
+
+/// The rows of the table, by module name.
+fn table() -> BTreeMap<&'static str, Row> {
+    let mut rows = BTreeMap::new();
+    for [layer, modules, users, _contents] in rows_below(TABLE_HEADER) {
+        for name in names_in(modules) {
+            let row = Row { layer: layer.parse().unwrap(), users: names_in(users) };
+            assert!(rows.insert(name, row).is_none(), "architecture.md lists the module {name} twice");
+        }
+    }
+    rows
+}
+
+fn runner() -> Graph {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../harness/runner/src");
+    graph(&|file| fs::read_to_string(source.join(file)).ok())
+}
+
+/// What is wrong with these imports, as sentences.
+fn violations(graph: &Graph) -> Vec<String> {
+    let table = table();
+    let mut violations = Vec::new();
+    for Import { file, from, to } in &graph.imports {
+        let (Some(own), Some(theirs)) = (table.get(from.as_str()), table.get(to.as_str())) else {
+            violations
+                .push(format!("{file} imports {to}, and one of the two has no layer in architecture.md"));
+            continue;
+        };
+        if theirs.layer >= own.layer {
+            violations.push(format!("{file} (layer {}) imports {to} (layer {})", own.layer, theirs.layer));
+        } else if !theirs.users.is_empty() && !theirs.users.contains(&from.as_str()) {
+            violations.push(format!("{file} imports {to}, which is only for {}", theirs.users.join(", ")));
+        }
+    }
+    violations
+}
+
+#[test]
+fn modules_import_lower_layers_only() {
+    let graph = runner();
+    assert!(!graph.imports.is_empty(), "the source of runner was not understood");
+    assert_eq!(violations(&graph), Vec::<String>::new());
+}
+
+#[test]
+fn table_lists_every_module() {
+    let listed: BTreeSet<String> = table().into_keys().map(str::to_owned).collect();
+    assert_eq!(listed, runner().modules);
+}
+
+#[test]
+fn wrong_imports_are_found() {
+    const ROOT: &str = "
+        mod clients {} mod cluster; mod error {} mod execution {} mod report {} mod systems;
+        pub use error::Error;
+        pub use execution::{drive, play::Player as Nemesis};
+        pub use system_url::Password;";
+    let is_wrong = |changed: &str, code: &str| {
+        let read = |file: &str| match file {
+            "lib.rs" => Some(ROOT.to_owned()),
+            _ if file == changed => Some(code.to_owned()),
+            "cluster/mod.rs" => Some("mod start;".to_owned()),
+            "cluster/start.rs" | "systems.rs" => Some(String::new()),
+            _ => None,
+        };
+        !violations(&graph(&read)).is_empty()
+    };
+
+    for code in [
+        "use crate::report::Report;",
+        "use super::super::report;",
+        "use crate::{error::Error, execution::{self, drive}};",
+        "use crate::drive::Drive;",
+        "use crate::{Error, Nemesis};",
+        "use crate::*;",
+        "use crate as root;",
+        "mod inner { use super::super::super::report; }",
+        "fn quote<'a>() -> char { '\"'; crate::report::quote::<u8>() }",
+        "#[cfg(test)] use std::{fs, io}; use crate::report;",
+    ] {
+        assert!(is_wrong("cluster/start.rs", code), "{code}");
+    }
+    for code in [
+        "use crate::{Error, Password, error};",
+        "use super::report;",
+        "mod inner { use super::super::report; }",
+        "/// [`crate::report`]\nconst TEXTS: [&str; 2] = [\"\\\" crate::report\", r#\"\" crate::report\"#];",
+        "#[cfg(test)] mod tests { use crate::report; }",
+    ] {
+        assert!(!is_wrong("cluster/start.rs", code), "{code}");
+    }
+    assert!(is_wrong("systems.rs", "use crate::clients;"), "only the registry names clients");
+    assert!(!is_wrong("systems.rs", "use crate::report;"));
+}

@@ -1,0 +1,28 @@
+//! Why a system that already runs cannot be reached.
+
+use std::io;
+use std::net::SocketAddr;
+
+use system_url::Host;
+
+/// Why the certificates or the hosts of a URL cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct OpenError(#[from] Problem);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Problem {
+    #[error("cannot find the host {name}: {why}")]
+    Lookup { name: String, why: io::Error },
+    #[error("{host} is the same node as an earlier address, {address}")]
+    SameNode { host: Host, address: SocketAddr },
+    #[cfg(feature = "tls")]
+    #[error("cannot use {}: {why}", file.display())]
+    Certificate { file: std::path::PathBuf, why: Box<dyn std::error::Error + Send + Sync> },
+    #[cfg(feature = "tls")]
+    #[error("there is no certificate of an authority to trust; name one with ?ca=FILE")]
+    NoAuthority,
+    #[cfg(not(feature = "tls"))]
+    #[error("built without the feature `tls`")]
+    WithoutTls,
+}

@@ -1,0 +1,101 @@
+//! A system that already runs, on hosts of its own.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use system_url::{Host, Resolved, Url};
+use tokio::net::lookup_host;
+use tokio::time::timeout;
+
+use crate::error::{OpenError, Problem};
+use crate::login::Login;
+use crate::transport::Transport;
+
+/// How long the lookup of a name may take.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The nodes that a URL names. Clones share their routes.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Remote {
+    /// It names the user and the database of `login`.
+    pub url: Url,
+    /// The login of its clients.
+    pub login: Login,
+}
+
+impl Remote {
+    /// The nodes of this URL. Nothing is read or looked up before [`Remote::open`].
+    pub fn new(Resolved { url, password, .. }: Resolved) -> Remote {
+        let login = Login {
+            user: url.user.clone(),
+            password,
+            database: url.database.clone(),
+            transport: Transport::remote(url.tls.clone()),
+            startup: url.startup.clone(),
+        };
+        Remote { url, login }
+    }
+
+    /// Whether it needs TLS, and this build lacks the feature `tls`.
+    pub fn lacks_tls(&self) -> bool {
+        self.url.tls.is_some() && !cfg!(feature = "tls")
+    }
+
+    /// Reads the certificates and looks up the hosts. From then on, clients can use the addresses that it returns.
+    pub async fn open(&self) -> Result<Vec<SocketAddr>, OpenError> {
+        self.login.transport.load_certificates()?;
+        let mut addresses = Vec::new();
+        for host in &self.url.hosts {
+            let address = if host.socket.is_some() {
+                self.address_of_socket(host)
+            } else {
+                look_up(host).await.map_err(|why| Problem::Lookup { name: host.name.clone(), why })?
+            };
+            if addresses.contains(&address) {
+                return Err(Problem::SameNode { host: host.clone(), address }.into());
+            }
+            self.login.transport.add_route(address, host, address);
+            addresses.push(address);
+        }
+        Ok(addresses)
+    }
+
+    /// A Unix socket is known by its position in the URL, and by the port 0.
+    fn address_of_socket(&self, host: &Host) -> SocketAddr {
+        let position = self.url.hosts.iter().take_while(|other| other.socket != host.socket).count();
+        let position = u32::try_from(position).expect("a URL has few hosts");
+        SocketAddr::from((Ipv4Addr::from_bits(position), 0))
+    }
+
+    /// The reason why a node does not serve, with the remedy if it is one of the usual ones.
+    pub fn explain(&self, why: &str) -> String {
+        let has = |words: &[&str]| words.iter().any(|word| why.to_lowercase().contains(word));
+        let is_about_login = has(&["password", "noauth", "access denied", "user name is empty"]);
+        let remedy = if has(&["unknownissuer", "badsignature", "causedasendentity"]) {
+            return "its certificate is not from a trusted authority; name that authority, or a self-signed certificate, with ?ca=FILE".to_owned();
+        } else if has(&["unsupportedcertversion"]) {
+            return "its certificate has version 1, which cannot name a host; issue one with a subjectAltName".to_owned();
+        } else if has(&["no database selected"]) {
+            "; end the URL with /DATABASE".to_owned()
+        } else if is_about_login && self.login.password.is_empty() {
+            format!("; no password was found in the URL or in {}", self.url.password_sources())
+        } else if has(&["does not offer tls", "does not have this capability"]) {
+            "; ?sslmode=disable connects without encryption".to_owned()
+        } else if self.url.tls.is_none() && has(&["no encryption", "insecure transport"]) {
+            "; ?sslmode=verify-full or ?ca=FILE switches TLS on".to_owned()
+        } else {
+            String::new()
+        };
+        format!("{}{remedy}", why.trim_end_matches('.'))
+    }
+}
+
+async fn look_up(host: &Host) -> io::Result<SocketAddr> {
+    let Ok(found) = timeout(LOOKUP_TIMEOUT, lookup_host((host.name.as_str(), host.port))).await else {
+        return Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {LOOKUP_TIMEOUT:?}")));
+    };
+    // Servers announce each other by their IPv4 addresses, if they have both kinds.
+    found?.min().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "it has no address"))
+}

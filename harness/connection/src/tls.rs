@@ -1,0 +1,168 @@
+//! TLS for clients, by `rustls`. There is no way to switch verification off.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use system_url::TlsSettings;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::client::WebPkiServerVerifier;
+use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
+
+use crate::error::Problem;
+use crate::transport::{Secured, Stream};
+
+/// The certificates of a URL, read and checked.
+pub(crate) struct Tls {
+    config: ClientConfig,
+    #[cfg(feature = "mysql")]
+    mysql: mysql_async::SslOpts,
+}
+
+impl Tls {
+    pub(crate) fn load(settings: &TlsSettings) -> Result<Tls, Problem> {
+        // Decide which servers are trusted.
+        let mut trusted = match &settings.ca {
+            Some(path) => certificates(path)?,
+            None => rustls_native_certs::load_native_certs().certs,
+        };
+        let mut roots = RootCertStore::empty();
+        trusted.retain(|certificate| roots.add(certificate.clone()).is_ok());
+        #[expect(
+            deprecated,
+            reason = "the other provider adds post-quantum key exchange, and minutes of C to the build"
+        )]
+        let provider = Arc::new(ring::default_provider());
+        let usual =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
+        let usual = usual.map_err(|_| Problem::NoAuthority)?;
+        let pinned = if settings.ca.is_some() { trusted.clone() } else { Vec::new() };
+        let verifier = Arc::new(Verifier { usual, pinned, ignores_name: settings.ignores_name });
+
+        // Add the certificate that clients show, if there is one.
+        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let builder = builder
+            .expect("ring supports TLS 1.2 and 1.3")
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        let config = match settings.certificate.as_ref().zip(settings.key.as_ref()) {
+            Some((certificate, key)) => {
+                let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| unreadable(key, error))?;
+                let config = builder.with_client_auth_cert(certificates(certificate)?, secret);
+                config.map_err(|error| unreadable(key, error))?
+            }
+            None => builder.with_no_client_auth(),
+        };
+        Ok(Tls {
+            config,
+            #[cfg(feature = "mysql")]
+            mysql: mysql_options(settings, &trusted),
+        })
+    }
+
+    pub(crate) async fn connect(
+        &self,
+        stream: Stream,
+        name: String,
+        alpn: Option<&str>,
+    ) -> io::Result<Secured> {
+        let mut config = self.config.clone();
+        config.alpn_protocols.extend(alpn.map(Vec::from));
+        let name = ServerName::try_from(name).map_err(io::Error::other)?;
+        let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
+        let stream = connected.map_err(|error| io::Error::new(error.kind(), format!("TLS: {error}")))?;
+        let (_, connection) = stream.get_ref();
+        let certificate = connection.peer_certificates().and_then(<[_]>::first).map(|shown| shown.to_vec());
+        Ok(Secured { stream: Box::new(stream), certificate })
+    }
+
+    #[cfg(feature = "mysql")]
+    pub(crate) fn for_mysql(&self, name: String) -> mysql_async::SslOpts {
+        self.mysql.clone().with_danger_tls_hostname_override(Some(name))
+    }
+}
+
+#[cfg(feature = "mysql")]
+fn mysql_options(settings: &TlsSettings, trusted: &[CertificateDer<'_>]) -> mysql_async::SslOpts {
+    let files = settings.certificate.clone().zip(settings.key.clone());
+    let identity =
+        files.map(|(certificate, key)| mysql_async::ClientIdentity::new(certificate.into(), key.into()));
+    mysql_async::SslOpts::default()
+        .with_disable_built_in_roots(true)
+        .with_root_certs(trusted.iter().map(|certificate| certificate.to_vec().into()).collect())
+        .with_client_identity(identity)
+}
+
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Problem> {
+    let text = history::read_text(path).map_err(|error| unreadable(path, error))?;
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    let all = all.map_err(|error| unreadable(path, error))?;
+    if all.is_empty() { Err(unreadable(path, "it has no certificate in PEM format")) } else { Ok(all) }
+}
+
+fn unreadable(path: &Path, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Problem {
+    Problem::Certificate { file: path.to_owned(), why: why.into() }
+}
+
+/// The usual verification, with the two exceptions that databases need.
+#[derive(Debug)]
+struct Verifier {
+    usual: Arc<WebPkiServerVerifier>,
+    /// The content of `ca`. A server may show one of these itself, as a self-signed PostgreSQL does. That
+    /// identifies the server, so the certificate need not name it.
+    pinned: Vec<CertificateDer<'static>>,
+    ignores_name: bool,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let result = self.usual.verify_server_cert(shown, intermediates, name, ocsp, now);
+        let Err(Error::InvalidCertificate(error)) = &result else { return result };
+        // The dates are checked first and the name last, so neither exception hides an earlier problem.
+        let is_pinned = self.pinned.contains(shown);
+        let is_excused = match error {
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+                self.ignores_name || is_pinned
+            }
+            // `rustls` has no variant of its own for an authority's certificate in the place of a server's.
+            CertificateError::Other(why) => is_pinned && format!("{why:?}").contains("CaUsedAsEndEntity"),
+            _ => false,
+        };
+        if is_excused { Ok(ServerCertVerified::assertion()) } else { result }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.usual.supported_verify_schemes()
+    }
+}

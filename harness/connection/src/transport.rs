@@ -1,0 +1,178 @@
+//! The way from a client to a node.
+//!
+//! A run knows each node by an IP address and a port. For a node that already runs, that is not enough: TLS needs its
+//! name, the name may point to another machine after a failover, and a proxy of the harness may stand in front of it.
+//! A node behind a Unix socket has an address with the port 0, at which no connection can arrive by mistake.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+use std::{fmt, io};
+
+use system_url::{Host, TlsSettings};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+
+use crate::error::Problem;
+use crate::tls::Tls;
+
+/// How long a node on this machine has to answer a probe.
+pub const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a node that may be far away has to answer a probe, which includes TLS and a login.
+const REMOTE_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A connection with or without TLS. What is written must be flushed.
+pub type Stream = Box<dyn Duplex>;
+
+/// What a [`Stream`] can do.
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
+
+/// A connection after the handshake of TLS, if there was one.
+#[non_exhaustive]
+pub struct Secured {
+    /// The connection.
+    pub stream: Stream,
+    /// The server's certificate in DER.
+    pub certificate: Option<Vec<u8>>,
+}
+
+/// Connects to nodes. By default, it makes a plain connection to the given address.
+#[derive(Clone, Default)]
+pub struct Transport(Option<Arc<Shared>>);
+
+/// The state of a transport to nodes that already run.
+struct Shared {
+    settings: Option<TlsSettings>,
+    tls: OnceLock<Tls>,
+    /// By the address that clients are given.
+    routes: Mutex<BTreeMap<SocketAddr, Route>>,
+}
+
+#[derive(Clone)]
+struct Route {
+    host: Host,
+    /// What the name meant when the run began.
+    real: SocketAddr,
+}
+
+impl Transport {
+    /// For nodes that already run.
+    pub(crate) fn remote(settings: Option<TlsSettings>) -> Transport {
+        Transport(Some(Arc::new(Shared { settings, tls: OnceLock::new(), routes: Mutex::default() })))
+    }
+
+    pub(crate) fn load_certificates(&self) -> Result<(), Problem> {
+        if let Some(Shared { settings: Some(settings), tls, .. }) = self.0.as_deref() {
+            let loaded = Tls::load(settings)?;
+            tls.get_or_init(|| loaded);
+        }
+        Ok(())
+    }
+
+    /// From now on, clients reach this host at `address`, which is its `real` address or that of a proxy.
+    pub fn add_route(&self, address: SocketAddr, host: &Host, real: SocketAddr) {
+        if let Some(mut routes) = self.routes() {
+            routes.retain(|_, route| route.real != real);
+            routes.insert(address, Route { host: host.clone(), real });
+        }
+    }
+
+    /// Whether the URL asks for TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.0.as_ref().is_some_and(|remote| remote.settings.is_some())
+    }
+
+    /// How long a node has to answer a probe.
+    pub fn probe_timeout(&self) -> Duration {
+        if self.0.is_some() { REMOTE_PROBE_TIMEOUT } else { PROBE_TIMEOUT }
+    }
+
+    /// The node as the user has named it.
+    pub fn host(&self, address: SocketAddr) -> Host {
+        self.route(address).map_or_else(|| address.into(), |route| route.host)
+    }
+
+    /// Where a connection to this node goes.
+    pub fn destination(&self, address: SocketAddr) -> Host {
+        let direct = self.route(address).filter(|route| route.real == address);
+        direct.map_or_else(|| address.into(), |route| route.host)
+    }
+
+    /// The address for a node that another node has referred to. None if the user has not named that node.
+    pub fn address_of(&self, named: &str) -> Option<SocketAddr> {
+        let real = named.parse().ok();
+        let Some(routes) = self.routes() else { return real };
+        let mut matching =
+            routes.iter().filter(|(_, route)| Some(route.real) == real || route.host.to_string() == named);
+        matching.next().map(|(address, _)| *address)
+    }
+
+    /// Connects, with TLS from the first byte if the URL asks for it.
+    pub async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
+        Ok(self.secure(self.plain(address).await?, address, None).await?.stream)
+    }
+
+    /// Connects without TLS.
+    pub async fn plain(&self, address: SocketAddr) -> io::Result<Stream> {
+        let Host { name, port, socket, .. } = self.destination(address);
+        if let Some(path) = socket {
+            return Ok(Box::new(UnixStream::connect(path).await?));
+        }
+        let stream = TcpStream::connect((name, port)).await?;
+        stream.set_nodelay(true)?;
+        Ok(Box::new(stream))
+    }
+
+    /// Begins TLS, if the URL asks for it. `alpn` names the protocol inside, for servers that need that.
+    pub async fn secure(
+        &self,
+        stream: Stream,
+        address: SocketAddr,
+        alpn: Option<&str>,
+    ) -> io::Result<Secured> {
+        match self.tls() {
+            Some(tls) => tls.connect(stream, self.host(address).name, alpn).await,
+            None => Ok(Secured { stream, certificate: None }),
+        }
+    }
+
+    /// The options for the MySQL client, which has its own TLS.
+    #[cfg(feature = "mysql")]
+    pub fn for_mysql(&self, address: SocketAddr) -> Option<mysql_async::SslOpts> {
+        Some(self.tls()?.for_mysql(self.host(address).name))
+    }
+
+    fn tls(&self) -> Option<&Tls> {
+        let remote = self.0.as_ref().filter(|remote| remote.settings.is_some())?;
+        Some(remote.tls.get().expect("certificates are loaded before an address is known"))
+    }
+
+    fn route(&self, address: SocketAddr) -> Option<Route> {
+        self.routes()?.get(&address).cloned()
+    }
+
+    fn routes(&self) -> Option<MutexGuard<'_, BTreeMap<SocketAddr, Route>>> {
+        Some(self.0.as_ref()?.routes.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn settings(&self) -> Option<&TlsSettings> {
+        self.0.as_ref()?.settings.as_ref()
+    }
+}
+
+impl PartialEq for Transport {
+    fn eq(&self, other: &Transport) -> bool {
+        self.settings() == other.settings()
+    }
+}
+
+impl Eq for Transport {}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Transport").field(&self.settings()).finish()
+    }
+}

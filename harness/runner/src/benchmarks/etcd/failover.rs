@@ -1,0 +1,196 @@
+//! How long a cluster serves no client after its leader was killed.
+//!
+//! The leader is killed with SIGKILL, and a client writes through all other nodes at once, again as soon as one
+//! refuses. The outage is the time from the signal to the first acknowledgement. Then the killed node is
+//! started again, and the next kill waits until all nodes serve.
+//!
+//! All systems have their default settings. The election timeout decides how soon a dead leader is noticed, and
+//! a longer one is a choice that has a price. Which system is first alternates, and nodes are connected without
+//! proxies.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use nemesis::Target as _;
+use serde::Serialize;
+use tokio::task::block_in_place;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use wire::etcdserverpb::PutRequest;
+
+use super::{Contender, await_leader};
+use crate::benchmarks::{order, start};
+use crate::clients::etcd;
+use crate::clients::grpc::PUT;
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::report::figures::median;
+use crate::settings::plan::Plan;
+
+/// How long the client waits for an answer before it asks the same node again.
+const ANSWER: Duration = Duration::from_secs(1);
+/// The pause after a refusal.
+const AGAIN: Duration = Duration::from_millis(2);
+/// The longest outage. After that, the benchmark fails.
+const LONGEST: Duration = Duration::from_secs(30);
+/// The pause between a recovery and the next kill.
+const PEACE: Duration = Duration::from_millis(500);
+
+/// The settings of the benchmark.
+#[derive(Clone, Debug)]
+pub struct Failover {
+    /// The systems.
+    pub systems: Vec<Contender>,
+    /// The number of nodes of each.
+    pub nodes: u16,
+    /// How many leaders of each are killed.
+    pub kills: usize,
+    /// The folder for the nodes' data.
+    pub out: PathBuf,
+}
+
+/// The outages of all systems.
+#[derive(Clone, Debug, Serialize)]
+pub struct Outages {
+    /// In the order of [`Failover::systems`].
+    pub systems: Vec<Outage>,
+}
+
+/// The outages of one system.
+#[derive(Clone, Debug, Serialize)]
+pub struct Outage {
+    /// The system.
+    pub system: Contender,
+    /// Each outage in milliseconds, in the order of the kills.
+    pub millis: Vec<f64>,
+    /// Their median.
+    pub median_ms: f64,
+    /// The longest.
+    pub max_ms: f64,
+}
+
+/// Runs the benchmark. `tell` gets a line after each kill.
+pub fn failover<'a>(
+    asked: &'a Failover,
+    tell: impl Fn(&str) + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<Outages, Error>> {
+    Box::pin(async move {
+        let mut subjects = Vec::new();
+        for contender in &asked.systems {
+            let plan = Plan {
+                system: contender.system.clone(),
+                bin: contender.bin.clone(),
+                nodes: asked.nodes,
+                direct: true,
+                settings: contender.settings.clone(),
+                out: asked.out.clone(),
+                ..Plan::default()
+            };
+            tell(&format!("starting {}", plan.system));
+            subjects.push((start(&plan).await?, Vec::new()));
+        }
+        for round in 0..asked.kills {
+            for at in order(round, subjects.len()) {
+                let system = &asked.systems[at].system;
+                let (cluster, times) = &mut subjects[at];
+                let millis = once(cluster, system).await?.as_secs_f64() * 1e3;
+                times.push(millis);
+                tell(&format!("{system}: kill {} of {}: {millis:.0} ms", round + 1, asked.kills));
+            }
+        }
+        let mut systems = Vec::new();
+        for ((mut cluster, millis), system) in subjects.into_iter().zip(&asked.systems) {
+            block_in_place(|| cluster.stop());
+            systems.push(Outage::new(system.clone(), millis));
+        }
+        Ok(Outages { systems })
+    })
+}
+
+/// Kills one leader, measures the outage, and starts the node again.
+async fn once(cluster: &mut Cluster, system: &str) -> Result<Duration, Error> {
+    let leader = await_leader(cluster, system).await?.leader;
+    let others: Vec<SocketAddr> = cluster
+        .addresses()
+        .into_iter()
+        .filter(|(node, _)| *node != leader)
+        .map(|(_, address)| address)
+        .collect();
+    // A client in use has open connections, so these are opened before the kill.
+    let clients: Vec<Channel> = others.into_iter().map(etcd::channel).collect();
+    for client in &clients {
+        let _ = timeout(ANSWER, PUT.call(client, put())).await;
+    }
+    let fault = |source| Error::Fault { fault: format!("kill {leader}"), source };
+    let began = Instant::now();
+    block_in_place(|| cluster.kill(&[leader].into())).map_err(fault)?;
+    let mut trying: FuturesUnordered<_> = clients.iter().map(write).collect();
+    let served = timeout(LONGEST, trying.next()).await.is_ok();
+    let outage = began.elapsed();
+    drop(trying);
+    block_in_place(|| cluster.restart(&[leader].into())).map_err(fault)?;
+    let missing = |missing| Error::NotReady { seconds: LONGEST.as_secs(), missing };
+    if !served {
+        return Err(missing(format!("{system} without {leader}")));
+    }
+    let unhealthy = cluster.await_health(LONGEST).await;
+    if !unhealthy.is_empty() {
+        let who = itertools::join(unhealthy, " ");
+        return Err(missing(format!("{who} of {system}")));
+    }
+    tokio::time::sleep(PEACE).await;
+    Ok(outage)
+}
+
+/// Repeats a write until it is acknowledged.
+async fn write(client: &Channel) {
+    loop {
+        match timeout(ANSWER, PUT.call(client, put())).await {
+            Ok(Ok(_)) => return,
+            Ok(Err(_)) => tokio::time::sleep(AGAIN).await,
+            Err(_elapsed) => {}
+        }
+    }
+}
+
+fn put() -> PutRequest {
+    PutRequest { key: "failover".into(), value: "1".into(), ..PutRequest::default() }
+}
+
+impl Outage {
+    fn new(system: Contender, millis: Vec<f64>) -> Outage {
+        let median_ms = median(millis.clone()).unwrap_or_default();
+        let max_ms = millis.iter().copied().fold(0.0, f64::max);
+        Outage { system, millis, median_ms, max_ms }
+    }
+}
+
+impl fmt::Display for Outages {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:12} {:>6} {:>10} {:>10}", "system", "kills", "median ms", "max ms")?;
+        for Outage { system, millis, median_ms, max_ms } in &self.systems {
+            write!(f, "\n{:12} {:>6} {median_ms:>10.0} {max_ms:>10.0}", system.system, millis.len())?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outages_have_a_median_and_a_maximum() {
+        let contender = || Contender { system: "raft".to_owned(), bin: None, settings: [].into() };
+        let outage = Outage::new(contender(), vec![900.0, 300.0, 500.0, 400.0]);
+        assert_eq!((outage.median_ms, outage.max_ms), (450.0, 900.0));
+        let outage = Outage::new(contender(), vec![700.0]);
+        let table = Outages { systems: vec![outage] }.to_string();
+        assert!(table.lines().nth(1).is_some_and(|row| row.ends_with("700        700")), "{table}");
+    }
+}

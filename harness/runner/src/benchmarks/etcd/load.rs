@@ -1,0 +1,287 @@
+//! The clients of the benchmark: closed loops on a thread of their own.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use serde::Serialize;
+use tonic::Status;
+use wire::etcdserverpb::{PutRequest, RangeRequest};
+
+use super::connection::Connection;
+use crate::clients::etcd;
+use crate::clients::grpc::{PUT, RANGE};
+use crate::execution::latency::Latencies;
+
+/// The kind of request.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Kind {
+    /// Write a value.
+    Put,
+    /// Read a value linearizably.
+    Read,
+    /// Read a value from the node's own state.
+    SerializableRead,
+}
+
+impl Kind {
+    /// All kinds.
+    pub const ALL: [Kind; 3] = [Kind::Put, Kind::Read, Kind::SerializableRead];
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Kind::Put => "put",
+            Kind::Read => "linearizable read",
+            Kind::SerializableRead => "serializable read",
+        })
+    }
+}
+
+/// A load on one node.
+pub(super) struct Load {
+    pub(super) address: SocketAddr,
+    pub(super) kind: Kind,
+    pub(super) clients: usize,
+    pub(super) keys: u64,
+    pub(super) value: usize,
+    /// The time before the window.
+    pub(super) warm: Duration,
+    /// The length of the window that is measured.
+    pub(super) length: Duration,
+    /// How long to wait for answers after the window.
+    pub(super) drain: Duration,
+}
+
+/// The result of a load.
+///
+/// A request that overlaps an edge of the window counts at most once in each figure: for throughput if it was
+/// answered in the window, for latency if it began in it. So the last requests, which are slow if a system
+/// stalls, are part of the tail latency. A request that began before the window and outlasts it counts for
+/// latency too: it was open all the time.
+#[derive(Debug, Default)]
+pub(super) struct Done {
+    /// Requests that were answered in the window.
+    pub(super) ops: u32,
+    /// Requests that touched the window and failed, or were not answered in time.
+    pub(super) errors: u32,
+    /// The message of the first error.
+    pub(super) first_error: Option<String>,
+    /// The length of the window.
+    pub(super) seconds: f64,
+    /// The latencies of all requests that began in the window.
+    pub(super) latencies: Latencies,
+}
+
+impl Done {
+    fn error(&mut self, first_error: &str) {
+        self.errors += 1;
+        self.first_error.get_or_insert_with(|| first_error.to_owned());
+    }
+
+    /// Adds a request that began and ended in these stages.
+    fn count(&mut self, begun: u8, ended: u8, took: Duration, answer: Result<(), Status>) {
+        let of_the_window = begun == COUNTING || ended == OVER;
+        match answer {
+            Ok(()) => {
+                self.ops += u32::from(ended == COUNTING);
+                if of_the_window {
+                    self.latencies.add(took);
+                }
+            }
+            Err(status) if of_the_window || ended == COUNTING => self.error(status.message()),
+            Err(_) => {}
+        }
+    }
+
+    fn add(&mut self, other: &Done) {
+        self.ops += other.ops;
+        self.errors += other.errors;
+        self.first_error = self.first_error.take().or_else(|| other.first_error.clone());
+        self.latencies.merge(&other.latencies);
+    }
+}
+
+/// The stages of a turn: before, in and after the window.
+const WARMING: u8 = 0;
+const COUNTING: u8 = 1;
+const OVER: u8 = 2;
+
+impl Load {
+    /// Runs the load on a thread of its own, with a runtime of one thread, which is the fastest client. `mark`
+    /// is called at the beginning and at the end of the window.
+    pub(super) async fn run<M: Send + 'static>(self, mark: impl Fn() -> M + Send + 'static) -> (Done, M, M) {
+        let work = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.expect("a runtime can be built").block_on(self.drive(mark))
+        };
+        tokio::task::spawn_blocking(work).await.expect("clients do not panic")
+    }
+
+    async fn drive<M>(self, mark: impl Fn() -> M) -> (Done, M, M) {
+        let stage = Arc::new(AtomicU8::new(WARMING));
+        let path = if self.kind == Kind::Put { PUT.path() } else { RANGE.path() };
+        let opening = (0..connections(self.clients)).map(|_| Connection::open(self.address, path));
+        let connections = match try_join_all(opening).await {
+            Ok(connections) => connections,
+            Err(status) => {
+                let mut failed = Done::default();
+                failed.error(status.message());
+                return (failed, mark(), mark());
+            }
+        };
+        let clients: Vec<_> = (0..self.clients)
+            .map(|number| {
+                let client = Client {
+                    node: connections[number % connections.len()].clone(),
+                    kind: self.kind,
+                    keys: self.keys,
+                    value: vec![b'x'; self.value].into(),
+                    // Each client goes through all keys, from another start.
+                    next: number as u64 * 7919,
+                };
+                tokio::spawn(client.work(Arc::clone(&stage)))
+            })
+            .collect();
+        tokio::time::sleep(self.warm).await;
+        let (began, before) = (Instant::now(), mark());
+        stage.store(COUNTING, Ordering::Relaxed);
+        tokio::time::sleep(self.length).await;
+        stage.store(OVER, Ordering::Relaxed);
+        let (seconds, after) = (began.elapsed().as_secs_f64(), mark());
+        let mut all = Done { seconds, ..Done::default() };
+        let deadline = tokio::time::Instant::now() + self.drain;
+        for client in clients {
+            match tokio::time::timeout_at(deadline, client).await {
+                Ok(done) => all.add(&done.expect("clients do not panic")),
+                Err(_elapsed) => all.error(&format!("no answer within {:?}", self.drain)),
+            }
+        }
+        (all, before, after)
+    }
+}
+
+/// The number of connections, as in practice: some dozens of clients share one.
+fn connections(clients: usize) -> usize {
+    match clients {
+        0..=1 => 1,
+        2..=16 => 4,
+        17..=64 => 8,
+        _ => 16,
+    }
+}
+
+struct Client {
+    node: Connection,
+    kind: Kind,
+    keys: u64,
+    value: bytes::Bytes,
+    next: u64,
+}
+
+impl Client {
+    async fn work(mut self, stage: Arc<AtomicU8>) -> Done {
+        let mut done = Done::default();
+        loop {
+            let (began, begun) = (Instant::now(), stage.load(Ordering::Relaxed));
+            if begun == OVER {
+                return done;
+            }
+            let answer = self.ask().await;
+            if answer.is_err() {
+                // Calls on a broken connection fail without waiting, and the turn must be able to end.
+                tokio::task::yield_now().await;
+            }
+            done.count(begun, stage.load(Ordering::Relaxed), began.elapsed(), answer);
+        }
+    }
+
+    async fn ask(&mut self) -> Result<(), Status> {
+        self.next += 1;
+        let key = key(self.next % self.keys);
+        if self.kind == Kind::Put {
+            let request = PutRequest { key, value: self.value.clone(), ..PutRequest::default() };
+            return self.node.call(&request).await;
+        }
+        let serializable = self.kind == Kind::SerializableRead;
+        let request = RangeRequest { key, serializable, ..RangeRequest::default() };
+        self.node.call(&request).await
+    }
+}
+
+fn key(number: u64) -> bytes::Bytes {
+    format!("bench/{number:08}").into()
+}
+
+/// Writes every key once, so that reads find a value.
+pub(super) async fn fill(address: SocketAddr, keys: u64, value: usize) -> Result<(), String> {
+    const WRITERS: u64 = 64;
+    let channel = etcd::channel(address);
+    let writers = (0..WRITERS).map(|writer| {
+        let node = channel.clone();
+        let value = bytes::Bytes::from(vec![b'x'; value]);
+        tokio::spawn(async move {
+            for number in (writer..keys).step_by(usize::try_from(WRITERS).expect("a handful")) {
+                let request = PutRequest { key: key(number), value: value.clone(), ..PutRequest::default() };
+                PUT.call(&node, request).await.map_err(|status| status.message().to_owned())?;
+            }
+            Ok::<(), String>(())
+        })
+    });
+    for writer in writers.collect::<Vec<_>>() {
+        writer.await.expect("writing does not panic")?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn throughput_counts_answers_and_latency_counts_beginnings() {
+        let slow = Duration::from_secs(3);
+        let counted = |begun, ended| {
+            let mut done = Done::default();
+            done.count(begun, ended, slow, Ok(()));
+            (done.ops, done.latencies.permille(500).is_some())
+        };
+        assert_eq!(counted(WARMING, WARMING), (0, false));
+        assert_eq!(counted(WARMING, COUNTING), (1, false));
+        assert_eq!(counted(COUNTING, COUNTING), (1, true));
+        assert_eq!(counted(COUNTING, OVER), (0, true), "slow requests are part of the latency");
+        assert_eq!(counted(WARMING, OVER), (0, true), "and so are the slowest");
+    }
+
+    #[test]
+    fn errors_in_the_window_count_and_the_first_is_quoted() {
+        let mut done = Done::default();
+        for (begun, ended) in [(WARMING, WARMING), (WARMING, COUNTING), (COUNTING, OVER), (WARMING, OVER)] {
+            done.count(begun, ended, Duration::ZERO, Err(Status::unavailable(format!("{begun} {ended}"))));
+        }
+        assert_eq!((done.errors, done.first_error.as_deref()), (3, Some("0 1")));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_server_does_not_block_the_turn() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let load = Load {
+            address: silent.local_addr().unwrap(),
+            kind: Kind::Put,
+            clients: 2,
+            keys: 1,
+            value: 1,
+            warm: Duration::ZERO,
+            length: Duration::from_millis(1),
+            drain: Duration::from_millis(5),
+        };
+        let (done, (), ()) = load.drive(|| ()).await;
+        assert_eq!((done.ops, done.errors), (0, 2));
+        assert_eq!(done.first_error.as_deref(), Some("no answer within 5ms"));
+    }
+}

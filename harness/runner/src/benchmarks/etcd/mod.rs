@@ -1,0 +1,310 @@
+//! Benchmarks of systems with etcd's API: throughput, latency, CPU time and memory.
+//!
+//! The speed of a shared machine changes from minute to minute, so a figure needs a peer. Both systems run side
+//! by side, the same clients load them in turns, and the result is the median of the *ratios* of neighbouring
+//! turns. Which system is first alternates (A B, B A, …), so that no system always pays for what the other
+//! leaves behind. CPU time is reported beside throughput, because it depends less on the load of the machine.
+//!
+//! Clients are closed loops: each sends its next request when it has the answer to the last. They talk to the
+//! leader, over a few shared connections. All systems have the same timers. Nodes are connected without
+//! proxies, and results are not checked: that is the job of a run.
+//!
+//! A turn has figures only if it measured what it should. If leadership changed, a request failed or none was
+//! answered, it has none: a system that refuses everything would be the fastest. Such a turn is repeated a few
+//! times, and the reason for each repetition is reported. If a node ends, the benchmark fails.
+
+mod connection;
+mod failover;
+mod load;
+mod table;
+mod watches;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+pub use failover::{Failover, Outage, Outages, failover};
+use futures_util::future::BoxFuture;
+pub use load::Kind;
+use load::{Done, Load};
+use serde::Serialize;
+pub use table::{DiscardedTurn, Ratio, Row, Sample, Table};
+use tokio::task::block_in_place;
+pub use watches::{WatchFigures, watches};
+
+use crate::benchmarks::usage::Usage;
+use crate::benchmarks::{Tell, order};
+use crate::cluster::Cluster;
+use crate::cluster::interface::system::System;
+use crate::cluster::probe::TermLeader;
+use crate::error::Error;
+use crate::folder::Folder;
+use crate::report::figures::count;
+use crate::settings::plan::Plan;
+
+/// The settings of the benchmark.
+#[derive(Clone, Debug)]
+pub struct Bench {
+    /// A system, and the one to compare it with, if any.
+    pub systems: Vec<Contender>,
+    /// The number of nodes of each.
+    pub nodes: u16,
+    /// The numbers of clients; one row for each.
+    pub clients: Vec<usize>,
+    /// The kinds of request; one row for each.
+    pub kinds: Vec<Kind>,
+    /// The length of a turn.
+    pub turn: Duration,
+    /// The number of turns of each system for a row.
+    pub rounds: usize,
+    /// The number of keys.
+    pub keys: u64,
+    /// How long to wait for the last answers of a turn.
+    pub patience: Duration,
+    /// The folder for the nodes' data.
+    pub out: PathBuf,
+}
+
+/// A system in a benchmark.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Contender {
+    /// Its name.
+    pub system: String,
+    /// Another build than the one that runs use.
+    pub bin: Option<PathBuf>,
+    /// Its settings, beside the common timers.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// The size of values in bytes, as in other benchmarks of such stores.
+const VALUE: usize = 256;
+/// The time before the window of a turn, in which connections and caches warm up.
+const WARM: Duration = Duration::from_millis(300);
+/// How often a turn is tried.
+const ATTEMPTS: usize = 3;
+/// How long an election may take.
+const ELECTION: Duration = Duration::from_secs(20);
+/// The interval of checks for a leader.
+const POLL: Duration = Duration::from_millis(100);
+
+/// The default timers of etcd, for all systems. Runs use shorter ones, so that elections fit between faults.
+const TIMERS: [(&str, &str); 2] = [("heartbeat-interval", "100"), ("election-timeout", "1000")];
+
+/// A system and its settings.
+type Planned = (Arc<dyn System>, Plan);
+
+impl Bench {
+    /// The settings of each system. Refuses what cannot be measured before anything is started.
+    fn plans(&self) -> Result<Vec<Planned>, Error> {
+        let plan = |contender: &Contender| {
+            let timers = TIMERS.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let mut settings = BTreeMap::from(timers);
+            settings.extend(contender.settings.clone());
+            let plan = Plan {
+                system: contender.system.clone(),
+                bin: contender.bin.clone(),
+                nodes: self.nodes,
+                concurrency: self.clients.iter().max().copied(),
+                direct: true,
+                settings,
+                out: self.out.clone(),
+                ..Plan::default()
+            };
+            plan.check().map(|system| (system, plan))
+        };
+        self.systems.iter().map(plan).collect()
+    }
+}
+
+/// Runs the benchmark. `tell` gets a line before each row.
+pub fn bench<'a>(
+    bench: &'a Bench,
+    tell: impl Fn(&str) + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<Table, Error>> {
+    Box::pin(async move {
+        let mut subjects = Vec::new();
+        for (system, plan) in bench.plans()? {
+            tell(&format!("starting {}", plan.system));
+            subjects.push(Subject::start(system, plan, bench.keys).await?);
+        }
+        let rows = measure(bench, &mut subjects, &tell).await;
+        let contender = |subject: &Subject| Contender {
+            system: subject.plan.system.clone(),
+            bin: subject.plan.bin.clone(),
+            settings: subject.plan.settings.clone(),
+        };
+        let systems = subjects.iter().map(contender).collect();
+        for mut subject in subjects {
+            block_in_place(|| subject.cluster.stop());
+        }
+        Ok(Table { systems, turn: bench.turn, rounds: bench.rounds, rows: rows? })
+    })
+}
+
+async fn measure(bench: &Bench, subjects: &mut [Subject], tell: Tell<'_>) -> Result<Vec<Row>, Error> {
+    let mut rows = Vec::new();
+    for kind in &bench.kinds {
+        for clients in &bench.clients {
+            tell(&format!("{kind} with {}", count(*clients as u64, "client")));
+            let (mut turns, mut discarded) = (vec![Vec::new(); subjects.len()], Vec::new());
+            for round in 0..bench.rounds {
+                for at in order(round, subjects.len()) {
+                    let subject = &mut subjects[at];
+                    let system = subject.plan.system.clone();
+                    let note = |why: String| {
+                        tell(&format!("{system}: a turn was discarded: {why}"));
+                        discarded.push(DiscardedTurn { system: system.clone(), round: round + 1, why });
+                    };
+                    turns[at].push(subject.counted_turn(*kind, *clients, bench, note).await?);
+                }
+            }
+            rows.push(Row::new(*kind, *clients, turns, discarded));
+        }
+    }
+    Ok(rows)
+}
+
+/// A cluster under load.
+struct Subject {
+    plan: Plan,
+    cluster: Cluster,
+}
+
+impl Subject {
+    async fn start(system: Arc<dyn System>, plan: Plan, keys: u64) -> Result<Subject, Error> {
+        let folder = Folder::create(&plan, &*system, SystemTime::now())?;
+        let cluster = Cluster::start(system, &plan, &folder).await?;
+        let mut subject = Subject { plan, cluster };
+        let address = subject.cluster.addresses()
+            [&await_leader(&mut subject.cluster, &subject.plan.system).await?.leader];
+        let system = subject.plan.system.clone();
+        load::fill(address, keys, VALUE).await.map_err(|what| Error::Fill { system, what })?;
+        all_alive(&mut subject.cluster, &subject.plan.system)?;
+        Ok(subject)
+    }
+
+    /// Repeats a turn until it counts, a few times at most. `note` gets the reason of each repetition.
+    async fn counted_turn(
+        &mut self,
+        kind: Kind,
+        clients: usize,
+        bench: &Bench,
+        mut note: impl FnMut(String),
+    ) -> Result<Option<Sample>, Error> {
+        for _ in 0..ATTEMPTS {
+            match self.turn(kind, clients, bench).await? {
+                Ok(sample) => return Ok(Some(sample)),
+                Err(why) => note(why),
+            }
+        }
+        Ok(None)
+    }
+
+    /// One turn: a load on the leader, and the resources that all nodes used; or why it does not count.
+    async fn turn(
+        &mut self,
+        kind: Kind,
+        clients: usize,
+        bench: &Bench,
+    ) -> Result<Result<Sample, String>, Error> {
+        let before = await_leader(&mut self.cluster, &self.plan.system).await?;
+        let pids: Vec<u32> = self.cluster.table().filter_map(|node| node.pid).collect();
+        let pids = Arc::new(pids);
+        let load = Load {
+            address: self.cluster.addresses()[&before.leader],
+            kind,
+            clients,
+            keys: bench.keys,
+            value: VALUE,
+            warm: WARM,
+            length: bench.turn,
+            drain: bench.patience,
+        };
+        let (done, began, ended) = load.run(move || Usage::of(&pids)).await;
+        all_alive(&mut self.cluster, &self.plan.system)?;
+        let machine = |source: io::Error| Error::Machine { what: "what a node has used", source };
+        let (began, ended) = (began.map_err(machine)?, ended.map_err(machine)?);
+        let after = await_leader(&mut self.cluster, &self.plan.system).await?;
+        Ok(why_discarded(before, after, &done).map_or_else(|| Ok(sample(&done, began, ended)), Err))
+    }
+}
+
+/// Waits for a leader.
+async fn await_leader(cluster: &mut Cluster, system: &str) -> Result<TermLeader, Error> {
+    let deadline = Instant::now() + ELECTION;
+    loop {
+        if let Some(seen) = cluster.probes().current_leader().await {
+            return Ok(seen);
+        }
+        all_alive(cluster, system)?;
+        if Instant::now() >= deadline {
+            let missing = format!("a leader of {system}");
+            return Err(Error::NotReady { seconds: ELECTION.as_secs(), missing });
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+fn all_alive(cluster: &mut Cluster, system: &str) -> Result<(), Error> {
+    match cluster.unexpected_exits().into_iter().next() {
+        None => Ok(()),
+        Some(exit_report) => Err(Error::Died { system: system.to_owned(), exit_report }),
+    }
+}
+
+/// Why a turn does not count, if it does not.
+fn why_discarded(before: TermLeader, after: TermLeader, done: &Done) -> Option<String> {
+    if before != after {
+        return Some(format!("leadership changed from {before} to {after}"));
+    }
+    if done.errors > 0 {
+        let first_error = done.first_error.as_deref().unwrap_or_default();
+        return Some(format!(
+            "{} failed, the first with: {first_error}",
+            count(done.errors.into(), "request")
+        ));
+    }
+    (done.ops == 0).then(|| "no request was answered in it".to_owned())
+}
+
+fn sample(done: &Done, began: Usage, ended: Usage) -> Sample {
+    Sample {
+        ops_per_second: f64::from(done.ops) / done.seconds,
+        p50: done.latencies.permille(500).unwrap_or_default(),
+        p99: done.latencies.permille(990).unwrap_or_default(),
+        cpu_per_op: ended.cpu.saturating_sub(began.cpu).checked_div(done.ops).unwrap_or_default(),
+        memory: ended.memory,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn who_comes_first_alternates() {
+        let orders: Vec<Vec<usize>> = (0..3).map(|round| order(round, 2)).collect();
+        assert_eq!(orders, [[0, 1], [1, 0], [0, 1]]);
+    }
+
+    #[test]
+    fn turn_counts_with_one_leader_answers_and_no_errors() {
+        let lead = |term, node| TermLeader { term, leader: NodeId(node) };
+        let done = |ops, errors| Done {
+            ops,
+            errors,
+            first_error: (errors > 0).then(|| "no".to_owned()),
+            ..Done::default()
+        };
+        let why = |after, ops, errors| why_discarded(lead(2, 1), after, &done(ops, errors));
+        assert_eq!(why(lead(2, 1), 9, 0), None);
+        assert_eq!(why(lead(3, 2), 9, 0).unwrap(), "leadership changed from n1@t2 to n2@t3");
+        assert_eq!(why(lead(4, 1), 9, 0).unwrap(), "leadership changed from n1@t2 to n1@t4");
+        assert_eq!(why(lead(2, 1), 9, 1).unwrap(), "1 request failed, the first with: no");
+        assert_eq!(why(lead(2, 1), 0, 0).unwrap(), "no request was answered in it");
+    }
+}

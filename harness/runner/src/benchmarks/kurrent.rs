@@ -1,0 +1,266 @@
+//! A benchmark of `event-store`, compared with Redis streams on the same machine.
+//!
+//! Both sync before they answer. They are loaded in turns, and the result is the median of the ratios of
+//! neighbouring turns, because the speed of a shared machine changes from minute to minute.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::future::{BoxFuture, join_all};
+use serde::Serialize;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::task::block_in_place;
+use tokio::time::Instant;
+use wire::event_store::client::streams::batch_append_req::options::ExpectedStreamPosition;
+use wire::event_store::client::streams::streams_client::StreamsClient;
+use wire::event_store::client::streams::{
+    BatchAppendReq, Pair, ProposedMessage, batch_append_req, batch_append_resp,
+};
+use wire::event_store::client::{Empty, StreamIdentifier, Uuid, uuid};
+use workload::redis::Answer;
+
+use crate::clients::etcd::channel;
+use crate::clients::kurrent;
+use crate::clients::redis::resp;
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::report::figures::{count, median};
+use crate::settings::plan::Plan;
+
+/// The size of an event's data, in bytes.
+const DATA: usize = 256;
+/// The number of streams.
+const STREAMS: u64 = 1000;
+
+/// The settings of the benchmark.
+#[derive(Clone, Debug)]
+pub struct Bench {
+    /// The number of nodes of the event store.
+    pub nodes: u16,
+    /// Whether Redis is measured too.
+    pub with_redis: bool,
+    /// The length of a turn.
+    pub turn: Duration,
+    /// The number of turns for a row.
+    pub rounds: usize,
+    /// The folder for the nodes' data.
+    pub out: PathBuf,
+}
+
+/// The results of the benchmark.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Table {
+    /// The number of nodes of the event store.
+    pub nodes: u16,
+    /// A row for each load.
+    pub rows: Vec<Row>,
+}
+
+/// The medians for one load, in events per second.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Row {
+    /// The load.
+    pub load: String,
+    /// The result of the event store.
+    pub event_store: f64,
+    /// The result of Redis, if it was measured.
+    pub redis: Option<f64>,
+    /// The median of the ratios of neighbouring turns.
+    pub ratio: Option<f64>,
+}
+
+/// Appends of `events` events each, `open` of them at a time.
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    events: u64,
+    open: usize,
+}
+
+const LOADS: [Load; 2] = [Load { events: 1, open: 64 }, Load { events: 100, open: 16 }];
+
+impl fmt::Display for Load {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "appends of {}, {} at once", count(self.events, "event"), self.open)
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nodes = count(self.nodes.into(), "node");
+        writeln!(
+            f,
+            "{:<34}{:>16}{:>12}{:>8}",
+            format!("events/s, {nodes}"),
+            "event-store",
+            "redis",
+            "ratio"
+        )?;
+        let shown = |number: Option<f64>, digits: usize| {
+            number.map_or_else(|| "-".to_owned(), |number| format!("{number:.digits$}"))
+        };
+        for Row { load, event_store, redis, ratio } in &self.rows {
+            let (redis, ratio) = (shown(*redis, 0), shown(*ratio, 2));
+            writeln!(f, "{load:<34}{event_store:>16.0}{redis:>12}{ratio:>8}")?;
+        }
+        Ok(())
+    }
+}
+
+async fn start(bench: &Bench, system: &str, nodes: u16) -> Result<(Cluster, SocketAddr), Error> {
+    let plan =
+        Plan { system: system.to_owned(), nodes, direct: true, out: bench.out.clone(), ..Plan::default() };
+    let plan = match system {
+        "event-store" => Plan { workload: workload::Name::Events, ..plan },
+        _ => plan,
+    };
+    // Redis syncs before each answer only with the settings of runs.
+    let system = plan.check()?;
+    let cluster = super::start(&plan.settled(&*system)).await?;
+    let leader = cluster.probes().current_leader().await.map(|seen| seen.leader);
+    let addresses = cluster.addresses();
+    let address = leader.and_then(|leader| addresses.get(&leader)).or(addresses.values().next());
+    let address = *address.expect("a cluster has a node");
+    Ok((cluster, address))
+}
+
+/// Runs the benchmark. `tell` gets a line before each row.
+pub fn bench<'a>(
+    bench: &'a Bench,
+    tell: impl Fn(&str) + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<Table, Error>> {
+    Box::pin(async move {
+        tell("starting event-store");
+        let (ours, store) = start(bench, "event-store", bench.nodes).await?;
+        let peer = if bench.with_redis { Some(start(bench, "redis", 1).await?) } else { None };
+        let mut rows = Vec::new();
+        let failed = |what: String| Error::Fill { system: "event-store".to_owned(), what };
+        let mut first = 0;
+        for load in LOADS {
+            tell(&load.to_string());
+            let (mut own, mut others, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+            for _ in 0..bench.rounds {
+                let speed = append(store, load, bench.turn, &mut first).await.map_err(failed)?;
+                own.push(speed);
+                if let Some((_, address)) = &peer {
+                    let other = add(*address, load, bench.turn).await;
+                    let other =
+                        other.map_err(|source| Error::Machine { what: "a connection to Redis", source })?;
+                    others.push(other);
+                    ratios.push(speed / other);
+                }
+            }
+            let (redis, ratio) = (median(others), median(ratios));
+            rows.push(Row { load: load.to_string(), event_store: median(own).unwrap_or(0.0), redis, ratio });
+        }
+        tell("reading all events");
+        let mut speeds = Vec::new();
+        for _ in 0..bench.rounds {
+            speeds.push(read(store).await.map_err(failed)?);
+        }
+        let event_store = median(speeds).unwrap_or(0.0);
+        rows.push(Row { load: "reading all events".to_owned(), event_store, redis: None, ratio: None });
+        for mut cluster in std::iter::once(ours).chain(peer.map(|(cluster, _)| cluster)) {
+            block_in_place(|| cluster.stop());
+        }
+        Ok(Table { nodes: bench.nodes, rows })
+    })
+}
+
+fn id(number: u64) -> Uuid {
+    let halves = uuid::Structured { most_significant_bits: 1, least_significant_bits: number.cast_signed() };
+    Uuid { value: Some(uuid::Value::Structured(halves)) }
+}
+
+fn request(load: Load, first: u64, data: &Bytes) -> BatchAppendReq {
+    let pair = |(key, value): (&'static str, &'static str)| Pair { key: key.into(), value: value.into() };
+    let event = |event| ProposedMessage {
+        id: Some(id(event)),
+        metadata: [("type", "measured"), ("content-type", "application/json")].map(pair).into(),
+        custom_metadata: Bytes::new(),
+        data: data.clone(),
+    };
+    let stream = format!("s{}", first / load.events % STREAMS);
+    BatchAppendReq {
+        correlation_id: Some(id(first)),
+        options: Some(batch_append_req::Options {
+            stream_identifier: Some(StreamIdentifier { stream_name: stream.into() }),
+            expected_stream_position: Some(ExpectedStreamPosition::Any(Empty {})),
+            deadline: None,
+        }),
+        proposed_messages: (first..first + load.events).map(event).collect(),
+        is_final: true,
+    }
+}
+
+/// Appends events over one call for the length of a turn, and returns how many were acknowledged per second.
+/// `first` is the id of the next event.
+async fn append(address: SocketAddr, load: Load, turn: Duration, first: &mut u64) -> Result<f64, String> {
+    let data = Bytes::from(vec![b'1'; DATA]);
+    let (requests, sent) = mpsc::channel(load.open);
+    let mut next = async || {
+        let request = request(load, *first, &data);
+        *first += load.events;
+        requests.send(request).await.map_err(|_| "the call has ended".to_owned())
+    };
+    for _ in 0..load.open {
+        next().await?;
+    }
+    let sent = futures_util::stream::unfold(sent, |mut sent| async { Some((sent.recv().await?, sent)) });
+    let mut client = StreamsClient::new(channel(address));
+    let answers = client.batch_append(sent).await.map_err(|why| why.to_string())?;
+    let mut answers = answers.into_inner();
+    let (began, mut done) = (Instant::now(), 0_u32);
+    while began.elapsed() < turn {
+        match answers.message().await.map_err(|why| why.to_string())?.and_then(|answer| answer.result) {
+            Some(batch_append_resp::Result::Success(_)) => done += 1,
+            other => return Err(format!("an append was answered with {other:?}")),
+        }
+        next().await?;
+    }
+    let events = f64::from(done) * f64::from(u32::try_from(load.events).unwrap_or(u32::MAX));
+    Ok(events / began.elapsed().as_secs_f64())
+}
+
+/// The same load for Redis streams: one connection for each open append.
+async fn add(address: SocketAddr, load: Load, turn: Duration) -> std::io::Result<f64> {
+    let data = Bytes::from(vec![b'1'; DATA]);
+    let began = Instant::now();
+    let clients = (0..load.open).map(async |client| {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let (key, mut read, mut done) = (Bytes::from(format!("s{client}")), BytesMut::new(), 0_u32);
+        let words = [Bytes::from("XADD"), key, Bytes::from("*"), Bytes::from("data"), data.clone()];
+        let mut commands = BytesMut::new();
+        (0..load.events).for_each(|_| resp::encode(&words, &mut commands));
+        while began.elapsed() < turn {
+            stream.write_all(&commands).await?;
+            for _ in 0..load.events {
+                match resp::receive(&mut stream, &mut read).await? {
+                    Answer::Reply(_) => done += 1,
+                    Answer::Error(why) => return Err(std::io::Error::other(why)),
+                }
+            }
+        }
+        Ok::<u32, std::io::Error>(done)
+    });
+    let done: u32 = join_all(clients).await.into_iter().sum::<std::io::Result<u32>>()?;
+    Ok(f64::from(done) / began.elapsed().as_secs_f64())
+}
+
+/// Reads all events, and returns how many arrived per second.
+async fn read(address: SocketAddr) -> Result<f64, String> {
+    let mut client = StreamsClient::new(channel(address));
+    let began = Instant::now();
+    let request = kurrent::read(&history::Key::new(checker::events::ALL), None);
+    let answer = client.read(request).await.map_err(|why| why.to_string())?;
+    let (mut messages, mut count) = (answer.into_inner(), 0_u32);
+    while messages.message().await.map_err(|why| why.to_string())?.is_some() {
+        count += 1;
+    }
+    Ok(f64::from(count) / began.elapsed().as_secs_f64())
+}

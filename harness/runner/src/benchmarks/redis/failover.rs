@@ -1,0 +1,297 @@
+//! How long keys cannot be written after a node was killed.
+//!
+//! Each of a few keys has a client that writes it again and again, and asks the next node when one refuses or
+//! is silent. The outage of a key is the time from SIGKILL to the first acknowledgement of a write that was
+//! sent after the node had ended. Keys that other nodes serve have one too, because a write waits for all
+//! replicas, until the killed one is removed.
+//!
+//! The next kill waits until every key has a copy on each node again.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use nemesis::{NodeId, Target as _};
+use serde::Serialize;
+use tokio::task::block_in_place;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+use workload::redis::{Answer, moved};
+
+use super::keys::key;
+use super::{Subject, System};
+use crate::clients::redis::{Connection, cache};
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::report::figures::{count, median};
+use crate::settings::plan::Plan;
+
+/// The number of nodes.
+const NODES: u16 = 3;
+/// The number of keys that are written. They lie in as many shards, or almost.
+const KEYS: u32 = 24;
+/// The pause after an acknowledged write.
+const PAUSE: Duration = Duration::from_millis(5);
+/// The pause after a refusal.
+const AGAIN: Duration = Duration::from_millis(2);
+/// How long a client waits for an answer before it asks the next node.
+const ANSWER: Duration = Duration::from_secs(1);
+/// The longest outage, and the longest time until all copies are back. After that, the benchmark fails.
+const LONGEST: Duration = Duration::from_secs(30);
+/// The interval of checks.
+const POLL: Duration = Duration::from_millis(20);
+/// The pause between a recovery and the next kill.
+const PEACE: Duration = Duration::from_millis(500);
+
+/// The settings of the benchmark.
+#[derive(Clone, Debug)]
+pub struct Failover {
+    /// How many nodes are killed, one after the other.
+    pub kills: usize,
+    /// The folder for the nodes' data.
+    pub out: PathBuf,
+}
+
+/// The outages of all kills.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Outages {
+    /// The number of kills.
+    pub kills: usize,
+    /// Keys that the killed node served.
+    pub killed: Outage,
+    /// Keys that other nodes served.
+    pub others: Outage,
+}
+
+/// The outages of some keys.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Outage {
+    /// Each outage in milliseconds, in the order of the kills.
+    pub millis: Vec<f64>,
+    /// Their median; none without an outage.
+    pub median_ms: Option<f64>,
+    /// Nine of ten were not longer.
+    pub p90_ms: Option<f64>,
+    /// The longest.
+    pub max_ms: Option<f64>,
+}
+
+/// Runs the benchmark. `tell` gets a line after each kill.
+pub fn failover<'a>(
+    asked: &'a Failover,
+    tell: impl Fn(&str) + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<Outages, Error>> {
+    Box::pin(async move {
+        tell("starting 3 nodes");
+        let plan = Plan { nodes: NODES, ..System::Cache.plan(asked.out.clone(), None) };
+        let mut subject = Subject::start(System::Cache, &plan).await?;
+        let addresses = subject.cluster().addresses();
+        let watched = Arc::new(Watched::default());
+        let client = |number| {
+            let client =
+                Client { number, nodes: addresses.values().copied().collect(), open: BTreeMap::new() };
+            AbortOnDropHandle::new(tokio::spawn(client.write(Arc::clone(&watched))))
+        };
+        let _clients: Vec<_> = (0..KEYS).map(client).collect();
+        let (mut killed, mut others) = (Vec::new(), Vec::new());
+        for (number, (node, address)) in addresses.iter().cycle().take(asked.kills).enumerate() {
+            await_copies(&mut subject).await?;
+            let outages = once(subject.cluster(), *node, &watched).await?;
+            let (own, foreign): (Vec<_>, Vec<_>) =
+                outages.into_iter().partition(|(served_by, _)| served_by == address);
+            let millis = |outages: Vec<(_, Duration)>| -> Vec<f64> {
+                outages.into_iter().map(|(_, outage)| outage.as_secs_f64() * 1e3).collect()
+            };
+            let (own, foreign) = (millis(own), millis(foreign));
+            let longest = own.iter().copied().fold(0.0, f64::max);
+            tell(&format!(
+                "kill {} of {}: {node}, its keys {longest:.0} ms at most",
+                number + 1,
+                asked.kills
+            ));
+            killed.extend(own);
+            others.extend(foreign);
+        }
+        subject.stop();
+        Ok(Outages { kills: asked.kills, killed: Outage::new(killed), others: Outage::new(others) })
+    })
+}
+
+/// Waits until each node has a copy of every key.
+async fn await_copies(subject: &mut Subject) -> Result<(), Error> {
+    let deadline = Instant::now() + LONGEST;
+    loop {
+        let address = *subject.cluster().addresses().values().next().expect("a cluster has a node");
+        let silent = subject.cluster().await_health(LONGEST).await;
+        if silent.is_empty() && cache::fewest_copies(address).await == Some(NODES.into()) {
+            sleep(PEACE).await;
+            return Ok(());
+        }
+        subject.all_alive()?;
+        if Instant::now() >= deadline {
+            let missing = format!("{NODES} copies of every key of cache-server");
+            return Err(Error::NotReady { seconds: LONGEST.as_secs(), missing });
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// The outage of a key, and the address that served the key before.
+type KeyOutage = (SocketAddr, Duration);
+
+/// Kills a node, waits until all keys are served, and starts the node again.
+async fn once(cluster: &mut Cluster, node: NodeId, watched: &Watched) -> Result<Vec<KeyOutage>, Error> {
+    let fault = move |source| Error::Fault { fault: format!("kill {node}"), source };
+    let before = watched.lock().served_by.clone();
+    let began = Instant::now();
+    block_in_place(|| cluster.kill(&[node].into())).map_err(fault)?;
+    watched.lock().again = Some((Instant::now(), BTreeMap::new()));
+    let all = async {
+        while watched.lock().again.as_ref().is_some_and(|(_, again)| again.len() < before.len()) {
+            sleep(POLL).await;
+        }
+    };
+    let served = timeout(LONGEST, all).await.is_ok();
+    let again = watched.lock().again.take().map(|(_, again)| again).unwrap_or_default();
+    block_in_place(|| cluster.restart(&[node].into())).map_err(fault)?;
+    if !served {
+        let missing = format!("{} of {} keys without {node}", before.len() - again.len(), before.len());
+        return Err(Error::NotReady { seconds: LONGEST.as_secs(), missing });
+    }
+    Ok(again.iter().map(|(key, at)| (before[key], *at - began)).collect())
+}
+
+/// What the clients have seen.
+#[derive(Default)]
+struct Watched(Mutex<Seen>);
+
+#[derive(Default)]
+struct Seen {
+    /// The address that acknowledged the last write to each key.
+    served_by: BTreeMap<u32, SocketAddr>,
+    /// When the node had ended, and when the first later write to each key was acknowledged.
+    again: Option<(Instant, BTreeMap<u32, Instant>)>,
+}
+
+impl Watched {
+    fn lock(&self) -> MutexGuard<'_, Seen> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn acknowledged(&self, key: u32, by: SocketAddr, sent: Instant) {
+        let mut seen = self.lock();
+        seen.served_by.insert(key, by);
+        if let Some((ended, again)) = &mut seen.again
+            && sent >= *ended
+        {
+            again.entry(key).or_insert_with(Instant::now);
+        }
+    }
+}
+
+/// Writes one key.
+struct Client {
+    number: u32,
+    nodes: Vec<SocketAddr>,
+    open: BTreeMap<SocketAddr, Connection>,
+}
+
+impl Client {
+    async fn write(mut self, watched: Arc<Watched>) {
+        let words: [Bytes; 3] = ["SET".into(), key(self.number).into(), "1".into()];
+        let mut asked = 0;
+        let mut address = self.nodes[asked];
+        loop {
+            let sent = Instant::now();
+            match timeout(ANSWER, self.ask(address, &words)).await {
+                Ok(Ok(Answer::Reply(_))) => {
+                    watched.acknowledged(self.number, address, sent);
+                    sleep(PAUSE).await;
+                    continue;
+                }
+                Ok(Ok(Answer::Error(why))) => {
+                    if let Some(to) = moved(&why).and_then(|to| to.parse().ok()) {
+                        address = to;
+                        continue;
+                    }
+                }
+                Ok(Err(_)) | Err(_) => {}
+            }
+            asked = (asked + 1) % self.nodes.len();
+            address = self.nodes[asked];
+            sleep(AGAIN).await;
+        }
+    }
+
+    /// Sends the command over a connection that is open already, if there is one. It stays open after an answer.
+    async fn ask(&mut self, address: SocketAddr, words: &[Bytes]) -> io::Result<Answer> {
+        let mut connection = match self.open.remove(&address) {
+            Some(connection) => connection,
+            None => Connection::open(address).await?,
+        };
+        let answer = connection.call(words).await?;
+        self.open.insert(address, connection);
+        Ok(answer)
+    }
+}
+
+impl Outage {
+    fn new(millis: Vec<f64>) -> Outage {
+        let mut sorted = millis.clone();
+        sorted.sort_by(f64::total_cmp);
+        let rank = (sorted.len() * 9).div_ceil(10);
+        Outage {
+            median_ms: median(millis.clone()),
+            p90_ms: rank.checked_sub(1).map(|at| sorted[at]),
+            max_ms: sorted.last().copied(),
+            millis,
+        }
+    }
+}
+
+impl fmt::Display for Outages {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{:28}{:>8}{:>12}{:>10}{:>10}", "", "outages", "median ms", "p90 ms", "max ms")?;
+        for (keys, outage) in
+            [("keys of the killed node", &self.killed), ("keys of other nodes", &self.others)]
+        {
+            let [median, p90, max] = [outage.median_ms, outage.p90_ms, outage.max_ms]
+                .map(|millis| millis.map_or_else(|| "-".to_owned(), |millis| format!("{millis:.0}")));
+            writeln!(f, "{keys:28}{:>8}{median:>12}{p90:>10}{max:>10}", outage.millis.len())?;
+        }
+        let kills = count(self.kills as u64, "kill");
+        writeln!(f, "\n{kills} of one of {NODES} nodes, each when every key had {NODES} copies")?;
+        write!(f, "outage: from SIGKILL until a write to the key is acknowledged; {KEYS} keys are written")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outages_have_a_median_and_a_high_percentile() {
+        let outage = Outage::new((1..=20).rev().map(f64::from).collect());
+        assert_eq!((outage.median_ms, outage.p90_ms, outage.max_ms), (Some(10.5), Some(18.0), Some(20.0)));
+        let table = Outages { kills: 2, killed: outage, others: Outage::new(Vec::new()) }.to_string();
+        let row = |number| table.lines().nth(number).unwrap().split_whitespace().skip(4).collect::<Vec<_>>();
+        assert_eq!((row(1), row(2)), (vec!["node", "20", "10", "18", "20"], vec!["0", "-", "-", "-"]));
+    }
+
+    #[test]
+    fn write_sent_before_the_end_of_the_node_does_not_count() {
+        let (watched, address) = (Watched::default(), SocketAddr::from(([127, 0, 0, 1], 1)));
+        let earlier = Instant::now();
+        watched.lock().again = Some((earlier + Duration::from_nanos(1), BTreeMap::new()));
+        let counted = |sent| {
+            watched.acknowledged(7, address, sent);
+            watched.lock().again.as_ref().unwrap().1.len()
+        };
+        assert_eq!((counted(earlier), counted(earlier + PAUSE)), (0, 1));
+    }
+}

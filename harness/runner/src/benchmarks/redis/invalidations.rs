@@ -1,0 +1,149 @@
+//! How soon a client learns that a value which it keeps is outdated.
+//!
+//! One client reads a key, and another one changes it, again and again, with a key of another node each time.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+use tokio::time::timeout;
+use workload::redis::Answer;
+
+use super::keys::key;
+use super::{Subject, System};
+use crate::clients::redis::Connection;
+use crate::error::Error;
+use crate::settings::plan::Plan;
+
+/// The number of nodes.
+const NODES: u16 = 3;
+/// How long one invalidation may take.
+const LONGEST: Duration = Duration::from_secs(10);
+
+/// The settings of the benchmark.
+#[derive(Clone, Debug)]
+pub struct Invalidations {
+    /// How many changes are made.
+    pub changes: usize,
+    /// The folder for the nodes' data.
+    pub out: PathBuf,
+}
+
+/// How long it took, from the moment when a change was sent.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Delays {
+    /// The number of changes.
+    pub changes: usize,
+    /// Until the invalidation arrived.
+    pub invalidation: Delay,
+    /// Until the change was answered.
+    pub reply: Delay,
+}
+
+/// Some delays in milliseconds.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize)]
+pub struct Delay {
+    /// The median.
+    pub median_ms: f64,
+    /// 99 of 100 were not longer.
+    pub p99_ms: f64,
+    /// The longest.
+    pub max_ms: f64,
+}
+
+/// Runs the benchmark.
+pub fn invalidations<'a>(
+    asked: &'a Invalidations,
+    tell: impl Fn(&str) + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<Delays, Error>> {
+    Box::pin(async move {
+        tell("starting 3 nodes");
+        let plan = Plan { nodes: NODES, ..System::Cache.plan(asked.out.clone(), None) };
+        let mut subject = Subject::start(System::Cache, &plan).await?;
+        let addresses: Vec<_> = subject.cluster().addresses().into_values().collect();
+        tell(&format!("changing {} values", asked.changes));
+        let lost = |source| Error::Machine { what: "a connection to cache-server", source };
+        let (mut invalidations, mut replies) = (Vec::new(), Vec::new());
+        let mut pairs = Vec::new();
+        for address in addresses {
+            let open = async {
+                let (mut reader, mut writer) = (
+                    Connection::open(address).await?.with_tracking().await?,
+                    Connection::open(address).await?,
+                );
+                // The first key that this node serves.
+                for number in 0.. {
+                    let words: [Bytes; 3] = ["SET".into(), key(number).into(), "1".into()];
+                    if let Answer::Reply(_) = writer.call(&words).await? {
+                        reader.call_tracking(&["GET".into(), words[1].clone()]).await?;
+                        return Ok((words, reader, writer));
+                    }
+                }
+                Err(std::io::Error::other("it serves no key"))
+            };
+            pairs.push(open.await.map_err(lost)?);
+        }
+        for change in 0..asked.changes {
+            let at = change % pairs.len();
+            let (words, reader, writer) = &mut pairs[at];
+            let sent = Instant::now();
+            let told = async {
+                reader.pushed().await?;
+                Ok(sent.elapsed())
+            };
+            let answered = async {
+                writer.call(words).await?;
+                Ok(sent.elapsed())
+            };
+            let both = timeout(LONGEST, async { tokio::try_join!(told, answered) });
+            let (told, answered) = both.await.map_err(|late| lost(late.into()))?.map_err(lost)?;
+            invalidations.push(told);
+            replies.push(answered);
+            reader.call_tracking(&["GET".into(), words[1].clone()]).await.map_err(lost)?;
+        }
+        subject.stop();
+        Ok(Delays {
+            changes: asked.changes,
+            invalidation: Delay::of(invalidations),
+            reply: Delay::of(replies),
+        })
+    })
+}
+
+impl Delay {
+    fn of(mut all: Vec<Duration>) -> Delay {
+        all.sort_unstable();
+        let rank = |percent: usize| {
+            let place = (all.len() * percent).div_ceil(100).saturating_sub(1);
+            all.get(place).map_or(0.0, |delay| delay.as_secs_f64() * 1e3)
+        };
+        Delay { median_ms: rank(50), p99_ms: rank(99), max_ms: rank(100) }
+    }
+}
+
+impl fmt::Display for Delays {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{:34}{:>12}{:>10}{:>10}", "from the change until", "median ms", "p99 ms", "max ms")?;
+        for (what, delay) in
+            [("another client is notified", self.invalidation), ("the change is answered", self.reply)]
+        {
+            let Delay { median_ms, p99_ms, max_ms } = delay;
+            writeln!(f, "{what:34}{median_ms:>12.2}{p99_ms:>10.2}{max_ms:>10.2}")?;
+        }
+        write!(f, "\n{} changes on {NODES} nodes", self.changes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delays_have_a_median_and_a_high_percentile() {
+        let delay = Delay::of((1..=200).rev().map(Duration::from_millis).collect());
+        assert_eq!((delay.median_ms, delay.p99_ms, delay.max_ms), (100.0, 198.0, 200.0));
+    }
+}

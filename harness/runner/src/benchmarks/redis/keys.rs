@@ -1,0 +1,70 @@
+//! The keys of the benchmark, and the node that serves each of them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+
+use bytes::{Bytes, BytesMut};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use workload::redis::{Answer, Reply, moved};
+
+use crate::clients::redis::{Connection, resp};
+
+/// The numbers of the keys that each address serves.
+pub(super) type Routes = BTreeMap<SocketAddr, Vec<u32>>;
+
+/// How many keys are written before the answers are read.
+const PART: usize = 500;
+/// How often a key may be redirected while the nodes change places.
+const REDIRECTIONS: usize = 20;
+
+/// A key of 16 bytes.
+pub(super) fn key(number: u32) -> String {
+    format!("key:{number:012}")
+}
+
+/// Writes the first `count` keys, beginning at this address, and follows redirections.
+pub(super) async fn fill(address: SocketAddr, count: u32, value: usize) -> io::Result<Routes> {
+    let (mut routes, mut left) = (Routes::new(), Routes::from([(address, (0..count).collect())]));
+    for _ in 0..REDIRECTIONS {
+        let mut redirected = Routes::new();
+        for (address, keys) in left {
+            let mut stream = TcpStream::connect(address).await?;
+            let mut read = BytesMut::new();
+            for part in keys.chunks(PART) {
+                write(&mut stream, part, value).await?;
+                for key in part {
+                    match resp::receive(&mut stream, &mut read).await? {
+                        Answer::Reply(_) => routes.entry(address).or_default().push(*key),
+                        Answer::Error(why) => match moved(&why).and_then(|to| to.parse().ok()) {
+                            Some(to) => redirected.entry(to).or_default().push(*key),
+                            None => return Err(io::Error::other(why)),
+                        },
+                    }
+                }
+            }
+        }
+        if redirected.is_empty() {
+            return Ok(routes);
+        }
+        left = redirected;
+    }
+    Err(io::Error::other(format!("keys were redirected {REDIRECTIONS} times")))
+}
+
+/// The number of replicas that are connected to this server.
+pub(super) async fn replicas(address: SocketAddr) -> io::Result<i64> {
+    match Connection::open(address).await?.call(&["WAIT".into(), "1".into(), "1".into()]).await? {
+        Answer::Reply(Reply::Integer(replicas)) => Ok(replicas),
+        other => Err(io::Error::other(format!("WAIT was answered with {other:?}"))),
+    }
+}
+
+async fn write(stream: &mut TcpStream, keys: &[u32], value: usize) -> io::Result<()> {
+    let (mut commands, value) = (BytesMut::new(), Bytes::from(vec![b'v'; value]));
+    for number in keys {
+        resp::encode(&["SET".into(), key(*number).into(), value.clone()], &mut commands);
+    }
+    stream.write_all(&commands).await
+}

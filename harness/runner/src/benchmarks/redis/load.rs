@@ -1,0 +1,389 @@
+//! The load of one turn: many connections, each of which sends its next commands when the last are answered.
+//!
+//! The server must be the limit, not this code. So all requests are encoded before the turn, and replies are
+//! compared with what they must look like, in a buffer that is used again. They all have a known length.
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use nemesis_net::Cores;
+use serde::Serialize;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::keys::{Routes, key};
+use super::table::{Sample, VALUE};
+use crate::benchmarks::usage::Usage;
+use crate::clients::redis::resp;
+use crate::execution::latency::Latencies;
+
+/// The time before the measurement, in which connections and caches warm up.
+const WARM: Duration = Duration::from_millis(100);
+/// How long a server may be silent.
+const SILENCE: Duration = Duration::from_secs(10);
+/// How long to wait for the rest of an error text.
+const REST: Duration = Duration::from_secs(1);
+/// One thread is enough to load a server that uses one core, if that thread has a core of its own.
+const MOST_THREADS: usize = 4;
+
+/// The command that is measured.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Command {
+    /// Writes a value.
+    Set,
+    /// Reads a value.
+    Get,
+}
+
+impl Command {
+    fn words(self, number: u32) -> Vec<Bytes> {
+        let key = Bytes::from(key(number));
+        match self {
+            Command::Set => vec!["SET".into(), key, vec![b'w'; VALUE].into()],
+            Command::Get => vec!["GET".into(), key],
+        }
+    }
+
+    fn reply(self) -> Expected {
+        match self {
+            Command::Set => Expected { start: b"+OK\r\n", length: 5 },
+            Command::Get => Expected { start: b"$64\r\n", length: 5 + VALUE + 2 },
+        }
+    }
+}
+
+/// What a reply must look like.
+#[derive(Clone, Copy, Debug)]
+struct Expected {
+    start: &'static [u8],
+    length: usize,
+}
+
+/// The load of a turn.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Load {
+    pub(super) command: Command,
+    /// How many commands a client sends at a time.
+    pub(super) pipeline: usize,
+    pub(super) clients: usize,
+    /// Whether a client then waits until a replica has them, with `WAIT 1 0`.
+    pub(super) wait: bool,
+    pub(super) turn: Duration,
+    /// The cores that the clients use.
+    pub(super) cores: Cores,
+}
+
+/// The requests to one node, encoded, and the replies to each.
+struct Requests {
+    address: SocketAddr,
+    /// The commands that are sent at a time.
+    batches: Vec<Bytes>,
+    replies: Vec<Expected>,
+}
+
+/// A prime number larger than any number of keys: steps of this length meet all of them. Neighbouring keys
+/// should not follow each other, because they could be neighbours in the server's memory too.
+const STEP: usize = 1_000_000_007;
+
+impl Requests {
+    fn new(load: &Load, address: SocketAddr, keys: &[u32]) -> Requests {
+        let mut replies = vec![load.command.reply(); load.pipeline];
+        if load.wait {
+            replies.push(Expected { start: b":1\r\n", length: 4 });
+        }
+        let mut order = (0..).map(|number: usize| keys[number * STEP % keys.len()]);
+        let mut bytes = BytesMut::new();
+        let mut batch = || {
+            for key in order.by_ref().take(load.pipeline) {
+                resp::encode(&load.command.words(key), &mut bytes);
+            }
+            if load.wait {
+                resp::encode(&["WAIT".into(), "1".into(), "0".into()], &mut bytes);
+            }
+            bytes.split().freeze()
+        };
+        let batches = (0..(keys.len() / load.pipeline).max(1)).map(|_| batch()).collect();
+        Requests { address, batches, replies }
+    }
+}
+
+/// What all clients share.
+#[derive(Default)]
+struct Shared {
+    answered: AtomicU64,
+    /// Whether latencies count.
+    measuring: AtomicBool,
+    stopped: AtomicBool,
+}
+
+/// What has happened until a moment of a turn.
+struct Moment {
+    at: Instant,
+    answered: u64,
+    /// CPU time of the servers, and of this process.
+    cpu: [Duration; 2],
+}
+
+impl Moment {
+    fn now(shared: &Shared, pids: &[u32]) -> io::Result<Moment> {
+        let cpu = [Usage::of(pids)?.cpu, Usage::of(&[std::process::id()])?.cpu];
+        Ok(Moment { at: Instant::now(), answered: shared.answered.load(Ordering::Relaxed), cpu })
+    }
+}
+
+impl Load {
+    /// Loads the nodes at these addresses for one turn. Blocks until its end. An error reply ends it at once.
+    pub(super) fn run(&self, routes: &Routes, pids: &[u32]) -> io::Result<Sample> {
+        let nodes = routes.iter().filter(|(_, keys)| !keys.is_empty());
+        let nodes: Vec<Requests> = nodes.map(|(address, keys)| Requests::new(self, *address, keys)).collect();
+        let (shared, threads) = (Shared::default(), self.cores.count().min(MOST_THREADS).min(self.clients));
+        let (failures, failure) = mpsc::channel();
+        thread::scope(|scope| {
+            let load = |thread: usize| {
+                let (nodes, shared, failures) = (&nodes, &shared, failures.clone());
+                scope.spawn(move || {
+                    let done = self.on_this_thread(nodes, (thread..self.clients).step_by(threads), shared);
+                    if done.is_err() {
+                        let _ = failures.send(());
+                    }
+                    done
+                })
+            };
+            let loading: Vec<_> = (0..threads).map(load).collect();
+            let failed = |within| failure.recv_timeout(within).is_ok();
+            let measured = || -> io::Result<Option<[Moment; 2]>> {
+                if failed(WARM) {
+                    return Ok(None);
+                }
+                shared.measuring.store(true, Ordering::Relaxed);
+                let first = Moment::now(&shared, pids)?;
+                if failed(self.turn) {
+                    return Ok(None);
+                }
+                Ok(Some([first, Moment::now(&shared, pids)?]))
+            };
+            let moments = measured();
+            shared.stopped.store(true, Ordering::Relaxed);
+            let mut latencies = Latencies::default();
+            for thread in loading {
+                latencies.merge(&thread.join().expect("clients do not panic")?);
+            }
+            let [first, last] = moments?.expect("a client that fails returns its error");
+            if last.answered == first.answered {
+                return Err(io::Error::other("no command was answered in a turn"));
+            }
+            Ok(sample(&first, &last, &latencies))
+        })
+    }
+
+    fn on_this_thread(
+        &self,
+        nodes: &[Requests],
+        clients: impl Iterator<Item = usize>,
+        shared: &Shared,
+    ) -> io::Result<Latencies> {
+        self.cores.restrict_thread()?;
+        let latencies = RefCell::default();
+        let mut running: FuturesUnordered<_> = clients
+            .map(|client| {
+                let requests = &nodes[client % nodes.len()];
+                // Clients of a node begin at different keys.
+                let first = client * requests.batches.len() / self.clients;
+                self.client(requests, first, shared, &latencies)
+            })
+            .collect();
+        let all = async move {
+            while let Some(done) = running.next().await {
+                done?;
+            }
+            Ok(())
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        // The runtime would pause a task that always has something to do, and this one is alone.
+        runtime.block_on(tokio::task::unconstrained(all)).map(|()| latencies.into_inner())
+    }
+
+    async fn client(
+        &self,
+        requests: &Requests,
+        first: usize,
+        shared: &Shared,
+        latencies: &RefCell<Latencies>,
+    ) -> io::Result<()> {
+        let commands = u64::try_from(self.pipeline).expect("a number of commands fits");
+        let work = async {
+            let mut connection = Connection::open(requests).await?;
+            for batch in requests.batches.iter().cycle().skip(first) {
+                if shared.stopped.load(Ordering::Relaxed) {
+                    break;
+                }
+                let counts = shared.measuring.load(Ordering::Relaxed);
+                let began = Instant::now();
+                connection.stream.write_all(batch).await?;
+                connection.receive(&requests.replies).await?;
+                shared.answered.fetch_add(commands, Ordering::Relaxed);
+                if counts {
+                    latencies.borrow_mut().add(began.elapsed());
+                }
+            }
+            Ok(())
+        };
+        let silent = || io::Error::other(format!("{} did not answer in time", requests.address));
+        timeout(WARM + self.turn + SILENCE, work).await.unwrap_or_else(|_elapsed| Err(silent()))
+    }
+}
+
+fn sample(first: &Moment, last: &Moment, latencies: &Latencies) -> Sample {
+    let micros = |time: Duration| time.as_secs_f64() * 1e6;
+    let share = |permille| micros(latencies.permille(permille).unwrap_or_default());
+    let answered = u32::try_from(last.answered - first.answered).map_or(f64::INFINITY, f64::from);
+    let cpu = |whose: usize| micros(last.cpu[whose].saturating_sub(first.cpu[whose])) / answered;
+    Sample {
+        commands_per_second: answered / (last.at - first.at).as_secs_f64(),
+        p50_us: share(500),
+        p99_us: share(990),
+        cpu_per_command_us: cpu(0),
+        client_cpu_per_command_us: cpu(1),
+    }
+}
+
+/// A connection, and the buffer for the replies to one batch.
+struct Connection {
+    stream: TcpStream,
+    read: Vec<u8>,
+}
+
+impl Connection {
+    async fn open(requests: &Requests) -> io::Result<Connection> {
+        let stream = TcpStream::connect(requests.address).await?;
+        stream.set_nodelay(true)?;
+        Ok(Connection { stream, read: vec![0; requests.replies.iter().map(|reply| reply.length).sum()] })
+    }
+
+    /// Receives these replies. Any other one is an error, with its text.
+    async fn receive(&mut self, replies: &[Expected]) -> io::Result<()> {
+        let (mut end, mut at) = (0, 0);
+        for reply in replies {
+            loop {
+                let seen = &self.read[at..end];
+                let start = &reply.start[..reply.start.len().min(seen.len())];
+                if !seen.starts_with(start) {
+                    let seen = seen.to_vec();
+                    return Err(self.unexpected(seen).await);
+                }
+                if seen.len() >= reply.length {
+                    break;
+                }
+                end += match self.stream.read(&mut self.read[end..]).await? {
+                    0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    more => more,
+                };
+            }
+            at += reply.length;
+        }
+        Ok(())
+    }
+
+    /// An error with the first line of this reply.
+    async fn unexpected(&mut self, mut seen: Vec<u8>) -> io::Error {
+        let rest = async {
+            while !seen.contains(&b'\n') && self.stream.read_buf(&mut seen).await.is_ok_and(|more| more > 0) {
+            }
+        };
+        let _ = timeout(REST, rest).await;
+        let line = seen.split(|byte| *byte == b'\r').next().unwrap_or_default();
+        io::Error::other(format!("a command was answered with `{}`", String::from_utf8_lossy(line)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    const TURN: Duration = Duration::from_millis(50);
+    const NO_ANSWER: &str = "no command was answered in a turn";
+
+    /// Times that double. A stall of a process can be longer than the first ones.
+    fn longer_and_longer() -> impl Iterator<Item = Duration> {
+        (0..8).map(|doublings| TURN * (1 << doublings))
+    }
+
+    /// The result of a load on a server that answers every part that it reads with this text, after a delay.
+    fn load(pipeline: usize, answer: &'static str, turn: Duration, delay: Duration) -> io::Result<Sample> {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+        let address = listener.local_addr().unwrap();
+        runtime.spawn(async move {
+            loop {
+                let mut stream = listener.accept().await.unwrap().0;
+                tokio::spawn(async move {
+                    let mut commands = [0; 4096];
+                    while stream.read(&mut commands).await.is_ok_and(|read| read > 0) {
+                        tokio::time::sleep(delay).await;
+                        let _ = stream.write_all(answer.as_bytes()).await;
+                    }
+                });
+            }
+        });
+        let cores = Cores::allowed().unwrap();
+        let load = Load { command: Command::Set, pipeline, clients: 3, wait: false, turn, cores };
+        load.run(&[(address, vec![1, 2, 3])].into(), &[std::process::id()])
+    }
+
+    #[test]
+    fn expected_replies_are_counted() {
+        for (pipeline, answer) in [(1, "+OK\r\n"), (3, "+OK\r\n+OK\r\n+OK\r\n")] {
+            let mut results = longer_and_longer().map(|turn| load(pipeline, answer, turn, Duration::ZERO));
+            let is_empty = |result: &io::Result<Sample>| {
+                result.as_ref().is_err_and(|error| error.to_string() == NO_ANSWER)
+            };
+            let sample = results.find(|result| !is_empty(result)).expect(NO_ANSWER).unwrap();
+            assert!(sample.commands_per_second > 0.0 && sample.p50_us <= sample.p99_us, "{sample:?}");
+        }
+    }
+
+    #[test]
+    fn other_reply_ends_the_load_with_its_text() {
+        for answer in ["-ERR no space\r\n", "+OK\r\n-ERR no space\r\n", "+OK\r\n+OK\r\n-ERR no space\r\n"] {
+            let error = load(3, answer, Duration::from_mins(2), Duration::ZERO).unwrap_err();
+            assert_eq!(error.to_string(), "a command was answered with `-ERR no space`");
+        }
+    }
+
+    #[test]
+    fn turn_without_an_answer_is_an_error() {
+        let slow = |late| load(1, "+OK\r\n", TURN, WARM + 2 * TURN + late).err();
+        let error = longer_and_longer().find_map(slow).expect("answers after the turn are counted");
+        assert_eq!(error.to_string(), NO_ANSWER);
+    }
+
+    #[test]
+    fn requests_contain_every_key_once() {
+        let load = Load {
+            command: Command::Get,
+            pipeline: 2,
+            clients: 1,
+            wait: true,
+            turn: Duration::ZERO,
+            cores: Cores::allowed().unwrap(),
+        };
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
+        let requests = Requests::new(&load, address, &[0, 1, 2, 3]);
+        let text = String::from_utf8(requests.batches.concat()).unwrap();
+        for number in 0..4 {
+            assert_eq!(text.matches(&key(number)).count(), 1, "{text}");
+        }
+        assert_eq!((requests.batches.len(), text.matches("WAIT").count(), requests.replies.len()), (2, 2, 3));
+    }
+}

@@ -1,0 +1,115 @@
+//! How much memory a key takes: resident memory before and after many small keys are written.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+
+use super::{Subject, System};
+use crate::benchmarks::usage::Usage;
+use crate::error::Error;
+
+/// The size of a value in bytes.
+const VALUE: usize = 8;
+/// The time in which servers free what they needed only while keys were written.
+const REST: Duration = Duration::from_secs(1);
+
+/// The settings of the benchmark.
+#[derive(Clone, Debug)]
+pub struct Memory {
+    /// The number of keys.
+    pub keys: u32,
+    /// The folder for the output of the nodes.
+    pub out: PathBuf,
+}
+
+/// The memory of all systems.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Memories {
+    /// The number of keys.
+    pub keys: u32,
+    /// `cache-server`, and then Redis.
+    pub systems: Vec<Resident>,
+}
+
+/// The memory of one system.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Resident {
+    /// The system.
+    pub system: &'static str,
+    /// Anonymous resident memory of the empty server.
+    pub before_bytes: u64,
+    /// The same when it holds all keys.
+    pub after_bytes: u64,
+    /// The difference for each key.
+    pub bytes_per_key: f64,
+}
+
+/// Runs the benchmark. `tell` gets a line before each system.
+pub fn memory<'a>(
+    asked: &'a Memory,
+    tell: impl Fn(&str) + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<Memories, Error>> {
+    Box::pin(async move {
+        let both =
+            [System::Cache, System::Redis].map(|system| (system, system.plan(asked.out.clone(), None)));
+        for (_, plan) in &both {
+            plan.check()?;
+        }
+        let mut systems = Vec::new();
+        for (system, plan) in both {
+            tell(&format!("{}: writing {} keys", system.name(), asked.keys));
+            let mut subject = Subject::start(system, &plan).await?;
+            let used = |subject: &Subject| {
+                let what = "the memory of a node";
+                Usage::of(&subject.pids()).map_err(|source| Error::Machine { what, source })
+            };
+            let before = used(&subject)?.memory;
+            subject.fill(asked.keys, VALUE).await?;
+            tokio::time::sleep(REST).await;
+            let after = used(&subject)?.memory;
+            subject.stop();
+            systems.push(Resident::new(system.name(), before, after, asked.keys));
+        }
+        Ok(Memories { keys: asked.keys, systems })
+    })
+}
+
+impl Resident {
+    fn new(system: &'static str, before: u64, after: u64, keys: u32) -> Resident {
+        let kibibytes = u32::try_from(after.saturating_sub(before) / 1024).unwrap_or(u32::MAX);
+        let bytes_per_key = f64::from(kibibytes) * 1024.0 / f64::from(keys);
+        Resident { system, before_bytes: before, after_bytes: after, bytes_per_key }
+    }
+}
+
+impl fmt::Display for Memories {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{:14}{:>15}{:>12}{:>12}", "", "bytes per key", "empty MiB", "full MiB")?;
+        for Resident { system, before_bytes, after_bytes, bytes_per_key } in &self.systems {
+            let (before, after) = (before_bytes >> 20, after_bytes >> 20);
+            writeln!(f, "{system:14}{bytes_per_key:>15.0}{before:>12}{after:>12}")?;
+        }
+        write!(
+            f,
+            "\nresident memory without files, for {} keys of 16 bytes with values of {VALUE} bytes",
+            self.keys
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_per_key_is_the_difference() {
+        let resident = Resident::new("redis", 1 << 20, 101 << 20, 1 << 20);
+        assert_eq!(Some(resident.bytes_per_key), Some(100.0));
+        let table = Memories { keys: 1 << 20, systems: vec![resident] }.to_string();
+        let row: Vec<&str> = table.lines().nth(1).unwrap().split_whitespace().collect();
+        assert_eq!(row, ["redis", "100", "1", "101"]);
+    }
+}

@@ -1,0 +1,120 @@
+//! Benchmarks of `cache-server`, compared with Redis on the same machine.
+//!
+//! The speed of a shared machine changes from minute to minute. So both are loaded in turns, and the result is
+//! the median of the *ratios* of neighbouring turns. The servers share one core, of which only the one under
+//! load uses anything, and the clients use the others.
+
+mod failover;
+mod invalidations;
+mod keys;
+mod load;
+mod memory;
+mod subject;
+mod table;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub use failover::{Failover, Outage, Outages, failover};
+use futures_util::future::BoxFuture;
+pub use invalidations::{Delay, Delays, Invalidations, invalidations};
+pub use load::Command;
+use load::Load;
+pub use memory::{Memories, Memory, Resident, memory};
+use nemesis_net::Cores;
+use subject::{Subject, System};
+use table::VALUE;
+pub use table::{Measured, Row, Sample, Table};
+
+use crate::benchmarks::order;
+use crate::error::Error;
+use crate::settings::plan::Plan;
+
+/// The settings of the benchmark.
+#[derive(Clone, Debug)]
+pub struct Bench {
+    /// The number of nodes of `cache-server`. With several, only SET is measured, and Redis has a replica.
+    pub nodes: u16,
+    /// Whether Redis is measured too.
+    pub with_redis: bool,
+    /// The number of connections.
+    pub clients: usize,
+    /// How many commands a client sends at a time; one row each.
+    pub pipelines: Vec<usize>,
+    /// The number of keys.
+    pub keys: u32,
+    /// The length of a turn.
+    pub turn: Duration,
+    /// The number of turns of each system for a row.
+    pub rounds: usize,
+    /// The folder for the output of the nodes.
+    pub out: PathBuf,
+}
+
+/// Runs the benchmark. `tell` gets a line before each row.
+pub fn bench<'a>(
+    bench: &'a Bench,
+    tell: impl Fn(&str) + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<Table, Error>> {
+    Box::pin(async move {
+        let (servers, clients) = cores()?;
+        let systems: &[System] =
+            if bench.with_redis { &[System::Cache, System::Redis] } else { &[System::Cache] };
+        let plan = |system: &System| match system {
+            System::Cache => Plan { nodes: bench.nodes, ..system.plan(bench.out.clone(), Some(servers)) },
+            System::Redis => system.plan(bench.out.clone(), Some(servers)),
+        };
+        let plans: Vec<Plan> = systems.iter().map(plan).collect();
+        for plan in &plans {
+            plan.check()?;
+        }
+        let mut subjects = Vec::new();
+        for (system, plan) in systems.iter().zip(plans) {
+            tell(&format!("starting {}", system.name()));
+            let mut subject = match system {
+                System::Redis if bench.nodes > 1 => Subject::start_redis_pair(&plan).await?,
+                _ => Subject::start(*system, &plan).await?,
+            };
+            subject.fill(bench.keys, VALUE).await?;
+            subjects.push(subject);
+        }
+        // Redis does not wait for its replica before it answers a read, so reads are not comparable.
+        let commands: &[Command] =
+            if bench.nodes > 1 { &[Command::Set] } else { &[Command::Set, Command::Get] };
+        let mut rows = Vec::new();
+        for pipeline in &bench.pipelines {
+            for command in commands {
+                tell(&table::load(*command, *pipeline));
+                let load = Load {
+                    command: *command,
+                    pipeline: *pipeline,
+                    clients: bench.clients,
+                    wait: false,
+                    turn: bench.turn,
+                    cores: clients,
+                };
+                let mut turns = vec![Vec::new(); subjects.len()];
+                for round in 0..bench.rounds {
+                    for at in order(round, subjects.len()) {
+                        turns[at].push(subjects[at].turn(load, &tell).await?);
+                    }
+                }
+                let names = systems.iter().map(|system| system.name());
+                rows.push(Row::new(*command, *pipeline, names.zip(turns).collect()));
+            }
+        }
+        for subject in subjects {
+            subject.stop();
+        }
+        let Bench { nodes, clients, keys, turn, rounds, .. } = bench;
+        Ok(Table { nodes: *nodes, clients: *clients, keys: *keys, turn: *turn, rounds: *rounds, rows })
+    })
+}
+
+/// The core of the servers, and those of the clients.
+fn cores() -> Result<(Cores, Cores), Error> {
+    let split = Cores::allowed().and_then(Cores::split);
+    let split = split.map_err(|source| Error::Machine { what: "the cores of this process", source })?;
+    let why = "the benchmark needs two cores: one for the server, and one for the clients";
+    split.ok_or_else(|| Error::Plan(why.to_owned()))
+}

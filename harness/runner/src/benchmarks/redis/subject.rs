@@ -1,0 +1,148 @@
+//! The servers that are measured.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use nemesis_net::Cores;
+use tokio::task::block_in_place;
+
+use super::keys::{self, Routes};
+use super::load::Load;
+use super::table::{Sample, VALUE};
+use crate::benchmarks::{Tell, start};
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::settings::plan::Plan;
+
+/// How long a replica of Redis may take to connect.
+const CONNECTED: Duration = Duration::from_secs(30);
+/// The interval of checks for it.
+const POLL: Duration = Duration::from_millis(50);
+/// How often a turn is tried.
+const ATTEMPTS: usize = 3;
+
+/// A system that is measured.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum System {
+    Cache,
+    Redis,
+}
+
+impl System {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            System::Cache => "cache-server",
+            System::Redis => "redis",
+        }
+    }
+
+    /// One process. Redis writes no file either.
+    pub(super) fn plan(self, out: PathBuf, cores: Option<Cores>) -> Plan {
+        let (system, settings): (_, &[(&str, &str)]) = match self {
+            System::Cache => ("cache", &[]),
+            System::Redis => ("redis", &[("save", "\"\""), ("appendonly", "no")]),
+        };
+        let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let settings = settings.collect();
+        Plan { system: system.to_owned(), nodes: 1, direct: true, cores, settings, out, ..Plan::default() }
+    }
+}
+
+/// The processes of a system.
+pub(super) struct Subject {
+    system: System,
+    cluster: Cluster,
+    /// A replica of Redis: it is a server of its own, without Sentinels.
+    replica: Option<Cluster>,
+    routes: Routes,
+}
+
+impl Subject {
+    pub(super) async fn start(system: System, plan: &Plan) -> Result<Subject, Error> {
+        Ok(Subject { system, cluster: start(plan).await?, replica: None, routes: Routes::new() })
+    }
+
+    /// Redis with one replica.
+    pub(super) async fn start_redis_pair(plan: &Plan) -> Result<Subject, Error> {
+        let with = |name: &str, value: String| {
+            let mut plan = plan.clone();
+            plan.settings.insert(name.to_owned(), value);
+            plan
+        };
+        // The default delay waits for more replicas before the first copy is sent.
+        let mut subject =
+            Subject::start(System::Redis, &with("repl-diskless-sync-delay", "0".to_owned())).await?;
+        let primary = subject.address();
+        let replica = with("replicaof", format!("{} {}", primary.ip(), primary.port()));
+        subject.replica = Some(start(&replica).await?);
+        let deadline = Instant::now() + CONNECTED;
+        while keys::replicas(primary).await.map_err(|error| subject.failed(&error))? == 0 {
+            if Instant::now() >= deadline {
+                let missing = "the replica of redis".to_owned();
+                return Err(Error::NotReady { seconds: CONNECTED.as_secs(), missing });
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(subject)
+    }
+
+    fn address(&self) -> SocketAddr {
+        *self.cluster.addresses().values().next().expect("a cluster has a node")
+    }
+
+    pub(super) fn cluster(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
+
+    pub(super) fn pids(&self) -> Vec<u32> {
+        let clusters = std::iter::once(&self.cluster).chain(&self.replica);
+        clusters.flat_map(|cluster| cluster.table().filter_map(|node| node.pid)).collect()
+    }
+
+    /// Writes this many keys, with values of this size.
+    pub(super) async fn fill(&mut self, keys: u32, value: usize) -> Result<(), Error> {
+        self.routes = keys::fill(self.address(), keys, value).await.map_err(|error| self.failed(&error))?;
+        Ok(())
+    }
+
+    /// Loads the servers for one turn. It is repeated if keys have moved to another node meanwhile, since clients
+    /// do not follow them; `tell` gets a line then.
+    pub(super) async fn turn(&mut self, load: Load, tell: Tell<'_>) -> Result<Sample, Error> {
+        let load = Load { wait: self.replica.is_some(), ..load };
+        let mut left = ATTEMPTS;
+        loop {
+            left -= 1;
+            match block_in_place(|| load.run(&self.routes, &self.pids())) {
+                Ok(sample) => return Ok(sample),
+                Err(error) if left > 0 && error.to_string().contains("`-MOVED ") => {
+                    tell(&format!("{}: a turn is repeated, because keys have moved", self.system.name()));
+                    let keys = self.routes.values().map(Vec::len).sum::<usize>();
+                    self.fill(u32::try_from(keys).expect("keys have numbers of 32 bits"), VALUE).await?;
+                }
+                Err(error) => return Err(self.failed(&error)),
+            }
+        }
+    }
+
+    /// An error if a node has ended by itself.
+    pub(super) fn all_alive(&mut self) -> Result<(), Error> {
+        let clusters = std::iter::once(&mut self.cluster).chain(&mut self.replica);
+        match clusters.flat_map(Cluster::unexpected_exits).next() {
+            Some(exit_report) => Err(Error::Died { system: self.system.name().to_owned(), exit_report }),
+            None => Ok(()),
+        }
+    }
+
+    /// Why the benchmark cannot go on: a node has ended, or else this error.
+    fn failed(&mut self, error: &io::Error) -> Error {
+        let other = Error::Fill { system: self.system.name().to_owned(), what: error.to_string() };
+        self.all_alive().err().unwrap_or(other)
+    }
+
+    pub(super) fn stop(self) {
+        let clusters = std::iter::once(self.cluster).chain(self.replica);
+        block_in_place(|| clusters.for_each(|mut cluster| cluster.stop()));
+    }
+}

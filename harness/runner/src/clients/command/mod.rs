@@ -1,0 +1,357 @@
+//! Clients that are programs of the user, in any language. `docs/testing/your-own-system.md` describes what they read
+//! and write.
+//!
+//! Each client is a process of its own. It reads an op as a line of JSON from its standard input, in the terms
+//! of a history, and writes the outcome as a line to its standard output. If it ends or takes too long, the op
+//! is `info`, and the next client process starts a new program.
+//!
+//! The outcomes go into the history and are checked there. An invalid line is a bug of the program, not of the
+//! database, so it ends the run with an error.
+
+use std::fs::File;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::process::{ChildStdin, ChildStdout};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use history::{Answered, Asked, Key};
+use nemesis::NodeId;
+use nemesis_net::process::describe;
+use nemesis_net::{Launch, Process};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::unix::pipe::{Receiver, Sender};
+use tokio::task::block_in_place;
+use tokio::time::timeout;
+use workload::registry::{Entry, Via};
+use workload::{Name, PATIENCE, application};
+
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::inquiries::last_line;
+use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::cluster::probe::Listening;
+use crate::cluster::programs::Programs;
+use crate::settings::plan::Reads;
+
+/// How many bytes of the standard error of clients are kept. What is older is dropped.
+const MOST_OUTPUT: u64 = 64 << 20;
+/// The longest answer, in bytes.
+const LONGEST: u64 = 64 << 20;
+
+/// Returns how to start the client program for a node.
+pub(crate) type LaunchClient = Box<dyn Fn(NodeId, &Endpoints) -> Launch + Send + Sync>;
+
+/// The protocol of client programs.
+pub struct Command {
+    launch: LaunchClient,
+    program: Arc<Program>,
+    primary: NodeId,
+    /// Whether the system file defines the ops. Then its program knows no others.
+    has_own_ops: bool,
+}
+
+/// The data that all clients share.
+struct Program {
+    programs: Programs,
+    /// How much longer the first answer of a program may take: it has to start and to connect.
+    start_timeout: Duration,
+    /// Whether any program has answered so far. If none ever does, faults are not the reason.
+    answered: AtomicBool,
+}
+
+impl Command {
+    /// Clients that run this program. `primary` is the node that is assumed to lead.
+    pub(crate) fn new(
+        launch: LaunchClient,
+        programs: Programs,
+        primary: NodeId,
+        start_timeout: Duration,
+        has_own_ops: bool,
+    ) -> Command {
+        let program = Program { programs, start_timeout, answered: AtomicBool::new(false) };
+        Command { launch, program: Arc::new(program), primary, has_own_ops }
+    }
+}
+
+impl Protocol for Command {
+    fn client(&self, node: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
+        let launch = (self.launch)(node, endpoints);
+        let stderr = endpoints.folder.join("clients");
+        Box::new(Client {
+            program: Arc::clone(&self.program),
+            launch: Launch { stderr, ..launch },
+            running: None,
+        })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        if self.has_own_ops { workload.name() == application::NAME } else { workload.offers(Via::Program) }
+    }
+
+    fn workloads(&self) -> &'static [Name] {
+        if self.has_own_ops { &[] } else { &Name::STORED }
+    }
+
+    fn reads_locally(&self) -> bool {
+        false
+    }
+
+    fn starts_programs(&self) -> bool {
+        true
+    }
+
+    fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
+        Arc::new(Listening::new(node, Some(self.primary), endpoints.client))
+    }
+}
+
+struct Client {
+    program: Arc<Program>,
+    launch: Launch,
+    running: Option<Running>,
+}
+
+/// A program that has started.
+struct Running {
+    process: Option<Process>,
+    input: Sender,
+    output: BufReader<Receiver>,
+    answered: bool,
+    /// Whether it was sent SIGSTOP.
+    is_stopped: bool,
+}
+
+/// An outcome, in the terms of a history.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Line {
+    #[serde(rename = "type")]
+    kind: Kind,
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Value>,
+    #[serde(default, deserialize_with = "present")]
+    result: Option<Value>,
+    error: Option<Value>,
+    /// The [details](history::DETAILS) of an answer.
+    offset: Option<Value>,
+    redelivered: Option<Value>,
+    confirmed: Option<Value>,
+    /// Some programs repeat these from the request.
+    #[serde(rename = "f")]
+    _f: Option<IgnoredAny>,
+    #[serde(rename = "key")]
+    _key: Option<IgnoredAny>,
+}
+
+/// `null` is a value, and not the lack of one.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(deserializer).map(Some)
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Kind {
+    Ok,
+    Fail,
+    Info,
+}
+
+impl protocol::Client for Client {
+    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+        self.carry_out(pending).boxed()
+    }
+
+    /// The program might extend a lease meanwhile.
+    fn stand_still(&mut self) {
+        if let Some(Running { process: Some(process), is_stopped, .. }) = &mut self.running {
+            // If it cannot be stopped, it has ended, as the next op will show.
+            *is_stopped = process.pause().is_ok();
+        }
+    }
+}
+
+impl Client {
+    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+        let (key, asked) = pending.asked();
+        let sent = line(key, &asked);
+        limit_output(&self.launch.stderr);
+        let mut running = match self.running.take() {
+            Some(running) => running,
+            None => self.start().await?,
+        };
+        if std::mem::take(&mut running.is_stopped)
+            && let Some(process) = &mut running.process
+        {
+            // An error means that it has ended, as the op will show.
+            drop(block_in_place(|| process.resume()));
+        }
+        if let Some(line) = running.unasked() {
+            return Err(ClientError::Program(format!(
+                "it printed `{line}` without being sent an op; it must print one line for each op"
+            )));
+        }
+        let patience =
+            if running.answered { pending.timeout() } else { pending.timeout() + self.program.start_timeout };
+        let why = match timeout(patience, running.exchange(&sent)).await {
+            Ok(Ok(answer)) if answer.ends_with(b"\n") => {
+                running.answered = true;
+                self.program.answered.store(true, Ordering::Relaxed);
+                self.running = Some(running);
+                return take_in(pending, &sent, &String::from_utf8_lossy(&answer), asked.value.is_null());
+            }
+            Ok(Ok(answer)) if answer.len() as u64 == LONGEST => {
+                return Err(ClientError::Program(format!(
+                    "when sent {sent}, it answered with a line of more than {} MiB",
+                    LONGEST >> 20
+                )));
+            }
+            Ok(_) => running.last_words(&self.launch).await,
+            // A busy machine may be the reason, even if no program has answered so far.
+            Err(_elapsed) => {
+                let hint = if self.program.answered.load(Ordering::Relaxed) {
+                    ""
+                } else {
+                    ", and no earlier op was answered either; it must flush its output after each line"
+                };
+                pending.unknown(format!("client program: no answer within {patience:?}{hint}"));
+                return Ok(());
+            }
+        };
+        if !self.program.answered.load(Ordering::Relaxed) {
+            return Err(ClientError::Program(format!("no op was answered: {why}")));
+        }
+        pending.unknown(format!("client program: {why}"));
+        Ok(())
+    }
+
+    async fn start(&self) -> Result<Running, ClientError> {
+        let (programs, launch) = (self.program.programs.clone(), self.launch.clone());
+        let start = move || programs.supervisor()?.converse(launch);
+        let started = tokio::task::spawn_blocking(start).await.expect("starting a program does not panic");
+        let (process, input, output) = started.map_err(|error| ClientError::Program(error.to_string()))?;
+        let (input, output) =
+            pipes(input, output).map_err(|error| ClientError::Program(error.to_string()))?;
+        Ok(Running {
+            process: Some(process),
+            input,
+            output: BufReader::new(output),
+            answered: false,
+            is_stopped: false,
+        })
+    }
+}
+
+fn pipes(input: ChildStdin, output: ChildStdout) -> std::io::Result<(Sender, Receiver)> {
+    Ok((Sender::from_owned_fd(OwnedFd::from(input))?, Receiver::from_owned_fd(OwnedFd::from(output))?))
+}
+
+/// An op as the program reads it.
+fn line(key: Option<&Key>, Asked { f, value }: &Asked) -> String {
+    match key {
+        Some(key) => json!({ "f": f, "key": key, "value": value }).to_string(),
+        None => json!({ "f": f, "value": value }).to_string(),
+    }
+}
+
+/// Records the outcome that the program printed.
+fn take_in(
+    pending: &mut dyn PendingOp,
+    sent: &str,
+    answer: &str,
+    value_is_asked_for: bool,
+) -> Result<(), ClientError> {
+    let strange = |why: &dyn std::fmt::Display| {
+        let answer: String = answer.trim_end().chars().take(200).collect();
+        ClientError::Program(format!("when sent {sent}, it answered `{answer}`: {why}"))
+    };
+    let line: Line = serde_json::from_str(answer)
+        .map_err(|error| strange(&format!("expected a JSON line such as {{\"type\":\"ok\"}} ({error})")))?;
+    let error = || match &line.error {
+        Some(Value::String(text)) => text.clone(),
+        Some(other) => other.to_string(),
+        None => "the client program gave no reason".to_owned(),
+    };
+    match line.kind {
+        Kind::Ok if line.value.is_none() && value_is_asked_for => {
+            return Err(strange(&"the `value` is missing; it must be null if there is none"));
+        }
+        Kind::Ok => {
+            let details =
+                [("offset", line.offset), ("redelivered", line.redelivered), ("confirmed", line.confirmed)];
+            let details = details.into_iter().filter_map(|(name, value)| Some((name, value?)));
+            let result = history::with_details(line.result, details).map_err(|why| strange(&why))?;
+            let answered = Answered { value: line.value.unwrap_or_default(), result };
+            return pending.answered(&answered).map_err(|error| match error {
+                ClientError::Program(why) => strange(&why),
+                of_the_system @ ClientError::InvalidResponse(_) => of_the_system,
+            });
+        }
+        Kind::Fail => pending.failed(error()),
+        Kind::Info => pending.unknown(error()),
+    }
+    Ok(())
+}
+
+impl Running {
+    /// Sends an op and reads the answer: a whole line, unless the program has ended.
+    async fn exchange(&mut self, line: &str) -> std::io::Result<Vec<u8>> {
+        self.input.write_all(format!("{line}\n").as_bytes()).await?;
+        let mut answer = Vec::new();
+        (&mut self.output).take(LONGEST).read_until(b'\n', &mut answer).await?;
+        Ok(answer)
+    }
+
+    /// Output that came without an op: it would be taken for the answer to the next one.
+    fn unasked(&mut self) -> Option<String> {
+        let mut said = self.output.buffer().to_vec();
+        if said.is_empty() {
+            let mut bytes = [0; 200];
+            let length = self.output.get_ref().try_read(&mut bytes).unwrap_or(0); // mostly: nothing is there
+            said = bytes[..length].to_vec();
+        }
+        let text = String::from_utf8_lossy(&said);
+        text.lines().next().map(|line| line.chars().take(200).collect())
+    }
+
+    /// How a program ended that has closed its output, with the last line of its standard error.
+    async fn last_words(mut self, launch: &Launch) -> String {
+        let mut process = self.process.take().expect("it is taken at the end");
+        // It has closed its output, so it has ended or will soon.
+        let stop = move || process.stop(PATIENCE);
+        let ending = tokio::task::spawn_blocking(stop).await.expect("stopping a program does not panic");
+        let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));
+        let stderr = launch.stderr.clone();
+        let said = tokio::task::spawn_blocking(move || last_line(&stderr)).await;
+        match said.expect("reading a file does not panic") {
+            Some(last) => format!("it exited ({how}); last line of its output: {last:.1000}"),
+            None => format!("it exited ({how})"),
+        }
+    }
+}
+
+impl Drop for Running {
+    /// Killing a process blocks until it has ended, which a thread of the runtime must not do.
+    fn drop(&mut self) {
+        let process = self.process.take();
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn_blocking(move || drop(process));
+        }
+    }
+}
+
+/// Empties the file if it has grown too large. Programs append to it, so they go on at its start.
+fn limit_output(path: &Path) {
+    if std::fs::metadata(path).is_ok_and(|file| file.len() > MOST_OUTPUT) {
+        // Without this, the disk is full sooner; the run itself does not need it.
+        drop(File::options().write(true).open(path).and_then(|file| file.set_len(0)));
+    }
+}
+
+#[cfg(test)]
+mod tests;

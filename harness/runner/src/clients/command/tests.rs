@@ -1,0 +1,181 @@
+//! Outcomes of ops with client programs; here, shell scripts.
+
+use checker::register::{Op, Ret};
+use checker::set;
+use history::Outcome;
+use workload::{Registers, Sets};
+
+use super::*;
+use crate::execution::open_op;
+use crate::testing::{DEADLINE, let_ops_time_out, stop_clock};
+
+const START: Duration = Duration::from_secs(10);
+
+/// Clients that run this script in a folder of their own.
+struct Clients {
+    folder: tempfile::TempDir,
+    protocol: Command,
+}
+
+impl Clients {
+    fn of(script: &str) -> Clients {
+        let folder = tempfile::tempdir().unwrap();
+        let launch = Launch {
+            program: "sh".into(),
+            arguments: vec!["-c".into(), script.into()],
+            folder: Some(folder.path().to_owned()),
+            ..Launch::default()
+        };
+        let protocol =
+            Command::new(Box::new(move |_, _| launch.clone()), Programs::default(), NodeId(1), START, false);
+        Clients { folder, protocol }
+    }
+
+    fn client(&self) -> Box<dyn protocol::Client> {
+        let endpoints = Endpoints {
+            folder: self.folder.path().to_owned(),
+            ..Endpoints::at(([127, 0, 0, 1], 7001).into())
+        };
+        self.protocol.client(NodeId(1), &endpoints, Reads::default())
+    }
+
+    /// Waits for a state of the process whose id the script wrote to the file `pid`. It has none when it is gone.
+    fn await_state(&self, is_expected: impl Fn(Option<char>) -> bool) {
+        let pid = std::fs::read_to_string(self.folder.path().join("pid")).unwrap();
+        let began = std::time::Instant::now();
+        loop {
+            let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
+            if is_expected(stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next())) {
+                return;
+            }
+            assert!(began.elapsed() < DEADLINE, "{stat}");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+}
+
+async fn ask(client: &mut dyn protocol::Client, op: Op) -> Result<Outcome<Ret>, ClientError> {
+    open_op::ask(client, &Registers::cas_register(), Some(&Key::new("k1")), &op).await
+}
+
+/// Answers each line with the next argument. Then reads one more, prints it to standard error, and exits with
+/// 7.
+fn script(answers: &[&str]) -> String {
+    let steps = answers.iter().map(|answer| format!("read line; echo '{answer}'; "));
+    steps.chain(["read line; echo \"$line\" >&2; exit 7".to_owned()]).collect()
+}
+
+#[tokio::test]
+async fn answers_have_the_terms_of_a_history() {
+    let _clock = stop_clock();
+    let clients = Clients::of(&script(&[
+        r#"{"type": "ok", "value": 3}"#,
+        r#"{"type": "ok"}"#,
+        r#"{"type": "ok", "result": false}"#,
+        r#"{"type": "fail", "error": "refused"}"#,
+        r#"{"type": "info", "error": {"code": 5}}"#,
+    ]));
+    let mut client = clients.client();
+    for (op, outcome) in [
+        (Op::Read, Outcome::Ok(Ret::Value(Some(3)))),
+        (Op::Write(4), Outcome::Ok(Ret::Written)),
+        (Op::Cas { from: 1, to: 2 }, Outcome::Ok(Ret::Swapped(false))),
+        (Op::Write(5), Outcome::Fail("refused".to_owned())),
+        (Op::Write(6), Outcome::Info(r#"{"code":5}"#.to_owned())),
+        // The script ended after it had read the op, which may have happened.
+        (Op::Write(7), {
+            let said = r#"client program: it exited (exit 7); last line of its output: {"f":"write","key":"k1","value":7}"#;
+            Outcome::Info(said.to_owned())
+        }),
+    ] {
+        assert_eq!(ask(&mut *client, op).await, Ok(outcome));
+    }
+}
+
+#[tokio::test]
+async fn program_without_any_answer_ends_the_run() {
+    let _clock = stop_clock();
+    let clients = Clients::of("echo 'no such driver' >&2; exit 1");
+    let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err();
+    let said = "no op was answered: it exited (exit 1); last line of its output: no such driver";
+    assert_eq!(error.to_string(), said);
+}
+
+#[tokio::test]
+async fn invalid_line_is_an_error_of_the_program() {
+    let _clock = stop_clock();
+    for (answer, said) in [
+        ("hello", "it answered `hello`: expected a JSON line such as {\"type\":\"ok\"}"),
+        (r#"{"type": "maybe"}"#, "unknown variant `maybe`"),
+        (r#"{"type": "ok", "value": [1]}"#, "the value of `read` must be one value"),
+    ] {
+        let clients = Clients::of(&script(&[answer]));
+        let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err().to_string();
+        assert!(error.starts_with(r#"when sent {"f":"read","key":"k1","value":null}, it "#), "{error}");
+        assert!(error.contains(said), "{error}");
+    }
+}
+
+/// The program has only passed on what the system said.
+#[tokio::test]
+async fn impossible_answer_is_a_violation() {
+    let _clock = stop_clock();
+    let clients =
+        Clients::of(&script(&[r#"{"type": "ok", "value": [1, 2, 1]}"#, r#"{"type": "ok", "value": {}}"#]));
+    let mut client = clients.client();
+    let mut read =
+        async || open_op::ask(&mut *client, &Sets::default(), None, &set::Op::Read).await.unwrap_err();
+    let ClientError::InvalidResponse(what) = read().await else { panic!("the system's mistake") };
+    assert!(what.to_string().ends_with("a list of values, each of them once, found [1,2,1]"), "{what}");
+    assert!(matches!(read().await, ClientError::Program(_)), "no list at all");
+}
+
+#[tokio::test]
+async fn op_of_a_silent_program_is_info_and_the_program_is_killed() {
+    let _clock = stop_clock();
+    let script = r#"echo $$ > pid; read line; echo '{"type": "ok"}'; exec sleep 600"#;
+    let clients = Clients::of(script);
+    let mut client = clients.client();
+    assert_eq!(ask(&mut *client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
+    let silent = Outcome::Info("client program: no answer within 1s".to_owned());
+    let (outcome, ()) = tokio::join!(biased; ask(&mut *client, Op::Write(2)), let_ops_time_out());
+    assert_eq!(outcome, Ok(silent));
+    clients.await_state(|state| matches!(state, None | Some('Z')));
+}
+
+/// An incomplete line is no answer.
+#[tokio::test]
+async fn op_is_info_if_the_program_ends_within_a_line() {
+    let _clock = stop_clock();
+    let script = r#"read line; echo '{"type": "ok"}'; read line; printf '{"type": "o'"#;
+    let clients = Clients::of(script);
+    let mut client = clients.client();
+    assert_eq!(ask(&mut *client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
+    let ended = Outcome::Info("client program: it exited (exit 0)".to_owned());
+    assert_eq!(ask(&mut *client, Op::Write(2)).await, Ok(ended));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn program_that_stands_still_is_stopped_until_its_next_op() {
+    let clients = Clients::of(r#"echo $$ > pid; while read line; do echo '{"type": "ok"}'; done"#);
+    let Command { launch, program, .. } = &clients.protocol;
+    let launch = launch(NodeId(1), &Endpoints::at(([127, 0, 0, 1], 7001).into()));
+    let launch = Launch { stderr: clients.folder.path().join("clients"), ..launch };
+    let mut client = Client { program: Arc::clone(program), launch, running: None };
+    assert_eq!(ask(&mut client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
+    protocol::Client::stand_still(&mut client);
+    clients.await_state(|state| state == Some('T'));
+    // The clock of a runtime with several threads cannot be stopped. So the op gets the long timeout of a first one.
+    client.running.as_mut().unwrap().answered = false;
+    assert_eq!(ask(&mut client, Op::Write(2)).await, Ok(Outcome::Ok(Ret::Written)));
+}
+
+#[test]
+fn output_of_clients_is_limited() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (length, kept) in [(MOST_OUTPUT, MOST_OUTPUT), (MOST_OUTPUT + 1, 0)] {
+        file.as_file().set_len(length).unwrap();
+        limit_output(file.path());
+        assert_eq!(file.as_file().metadata().unwrap().len(), kept);
+    }
+}

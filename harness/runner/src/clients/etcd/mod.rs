@@ -1,0 +1,309 @@
+//! A client for the etcd v3 API, and a table of the errors that mean `fail`.
+//!
+//! The workload [says](workload::store) which calls an op takes: up to three, to the same node. Each call is
+//! made once. A retry would turn a definite answer into a guess: the first attempt may take effect although the
+//! second was refused. So neither this code nor its library retries, and every error means one of two outcomes:
+//!
+//! * *fail*: the op certainly did not happen. Either the request was never sent, because there was no
+//!   connection, or the error is in the closed table [`DEFINITE`]. Code **and** text must agree, so that an
+//!   error that is made up on the way is not taken for the node's answer.
+//! * *info*: all other errors. An unnecessary `info` makes the check weaker; a wrong `fail` makes it wrong.
+//!
+//! A call that only reads changes nothing. If it is not answered, the op is `fail`, and its process can
+//! continue.
+
+mod members;
+pub(crate) mod membership;
+mod messages;
+mod probe;
+mod running;
+mod stores;
+pub(crate) mod system;
+mod watch;
+
+use std::collections::BTreeMap;
+use std::error::Error as _;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
+use tokio::time::{Instant, timeout_at};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, ConnectError, Status};
+use wire::etcdserverpb::{
+    CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest,
+};
+use workload::PATIENCE;
+use workload::registry::{Entry, Via};
+use workload::store::{Answer, InvalidResponse, Reply, Request, Revision, Watch};
+
+use crate::clients::grpc::{COMPACT, LEASE_GRANT, LEASE_KEEP_ALIVE, LEASE_REVOKE, PUT, RANGE, TXN};
+use crate::cluster::Cluster;
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
+use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::cluster::membership::Membership as _;
+use crate::settings::layout::Ports;
+use crate::settings::plan::Reads;
+
+/// The errors after which an op certainly did not happen, in etcd's words. The node checked the request and
+/// refused it, or knew no leader for it, before anything could take effect.
+///
+/// The table must hold for `raft-node` and for etcd from 3.4 on. It is shorter than the list of errors that
+/// sound definite:
+/// * `etcdserver: mvcc: database space exceeded` is missing. etcd checks the space twice; if it runs out
+///   between the check and the log, the put is executed *and* answered with that error.
+/// * `etcdserver: rpc not supported for learner` is missing. What a learner refuses differs between versions,
+///   and clients of a run do not talk to learners.
+///
+/// `etcdserver: too many requests` has two codes: etcd checks this before it proposes anything, but sends
+/// `Unknown` in place of the right code.
+pub const DEFINITE: [(Code, &str); 11] = [
+    (Code::InvalidArgument, "etcdserver: key is not provided"),
+    (Code::InvalidArgument, "etcdserver: key not found"),
+    (Code::InvalidArgument, "etcdserver: value is provided"),
+    (Code::InvalidArgument, "etcdserver: lease is provided"),
+    (Code::InvalidArgument, "etcdserver: too many operations in txn request"),
+    (Code::InvalidArgument, "etcdserver: duplicate key given in txn request"),
+    (Code::InvalidArgument, "etcdserver: request is too large"),
+    (Code::NotFound, "etcdserver: requested lease not found"),
+    (Code::ResourceExhausted, "etcdserver: too many requests"),
+    (Code::Unknown, "etcdserver: too many requests"),
+    (Code::Unavailable, "etcdserver: no leader"),
+];
+
+/// The protocol etcd v3, of `raft-node` and etcd.
+pub struct Etcd;
+
+pub(crate) const CLIENT: ClientEntry = ClientEntry {
+    name: "etcd",
+    description: "the gRPC API of etcd v3",
+    login: None,
+    create: |_| Box::new(Etcd),
+    for_running: Some(ForRunning {
+        create: |login, prefix| Box::new(running::RunningEtcd::new(login, prefix)),
+        survey: |login, node| running::survey(login, node).boxed(),
+    }),
+    for_sql: None,
+};
+
+impl Protocol for Etcd {
+    fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
+        Box::new(Client { node: channel(endpoints.client), reads, watches: Vec::new(), namespace: None })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        workload.offers(Via::Store)
+    }
+
+    fn workloads(&self) -> &'static [workload::Name] {
+        &workload::Name::ETCD
+    }
+
+    fn ports(&self) -> Ports {
+        Ports::starting_at(2379)
+    }
+
+    fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
+        Arc::new(probe::Probe::new(endpoints.client))
+    }
+
+    fn disagreement<'a>(
+        &'a self,
+        addresses: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Option<String>> {
+        stores::disagreement(addresses).boxed()
+    }
+
+    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
+        cluster.remove_member(&membership::Members, node)
+    }
+
+    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
+        membership::Members.join(cluster, node)
+    }
+}
+
+/// A client of one node, with a connection of its own.
+#[derive(Debug)]
+struct Client {
+    node: Channel,
+    reads: Reads,
+    /// At most one for each group of keys.
+    watches: Vec<watch::Stream>,
+    /// Present in a store that has other keys, too.
+    namespace: Option<Arc<running::Namespace>>,
+}
+
+/// A channel that connects when it is first used, and again after the connection was lost.
+pub(crate) fn channel(address: SocketAddr) -> Channel {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"));
+    let endpoint = endpoint.expect("an address with a port makes a valid URL");
+    endpoint.connect_timeout(PATIENCE).tcp_nodelay(true).connect_lazy()
+}
+
+impl protocol::Client for Client {
+    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+        self.carry_out(pending).boxed()
+    }
+}
+
+impl Client {
+    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+        let limit = pending.timeout();
+        let deadline = Instant::now() + limit;
+        // Only ops that are reads: a change must be based on a linearizable read, or the client refuses what
+        // the node would do.
+        let serializable = self.reads == Reads::Local && pending.asked().1.f == "read";
+        let token = match timeout_at(deadline, self.token()).await {
+            Ok(Ok(token)) => token,
+            refused => {
+                let why = refused.ok().and_then(Result::err).map(|status| root(&status));
+                pending.failed(format!("not logged in: {}", why.as_deref().unwrap_or("no answer in time")));
+                return Ok(());
+            }
+        };
+        let mut next = Some(pending.request());
+        while let Some(request) = next.take() {
+            let changes = request.changes();
+            match timeout_at(deadline, self.call_in_namespace(request, serializable, token.clone())).await {
+                Ok(Ok(reply)) => next = pending.replied(reply?)?,
+                Ok(Err(status)) => match answer_in(&status) {
+                    Some(answer) => next = pending.replied(Reply { revision: Revision(0), answer })?,
+                    None => classify(pending, changes, &status),
+                },
+                Err(_elapsed) => pending.unanswered(changes, format!("no answer within {limit:?}")),
+            }
+        }
+        Ok(())
+    }
+
+    async fn token(&self) -> Result<Option<AsciiMetadataValue>, Status> {
+        match &self.namespace {
+            Some(namespace) => namespace.token(&self.node).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn call_in_namespace(
+        &mut self,
+        request: Request,
+        serializable: bool,
+        token: Option<AsciiMetadataValue>,
+    ) -> Result<Result<Reply, InvalidResponse>, Status> {
+        let Some(namespace) = self.namespace.clone() else {
+            return self.call(request, serializable, token).await;
+        };
+        let request = namespace.confine(request).expect("a workload that needs the whole store is refused");
+        let mut result = self.call(request, serializable, token).await;
+        match &mut result {
+            Ok(Ok(reply)) => namespace.strip(&mut reply.answer),
+            Ok(Err(_)) => {}
+            Err(status) => namespace.notice(status),
+        }
+        result
+    }
+
+    /// The outer error is that of the call; the inner one means that the response is invalid.
+    async fn call(
+        &mut self,
+        request: Request,
+        serializable: bool,
+        token: Option<AsciiMetadataValue>,
+    ) -> Result<Result<Reply, InvalidResponse>, Status> {
+        if let Some(lease) = request.renewed() {
+            let request = LeaseKeepAliveRequest { id: lease.0 };
+            let response = LEASE_KEEP_ALIVE.call_with(&self.node, token, request).await?;
+            let answer = if response.ttl > 0 { Answer::Done } else { Answer::NoLease };
+            return Ok(Ok(Reply { answer, ..done(response.header) }));
+        }
+        match request {
+            Request::Range(keys) => {
+                let request = RangeRequest { serializable, ..messages::range_request(keys) };
+                let response = RANGE.call_with(&self.node, token, request).await?;
+                Ok(Ok(messages::range_reply(response)))
+            }
+            Request::Put(put) => {
+                let response = PUT.call_with(&self.node, token, messages::put_request(put)).await?;
+                Ok(Ok(messages::put_reply(&response)))
+            }
+            Request::Txn(txn) => {
+                let response = TXN.call_with(&self.node, token, messages::txn_request(txn)).await?;
+                Ok(messages::txn_reply(response))
+            }
+            Request::Grant(lease, seconds) => {
+                let request = LeaseGrantRequest { id: lease.0, ttl: seconds.cast_signed() };
+                Ok(Ok(done(LEASE_GRANT.call_with(&self.node, token, request).await?.header)))
+            }
+            Request::Revoke(lease) => Ok(Ok(done(
+                LEASE_REVOKE.call_with(&self.node, token, LeaseRevokeRequest { id: lease.0 }).await?.header,
+            ))),
+            Request::Compact(Revision(revision)) => Ok(Ok(done(
+                COMPACT
+                    .call_with(&self.node, token, CompactionRequest { revision, physical: false })
+                    .await?
+                    .header,
+            ))),
+            Request::Watch(watch) => self.watch(&watch).await.map(Ok),
+        }
+    }
+
+    /// The stream is kept only if the call succeeds.
+    async fn watch(&mut self, watch: &Watch) -> Result<Reply, Status> {
+        let known = self.watches.extract_if(.., |stream| stream.keys == watch.keys).next();
+        let stream = match known.filter(|stream| Some(stream.next) == watch.from) {
+            Some(stream) => stream,
+            None => watch::Stream::open(self.node.clone(), watch).await?,
+        };
+        let (reply, stream) = stream.receive(watch.requests_progress).await?;
+        self.watches.extend(stream);
+        Ok(reply)
+    }
+}
+
+fn done(header: Option<wire::etcdserverpb::ResponseHeader>) -> Reply {
+    Reply { revision: messages::revision(header.as_ref()), answer: Answer::Done }
+}
+
+/// The errors that workloads take as answers.
+fn answer_in(status: &Status) -> Option<Answer> {
+    match (status.code(), status.message()) {
+        (Code::NotFound, "etcdserver: requested lease not found") => Some(Answer::NoLease),
+        (Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted") => {
+            Some(Answer::Compacted)
+        }
+        _ => None,
+    }
+}
+
+/// Records the outcome of an op whose call ended with this error.
+fn classify(pending: &mut dyn PendingOp, changes: bool, status: &Status) {
+    if !was_sent(status) {
+        pending.failed(format!("not sent: {}", root(status)));
+    } else if DEFINITE.contains(&(status.code(), status.message())) {
+        pending.failed(status.message().to_owned());
+    } else {
+        pending.unanswered(changes, format!("{:?}: {}", status.code(), status.message()));
+    }
+}
+
+/// Whether the request may have been sent. It was not if there was no connection.
+pub(crate) fn was_sent(status: &Status) -> bool {
+    !causes(status).any(<dyn std::error::Error>::is::<ConnectError>)
+}
+
+/// The innermost cause, which is the most precise: `Connection refused`, not `transport error`.
+pub(crate) fn root(status: &Status) -> String {
+    causes(status).last().map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    std::iter::successors(status.source(), |cause: &&(dyn std::error::Error + 'static)| (*cause).source())
+}
+
+#[cfg(test)]
+mod tests;

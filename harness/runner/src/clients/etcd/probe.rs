@@ -1,0 +1,43 @@
+//! Probes nodes of etcd.
+
+use std::net::SocketAddr;
+
+use connection::PROBE_TIMEOUT;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use wire::etcdserverpb::{RangeRequest, StatusRequest, StatusResponse};
+
+use crate::clients::grpc::{RANGE, STATUS};
+use crate::cluster::interface::protocol::{self, NodeStatus};
+
+/// A probe of one node.
+pub(super) struct Probe(Channel);
+
+impl Probe {
+    /// A probe of the node with this client address.
+    pub(super) fn new(address: SocketAddr) -> Probe {
+        Probe(super::channel(address))
+    }
+}
+
+impl From<StatusResponse> for NodeStatus {
+    fn from(answer: StatusResponse) -> NodeStatus {
+        let StatusResponse { header, raft_term: term, leader, version, .. } = answer;
+        NodeStatus { member: header.map_or(0, |header| header.member_id), term, leader, version }
+    }
+}
+
+impl protocol::Probe for Probe {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        let answer = timeout(PROBE_TIMEOUT, STATUS.call(&self.0, StatusRequest {}));
+        answer.map(|answer| Some(answer.ok()?.ok()?.into())).boxed()
+    }
+
+    /// Whether it answers a linearizable read. For that it needs a leader, and the leader a quorum.
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
+        async move { matches!(timeout(PROBE_TIMEOUT, RANGE.call(&self.0, request)).await, Ok(Ok(_))) }.boxed()
+    }
+}

@@ -1,0 +1,28 @@
+//! Deletes the keys of a run from a running etcd.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use futures_util::future::join_all;
+use nemesis::NodeId;
+use wire::etcdserverpb::DeleteRangeRequest;
+
+use super::Namespace;
+use crate::clients::grpc::DELETE_RANGE;
+
+/// One node is enough, but all are asked, in case they are not one cluster. The leases of the run end by themselves within seconds.
+pub(super) async fn delete_keys(
+    namespace: &Namespace,
+    nodes: &BTreeMap<NodeId, SocketAddr>,
+) -> Result<(), String> {
+    let Namespace { prefix, login, .. } = namespace;
+    let mut end = prefix.to_vec();
+    *end.last_mut().expect("a prefix is not empty") += 1;
+    let request = DeleteRangeRequest { key: prefix.clone(), range_end: end.into(), ..Default::default() };
+
+    let deletions = nodes.values().map(async |address| {
+        let deleted = namespace.call(&DELETE_RANGE, &namespace.channel(*address), request.clone()).await;
+        deleted.map(drop).map_err(|why| format!("{}: {why}", login.transport.host(*address)))
+    });
+    join_all(deletions).await.into_iter().reduce(Result::or).unwrap_or(Ok(()))
+}

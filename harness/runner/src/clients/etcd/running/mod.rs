@@ -1,0 +1,90 @@
+//! etcd that already runs, with data of others in it.
+//!
+//! Every key gets the prefix of the run, and every lease an id of the run. Nothing is sent that concerns the whole store:
+//! no compaction, no change of members, and no comparison of hashes.
+
+mod cleanup;
+mod namespace;
+mod probe;
+mod survey;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use connection::Login;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
+use itertools::Itertools as _;
+use nemesis::NodeId;
+use wire::etcdserverpb::StatusRequest;
+use workload::registry::Entry;
+
+pub(super) use self::namespace::Namespace;
+use self::probe::Probe;
+pub(super) use self::survey::survey;
+use super::{Client, Etcd};
+use crate::clients::grpc::STATUS;
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::protocol::{self, Protocol};
+use crate::settings::layout::Ports;
+use crate::settings::plan::{Plan, Reads};
+
+pub(super) struct RunningEtcd(Arc<Namespace>);
+
+impl RunningEtcd {
+    pub(super) fn new(login: Login, prefix: &str) -> RunningEtcd {
+        RunningEtcd(Arc::new(Namespace::new(login, prefix)))
+    }
+
+    /// Nodes of two clusters would look like one cluster that loses writes.
+    async fn find_stranger(&self, nodes: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
+        let ids = nodes.values().map(async |address| {
+            let status = self.0.call(&STATUS, &self.0.channel(*address), StatusRequest {}).await.ok()?;
+            Some((self.0.login.transport.host(*address), status.header?.cluster_id))
+        });
+        let mut pairs = join_all(ids).await.into_iter().flatten().tuple_windows();
+        let ((one, _), (other, _)) = pairs.find(|((_, one), (_, other))| one != other)?;
+        Some(format!("{one} and {other} belong to different clusters"))
+    }
+}
+
+impl Protocol for RunningEtcd {
+    fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
+        let node = self.0.channel(endpoints.client);
+        Box::new(Client { node, reads, watches: Vec::new(), namespace: Some(Arc::clone(&self.0)) })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        Etcd.serves(workload) && self.objection_to(workload).is_none()
+    }
+
+    fn objection_to(&self, workload: &Entry) -> Option<&'static str> {
+        (workload.name() == "watch").then_some("it compacts the history of the whole store")
+    }
+
+    fn ports(&self) -> Ports {
+        Etcd.ports()
+    }
+
+    fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
+        Arc::new(Probe { node: self.0.channel(endpoints.client), namespace: Arc::clone(&self.0) })
+    }
+
+    fn obstacle<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        _: &'a Plan,
+    ) -> BoxFuture<'a, Option<String>> {
+        self.find_stranger(nodes).boxed()
+    }
+
+    fn clean_up<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        _: &'a Path,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        cleanup::delete_keys(&self.0, nodes).boxed()
+    }
+}

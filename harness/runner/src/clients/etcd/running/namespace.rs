@@ -1,0 +1,174 @@
+//! Confines the requests of a run to its own keys and leases, and logs in for them.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use connection::{Login, Method};
+use hyper_util::rt::TokioIo;
+use prost::Message;
+use tokio::time::timeout;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Status};
+use workload::store::{Answer, Keys, Lease, Put, Request, Step};
+
+use crate::clients::etcd::root;
+
+const AUTHENTICATE: Method<AuthenticateRequest, AuthenticateResponse> =
+    Method::new("/etcdserverpb.Auth/Authenticate");
+
+/// The request of `Auth/Authenticate`, which `raft-node` does not serve.
+#[derive(Message)]
+struct AuthenticateRequest {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    password: String,
+}
+
+/// Its response.
+#[derive(Message)]
+struct AuthenticateResponse {
+    #[prost(string, tag = "2")]
+    token: String,
+}
+
+/// The part of a store that belongs to one run, and the login for it.
+#[derive(Debug)]
+pub(in crate::clients::etcd) struct Namespace {
+    pub(super) login: Login,
+    pub(super) prefix: Bytes,
+    /// Workloads count their leases from 1.
+    lease_offset: i64,
+    /// None until a node was asked. It is empty if the store has no users. All clients share it: a login takes 0.1 s.
+    token: Mutex<Option<String>>,
+}
+
+impl Namespace {
+    pub(super) fn new(login: Login, prefix: &str) -> Namespace {
+        // Positive, and a multiple of 2^24, so that the leases of two runs do not overlap.
+        let lease_offset = (RandomState::new().hash_one(()) >> 26 << 24).cast_signed();
+        let prefix = Bytes::copy_from_slice(prefix.as_bytes());
+        Namespace { login, prefix, lease_offset, token: Mutex::default() }
+    }
+
+    /// The same request on the keys and leases of the run. None if it concerns the whole store.
+    pub(in crate::clients::etcd) fn confine(&self, mut request: Request) -> Option<Request> {
+        let key = |key: &mut Bytes| *key = [&self.prefix[..], key].concat().into();
+        let keys = |keys: &mut Keys| match keys {
+            Keys::One(one) => key(one),
+            Keys::Between(from, to) => [from, to].into_iter().for_each(key),
+        };
+        let lease = |lease: &mut Lease| lease.0 = lease.0.wrapping_add(self.lease_offset);
+        match &mut request {
+            Request::Range(range) => keys(range),
+            Request::Put(put) => key(&mut put.key),
+            Request::Grant(id, _) | Request::Revoke(id) => lease(id),
+            Request::Compact(_) | Request::Watch(_) => return None,
+            Request::Txn(txn) => {
+                txn.conditions.iter_mut().for_each(|condition| key(&mut condition.key));
+                for step in &mut txn.steps {
+                    match step {
+                        Step::Range(range) => keys(range),
+                        Step::Put(Put { key: one, .. }) | Step::Delete(one) => key(one),
+                        Step::PutWith(put, id) => {
+                            key(&mut put.key);
+                            lease(id);
+                        }
+                    }
+                }
+            }
+        }
+        Some(request)
+    }
+
+    /// Takes the prefix off the keys of an answer. The workload notices a key that does not have it.
+    pub(in crate::clients::etcd) fn strip(&self, answer: &mut Answer) {
+        match answer {
+            Answer::Range(found) => {
+                for found in found.iter_mut().filter(|found| found.key.starts_with(&self.prefix)) {
+                    found.key = found.key.slice(self.prefix.len()..);
+                }
+            }
+            Answer::Txn(txn) => txn.answers.iter_mut().for_each(|answer| self.strip(answer)),
+            _ => {}
+        }
+    }
+
+    /// The token for requests, if they need one. The first call logs in at this node.
+    pub(in crate::clients::etcd) async fn token(
+        &self,
+        node: &Channel,
+    ) -> Result<Option<AsciiMetadataValue>, Status> {
+        let Login { user, password, .. } = &self.login;
+        if user.is_empty() || password.is_empty() {
+            return Ok(None);
+        }
+        // The lock is not held during the call, or one node that is cut off would hold up the clients of all nodes.
+        let known = self.known_token().clone();
+        let token = if let Some(token) = known {
+            token
+        } else {
+            let request = AuthenticateRequest { name: user.clone(), password: password.expose().to_owned() };
+            let token = match AUTHENTICATE.call(node, request).await {
+                Ok(response) => response.token,
+                Err(status) if status.message().ends_with("authentication is not enabled") => String::new(),
+                Err(status) => return Err(status),
+            };
+            self.known_token().insert(token).clone()
+        };
+        Ok(token.parse().ok().filter(|_| !token.is_empty()))
+    }
+
+    /// Tokens expire, and a node that restarts forgets them. Then the next request logs in again.
+    pub(in crate::clients::etcd) fn notice(&self, status: &Status) {
+        if status.code() == Code::Unauthenticated
+            || status.message().ends_with("revision of auth store is old")
+        {
+            *self.known_token() = None;
+        }
+    }
+
+    fn known_token(&self) -> MutexGuard<'_, Option<String>> {
+        self.token.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A call that is no op. The error is a sentence.
+    pub(super) async fn call<Q: Message, R: Message + Default>(
+        &self,
+        method: &Method<Q, R>,
+        node: &Channel,
+        request: Q,
+    ) -> Result<R, String> {
+        let limit = self.login.transport.probe_timeout();
+        let call = async { method.call_with(node, self.token(node).await?, request).await };
+        match timeout(limit, call).await {
+            Ok(Ok(response)) => Ok(response),
+            Ok(Err(status)) => {
+                self.notice(&status);
+                Err(root(&status))
+            }
+            Err(_elapsed) => Err(format!("no answer within {limit:?}")),
+        }
+    }
+
+    /// A channel that connects when it is first used, and again after the connection was lost.
+    pub(super) fn channel(&self, address: SocketAddr) -> Channel {
+        let transport = self.login.transport.clone();
+        let host = transport.host(address);
+        let authority = if host.socket.is_some() { "localhost".to_owned() } else { host.to_string() };
+        let endpoint = Endpoint::from_shared(format!("http://{authority}"));
+        let endpoint = endpoint
+            .expect("a host with a port makes a valid URL")
+            .connect_timeout(transport.probe_timeout());
+        endpoint.connect_with_connector_lazy(tower::service_fn(move |_| {
+            let transport = transport.clone();
+            async move {
+                let secured = transport.secure(transport.plain(address).await?, address, Some("h2")).await;
+                secured.map(|secured| TokioIo::new(secured.stream))
+            }
+        }))
+    }
+}

@@ -1,0 +1,36 @@
+//! Asks a node of a running etcd for its status, and whether it serves the run.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tonic::transport::Channel;
+use wire::etcdserverpb::{RangeRequest, StatusRequest};
+
+use super::Namespace;
+use crate::clients::grpc::{RANGE, STATUS};
+use crate::cluster::interface::protocol::{self, NodeStatus};
+
+pub(super) struct Probe {
+    pub(super) node: Channel,
+    pub(super) namespace: Arc<Namespace>,
+}
+
+impl protocol::Probe for Probe {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        self.namespace
+            .call(&STATUS, &self.node, StatusRequest {})
+            .map(|answer| Some(answer.ok()?.into()))
+            .boxed()
+    }
+
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        self.refusal().map(|refusal| refusal.is_none()).boxed()
+    }
+
+    /// A linearizable read needs a login, the permission for the prefix, a leader, and a quorum.
+    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+        let request = RangeRequest { key: self.namespace.prefix.clone(), ..RangeRequest::default() };
+        self.namespace.call(&RANGE, &self.node, request).map(Result::err).boxed()
+    }
+}

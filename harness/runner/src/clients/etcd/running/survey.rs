@@ -1,0 +1,75 @@
+//! Looks for what would act on the keys of a run, or suffer from them. etcd tells that only in its metrics.
+
+use std::io;
+use std::net::SocketAddr;
+
+use connection::{Login, Transport};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::cluster::interface::client_entry::{MIN_FREE_BYTES, Survey, Surveyed};
+
+/// The longest page of metrics that is read, in bytes.
+const MAX_PAGE: u64 = 16 << 20;
+
+pub(in crate::clients::etcd) async fn survey(login: &Login, node: Surveyed) -> Result<Survey, String> {
+    let page = timeout(login.transport.probe_timeout(), metrics(&login.transport, node.address)).await;
+    Ok(of_metrics(&page.ok().and_then(Result::ok).unwrap_or_default()))
+}
+
+fn of_metrics(page: &str) -> Survey {
+    let metric = |name: &str| {
+        page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<f64>().ok())
+    };
+    let mut survey = Survey::default();
+
+    // The quota counts the file, including its free pages.
+    match metric("etcd_server_quota_backend_bytes").zip(metric("etcd_mvcc_db_total_size_in_bytes")) {
+        Some((quota, size)) if quota > 0.0 && quota - size < f64::from(MIN_FREE_BYTES) => survey.hazards.push(format!(
+            "it has less than {} MiB of its quota free, and the alarm NOSPACE would stop all writes to the cluster",
+            MIN_FREE_BYTES >> 20
+        )),
+        Some(_) => {}
+        None => survey.doubts.push("its metrics show neither its quota nor its watches".to_owned()),
+    }
+    if let Some(watches) = metric("etcd_debugging_mvcc_watcher_total").filter(|watches| *watches > 0.0) {
+        survey.doubts.push(format!(
+            "open watches: {watches}. One of all keys, such as that of `etcdctl make-mirror`, gets the keys of the run"
+        ));
+    }
+    survey
+}
+
+/// HTTP/1.0 has no chunks, and the server closes the connection after the page.
+async fn metrics(transport: &Transport, address: SocketAddr) -> io::Result<String> {
+    let mut stream = transport.connect(address).await?;
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
+    stream.flush().await?;
+    let mut page = Vec::new();
+    stream.take(MAX_PAGE).read_to_end(&mut page).await?;
+    Ok(String::from_utf8_lossy(&page).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn counts(page: &str) -> (usize, usize) {
+        let survey = of_metrics(page);
+        (survey.hazards.len(), survey.doubts.len())
+    }
+
+    #[test]
+    fn full_quota_is_a_hazard_and_a_watch_a_doubt() {
+        let page = |size: &str, watches: u8| {
+            format!(
+                "etcd_debugging_mvcc_watcher_total {watches}\netcd_mvcc_db_total_size_in_bytes {size}\n\
+                 etcd_server_quota_backend_bytes 2.147483648e+09\n"
+            )
+        };
+        assert_eq!(counts(&page("20480", 0)), (0, 0));
+        assert_eq!(counts(&page("2.1e+09", 0)), (1, 0));
+        assert_eq!(counts(&page("20480", 3)), (0, 1));
+        assert_eq!(counts("HTTP/1.0 404 Not Found"), (0, 1));
+    }
+}

@@ -1,0 +1,98 @@
+//! `raft-node`. It takes the flags of etcd, and one more for the proxies.
+
+use nemesis::{Kind, NodeId};
+use nemesis_net::Launch;
+
+use crate::clients::bundled;
+use crate::cluster::addresses::{ClusterMap, url};
+use crate::cluster::interface::protocol::Protocol;
+use crate::cluster::interface::system::System;
+use crate::settings::plan::Plan;
+
+/// `raft-node`: unless another build is given, the server in this program.
+pub struct Raft;
+
+impl System for Raft {
+    fn name(&self) -> &'static str {
+        "raft"
+    }
+
+    fn is_bundled(&self) -> bool {
+        true
+    }
+
+    fn description(&self) -> &'static str {
+        "raft-node: a replicated key-value store with the etcd v3 API"
+    }
+
+    fn protocol(&self) -> &dyn Protocol {
+        &super::Etcd
+    }
+
+    fn faults(&self) -> &[Kind] {
+        &bundled::FAULTS
+    }
+
+    fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
+        let endpoints = &map.nodes[&node];
+        let mut flags = bundled::of_cluster(node, map, plan);
+        flags.extend([
+            ("listen-client-urls".into(), url(endpoints.client).into()),
+            ("advertise-client-urls".into(), url(endpoints.client).into()),
+            ("listen-peer-urls".into(), url(endpoints.peer).into()),
+        ]);
+        bundled::launch("raft-node", flags, node, plan)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::net::SocketAddr;
+    use std::path::PathBuf;
+
+    use nemesis::Link;
+    use nemesis::ids::cluster;
+
+    use super::*;
+    use crate::cluster::addresses::Endpoints;
+    use crate::settings::plan::Disk;
+
+    #[test]
+    fn node_gets_the_common_members_and_its_own_proxies() {
+        let address = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
+        let endpoints = |node: NodeId| Endpoints {
+            client: address(1000 + node.0),
+            peer: address(2000 + node.0),
+            metrics: address(3000 + node.0),
+            folder: PathBuf::from(format!("run/{node}")),
+        };
+        let links = [(1, 2), (2, 1)].map(|(from, to)| Link::new(NodeId(from), NodeId(to)));
+        let map = ClusterMap {
+            token: "t".to_owned(),
+            nodes: cluster(2).into_iter().map(|node| (node, endpoints(node))).collect(),
+            dial: links.into_iter().zip([address(4012), address(4021)]).collect(),
+            second_ports: BTreeMap::new(),
+        };
+        let plan = Plan { bugs: vec!["skip-read-quorum".to_owned()], ..Plan::default() };
+        let launch = Raft.launch(NodeId(2), &map, &plan);
+        let said: Vec<String> =
+            launch.arguments.iter().map(|argument| argument.to_string_lossy().into_owned()).collect();
+        assert_eq!(
+            said.join(" "),
+            "--name n2 --initial-cluster n1=http://127.0.0.1:2001,n2=http://127.0.0.1:2002 \
+             --initial-cluster-token t --listen-metrics-urls http://127.0.0.1:3002 --data-dir run/n2/data \
+             --peer-dial n1=http://127.0.0.1:4021 --listen-client-urls http://127.0.0.1:1002 \
+             --advertise-client-urls http://127.0.0.1:1002 --listen-peer-urls http://127.0.0.1:2002 \
+             --bug skip-read-quorum"
+        );
+        assert_eq!(launch.name, Some("raft-node".into()));
+        assert_eq!(Raft.peer_url(NodeId(2), &map), "http://127.0.0.1:2002");
+        let joining = Raft.joining(launch.clone()).arguments;
+        assert!(joining.starts_with(&launch.arguments) && joining.ends_with(&["existing".into()]));
+        let lossy = Raft.launch(NodeId(2), &map, &Plan { disk: Disk::Lossy, ..plan.clone() });
+        assert!(lossy.arguments.windows(2).any(|pair| pair == ["--disk", "lossy"]), "{lossy:?}");
+        let other = Raft.launch(NodeId(2), &map, &Plan { bin: Some("/opt/raft-node".into()), ..plan });
+        assert_eq!((other.program, other.name), (PathBuf::from("/opt/raft-node"), None));
+    }
+}

@@ -1,0 +1,468 @@
+//! A client for the API of `KurrentDB` (`EventStoreDB`), which `event-store` speaks too.
+//!
+//! Appends use the call `BatchAppend`, where an error is part of the response. So it certainly comes from the
+//! server. With the other calls, a lost connection can look like a refusal.
+
+mod probe;
+mod read_models;
+mod stored;
+mod system;
+mod topic;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use checker::events::{ALL, Expected, Op, Ret, Seen};
+use checker::projection;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, ready};
+use history::{Key, Operation};
+use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
+use prost::Message as _;
+use read_models::ReadModels;
+pub use system::EventStore;
+use tokio::time::{Instant, timeout, timeout_at};
+use tonic::metadata::MetadataValue;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+use wire::event_store::client::streams::batch_append_req::options::ExpectedStreamPosition;
+use wire::event_store::client::streams::batch_append_resp::{self, success};
+use wire::event_store::client::streams::read_req::{self, filter_options, options, stream_options};
+use wire::event_store::client::streams::read_resp::{Content, RecordedEvent};
+use wire::event_store::client::streams::streams_client::StreamsClient;
+use wire::event_store::client::streams::{BatchAppendReq, Pair, ProposedMessage, ReadReq, batch_append_req};
+use wire::event_store::client::wrong_expected_version::CurrentStreamRevisionOption;
+use wire::event_store::client::{
+    AllStreamPosition, Empty, StreamIdentifier, Uuid, WrongExpectedVersion, uuid,
+};
+use workload::registry::Entry;
+use workload::store::InvalidResponse;
+
+use crate::clients::etcd::membership::Members;
+use crate::clients::etcd::{channel, root, was_sent};
+use crate::cluster::Cluster;
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::client_entry::ClientEntry;
+use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::cluster::membership::Membership as _;
+use crate::settings::layout::Ports;
+use crate::settings::plan::Reads;
+
+/// How long a read of all events may take.
+const LONG: std::time::Duration = std::time::Duration::from_secs(20);
+/// How long a subscription lasts at most, and how many events it reads.
+const FOLLOWED: std::time::Duration = std::time::Duration::from_millis(500);
+const MOST_FOLLOWED: usize = 2000;
+/// The largest message that a client accepts.
+const LARGEST: usize = 64 << 20;
+
+/// The protocol of event stores.
+pub struct Kurrent {
+    workloads: &'static [workload::Name],
+    /// Whether the server can check its own data, as only `event-store` does.
+    has_audit: bool,
+}
+
+impl Kurrent {
+    /// With projections, which only `event-store` has in this form.
+    pub const EVENT_STORE: Kurrent = Kurrent {
+        workloads: &[workload::Name::Events, workload::Name::Subscription, workload::Name::Projection],
+        has_audit: true,
+    };
+    /// What every event store has.
+    pub const KURRENT: Kurrent =
+        Kurrent { workloads: &[workload::Name::Events, workload::Name::Subscription], has_audit: false };
+}
+
+pub(crate) const CLIENT: ClientEntry = ClientEntry {
+    name: "kurrent",
+    description: "the streams of KurrentDB (EventStoreDB)",
+    login: None,
+    create: |_| Box::new(Kurrent::KURRENT),
+    for_running: None,
+    for_sql: None,
+};
+
+impl Protocol for Kurrent {
+    fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
+        let channel = channel(endpoints.client);
+        let streams = StreamsClient::new(channel.clone()).max_decoding_message_size(LARGEST);
+        let (read_models, positions) = (ReadModels::new(channel, reads), topic::Positions::new());
+        Box::new(Client { streams, reads, read_models, positions })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        workload.name() == "topic" || self.workloads.iter().any(|name| name.as_str() == workload.name())
+    }
+
+    fn workloads(&self) -> &'static [workload::Name] {
+        self.workloads
+    }
+
+    fn ports(&self) -> Ports {
+        Ports { peer: 1112, ..Ports::starting_at(2113) }
+    }
+
+    fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
+        Arc::new(probe::Probe::new(endpoints.client))
+    }
+
+    fn disagreement<'a>(
+        &'a self,
+        addresses: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Option<String>> {
+        if self.has_audit { stored::disagreement(addresses).boxed() } else { ready(None).boxed() }
+    }
+
+    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
+        cluster.remove_member(&Members, node)
+    }
+
+    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
+        Members.join(cluster, node)
+    }
+}
+
+/// A client of one node.
+struct Client {
+    streams: StreamsClient<Channel>,
+    reads: Reads,
+    read_models: ReadModels,
+    positions: topic::Positions,
+}
+
+/// The outcome of an op.
+enum Heard<R = Ret> {
+    Answer(R),
+    /// It certainly did not happen.
+    Refusal(String),
+    /// It may have happened.
+    Doubt(String),
+}
+
+impl protocol::Client for Client {
+    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+        self.carry_out(pending).boxed()
+    }
+}
+
+impl Client {
+    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+        let limit = pending.timeout();
+        let (key, asked) = pending.asked();
+        let stream = key.cloned().ok_or_else(|| ClientError::Program("an op without a stream".to_owned()))?;
+        if matches!(asked.f.as_str(), "send" | "poll" | "assign") {
+            return self.carry_out_on_topic(&stream, &asked, pending).await;
+        }
+        if let Ok(op) = projection::Op::read_ask(&asked) {
+            let heard = self.transfer_or_query(&stream, &op, limit).await?;
+            return record(&op, heard, pending);
+        }
+        let op = Op::read_ask(&asked).map_err(|why| ClientError::Program(why.to_string()))?;
+        let heard = match &op {
+            Op::Follow { after, prefix } => match self.follow(&stream, *after, prefix.as_deref()).await {
+                Ok(ret) => Heard::Answer(ret?),
+                Err(status) => Heard::Refusal(told(&status)),
+            },
+            Op::Append { expected, events } => {
+                let request = append(&stream, *expected, events);
+                match timeout(limit, self.append(request)).await {
+                    Ok(heard) => heard?,
+                    Err(_elapsed) => Heard::Doubt(format!("no answer within {limit:?}")),
+                }
+            }
+            Op::Delete { .. } | Op::SetMetadata { .. } => {
+                return Err(ClientError::Program("only simulated clients delete streams".to_owned()));
+            }
+            Op::Read { last } => {
+                let patience = if stream.as_str() == ALL { LONG.max(limit) } else { limit };
+                match timeout(patience, self.read(&stream, read(&stream, *last))).await {
+                    Ok(Ok(events)) => Heard::Answer(Ret::Events(Arc::new(events?))),
+                    // A read changes nothing.
+                    Ok(Err(status)) => Heard::Refusal(told(&status)),
+                    Err(_elapsed) => Heard::Refusal(format!("no answer within {patience:?}")),
+                }
+            }
+        };
+        record(&op, heard, pending)
+    }
+
+    async fn append(&mut self, request: BatchAppendReq) -> Result<Heard, InvalidResponse> {
+        let sent = futures_util::stream::iter([request]);
+        let answer = async { self.streams.batch_append(sent).await?.into_inner().message().await };
+        let answer = match answer.await {
+            Ok(Some(answer)) => answer,
+            Ok(None) => return Ok(Heard::Doubt("the call ended without an answer".to_owned())),
+            Err(status) if !was_sent(&status) => return Ok(Heard::Refusal(told(&status))),
+            // The call has no other append.
+            Err(status) if is_refusal(&status) => return Ok(Heard::Refusal(told(&status))),
+            Err(status) => return Ok(Heard::Doubt(told(&status))),
+        };
+        match answer.result {
+            Some(batch_append_resp::Result::Success(done)) => {
+                let (Some(success::CurrentRevisionOption::CurrentRevision(revision)), Some(position)) =
+                    (done.current_revision_option, done.position_option)
+                else {
+                    return Err(InvalidResponse("an append without revision or position".to_owned()));
+                };
+                let success::PositionOption::Position(position) = position else {
+                    return Err(InvalidResponse("an append without a position".to_owned()));
+                };
+                Ok(Heard::Answer(Ret::Appended { revision, position: position.commit_position }))
+            }
+            Some(batch_append_resp::Result::Error(error)) => {
+                let code = Code::from(error.code);
+                let details = error.details.unwrap_or_default();
+                Ok(match code {
+                    Code::AlreadyExists if details.type_url.ends_with("WrongExpectedVersion") => {
+                        let details = WrongExpectedVersion::decode(details.value);
+                        let details = details.map_err(|why| InvalidResponse(why.to_string()))?;
+                        let last = match details.current_stream_revision_option {
+                            Some(CurrentStreamRevisionOption::CurrentStreamRevision(last)) => Some(last),
+                            _ => None,
+                        };
+                        Heard::Answer(Ret::Refused { last })
+                    }
+                    Code::InvalidArgument | Code::NotFound | Code::PermissionDenied | Code::Unavailable => {
+                        Heard::Refusal(error.message)
+                    }
+                    _ => Heard::Doubt(format!("{code:?}: {}", error.message)),
+                })
+            }
+            None => Err(InvalidResponse("a response to an append without a result".to_owned())),
+        }
+    }
+
+    async fn read(
+        &mut self,
+        stream: &Key,
+        request: ReadReq,
+    ) -> Result<Result<Vec<Seen>, InvalidResponse>, Status> {
+        let is_of_all = stream.as_str() == ALL;
+        let mut request = Request::new(request);
+        if self.reads == Reads::Local {
+            request.metadata_mut().insert("requires-leader", MetadataValue::from_static("false"));
+        }
+        let mut messages = self.streams.read(request).await?.into_inner();
+        let mut events = Vec::new();
+        while let Some(message) = messages.message().await? {
+            if let Some(Content::Event(event)) = message.content {
+                match event.event.and_then(|event| seen(event, is_of_all)) {
+                    Some(event) => events.push(event),
+                    None => {
+                        return Ok(Err(InvalidResponse(format!(
+                            "{stream} has an event that no client appended"
+                        ))));
+                    }
+                }
+            }
+        }
+        Ok(Ok(events))
+    }
+}
+
+impl Client {
+    /// Subscribes until it has caught up, has enough events or the time is up.
+    async fn follow(
+        &mut self,
+        stream: &Key,
+        after: Option<u64>,
+        prefix: Option<&str>,
+    ) -> Result<Result<Ret, InvalidResponse>, Status> {
+        let is_of_all = stream.as_str() == ALL;
+        let deadline = Instant::now() + FOLLOWED;
+        let request = follow(stream, after, prefix);
+        let answer = timeout_at(deadline, self.streams.read(request)).await;
+        let late = |_| Status::deadline_exceeded("no answer to the subscription");
+        let mut messages = answer.map_err(late)??.into_inner();
+        let (mut events, mut upto, mut caught_up) = (Vec::new(), after, false);
+        while events.len() < MOST_FOLLOWED
+            && let Ok(message) = timeout_at(deadline, messages.message()).await
+            && let Some(message) = message?
+        {
+            match message.content {
+                Some(Content::Event(event)) => {
+                    let Some(event) = event.event.and_then(|event| seen(event, is_of_all)) else {
+                        return Ok(Err(InvalidResponse(format!(
+                            "{stream} has an event that no client appended"
+                        ))));
+                    };
+                    upto = Some(if is_of_all { event.position } else { event.revision });
+                    events.push(event);
+                }
+                Some(Content::Checkpoint(checkpoint)) => upto = upto.max(Some(checkpoint.commit_position)),
+                Some(Content::CaughtUp(at)) => {
+                    let revision = at.stream_revision.and_then(|revision| u64::try_from(revision).ok());
+                    upto = at.position.map(|position| position.commit_position).or(revision).or(upto);
+                    caught_up = true;
+                    break;
+                }
+                _ => {}
+            }
+        }
+        Ok(Ok(Ret::Followed { events: Arc::new(events), upto, caught_up }))
+    }
+}
+
+/// Records the outcome of an op.
+fn record<O: Operation>(
+    op: &O,
+    heard: Heard<O::Ret>,
+    pending: &mut dyn PendingOp,
+) -> Result<(), ClientError> {
+    match heard {
+        Heard::Answer(ret) => pending.answered(&op.answer(&ret))?,
+        Heard::Refusal(why) => pending.failed(why),
+        Heard::Doubt(why) => pending.unknown(why),
+    }
+    Ok(())
+}
+
+/// Whether a node that knows no leader has ended a call, without having tried.
+fn is_refusal(status: &Status) -> bool {
+    let names_leader = status.metadata().get("exception").is_some_and(|name| name == "not-leader");
+    names_leader || (status.code() == Code::Unavailable && status.message() == "no leader")
+}
+
+fn told(status: &Status) -> String {
+    if was_sent(status) {
+        format!("{:?}: {}", status.code(), status.message())
+    } else {
+        format!("not sent: {}", root(status))
+    }
+}
+
+/// The id of an event or of a call.
+fn id(number: u64) -> Uuid {
+    let least_significant_bits = number.cast_signed();
+    Uuid {
+        value: Some(uuid::Value::Structured(uuid::Structured {
+            most_significant_bits: 0,
+            least_significant_bits,
+        })),
+    }
+}
+
+fn name(stream: &Key) -> StreamIdentifier {
+    StreamIdentifier { stream_name: stream.as_str().to_owned().into() }
+}
+
+fn append(stream: &Key, expected: Expected, events: &[u64]) -> BatchAppendReq {
+    let events: Vec<(u64, String)> = events.iter().map(|event| (*event, event.to_string())).collect();
+    append_of("event", stream, expected, events)
+}
+
+/// Appends events of this type, each with its number and its data.
+fn append_of(kind: &str, stream: &Key, expected: Expected, events: Vec<(u64, String)>) -> BatchAppendReq {
+    let metadata = [("type", kind), ("content-type", "application/json")];
+    let metadata = metadata.map(|(key, value)| Pair { key: key.into(), value: value.to_owned().into() });
+    let correlation_id = events.first().map(|(event, _)| id(*event));
+    let proposed = events.into_iter().map(|(event, data)| ProposedMessage {
+        id: Some(id(event)),
+        metadata: metadata.clone().into(),
+        custom_metadata: bytes::Bytes::new(),
+        data: data.into(),
+    });
+    BatchAppendReq {
+        correlation_id,
+        options: Some(batch_append_req::Options {
+            stream_identifier: Some(name(stream)),
+            expected_stream_position: Some(match expected {
+                Expected::Any => ExpectedStreamPosition::Any(Empty {}),
+                Expected::NoStream => ExpectedStreamPosition::NoStream(Empty {}),
+                Expected::Exists => ExpectedStreamPosition::StreamExists(Empty {}),
+                Expected::Exactly(revision) => ExpectedStreamPosition::StreamPosition(revision),
+            }),
+            deadline: None,
+        }),
+        proposed_messages: proposed.collect(),
+        is_final: true,
+    }
+}
+
+/// Reads a stream, or all events except those of the store itself.
+pub(crate) fn read(stream: &Key, last: Option<u64>) -> ReadReq {
+    use read_req::all_options::AllOption;
+    use stream_options::RevisionOption;
+    let is_of_all = stream.as_str() == ALL;
+    let source = if is_of_all {
+        let from = if last.is_some() { AllOption::End(Empty {}) } else { AllOption::Start(Empty {}) };
+        options::StreamOption::All(read_req::AllOptions { all_option: Some(from) })
+    } else {
+        let from =
+            if last.is_some() { RevisionOption::End(Empty {}) } else { RevisionOption::Start(Empty {}) };
+        let stream_identifier = Some(name(stream));
+        options::StreamOption::Stream(read_req::StreamOptions {
+            stream_identifier,
+            revision_option: Some(from),
+        })
+    };
+    let direction =
+        if last.is_some() { read_req::ReadDirection::Backwards } else { read_req::ReadDirection::Forwards };
+    let clients = filter_options::Expression { regex: r"^[^\$]".to_owned(), prefix: Vec::new() };
+    let filter = read_req::FilterOptions {
+        filter: Some(filter_options::Filter::StreamIdentifier(clients)),
+        window: Some(filter_options::Window::Count(Empty {})),
+        checkpoint_interval_multiplier: 1,
+    };
+    ReadReq {
+        options: Some(read_req::Options {
+            stream_option: Some(source),
+            read_direction: direction.into(),
+            resolve_links: false,
+            count_option: Some(options::CountOption::Count(last.unwrap_or(i64::MAX.unsigned_abs()))),
+            filter_option: Some(if is_of_all {
+                options::FilterOption::Filter(filter)
+            } else {
+                options::FilterOption::NoFilter(Empty {})
+            }),
+            uuid_option: Some(read_req::UuidOption {
+                content: Some(read_req::uuid_option::Content::Structured(Empty {})),
+            }),
+            control_option: Some(read_req::ControlOption { compatibility: 1 }),
+        }),
+    }
+}
+
+/// Subscribes to a stream, or to all events, after this place; optionally only to streams with this prefix.
+fn follow(stream: &Key, after: Option<u64>, prefix: Option<&str>) -> ReadReq {
+    use read_req::all_options::AllOption;
+    use stream_options::RevisionOption;
+    let mut request = read(stream, None);
+    let Some(options) = &mut request.options else { return request };
+    options.count_option = Some(options::CountOption::Subscription(read_req::SubscriptionOptions {}));
+    match (&mut options.stream_option, after) {
+        (Some(options::StreamOption::All(all)), Some(at)) => {
+            let position = AllStreamPosition { commit_position: at, prepare_position: at };
+            all.all_option = Some(AllOption::Position(position));
+        }
+        (Some(options::StreamOption::Stream(stream)), Some(revision)) => {
+            stream.revision_option = Some(RevisionOption::Revision(revision));
+        }
+        _ => {}
+    }
+    if let (Some(options::FilterOption::Filter(filter)), Some(prefix)) = (&mut options.filter_option, prefix)
+    {
+        let prefix = vec![prefix.to_owned()];
+        let wanted = filter_options::Expression { regex: String::new(), prefix };
+        filter.filter = Some(filter_options::Filter::StreamIdentifier(wanted));
+    }
+    request
+}
+
+fn seen(event: RecordedEvent, is_of_all: bool) -> Option<Seen> {
+    let Some(uuid::Value::Structured(id)) = event.id?.value else { return None };
+    let stream = event.stream_identifier?.stream_name;
+    let stream = is_of_all.then(|| String::from_utf8(stream.into()).ok().map(Key::new));
+    Some(Seen {
+        position: event.commit_position,
+        revision: event.stream_revision,
+        event: id.least_significant_bits.cast_unsigned(),
+        stream: match stream {
+            Some(name) => Some(name?),
+            None => None,
+        },
+    })
+}

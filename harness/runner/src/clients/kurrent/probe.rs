@@ -1,0 +1,89 @@
+//! Probes nodes of an event store.
+
+use std::net::SocketAddr;
+
+use connection::PROBE_TIMEOUT;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use history::Key;
+use tokio::time::timeout;
+use tonic::Code;
+use tonic::transport::Channel;
+use wire::etcdserverpb::StatusRequest;
+use wire::event_store::client::gossip::gossip_client::GossipClient;
+use wire::event_store::client::gossip::member_info::VNodeState;
+use wire::event_store::client::gossip::{ClusterInfo, MemberInfo};
+use wire::event_store::client::server_features::server_features_client::ServerFeaturesClient;
+use wire::event_store::client::streams::streams_client::StreamsClient;
+use wire::event_store::client::{Empty, uuid};
+
+use crate::clients::etcd::channel;
+use crate::clients::grpc::STATUS;
+use crate::cluster::interface::protocol::{self, NodeStatus};
+
+/// A probe of one node.
+pub(super) struct Probe {
+    channel: Channel,
+    port: u16,
+}
+
+impl Probe {
+    pub(super) fn new(address: SocketAddr) -> Probe {
+        Probe { channel: channel(address), port: address.port() }
+    }
+
+    /// `event-store` has the same status call as `raft-node`; other servers have the gossip API.
+    async fn read_status(&self) -> Option<NodeStatus> {
+        match STATUS.call(&self.channel, StatusRequest {}).await {
+            Ok(answer) => Some(answer.into()),
+            Err(status) if status.code() == Code::Unimplemented => self.status_from_gossip().await,
+            Err(_) => None,
+        }
+    }
+
+    async fn status_from_gossip(&self) -> Option<NodeStatus> {
+        let ClusterInfo { members } =
+            GossipClient::new(self.channel.clone()).read(Empty {}).await.ok()?.into_inner();
+        let features = ServerFeaturesClient::new(self.channel.clone()).get_supported_methods(Empty {}).await;
+        let own = members.iter().find(|member| {
+            member.http_end_point.as_ref().is_some_and(|place| place.port == u32::from(self.port))
+        });
+        let leader = members.iter().find(|member| member.state() == VNodeState::Leader && member.is_alive);
+        Some(NodeStatus {
+            member: number(own.or(members.first())?),
+            // The API has no number that is higher for later leaders.
+            term: 0,
+            leader: leader.map_or(0, number),
+            version: features.ok()?.into_inner().event_store_server_version,
+        })
+    }
+}
+
+fn number(member: &MemberInfo) -> u64 {
+    match member.instance_id.as_ref().and_then(|id| id.value.as_ref()) {
+        Some(uuid::Value::Structured(id)) => {
+            id.least_significant_bits.cast_unsigned() ^ id.most_significant_bits.cast_unsigned()
+        }
+        Some(uuid::Value::String(text)) => {
+            text.bytes().fold(7, |sum, byte| sum * 31 % 0xffff_ffff + u64::from(byte))
+        }
+        None => 0,
+    }
+}
+
+impl protocol::Probe for Probe {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        async move { timeout(PROBE_TIMEOUT, self.read_status()).await.ok()? }.boxed()
+    }
+
+    /// Whether it answers a linearizable read.
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        let mut streams = StreamsClient::new(self.channel.clone());
+        let request = super::read(&Key::new("health"), Some(1));
+        async move {
+            let read = async { streams.read(request).await?.into_inner().message().await };
+            matches!(timeout(PROBE_TIMEOUT, read).await, Ok(Ok(_)))
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,83 @@
+//! Checks all stored data at the end of a run.
+//!
+//! Each node of `event-store` can compare its event files, its projections and their output with the events. So a fault that no
+//! client saw is found, too: a wrong state file, or an event that was emitted twice.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use nemesis::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+use wire::read_models::projections_client::ProjectionsClient;
+use wire::read_models::{ListRequest, VerifyRequest};
+
+use crate::clients::etcd::channel;
+use crate::clients::grpc::LIST;
+
+/// How long a node may take for the next part of its check. One that takes longer, or does not answer, is left out: the run
+/// checks separately whether nodes serve.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long it may take until all emitted events are stored.
+const OUTPUT: Duration = Duration::from_secs(10);
+
+/// The first fault of a node, in a sentence.
+pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
+    let all = addresses.iter().map(|(node, address)| async move {
+        let fault = match fault(*address).await {
+            Ok(fault) => fault?,
+            Err(status) if is_absent(&status) => return None,
+            Err(status) => status.message().to_owned(),
+        };
+        Some(format!("{node} has found a fault in its data: {fault}"))
+    });
+    join_all(all).await.into_iter().flatten().next()
+}
+
+/// Whether the node did not answer, which says nothing about its data.
+fn is_absent(status: &Status) -> bool {
+    matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown)
+}
+
+async fn fault(address: SocketAddr) -> Result<Option<String>, Status> {
+    let channel = channel(address);
+    let listed = LIST.call(&channel, ListRequest::default()).await?;
+    // Those of the workloads can apply every event.
+    if let Some((name, why)) = listed.projections.into_iter().find_map(|one| Some((one.name, one.failure?))) {
+        return Ok(Some(format!("`{name}` has {why}")));
+    }
+    let end = Instant::now() + OUTPUT;
+    while let Some(unfinished) = unfinished(&channel).await? {
+        if Instant::now() > end {
+            return Ok(Some(unfinished));
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    let mut messages = ProjectionsClient::new(channel).verify(VerifyRequest {}).await?.into_inner();
+    loop {
+        let message = timeout(TIMEOUT, messages.message()).await;
+        let message = message.map_err(|_elapsed| Status::deadline_exceeded("no progress"))??;
+        match message {
+            Some(message) if message.fault.is_some() => return Ok(message.fault),
+            Some(_) => {}
+            None => return Ok(None),
+        }
+    }
+}
+
+/// What a projection has left to do, if anything.
+async fn unfinished(channel: &Channel) -> Result<Option<String>, Status> {
+    let listed = LIST.call(channel, ListRequest::default()).await?;
+    let last = listed.last_position;
+    Ok(listed.projections.into_iter().find_map(|one| {
+        let what = format!("`{}`, version {},", one.name, one.version);
+        if one.waiting > 0 {
+            return Some(format!("{what} has emitted {} events that are not stored", one.waiting));
+        }
+        let is_behind = one.position < last && !one.retired;
+        is_behind.then(|| format!("{what} includes the events up to position {}, of {last}", one.position))
+    }))
+}

@@ -1,0 +1,46 @@
+//! `event-store`: a replicated event store.
+
+use nemesis::{Kind, NodeId};
+use nemesis_net::Launch;
+
+use super::Kurrent;
+use crate::clients::bundled;
+use crate::cluster::addresses::ClusterMap;
+use crate::cluster::interface::protocol::Protocol;
+use crate::cluster::interface::system::System;
+use crate::settings::plan::Plan;
+
+/// The server in this program, or another build of it.
+pub struct EventStore;
+
+impl System for EventStore {
+    fn name(&self) -> &'static str {
+        "event-store"
+    }
+
+    fn description(&self) -> &'static str {
+        "event-store: a replicated event store with the KurrentDB client API"
+    }
+
+    fn protocol(&self) -> &dyn Protocol {
+        &Kurrent::EVENT_STORE
+    }
+
+    fn faults(&self) -> &[Kind] {
+        &bundled::FAULTS
+    }
+
+    fn is_bundled(&self) -> bool {
+        true
+    }
+
+    fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
+        let client = map.nodes[&node].client;
+        let mut flags: Vec<bundled::Flag> = vec![
+            ("bind".into(), client.ip().to_string().into()),
+            ("port".into(), client.port().to_string().into()),
+        ];
+        flags.extend(bundled::of_cluster(node, map, plan));
+        bundled::launch("event-store", flags, node, plan)
+    }
+}

@@ -1,0 +1,77 @@
+//! The workload `topic`: each log is a stream, a message is an event, and its offset is its revision.
+
+use std::collections::BTreeMap;
+
+use checker::events::{Expected, Ret};
+use history::{Answered, Asked, Key};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+use wire::event_store::client::streams::read_req::{options, stream_options};
+
+use super::{Client, Heard, append, read, told};
+use crate::cluster::interface::protocol::{ClientError, PendingOp};
+
+/// The most events that a poll returns.
+const MAX_POLLED: u64 = 500;
+
+/// The revision that a client polls next, by stream.
+pub(super) type Positions = BTreeMap<Key, u64>;
+
+impl Client {
+    /// Carries out a `send`, `poll` or `assign`.
+    pub(super) async fn carry_out_on_topic(
+        &mut self,
+        stream: &Key,
+        Asked { f, value }: &Asked,
+        pending: &mut dyn PendingOp,
+    ) -> Result<(), ClientError> {
+        let limit = pending.timeout();
+        let late = || format!("no answer within {limit:?}");
+        let heard = match f.as_str() {
+            "send" => {
+                let message = value.as_u64().expect("the workload sends numbers");
+                match timeout(limit, self.append(append(stream, Expected::Any, &[message]))).await {
+                    Ok(Ok(Heard::Answer(Ret::Appended { revision, .. }))) => {
+                        Heard::Answer((value.clone(), Some(json!({ "offset": revision }))))
+                    }
+                    Ok(Ok(Heard::Answer(_))) => Heard::Refusal("wrong expected version".to_owned()),
+                    Ok(Ok(Heard::Refusal(why))) => Heard::Refusal(why),
+                    Ok(Ok(Heard::Doubt(why))) => Heard::Doubt(why),
+                    Ok(Err(invalid)) => return Err(invalid.into()),
+                    Err(_elapsed) => Heard::Doubt(late()),
+                }
+            }
+            "assign" => {
+                self.positions.insert(stream.clone(), value["from"].as_u64().unwrap_or(0));
+                Heard::Answer((Value::Null, None))
+            }
+            _ => {
+                let mut request = read(stream, None);
+                let wanted = request.options.as_mut().expect("a read has options");
+                wanted.count_option = Some(options::CountOption::Count(MAX_POLLED));
+                if let Some(options::StreamOption::Stream(from)) = &mut wanted.stream_option {
+                    let position = self.positions.get(stream).copied().unwrap_or(0);
+                    from.revision_option = Some(stream_options::RevisionOption::Revision(position));
+                }
+                match timeout(limit, self.read(stream, request)).await {
+                    Ok(Ok(events)) => {
+                        let events = events?;
+                        self.positions.extend(events.last().map(|last| (stream.clone(), last.revision + 1)));
+                        Heard::Answer((
+                            events.iter().map(|event| json!([event.revision, event.event])).collect(),
+                            None,
+                        ))
+                    }
+                    Ok(Err(status)) => Heard::Refusal(told(&status)),
+                    Err(_elapsed) => Heard::Refusal(late()),
+                }
+            }
+        };
+        match heard {
+            Heard::Answer((value, result)) => pending.answered(&Answered { value, result })?,
+            Heard::Refusal(why) => pending.failed(why),
+            Heard::Doubt(why) => pending.unknown(why),
+        }
+        Ok(())
+    }
+}

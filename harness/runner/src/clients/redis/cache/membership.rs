@@ -1,0 +1,149 @@
+//! Replaces nodes of `cache-server`: one leaves the cluster, and a new one joins in its place.
+//!
+//! A node that is to leave first hands over all that it holds, so this takes some seconds. A new node adds itself. The
+//! slot keeps its name and its addresses, see [`node_slots`](crate::cluster::node_slots).
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use nemesis::{Joining, NodeId, ProcessStart};
+
+use super::probe::{Lines, status};
+use crate::clients::redis::probe::ask;
+use crate::cluster::Cluster;
+use crate::cluster::membership::{Membership, Removed, since};
+
+/// How long a node may take to hand over what it holds, and to leave.
+const LEAVE: Duration = Duration::from_secs(40);
+/// How long a new node may take until it votes.
+const JOIN: Duration = Duration::from_secs(30);
+/// The pause between two looks.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The pause before a node that ended while it joined is started again.
+const AGAIN: Duration = Duration::from_millis(500);
+
+/// Replaces members as told above.
+pub(crate) struct Members;
+
+impl Membership for Members {
+    fn remove(&self, cluster: &mut Cluster, node: NodeId, _: Option<NodeId>) -> io::Result<Removed> {
+        let deadline = Instant::now() + LEAVE;
+        let (mut named, mut is_asked) = (None, false);
+        let mut last = "no other node answers".to_owned();
+        while Instant::now() < deadline {
+            for address in others(cluster, node) {
+                let Some(members) = cluster.wait_for(status(address)) else { continue };
+                let found = member_at(&members, cluster, node);
+                match (found, &named) {
+                    (None, None) => return Ok(Removed::none("it is not a member")),
+                    // It has left.
+                    (found, Some(before)) if found.as_ref() != Some(before) => {
+                        return Ok(Removed::Yes { member: format!("n{before}") });
+                    }
+                    (Some(member), _) if !is_asked => {
+                        let id = member.parse::<u64>().map(|id| format!("{id:040x}")).unwrap_or_default();
+                        match cluster.wait_for(ask(address, ["CLUSTER", "FORGET", &id])) {
+                            Some(Ok(_)) => is_asked = true,
+                            Some(Err(why)) => {
+                                // The request before may have taken effect.
+                                is_asked = why.contains("leaving already");
+                                last = why;
+                            }
+                            None => {}
+                        }
+                        named = Some(member);
+                    }
+                    _ => "it still holds data".clone_into(&mut last),
+                }
+                break;
+            }
+            std::thread::sleep(PAUSE);
+        }
+        if named.is_some() {
+            cluster.slots.doubtful.insert(node);
+        }
+        let why = format!("it has not left within {} s: {last}", LEAVE.as_secs());
+        Ok(Removed::No { member: named.map(|member| format!("n{member}")).unwrap_or_default(), why })
+    }
+
+    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
+        let began = Instant::now();
+        let deadline = began + JOIN;
+        if cluster.slots.doubtful.contains(&node) {
+            // A node that was asked to leave cannot stay.
+            while Instant::now() < deadline {
+                let all = others(cluster, node);
+                let seen = all.into_iter().find_map(|address| cluster.wait_for(status(address)));
+                if seen.is_some_and(|members| member_at(&members, cluster, node).is_none()) {
+                    drop(cluster.clear_slot(node)?);
+                    break;
+                }
+                std::thread::sleep(PAUSE);
+            }
+            cluster.slots.doubtful.remove(&node);
+        }
+        if !cluster.slots.is_empty(node) {
+            cluster.slots.doubts.push(format!("{node} was asked to leave, and has not left in time"));
+            return Ok((None, Vec::new()));
+        }
+        cluster.slots.empty.remove(&node);
+        let mut starts = vec![ProcessStart { node, pid: cluster.start_new_member(node)? }];
+        let (mut may_start, mut learned) = (Instant::now() + AGAIN, None);
+        while Instant::now() < deadline {
+            if Instant::now() >= may_start && cluster.has_ended(node)? {
+                may_start = Instant::now() + AGAIN;
+                starts.push(ProcessStart { node, pid: cluster.spawn(node)? });
+            }
+            let all = others(cluster, node);
+            let seen = all.into_iter().find_map(|address| cluster.wait_for(status(address)));
+            if let Some((members, member)) = seen.and_then(|members| {
+                let member = member_at(&members, cluster, node)?;
+                Some((members, member))
+            }) {
+                let learned = *learned.get_or_insert_with(|| since(began));
+                let votes =
+                    members.get("voters").is_some_and(|voters| voters.split(',').any(|id| id == member));
+                if votes {
+                    // The next fault may end a node: others must hold its data by then.
+                    let runtime = cluster.runtime.clone();
+                    runtime.block_on(cluster.await_health(JOIN));
+                    let joining = Joining {
+                        member: format!("n{member}"),
+                        took: since(began),
+                        learned: Some(learned),
+                        votes,
+                    };
+                    return Ok((Some(joining), starts));
+                }
+            }
+            std::thread::sleep(PAUSE);
+        }
+        cluster.slots.doubts.push(format!("no new member could join on {node} within {} s", JOIN.as_secs()));
+        Ok((None, starts))
+    }
+
+    /// Only changes of the cluster are on disk. This one allows what is allowed already.
+    fn use_disks(&self, cluster: &Cluster) {
+        let resume = async |address| {
+            ask(address, ["CACHE", "MOVES", "RESUME"]).await.is_some_and(|reply| reply.is_ok())
+        };
+        cluster.wait_for(async {
+            for address in cluster.addresses().into_values() {
+                if resume(address).await {
+                    break;
+                }
+            }
+        });
+    }
+}
+
+/// The addresses of the other nodes for clients.
+fn others(cluster: &Cluster, node: NodeId) -> Vec<std::net::SocketAddr> {
+    cluster.addresses().into_iter().filter(|(other, _)| *other != node).map(|(_, address)| address).collect()
+}
+
+/// The number of the member that serves clients at the address of this slot.
+fn member_at(members: &Lines, cluster: &Cluster, node: NodeId) -> Option<String> {
+    let address = cluster.addresses().get(&node)?.to_string();
+    members.members().find(|(_, at)| *at == address).map(|(id, _)| id.to_owned())
+}

@@ -1,0 +1,155 @@
+//! `cache-server`: a cache that replicates its data in memory. A node that ends loses its copies.
+
+mod copies;
+pub(crate) mod membership;
+mod probe;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use nemesis::{Joining, Kind, NodeId, ProcessExit, ProcessStart, Removal};
+use nemesis_net::Launch;
+use workload::redis::Dialect;
+use workload::registry::Entry;
+
+use super::Redis;
+use crate::clients::bundled;
+use crate::cluster::Cluster;
+use crate::cluster::addresses::{ClusterMap, Endpoints};
+use crate::cluster::interface::protocol::{self, Protocol};
+use crate::cluster::interface::system::System;
+use crate::cluster::membership::Membership as _;
+use crate::error::Error;
+use crate::settings::layout::Ports;
+use crate::settings::plan::{Disk, Plan, Reads};
+
+/// The server in this program, or another build of it.
+pub struct Cache;
+
+impl System for Cache {
+    fn name(&self) -> &'static str {
+        "cache"
+    }
+
+    fn description(&self) -> &'static str {
+        "cache-server: a replicated in-memory cache that speaks the Redis protocol"
+    }
+
+    fn protocol(&self) -> &dyn Protocol {
+        &Nodes
+    }
+
+    fn faults(&self) -> &[Kind] {
+        &bundled::FAULTS
+    }
+
+    fn is_bundled(&self) -> bool {
+        true
+    }
+
+    fn loses_data(&self) -> bool {
+        true
+    }
+
+    /// A node hands over all shards before it leaves, and leads each of them for some seconds.
+    fn replacement(&self) -> Duration {
+        Duration::from_secs(15)
+    }
+
+    fn check(&self, plan: &Plan) -> Result<(), Error> {
+        let faults = plan.faults();
+        let ends = faults.as_slice().iter().find(|kind| matches!(kind, Kind::Kill | Kind::Restart));
+        if let (1, Some(kind)) = (plan.nodes, ends) {
+            let why = format!("a single cache node has the only copy of the data: `{kind}` needs --nodes 3");
+            return Err(Error::Plan(why));
+        }
+        let of_disks = |kind: &&Kind| matches!(kind, Kind::SlowDisk | Kind::FullDisk | Kind::FailedSync);
+        if let (1, Some(kind)) = (plan.nodes, faults.as_slice().iter().find(of_disks)) {
+            let why = format!("a single cache node writes no files: `{kind}` needs --nodes 3");
+            return Err(Error::Plan(why));
+        }
+        if plan.nodes == 1 && plan.workload == workload::Name::AsyncSet {
+            let why = "a single cache node does not replicate: `async-set` needs --nodes 3";
+            return Err(Error::Plan(why.to_owned()));
+        }
+        if plan.disk == Disk::Lossy {
+            let why = "cache keeps its data in memory, so it has no lossy disk";
+            return Err(Error::Plan(why.to_owned()));
+        }
+        Ok(())
+    }
+
+    fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
+        let endpoints = &map.nodes[&node];
+        let mut flags: Vec<bundled::Flag> = vec![
+            ("bind".into(), endpoints.client.ip().to_string().into()),
+            ("port".into(), endpoints.client.port().to_string().into()),
+        ];
+        if map.nodes.len() > 1 {
+            flags.extend(bundled::of_cluster(node, map, plan));
+            if plan.workload == workload::Name::AsyncSet
+                && !plan.settings_of(node).contains_key("replication")
+            {
+                flags.push(("replication".into(), "async".into()));
+            }
+        } else {
+            flags.extend(bundled::fault_dir(endpoints, plan));
+        }
+        bundled::launch("cache-server", flags, node, plan)
+    }
+}
+
+/// The number of copies of the shard that has the fewest, if this node of a cluster answers.
+#[cfg(feature = "bench")]
+pub(crate) async fn fewest_copies(address: SocketAddr) -> Option<u64> {
+    probe::status(address).await?.get("smallest_set")?.parse().ok()
+}
+
+/// Its clients use the protocol of Redis; its status has commands of its own.
+struct Nodes;
+
+impl Protocol for Nodes {
+    fn client(&self, node: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
+        Redis(Dialect::Cache).client(node, endpoints, reads)
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        Dialect::Cache.supports(workload)
+    }
+
+    fn workloads(&self) -> &'static [workload::Name] {
+        Dialect::Cache.workloads()
+    }
+
+    fn ports(&self) -> Ports {
+        super::PORTS
+    }
+
+    fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
+        Arc::new(probe::Probe { node, address: endpoints.client })
+    }
+
+    fn disagreement<'a>(
+        &'a self,
+        addresses: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Option<String>> {
+        copies::disagreement(addresses).boxed()
+    }
+
+    fn use_disks(&self, cluster: &Cluster) {
+        membership::Members.use_disks(cluster);
+    }
+
+    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
+        cluster.remove_member(&membership::Members, node)
+    }
+
+    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
+        membership::Members.join(cluster, node)
+    }
+}

@@ -1,0 +1,81 @@
+//! Probes nodes of `cache-server`.
+
+use std::net::SocketAddr;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use nemesis::NodeId;
+use workload::redis::Reply;
+
+use crate::clients::redis::probe::{call, text};
+use crate::cluster::interface::protocol::{self, NodeStatus};
+
+/// A probe of one node.
+pub(super) struct Probe {
+    pub(super) node: NodeId,
+    pub(super) address: SocketAddr,
+}
+
+impl protocol::Probe for Probe {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        self.read_status().boxed()
+    }
+
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        self.can_be_spared().map(|found| found.unwrap_or(false)).boxed()
+    }
+}
+
+impl Probe {
+    async fn read_status(&self) -> Option<NodeStatus> {
+        let info = Lines(text(&call(self.address, &["INFO"]).await?)?);
+        let version = info.get("cache_version")?.to_owned();
+        let Some(member) = info.get("cache_node") else {
+            // A single node has no cluster.
+            let member = self.node.0.into();
+            return Some(NodeStatus { member, term: 0, leader: member, version });
+        };
+        let member = member.parse().ok()?;
+        let status = status(self.address).await?;
+        let number = |name| status.get(name)?.parse().ok();
+        Some(NodeStatus { member, term: number("term")?, leader: number("leader")?, version })
+    }
+
+    /// Whether the cluster knows the current process of this node, and each shard has at least two copies. If
+    /// that is true for all nodes, one of them can end without a loss.
+    async fn can_be_spared(&self) -> Option<bool> {
+        let info = Lines(text(&call(self.address, &["INFO"]).await?)?);
+        let Some(incarnation) = info.get("cache_incarnation") else {
+            return Some(matches!(
+                call(self.address, &["GET", "health"]).await?,
+                Reply::Nil | Reply::Text(_)
+            ));
+        };
+        let status = status(self.address).await?;
+        let is_known = status.0.lines().any(|line| line.starts_with("node:") && line.contains(incarnation));
+        Some(is_known && status.get("smallest_set")?.parse::<u64>().ok()? >= 2)
+    }
+}
+
+/// The state on which all nodes agree.
+pub(super) async fn status(address: SocketAddr) -> Option<Lines> {
+    text(&call(address, &["CACHE", "STATUS"]).await?).map(Lines)
+}
+
+/// Lines with a name and a value each.
+pub(super) struct Lines(String);
+
+impl Lines {
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+    }
+
+    /// The number and the client address of each member.
+    pub(super) fn members(&self) -> impl Iterator<Item = (&str, &str)> {
+        let nodes = self.0.lines().filter_map(|line| line.strip_prefix("node:"));
+        nodes.filter_map(|line| {
+            let mut fields = line.split(',');
+            Some((fields.next()?, fields.nth(1)?))
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! Values that a client keeps itself, until the server says that they are outdated: client-side caching of Redis.
+//!
+//! The client reads the server's invalidations before it uses a value that it keeps. When a connection ends, the values that
+//! came over it are dropped, since nothing more is said about them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::net::SocketAddr;
+
+use bytes::{Buf as _, Bytes};
+use futures_util::FutureExt as _;
+use tokio::io::AsyncReadExt as _;
+use tokio::task::unconstrained;
+use workload::redis::{Answer, Command, Reply};
+
+use super::{Connection, resp};
+
+/// The values by key, each with the server from which it came.
+#[derive(Default)]
+pub(super) struct Kept {
+    values: HashMap<Bytes, (SocketAddr, Reply)>,
+}
+
+/// What the server has said unasked.
+pub(crate) enum Push {
+    /// The value of this key is outdated.
+    Outdated(Bytes),
+    /// All values may be.
+    Everything,
+}
+
+impl Kept {
+    /// The reply to a command, if the client has kept it.
+    pub(super) fn reply_to(
+        &mut self,
+        command: &Command,
+        connections: &mut BTreeMap<SocketAddr, Connection>,
+    ) -> Option<Reply> {
+        let mut ended = Vec::new();
+        for (address, connection) in &mut *connections {
+            match connection.take_pushes() {
+                Ok(pushes) => pushes.into_iter().for_each(|push| self.handle(*address, push)),
+                Err(_) => ended.push(*address),
+            }
+        }
+        for address in ended {
+            connections.remove(&address);
+            self.forget(address);
+        }
+        self.values.get(key_of(command)?).map(|(_, reply)| reply.clone())
+    }
+
+    /// Keeps the reply to a read, or drops the value that a command may change.
+    pub(super) fn answered(&mut self, command: &Command, from: SocketAddr, reply: &Reply) {
+        if let Some(key) = key_of(command) {
+            self.values.insert(key.clone(), (from, reply.clone()));
+        } else if let Some(key) = command.words.get(1) {
+            self.values.remove(key);
+        }
+    }
+
+    pub(super) fn handle(&mut self, from: SocketAddr, push: Push) {
+        match push {
+            // It can have come from another server since.
+            Push::Outdated(key) => {
+                self.values.remove(&key);
+            }
+            Push::Everything => self.forget(from),
+        }
+    }
+
+    /// Drops all values that came from this server.
+    pub(super) fn forget(&mut self, server: SocketAddr) {
+        self.values.retain(|_, (from, _)| *from != server);
+    }
+}
+
+/// The key of a read whose reply can be kept.
+fn key_of(command: &Command) -> Option<&Bytes> {
+    match &command.words[..] {
+        [name, key] if name == "GET" => Some(key),
+        _ => None,
+    }
+}
+
+impl Connection {
+    /// From now on, the server says which values are outdated.
+    pub(crate) async fn with_tracking(mut self) -> io::Result<Connection> {
+        self.configure(&["HELLO", "3"]).await?;
+        self.configure(&["CLIENT", "TRACKING", "ON"]).await?;
+        Ok(self)
+    }
+
+    /// As [`Connection::call`], with what the server says before the answer.
+    pub(crate) async fn call_tracking(&mut self, words: &[Bytes]) -> io::Result<(Vec<Push>, Answer)> {
+        resp::send(&mut self.stream, words).await?;
+        let mut pushes = Vec::new();
+        loop {
+            self.read_more().await?;
+            pushes.extend(self.take_pushes()?);
+            if !self.read.is_empty() && self.read[0] != b'>' {
+                return Ok((pushes, resp::receive(&mut self.stream, &mut self.read).await?));
+            }
+        }
+    }
+
+    /// Waits until the server says something unasked.
+    #[cfg(feature = "bench")]
+    pub(crate) async fn pushed(&mut self) -> io::Result<()> {
+        while self.take_pushes()?.is_empty() {
+            self.read_more().await?;
+        }
+        Ok(())
+    }
+
+    async fn read_more(&mut self) -> io::Result<()> {
+        match self.stream.read_buf(&mut self.read).await? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes what the server has said unasked, as far as it has arrived.
+    fn take_pushes(&mut self) -> io::Result<Vec<Push>> {
+        let bad = |why| io::Error::new(io::ErrorKind::InvalidData, why);
+        // Otherwise the runtime could hide an invalidation that has arrived, to give other tasks their turn.
+        while let Some(read) = unconstrained(self.read_more()).now_or_never() {
+            read?;
+        }
+        let mut pushes = Vec::new();
+        while self.read.first() == Some(&b'>')
+            && let Some((answer, length)) = Answer::parse(&self.read).map_err(bad)?
+        {
+            self.read.advance(length);
+            match answer {
+                Answer::Reply(Reply::List(said)) => match &said[..] {
+                    [Reply::Text(kind), Reply::List(keys)] if kind == "invalidate" => {
+                        let key =
+                            |key: &Reply| if let Reply::Text(key) = key { Some(key.clone()) } else { None };
+                        pushes.extend(keys.iter().filter_map(key).map(Push::Outdated));
+                    }
+                    _ => pushes.push(Push::Everything),
+                },
+                _ => pushes.push(Push::Everything),
+            }
+        }
+        Ok(pushes)
+    }
+}

@@ -1,0 +1,308 @@
+//! A client for Redis, and a table of the errors that mean `fail`.
+//!
+//! Each command is sent once. An error means `fail` only if its code is in [`DEFINITE`]: Redis checks those
+//! before it executes anything. After any other error, a command that could change something is `info`.
+
+pub mod cache;
+mod kept;
+mod probe;
+mod replicas;
+pub(crate) mod resp;
+mod running;
+mod transaction;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use connection::{Login, Stream};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use kept::Kept;
+use nemesis::NodeId;
+use tokio::time::{Instant, timeout_at};
+pub use workload::redis::DEFINITE;
+use workload::redis::{Answer, Command, Dialect, REDIRECTIONS, Reply, is_definite, moved};
+use workload::registry::Entry;
+
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
+use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
+use crate::settings::layout::Ports;
+use crate::settings::plan::Reads;
+
+/// Those of Redis, of the bus of Redis Cluster, and of Sentinel.
+const PORTS: Ports = Ports { client: 6379, peer: 16379, metrics: 26379 };
+
+/// The protocol of Redis, RESP2, with the commands of one dialect.
+pub struct Redis(pub Dialect);
+
+pub(crate) const CLIENT: ClientEntry = ClientEntry {
+    name: "redis",
+    description: "Redis, with Sentinel or as Redis Cluster",
+    login: None,
+    create: |_| Box::new(Redis(Dialect::Redis)),
+    for_running: Some(ForRunning {
+        create: |login, prefix| Box::new(running::RunningRedis::new(login, prefix)),
+        survey: |login, node| running::survey(login, node).boxed(),
+    }),
+    for_sql: None,
+};
+
+impl Protocol for Redis {
+    fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
+        Box::new(Client::new(endpoints.client, self.0, reads))
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        self.0.supports(workload)
+    }
+
+    fn workloads(&self) -> &'static [workload::Name] {
+        self.0.workloads()
+    }
+
+    fn ports(&self) -> Ports {
+        PORTS
+    }
+
+    fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
+        Arc::new(probe::Probe { node, redis: endpoints.client, sentinel: endpoints.metrics })
+    }
+
+    fn agreement<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Result<(), NoAgreement>> {
+        async { replicas::agreement(nodes, &Login::default(), &replicas::Marks::default()).await }.boxed()
+    }
+}
+
+/// A client of one node.
+struct Client {
+    address: SocketAddr,
+    dialect: Dialect,
+    reads: Reads,
+    /// By address: a node can redirect the client to another one.
+    connections: BTreeMap<SocketAddr, Connection>,
+    /// The values that it keeps, in workloads of such clients.
+    kept: Kept,
+    login: Login,
+    /// What all keys begin with, in a server that has other keys, too.
+    prefix: Option<String>,
+}
+
+impl protocol::Client for Client {
+    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+        self.carry_out(pending).boxed()
+    }
+}
+
+impl Client {
+    fn new(address: SocketAddr, dialect: Dialect, reads: Reads) -> Client {
+        let (connections, kept, login) = Default::default();
+        Client { address, dialect, reads, connections, kept, login, prefix: None }
+    }
+
+    fn on_own_keys(&self, command: Command) -> Command {
+        match &self.prefix {
+            Some(prefix) => running::with_prefix(command, prefix),
+            None => command,
+        }
+    }
+
+    /// Asks the client's node, and then the nodes that it redirects to.
+    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+        let command = self.on_own_keys(pending.command(self.dialect));
+        if pending.keeps_values()
+            && let Some(reply) = self.kept.reply_to(&command, &mut self.connections)
+        {
+            return Ok(pending.redis_replied(reply)?);
+        }
+        let deadline = Instant::now() + pending.timeout();
+        let mut address = self.address;
+        for _ in 0..REDIRECTIONS {
+            // A node that redirects has executed nothing.
+            let Some(Moved(to)) = self.ask_at(address, &command, deadline, pending).await? else {
+                return Ok(());
+            };
+            let Some(next) = self.login.transport.address_of(&to) else {
+                pending.failed(format!("redirected to {to}, which is not one of the system's addresses"));
+                return Ok(());
+            };
+            address = next;
+        }
+        pending.failed(format!("redirected {REDIRECTIONS} times"));
+        Ok(())
+    }
+
+    async fn ask_at(
+        &mut self,
+        address: SocketAddr,
+        command: &Command,
+        deadline: Instant,
+        pending: &mut dyn PendingOp,
+    ) -> Result<Option<Moved>, ClientError> {
+        let keeps_values = pending.keeps_values();
+        let limit = pending.timeout();
+        let opened = match self.connections.remove(&address) {
+            Some(connection) => Ok(connection),
+            None => {
+                match timeout_at(deadline, Connection::open_for(address, &self.login, keeps_values)).await {
+                    Ok(opened) => opened.map_err(|error| error.to_string()),
+                    Err(_elapsed) => Err(late(limit)),
+                }
+            }
+        };
+        let mut connection = match opened {
+            Ok(connection) => connection,
+            Err(why) => {
+                pending.failed(format!("not sent: {why}"));
+                return Ok(None);
+            }
+        };
+        // `cache-server` refuses reads on replicas itself.
+        let may_be_replica = self.dialect == Dialect::Redis && self.reads == Reads::Linearizable;
+        let watches = command.words[0] == "WATCH";
+        let only_at_primary = !command.changes && !watches && may_be_replica;
+        let kept = &mut self.kept;
+        let answer = async {
+            if keeps_values {
+                let (pushes, answer) = connection.call_tracking(&command.words).await?;
+                for push in pushes {
+                    kept.handle(address, push);
+                }
+                if let Answer::Reply(reply) = &answer {
+                    kept.answered(command, address, reply);
+                }
+                Ok(answer)
+            } else if only_at_primary {
+                connection.read_at_primary(&command.words).await
+            } else {
+                connection.call(&command.words).await
+            }
+        };
+        match timeout_at(deadline, answer).await {
+            Ok(Ok(Answer::Reply(_))) if watches => {
+                return self.transact(address, connection, &command.words[1..], deadline, pending).await;
+            }
+            Ok(Ok(answer)) => {
+                self.connections.insert(address, connection);
+                match answer {
+                    Answer::Error(said) if redirected(&said).is_some() => return Ok(redirected(&said)),
+                    Answer::Reply(reply) => pending.redis_replied(reply)?,
+                    Answer::Error(said) if is_definite(&said) => pending.failed(said),
+                    Answer::Error(said) => pending.unanswered(command.changes, said),
+                }
+            }
+            // The connection is closed, and with it the source of invalidations.
+            failed if keeps_values => {
+                self.kept.forget(address);
+                let why = failed.map_or_else(
+                    |_| late(limit),
+                    |said| said.map_or_else(|why| why.to_string(), |_| late(limit)),
+                );
+                pending.unanswered(command.changes, why);
+            }
+            // The answer may still arrive. So the next command uses another connection, or it would get this
+            // answer.
+            Ok(Err(error)) => pending.unanswered(command.changes, error.to_string()),
+            Err(_elapsed) => pending.unanswered(command.changes, late(limit)),
+        }
+        Ok(None)
+    }
+}
+
+fn late(limit: Duration) -> String {
+    format!("no answer within {limit:?}")
+}
+
+/// The address that a node redirects to.
+struct Moved(String);
+
+fn redirected(error: &str) -> Option<Moved> {
+    moved(error).map(|address| Moved(address.to_owned()))
+}
+
+/// A connection without an open command.
+pub(crate) struct Connection {
+    stream: Stream,
+    read: BytesMut,
+}
+
+impl Connection {
+    #[cfg(feature = "bench")]
+    pub(crate) async fn open(address: SocketAddr) -> io::Result<Connection> {
+        Connection::open_as(address, &Login::default()).await
+    }
+
+    /// A connection for a client that may keep the values that it has read.
+    async fn open_for(address: SocketAddr, login: &Login, keeps_values: bool) -> io::Result<Connection> {
+        let connection = Connection::open_as(address, login).await?;
+        if keeps_values { connection.with_tracking().await } else { Ok(connection) }
+    }
+
+    async fn open_as(address: SocketAddr, login: &Login) -> io::Result<Connection> {
+        let Login { user, password, database, transport, .. } = login;
+        let mut connection = Connection { stream: transport.connect(address).await?, read: BytesMut::new() };
+        if !user.is_empty() || !password.is_empty() {
+            let user = Some(user.as_str()).filter(|user| !user.is_empty());
+            let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password.expose()]).collect();
+            // A server that does not know the command repeats its arguments.
+            let without_password = |error: io::Error| match error.to_string() {
+                said if said.starts_with("ERR unknown") => io::Error::other("the server does not know AUTH"),
+                _ => error,
+            };
+            connection.configure(&words).await.map_err(without_password)?;
+        }
+        if !matches!(database.as_str(), "" | "0") {
+            connection.configure(&["SELECT", database]).await?;
+        }
+        Ok(connection)
+    }
+
+    /// Sends a command that changes the state of the connection.
+    async fn configure(&mut self, words: &[&str]) -> io::Result<()> {
+        let words: Vec<Bytes> = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
+        match self.call(&words).await? {
+            Answer::Reply(_) => Ok(()),
+            Answer::Error(why) => Err(io::Error::other(why)),
+        }
+    }
+
+    pub(crate) async fn call(&mut self, words: &[Bytes]) -> io::Result<Answer> {
+        resp::send(&mut self.stream, words).await?;
+        resp::receive(&mut self.stream, &mut self.read).await
+    }
+
+    /// Executes a read together with `ROLE`, in one transaction. A replica refuses changes but answers reads,
+    /// from data that may be old; so the read only counts if the server was the primary.
+    async fn read_at_primary(&mut self, words: &[Bytes]) -> io::Result<Answer> {
+        let [multi, role, exec] = ["MULTI", "ROLE", "EXEC"].map(|word| [Bytes::from_static(word.as_bytes())]);
+        for words in [&multi[..], &role, words, &exec] {
+            resp::send(&mut self.stream, words).await?;
+        }
+        // A node of a cluster redirects the read when it is queued, and `EXEC` then only says that it has failed.
+        let mut refusal = None;
+        for _queued in 0..3 {
+            if let error @ Answer::Error(_) = resp::receive(&mut self.stream, &mut self.read).await? {
+                refusal.get_or_insert(error);
+            }
+        }
+        match resp::receive(&mut self.stream, &mut self.read).await? {
+            Answer::Reply(Reply::List(both)) => match <[Reply; 2]>::try_from(both) {
+                Ok([Reply::List(role), reply]) if role.first() == Some(&Reply::Text("master".into())) => {
+                    Ok(Answer::Reply(reply))
+                }
+                _ => Ok(Answer::Error("READONLY this is a replica".to_owned())),
+            },
+            other => Ok(refusal.unwrap_or(other)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,194 @@
+//! Probes nodes of Redis: a single one, a primary with replicas and Sentinels, or Redis Cluster.
+//!
+//! A primary that was cut off still claims to be one. So the Sentinel beside each node is asked for the leader,
+//! and the answer with the latest configuration counts. Redis Cluster has several primaries; its leader is the one
+//! that was elected last.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use connection::Login;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use nemesis::NodeId;
+use tokio::net::lookup_host;
+use tokio::time::timeout;
+use workload::redis::{Answer, Reply, moved};
+
+use super::Connection;
+use crate::cluster::interface::protocol::{self, NodeStatus};
+
+/// A probe of one node.
+pub(super) struct Probe {
+    pub(super) node: NodeId,
+    pub(super) redis: SocketAddr,
+    /// The address of its Sentinel, if it has one.
+    pub(super) sentinel: SocketAddr,
+}
+
+impl protocol::Probe for Probe {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        self.read_status().boxed()
+    }
+
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        self.is_in_order().map(|found| found.unwrap_or(false)).boxed()
+    }
+
+    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+        async { ask(self.redis, ["GET", "health"]).await?.err() }.boxed()
+    }
+}
+
+impl Probe {
+    async fn read_status(&self) -> Option<NodeStatus> {
+        let info = info(self.redis).await?;
+        // Valkey reports the last version of Redis that it is compatible with, too.
+        let version = info.get("valkey_version").or(info.get("redis_version"))?.to_owned();
+        if info.get("cluster_enabled") == Some("1") {
+            let member = member_id(text(&call(self.redis, &["CLUSTER", "MYID"]).await?)?);
+            let latest = primaries(self.redis, &Login::default()).await?.pop_last();
+            let (term, leader) = latest.map_or((0, 0), |primary| (primary.epoch, member_id(primary.id)));
+            return Some(NodeStatus { member, term, leader, version });
+        }
+        let announced = self.announced().await?;
+        let Some(watched) = self.watched().await else {
+            let member = self.node.0.into();
+            let leader = if info.get("role") == Some("master") { member } else { 0 };
+            return (announced == 0).then_some(NodeStatus { member, term: 0, leader, version });
+        };
+        // Sentinels know nodes by their addresses.
+        let own =
+            SocketAddr::new(self.redis.ip(), if announced == 0 { self.redis.port() } else { announced });
+        let primary =
+            lookup_host((watched.get("ip")?, watched.get("port")?.parse().ok()?)).await.ok()?.next()?;
+        Some(NodeStatus {
+            member: member_id(own),
+            term: watched.number("config-epoch")?,
+            leader: member_id(primary),
+            version,
+        })
+    }
+
+    /// The port that the node announces to Sentinels, or 0.
+    async fn announced(&self) -> Option<u16> {
+        let settings =
+            Fields::of_list(&call(self.redis, &["CONFIG", "GET", "replica-announce-port"]).await?)?;
+        settings.get("replica-announce-port").map_or(Some(0), |port| port.parse().ok())
+    }
+
+    /// What the Sentinel beside the node knows of the primary.
+    async fn watched(&self) -> Option<Fields> {
+        let Reply::List(all) = call(self.sentinel, &["SENTINEL", "MASTERS"]).await? else { return None };
+        Fields::of_list(all.first()?)
+    }
+
+    /// Whether a primary serves clients, a replica is connected to its primary, and the Sentinels know enough
+    /// nodes for a failover.
+    async fn is_in_order(&self) -> Option<bool> {
+        let is_refused =
+            ask(self.redis, ["GET", "health"]).await?.is_err_and(|error| moved(&error).is_none());
+        if is_refused
+            || info(self.redis).await.is_some_and(|info| info.get("master_link_status") == Some("down"))
+        {
+            return Some(false);
+        }
+        let Some(watched) = self.watched().await else { return Some(self.announced().await? == 0) };
+        let known = 1 + watched.number("num-slaves")?.min(watched.number("num-other-sentinels")?);
+        Some(watched.get("flags") == Some("master") && known >= watched.number("quorum")?)
+    }
+}
+
+fn member_id(name: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(name)
+}
+
+/// A node of Redis Cluster that has slots.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Primary {
+    epoch: u64,
+    id: String,
+    slots: String,
+}
+
+/// The primaries that a node of Redis Cluster knows.
+pub(super) async fn primaries(address: SocketAddr, login: &Login) -> Option<BTreeSet<Primary>> {
+    let primary = |line: &str| match line.splitn(9, ' ').collect::<Vec<_>>()[..] {
+        [id, _address, _flags, _primary, _ping, _pong, epoch, _link, slots] => {
+            Some(Primary { epoch: epoch.parse().ok()?, id: id.to_owned(), slots: slots.to_owned() })
+        }
+        _ => None,
+    };
+    let nodes = ask_as(address, login, ["CLUSTER", "NODES"]).await?.ok()?;
+    Some(text(&nodes)?.lines().filter_map(primary).collect())
+}
+
+async fn info(address: SocketAddr) -> Option<Fields> {
+    Some(Fields::of_lines(&text(&call(address, &["INFO"]).await?)?))
+}
+
+/// The reply of a server, if it comes in time.
+pub(super) async fn call(address: SocketAddr, words: &[&'static str]) -> Option<Reply> {
+    ask(address, words.iter().copied()).await?.ok()
+}
+
+/// The reply of a server or its error, if one comes in time.
+pub(super) async fn ask<'a>(
+    address: SocketAddr,
+    words: impl IntoIterator<Item = &'a str>,
+) -> Option<Result<Reply, String>> {
+    ask_as(address, &Login::default(), words).await
+}
+
+/// The same with a login.
+pub(super) async fn ask_as<'a>(
+    address: SocketAddr,
+    login: &Login,
+    words: impl IntoIterator<Item = &'a str>,
+) -> Option<Result<Reply, String>> {
+    let words: Vec<Bytes> = words.into_iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
+    let call = async { Connection::open_as(address, login).await?.call(&words).await };
+    match timeout(login.transport.probe_timeout(), call).await {
+        Ok(Ok(Answer::Reply(reply))) => Some(Ok(reply)),
+        Ok(Ok(Answer::Error(why))) => Some(Err(why)),
+        _ => None,
+    }
+}
+
+pub(super) fn text(reply: &Reply) -> Option<String> {
+    if let Reply::Text(text) = reply { Some(String::from_utf8_lossy(text).into_owned()) } else { None }
+}
+
+/// Values by name.
+pub(super) struct Fields(BTreeMap<String, String>);
+
+impl Fields {
+    /// From lines such as `role:master`.
+    pub(super) fn of_lines(text: &str) -> Fields {
+        let pairs = text.lines().filter_map(|line| line.split_once(':'));
+        Fields(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    /// From a list in which names and values alternate.
+    fn of_list(reply: &Reply) -> Option<Fields> {
+        let Reply::List(all) = reply else { return None };
+        all.chunks_exact(2)
+            .map(|pair| Some((text(&pair[0])?, text(&pair[1])?)))
+            .collect::<Option<_>>()
+            .map(Fields)
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    pub(super) fn set(&mut self, name: &str, value: String) {
+        self.0.insert(name.to_owned(), value);
+    }
+
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        self.get(name)?.parse().ok()
+    }
+}

@@ -1,0 +1,55 @@
+//! Commands to a running Redis that are not ops of the run.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use connection::Login;
+use tokio::time::timeout;
+use workload::redis::{Answer, Reply};
+
+use crate::clients::redis::probe::{Fields, text};
+use crate::clients::redis::{Connection, late, resp};
+
+/// A connection for probes and for the cleanup. Each error is a sentence.
+pub(super) struct Session<'a> {
+    connection: Connection,
+    login: &'a Login,
+}
+
+impl<'a> Session<'a> {
+    pub(super) async fn open(address: SocketAddr, login: &'a Login) -> Result<Session<'a>, String> {
+        Ok(Session { connection: in_time(login, Connection::open_as(address, login)).await?, login })
+    }
+
+    pub(super) async fn call(&mut self, words: &[Bytes]) -> Result<Reply, String> {
+        reply_of(in_time(self.login, self.connection.call(words)).await?)
+    }
+
+    pub(super) async fn info(&mut self) -> Result<Fields, String> {
+        Ok(Fields::of_lines(&text(&self.call(&["INFO".into()]).await?).unwrap_or_default()))
+    }
+
+    /// Each key needs a command of its own, since it may be in another slot.
+    pub(super) async fn delete(&mut self, keys: &[Bytes]) -> Result<(), String> {
+        let Connection { stream, read } = &mut self.connection;
+        for key in keys {
+            in_time(self.login, resp::send(stream, &["DEL".into(), key.clone()])).await?;
+        }
+        for _ in keys {
+            reply_of(in_time(self.login, resp::receive(stream, read)).await?)?;
+        }
+        Ok(())
+    }
+}
+
+async fn in_time<T>(login: &Login, work: impl Future<Output = std::io::Result<T>>) -> Result<T, String> {
+    let limit = login.transport.probe_timeout();
+    timeout(limit, work).await.map_err(|_| late(limit))?.map_err(|error| error.to_string())
+}
+
+fn reply_of(answer: Answer) -> Result<Reply, String> {
+    match answer {
+        Answer::Reply(reply) => Ok(reply),
+        Answer::Error(why) => Err(why),
+    }
+}

@@ -1,0 +1,77 @@
+//! The rest of an op that begins with `WATCH`: `MGET` of the watched keys, then `MULTI`, the workload's commands and `EXEC`.
+//!
+//! Nothing is in doubt before `EXEC` is sent. The connection is kept only after a reply to `EXEC`, since otherwise `WATCH` or
+//! `MULTI` may still be open.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, timeout_at};
+use workload::redis::{Answer, Reply, is_definite};
+use workload::store::OVERTAKEN;
+
+use super::{Client, Connection, Moved, late, redirected};
+use crate::cluster::interface::protocol::{ClientError, PendingOp};
+
+impl Client {
+    /// Goes on with a connection that watches these keys.
+    pub(super) async fn transact(
+        &mut self,
+        address: SocketAddr,
+        mut connection: Connection,
+        keys: &[Bytes],
+        deadline: Instant,
+        pending: &mut dyn PendingOp,
+    ) -> Result<Option<Moved>, ClientError> {
+        let limit = pending.timeout();
+        let watched = match connection.reply(&[&["MGET".into()], keys].concat(), deadline, limit).await {
+            Ok(watched) => watched,
+            Err(why) => return Ok(not_executed(why, pending)),
+        };
+        let mut queued = vec![vec!["MULTI".into()]];
+        queued.extend(
+            pending.transaction(&watched)?.into_iter().map(|command| self.on_own_keys(command).words),
+        );
+        for words in queued {
+            if let Err(why) = connection.reply(&words, deadline, limit).await {
+                return Ok(not_executed(why, pending));
+            }
+        }
+        match connection.reply(&["EXEC".into()], deadline, limit).await {
+            Ok(reply) => {
+                self.connections.insert(address, connection);
+                match reply {
+                    Reply::Nil => pending.conflicted(OVERTAKEN.to_owned()),
+                    reply => pending.redis_replied(reply)?,
+                }
+            }
+            Err(why) if is_definite(&why) || why.starts_with("EXECABORT ") => {
+                return Ok(not_executed(why, pending));
+            }
+            Err(why) => pending.unknown(why),
+        }
+        Ok(None)
+    }
+}
+
+/// The op fails, unless this error redirects it.
+fn not_executed(why: String, pending: &mut dyn PendingOp) -> Option<Moved> {
+    let moved = redirected(&why);
+    if moved.is_none() {
+        pending.failed(why);
+    }
+    moved
+}
+
+impl Connection {
+    /// The reply to a command, or why there is none.
+    async fn reply(&mut self, words: &[Bytes], deadline: Instant, limit: Duration) -> Result<Reply, String> {
+        match timeout_at(deadline, self.call(words)).await {
+            Ok(Ok(Answer::Reply(reply))) => Ok(reply),
+            Ok(Ok(Answer::Error(said))) => Err(said),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_elapsed) => Err(late(limit)),
+        }
+    }
+}

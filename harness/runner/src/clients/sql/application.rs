@@ -1,0 +1,197 @@
+//! The SQL of a user: ops that are transactions, and queries that must return no row.
+
+use std::fmt::Write as _;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connection::Login;
+use futures_util::future::BoxFuture;
+use history::{Answered, Asked};
+use nemesis::NodeId;
+use serde_json::Value;
+use system_file::fill_arguments;
+use workload::application::{self, text_of};
+use workload::registry::Entry;
+
+use super::dialect::Dialect;
+use super::session::{Answer, Failure, Session};
+use super::setup::within;
+use super::transaction::Transaction;
+use super::{Client, Sql, open};
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::client_entry::Statements;
+use crate::cluster::interface::invariant::{Query, QueryError, QuerySession, Row};
+use crate::cluster::interface::protocol::{self, Protocol};
+use crate::settings::layout::Ports;
+use crate::settings::plan::Reads;
+
+/// A query returns at most so many rows.
+const MAX_ROWS: usize = 20;
+
+/// The protocol of a database whose tables and ops are the user's.
+pub(super) fn protocol(dialect: Dialect, login: Login, statements: Statements) -> Box<dyn Protocol> {
+    Box::new(OwnOps { sql: Sql::new(dialect, login), statements })
+}
+
+struct OwnOps {
+    sql: Sql,
+    statements: Statements,
+}
+
+impl Protocol for OwnOps {
+    fn client(&self, _: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
+        Box::new(Client { statements: Some(Arc::clone(&self.statements)), ..self.sql.client_of(endpoints) })
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        workload.name() == application::NAME
+    }
+
+    fn workloads(&self) -> &'static [workload::Name] {
+        &[]
+    }
+
+    fn ports(&self) -> Ports {
+        self.sql.ports()
+    }
+
+    fn reads_locally(&self) -> bool {
+        false
+    }
+
+    fn missing_feature(&self) -> Option<&'static str> {
+        self.sql.missing_feature()
+    }
+
+    fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
+        self.sql.probe(node, endpoints)
+    }
+}
+
+/// Runs the statements as one transaction. The result is the rows of the last one that has columns.
+pub(super) async fn carry_out(
+    transaction: &mut Transaction<'_>,
+    statements: &[String],
+    asked: Asked,
+) -> Result<Answered, Failure> {
+    let dialect = transaction.dialect;
+    let mut result = None;
+    transaction.begin_at_default_level().await?;
+    for statement in statements {
+        let answer = transaction
+            .run(&fill_arguments(statement, &asked.value, |value| literal(dialect, value)))
+            .await?;
+        if !answer.columns.is_empty() {
+            result = Some(rows_of(answer).into_iter().map(Value::from_iter).collect());
+        }
+    }
+    transaction.commit().await?;
+    Ok(Answered { value: asked.value, result })
+}
+
+/// The literal means the same whatever the server's settings for backslashes are.
+fn literal(dialect: Dialect, value: &Value) -> String {
+    match (value, dialect) {
+        (Value::Null, _) => "NULL".to_owned(),
+        // After a minus, a negative number would begin a comment.
+        (Value::Number(number), _) if number.to_string().starts_with('-') => format!("({number})"),
+        (Value::Number(_) | Value::Bool(_), _) => value.to_string(),
+        (_, Dialect::Postgres) => format!("E'{}'", text_of(value).replace('\\', r"\\").replace('\'', "''")),
+        (_, Dialect::MySql) => {
+            let mut hex = String::new();
+            for byte in text_of(value).bytes() {
+                let _ = write!(hex, "{byte:02x}");
+            }
+            format!("_utf8mb4 X'{hex}'")
+        }
+    }
+}
+
+fn rows_of(Answer { columns, rows, .. }: Answer) -> Vec<Row> {
+    rows.into_iter().map(|row| columns.iter().cloned().zip(row).collect()).collect()
+}
+
+/// The query of an invariant.
+pub(super) fn query(dialect: Dialect, login: Login, sql: &str) -> Box<dyn Query> {
+    // The line break ends a comment.
+    let inner = sql.trim_end().trim_end_matches(';');
+    let sql = format!("SELECT * FROM ({inner}\n) AS violations LIMIT {MAX_ROWS}");
+    Box::new(SqlQuery { dialect, login, sql })
+}
+
+#[derive(Debug)]
+struct SqlQuery {
+    dialect: Dialect,
+    login: Login,
+    sql: String,
+}
+
+impl Query for SqlQuery {
+    fn at(&self, address: SocketAddr) -> Box<dyn QuerySession + '_> {
+        Box::new(QueryAtNode { query: self, address, session: None })
+    }
+}
+
+struct QueryAtNode<'a> {
+    query: &'a SqlQuery,
+    address: SocketAddr,
+    session: Option<Box<dyn Session>>,
+}
+
+impl QuerySession for QueryAtNode<'_> {
+    fn rows(&mut self, limit: Duration) -> BoxFuture<'_, Result<Vec<Row>, QueryError>> {
+        Box::pin(async move {
+            match within(limit, self.run()).await {
+                Ok(Ok(rows)) => Ok(rows),
+                Ok(Err(failure)) if is_about_query(self.query.dialect, &failure) => {
+                    Err(QueryError::Refused(failure.why()))
+                }
+                Ok(Err(failure)) | Err(failure) => Err(QueryError::Unavailable(failure.why())),
+            }
+        })
+    }
+}
+
+impl QueryAtNode<'_> {
+    /// The inner error is that of the query itself.
+    async fn run(&mut self) -> Result<Result<Vec<Row>, Failure>, Failure> {
+        let SqlQuery { dialect, login, sql } = self.query;
+        let mut session = match self.session.take() {
+            Some(session) => session,
+            None => open(*dialect, self.address, login).await?,
+        };
+        session.run("START TRANSACTION READ ONLY").await?;
+        let answer = session.run(sql).await;
+        if answer.is_ok() && session.run("ROLLBACK").await.is_ok() {
+            self.session = Some(session);
+        }
+        Ok(answer.map(rows_of))
+    }
+}
+
+/// Whether it is another error than one of connections, conflicts, resources or a shutdown.
+fn is_about_query(dialect: Dialect, failure: &Failure) -> bool {
+    let Failure::Refused { code, .. } = failure else { return false };
+    match dialect {
+        Dialect::Postgres => !["08", "40", "53", "57", "58"].iter().any(|class| code.starts_with(class)),
+        Dialect::MySql => !["1047", "1053", "1205", "1213", "1317", "1927"].contains(&code.as_str()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_stay_values() {
+        let of = |dialect| {
+            [json!(-5), json!(2.5), json!(null), json!("a'\\"), json!([1])]
+                .map(|value| literal(dialect, &value))
+        };
+        assert_eq!(of(Dialect::Postgres), ["(-5)", "2.5", "NULL", r"E'a''\\'", "E'[1]'"]);
+        assert_eq!(of(Dialect::MySql)[3], "_utf8mb4 X'61275c'");
+    }
+}

@@ -1,0 +1,340 @@
+//! SQL databases: PostgreSQL, MySQL, and databases with the protocol of one of them.
+//!
+//! An op is one transaction, which names the isolation level that the run asks for. Its statements are sent as text, one after the
+//! other, and none is repeated. Until the client has sent `COMMIT`, a transaction has certainly changed nothing; after that,
+//! only a [closed list](dialect::Dialect::is_definite) of errors means that.
+//!
+//! Some transactions stay open until many others have committed: databases forget what they know of old transactions, and
+//! may forget too early.
+
+mod application;
+mod channel_binding;
+mod copies;
+mod dialect;
+mod lists;
+#[cfg(feature = "mysql")]
+mod mysql;
+mod ops;
+mod postgres;
+mod probe;
+mod session;
+mod setup;
+mod shared;
+mod survey;
+mod tables;
+mod transaction;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use checker::{Standing, WitnessOp};
+use connection::Login;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, try_join_all};
+use history::{Asked, Operation as _, Txn};
+use nemesis::NodeId;
+use serde_json::Value;
+use tokio::time::{Instant, timeout_at};
+use workload::registry::{Entry, Via};
+use workload::{Isolation, ListAppend, Name, Workload as _};
+
+use self::dialect::Dialect;
+use self::postgres::Connection;
+use self::probe::Probe;
+use self::session::{Failure, Session};
+use self::setup::{Server, within};
+use self::shared::Shared;
+use self::tables::Tables;
+use self::transaction::{Stop, Transaction};
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::client_entry::{ClientEntry, ForRunning, ForSql, Statements};
+use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
+use crate::settings::layout::Ports;
+use crate::settings::plan::{Plan, Reads};
+
+/// The workloads, the most telling one first.
+const WORKLOADS: [Name; 8] = [
+    Name::ListAppend,
+    Name::Register,
+    Name::CasRegister,
+    Name::Set,
+    Name::Counter,
+    Name::UniqueIds,
+    Name::Bank,
+    Name::Lock,
+];
+
+/// How long a node may take to read all of its rows.
+const READ_ALL: Duration = Duration::from_secs(10);
+
+/// The protocol of a SQL database, with the tables of one run.
+pub(crate) struct Sql {
+    dialect: Dialect,
+    login: Login,
+    shared: Arc<Shared>,
+    server: Mutex<Option<Server>>,
+    /// Whether the database ran before the harness did.
+    is_foreign: bool,
+}
+
+impl Sql {
+    fn new(dialect: Dialect, login: Login) -> Sql {
+        Sql { dialect, login, shared: Arc::default(), server: Mutex::default(), is_foreign: false }
+    }
+
+    fn for_running(dialect: Dialect, login: Login, prefix: &str) -> Sql {
+        let shared = Arc::new(Shared::with(Tables::with_prefix(prefix.to_owned())));
+        Sql { shared, is_foreign: true, ..Sql::new(dialect, login) }
+    }
+
+    fn client_of(&self, endpoints: &Endpoints) -> Client {
+        Client {
+            dialect: self.dialect,
+            address: endpoints.client,
+            login: self.login.clone(),
+            shared: Arc::clone(&self.shared),
+            session: None,
+            statements: None,
+        }
+    }
+
+    fn probe_of(&self, node: NodeId, address: SocketAddr) -> Probe {
+        Probe { node, dialect: self.dialect, address, login: self.login.clone() }
+    }
+}
+
+async fn open(dialect: Dialect, address: SocketAddr, login: &Login) -> Result<Box<dyn Session>, Failure> {
+    match dialect {
+        Dialect::Postgres => Ok(Box::new(Connection::open(address, login).await?)),
+        #[cfg(feature = "mysql")]
+        Dialect::MySql => Ok(Box::new(mysql::open(address, login).await?)),
+        #[cfg(not(feature = "mysql"))]
+        Dialect::MySql => Err(Failure::Lost("built without the feature `mysql`".to_owned())),
+    }
+}
+
+pub(crate) const POSTGRES: ClientEntry = ClientEntry {
+    name: "postgres",
+    description: "PostgreSQL, and databases with its protocol",
+    login: Some(("postgres", "postgres")),
+    create: |login| Box::new(Sql::new(Dialect::Postgres, login)),
+    for_running: Some(ForRunning {
+        create: |login, prefix| Box::new(Sql::for_running(Dialect::Postgres, login, prefix)),
+        survey: |login, node| survey::survey(Dialect::Postgres, login, node).boxed(),
+    }),
+    for_sql: Some(ForSql {
+        create: |login, statements| application::protocol(Dialect::Postgres, login, statements),
+        query: |login, sql| application::query(Dialect::Postgres, login, sql),
+    }),
+};
+
+pub(crate) const MYSQL: ClientEntry = ClientEntry {
+    name: "mysql",
+    description: "MySQL and MariaDB, and databases with their protocol",
+    login: Some(("root", "test")),
+    create: |login| Box::new(Sql::new(Dialect::MySql, login)),
+    for_running: Some(ForRunning {
+        create: |login, prefix| Box::new(Sql::for_running(Dialect::MySql, login, prefix)),
+        survey: |login, node| survey::survey(Dialect::MySql, login, node).boxed(),
+    }),
+    for_sql: Some(ForSql {
+        create: |login, statements| application::protocol(Dialect::MySql, login, statements),
+        query: |login, sql| application::query(Dialect::MySql, login, sql),
+    }),
+};
+
+impl Protocol for Sql {
+    fn client(&self, _: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
+        Box::new(self.client_of(endpoints))
+    }
+
+    fn serves(&self, workload: &Entry) -> bool {
+        workload.offers(Via::Sql)
+    }
+
+    fn workloads(&self) -> &'static [Name] {
+        &WORKLOADS
+    }
+
+    fn reads_locally(&self) -> bool {
+        false
+    }
+
+    fn isolates(&self) -> bool {
+        true
+    }
+
+    fn missing_feature(&self) -> Option<&'static str> {
+        (self.dialect == Dialect::MySql && !cfg!(feature = "mysql")).then_some("mysql")
+    }
+
+    fn ports(&self) -> Ports {
+        match self.dialect {
+            Dialect::Postgres => Ports::starting_at(5432),
+            Dialect::MySql => Ports { peer: 4567, ..Ports::starting_at(3306) },
+        }
+    }
+
+    fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
+        Arc::new(self.probe_of(node, endpoints.client))
+    }
+
+    fn sent(&self, op: &WitnessOp, plan: &Plan) -> Vec<String> {
+        let asked = Asked { f: op.f.clone(), value: op.value.clone() };
+        match (Txn::read_ask(&asked), &op.value) {
+            (Ok(txn), Value::Array(steps)) if op.standing == Standing::Acknowledged => {
+                let stays_open =
+                    ListAppend { stay_open: plan.stay_open, ..ListAppend::default() }.stays_open(&txn);
+                lists::statements(self.dialect, &self.shared.tables.lists, plan.isolation, steps, stays_open)
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn caveat(&self, plan: &Plan) -> Option<String> {
+        let is_snapshot = |level| matches!(level, Isolation::RepeatableRead | Isolation::SnapshotIsolation);
+        if self.dialect != Dialect::MySql || !is_snapshot(plan.isolation) || !is_snapshot(plan.expect?) {
+            return None;
+        }
+        let promise = match self.server()?.snapshot_isolation {
+            Some(true) => return None,
+            Some(false) => "which MariaDB promises only with innodb_snapshot_isolation=ON",
+            None => "which MySQL does not promise",
+        };
+        Some(format!(
+            "REPEATABLE READ was checked as snapshot isolation, {promise}: updates and locking reads see the newest \
+             committed rows, not the snapshot. `--expect read-committed` checks a weaker level"
+        ))
+    }
+
+    fn agreement<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Result<(), NoAgreement>> {
+        let all = nodes.iter().map(async |(node, address)| {
+            let rows = async {
+                copies::rows(&mut *self.open(*address).await?, self.dialect, &self.shared.tables).await
+            };
+            let rows = within(READ_ALL, rows).await;
+            Ok((*node, rows.map_err(|failure| NoAgreement::Unreadable(*node, failure.why()))?))
+        });
+        try_join_all(all)
+            .map(|all| copies::difference(&all?).map(NoAgreement::Difference).map_or(Ok(()), Err))
+            .boxed()
+    }
+
+    fn disagreement<'a>(&'a self, nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Option<String>> {
+        self.lost_table(nodes).boxed()
+    }
+
+    fn prepare<'a>(&'a self, nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Result<(), String>> {
+        self.create_tables(nodes).boxed()
+    }
+
+    fn obstacle<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        plan: &'a Plan,
+    ) -> BoxFuture<'a, Option<String>> {
+        self.find_obstacle(nodes, plan).boxed()
+    }
+
+    fn clean_up<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        run_folder: &'a Path,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        self.drop_tables(nodes, run_folder).boxed()
+    }
+}
+
+struct Client {
+    dialect: Dialect,
+    address: SocketAddr,
+    login: Login,
+    shared: Arc<Shared>,
+    session: Option<Box<dyn Session>>,
+    /// Present if the system file defines the ops.
+    statements: Option<Statements>,
+}
+
+impl protocol::Client for Client {
+    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+        self.carry_out(pending).boxed()
+    }
+}
+
+impl Client {
+    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+        let limit = pending.timeout();
+        let deadline = Instant::now() + limit;
+        let mut session = match self.session.take() {
+            Some(session) => session,
+            None => match timeout_at(deadline, self.connect()).await {
+                Ok(Ok(session)) => session,
+                Ok(Err(failure)) => {
+                    pending.failed(format!("not connected: {}", failure.why()));
+                    return Ok(());
+                }
+                Err(_elapsed) => {
+                    pending.failed(format!("could not connect within {limit:?}"));
+                    return Ok(());
+                }
+            },
+        };
+        let (key, asked) = pending.asked();
+        let key = key.map(ToString::to_string).unwrap_or_default();
+        let terms = pending.sql();
+        let level = terms.map_or(Isolation::Serializable, |terms| terms.isolation);
+        let mut transaction = Transaction::new(&mut *session, self.dialect, level, deadline, limit);
+        let outcome = if let Some(statements) = &self.statements {
+            application::carry_out(&mut transaction, &statements[&asked.f], asked).await.map_err(Stop::from)
+        } else {
+            let terms = terms.expect("a plan with another workload is refused");
+            ops::carry_out(&mut transaction, &terms, &key, &asked, &self.shared).await
+        };
+        match outcome {
+            Ok(answered) => {
+                self.shared.committed();
+                self.session = Some(session);
+                pending.answered(&answered)
+            }
+            Err(Stop::Invalid(response)) => Err(response.into()),
+            Err(Stop::Failure(failure)) => {
+                let is_in_doubt = transaction.is_in_doubt(&failure);
+                if transaction.clean_up(&failure).await {
+                    self.session = Some(session);
+                }
+                let is_conflict = match &failure {
+                    Failure::Refused { code, .. } => self.dialect.is_conflict(code),
+                    Failure::RolledBack(_) => true,
+                    Failure::Lost(_) => false,
+                };
+                let why = failure.why();
+                if is_in_doubt {
+                    pending.unknown(why);
+                } else if is_conflict {
+                    pending.conflicted(why);
+                } else {
+                    pending.failed(why);
+                }
+                Ok(())
+            }
+        }
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Session>, Failure> {
+        let mut session = open(self.dialect, self.address, &self.login).await?;
+        for sql in self.dialect.session_defaults() {
+            // Other databases with the same protocol may not have the setting.
+            probe::value(&mut *session, sql).await?;
+        }
+        Ok(session)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,74 @@
+//! A connection to MySQL or MariaDB, or to a database with the same protocol, by the crate `mysql_async`.
+
+use std::net::SocketAddr;
+
+use connection::Login;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use mysql_async::prelude::Queryable as _;
+use mysql_async::{Conn, Error, IoError, OptsBuilder, Row, Value};
+
+use super::session::{Answer, Failure, Session};
+
+impl Session for Conn {
+    fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>> {
+        async move {
+            let mut results = self.query_iter(sql).await?;
+            let mut rows: Vec<Row> = Vec::new();
+            let mut columns = Vec::new();
+            while !results.is_empty() {
+                columns = results.columns_ref().iter().map(|column| column.name_str().into_owned()).collect();
+                rows = results.collect().await?;
+            }
+            // The error of a statement other than the first shows only here.
+            results.drop_result().await?;
+            let rows = rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect();
+            Ok(Answer {
+                columns,
+                rows,
+                changed: self.affected_rows(),
+                generated_id: self.last_insert_id(),
+                ..Answer::default()
+            })
+        }
+        .boxed()
+    }
+}
+
+/// Connects as this user.
+pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Conn, Failure> {
+    let destination = login.transport.destination(address);
+    let options = OptsBuilder::default()
+        .ip_or_hostname(destination.name)
+        .tcp_port(destination.port)
+        .socket(destination.socket.map(|path| path.to_string_lossy().into_owned()))
+        .ssl_opts(login.transport.for_mysql(address))
+        .user(Some(&login.user))
+        .pass(Some(login.password.expose()).filter(|password| !password.is_empty()))
+        .db_name(Some(&login.database).filter(|database| !database.is_empty()))
+        .prefer_socket(false)
+        // Otherwise a row that an update leaves as it was does not count.
+        .client_found_rows(true)
+        // Otherwise the server is asked for these first.
+        .max_allowed_packet(Some(64 << 20))
+        .wait_timeout(Some(3600));
+    Ok(Conn::new(options).await?)
+}
+
+fn text(value: Value) -> Option<String> {
+    match value {
+        Value::NULL => None,
+        Value::Bytes(bytes) => Some(String::from_utf8_lossy(&bytes).into_owned()),
+        other => Some(other.as_sql(true)),
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        match error {
+            Error::Server(error) => Failure::Refused { code: error.code.to_string(), message: error.message },
+            Error::Io(IoError::Io(error)) => error.into(),
+            other => Failure::Lost(other.to_string()),
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Whether a node of a SQL database serves, and whether it leads. Every node that takes writes counts as a leader.
+
+use std::net::SocketAddr;
+
+use connection::Login;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use nemesis::NodeId;
+
+use super::dialect::Dialect;
+use super::open;
+use super::postgres::Connection;
+use super::session::{Failure, Session};
+use super::setup::within;
+use crate::cluster::interface::protocol::{self, NodeStatus};
+
+/// The timeline of a primary, in hexadecimal. A replica that is promoted begins the next one.
+const TIMELINE: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'replica' ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END";
+
+/// A probe of one node.
+pub(super) struct Probe {
+    pub(super) node: NodeId,
+    pub(super) dialect: Dialect,
+    pub(super) address: SocketAddr,
+    pub(super) login: Login,
+}
+
+impl Probe {
+    /// The status, if a client can log in and work.
+    async fn ask(&self) -> Result<NodeStatus, Failure> {
+        let (version, term) = within(self.login.transport.probe_timeout(), self.version_and_term()).await?;
+        let member = self.node.0.into();
+        Ok(NodeStatus { member, term: term.unwrap_or(0), leader: term.map_or(0, |_| member), version })
+    }
+
+    /// A replica has no term.
+    pub(super) async fn version_and_term(&self) -> Result<(String, Option<u64>), Failure> {
+        if self.dialect == Dialect::Postgres {
+            let mut connection = Connection::open(self.address, &self.login).await?;
+            let timeline = value(&mut connection, TIMELINE).await?;
+            return Ok((
+                connection.version,
+                timeline.map_or(Some(0), |text| u64::from_str_radix(&text, 16).ok()),
+            ));
+        }
+        let session = &mut *open(self.dialect, self.address, &self.login).await?;
+        // A node of Galera lets clients log in before it has caught up with the others.
+        if let Some(state) = value(session, "SHOW STATUS LIKE 'wsrep_local_state_comment'").await?
+            && state != "Synced"
+        {
+            return Err(Failure::Lost(format!("the state of Galera is {state}")));
+        }
+        let is_replica = matches!(value(session, "SELECT @@read_only").await?.as_deref(), Some("1" | "ON"));
+        Ok((value(session, "SELECT VERSION()").await?.unwrap_or_default(), (!is_replica).then_some(0)))
+    }
+}
+
+/// The last value of the answer. Other databases with the same protocol may refuse the statement.
+pub(super) async fn value(session: &mut dyn Session, sql: &str) -> Result<Option<String>, Failure> {
+    match session.run(sql).await {
+        Err(Failure::Refused { .. }) => Ok(None),
+        answer => Ok(answer?.rows.into_iter().flatten().flatten().next_back()),
+    }
+}
+
+impl protocol::Probe for Probe {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        self.ask().map(Result::ok).boxed()
+    }
+
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        self.ask().map(|status| status.is_ok()).boxed()
+    }
+
+    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+        self.ask().map(|status| status.err().map(Failure::why)).boxed()
+    }
+}

@@ -1,0 +1,229 @@
+//! Creates the tables of a run, finds out whether the database can be tested, and drops the tables again.
+//!
+//! None of this is part of the history, so it does not have the short timeout of clients.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use itertools::Itertools as _;
+use nemesis::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+use workload::Name;
+
+use super::dialect::Dialect;
+use super::probe::value;
+use super::session::{Failure, Session};
+use super::{Sql, open};
+use crate::settings::plan::Plan;
+
+/// How long a node may take to answer a question.
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long it may take until a node takes writes, and then until all nodes show the tables.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The interval of checks while waiting for either.
+const POLL: Duration = Duration::from_millis(50);
+
+type Nodes = BTreeMap<NodeId, SocketAddr>;
+
+/// What the server that created the tables says about itself.
+#[derive(Clone, Debug)]
+pub(super) struct Server {
+    /// Where it keeps its files, if the user may know that.
+    pub(super) data_folder: Option<PathBuf>,
+    /// Whether it has the setting `innodb_snapshot_isolation` of MariaDB, and whether that is on.
+    pub(super) snapshot_isolation: Option<bool>,
+}
+
+impl Sql {
+    /// Creates the tables at a node that takes writes, and waits until all nodes show them.
+    pub(super) async fn create_tables(&self, nodes: &Nodes) -> Result<(), String> {
+        // A cluster may serve reads before it has elected a primary.
+        let (node, address) = until_ok(|| self.primary(nodes)).await?;
+        self.create_tables_at(address).await.map_err(|failure| format!("{node}: {}", failure.why()))?;
+
+        // Otherwise the first ops at a replica would fail.
+        let shown = nodes.iter().map(async |(node, address)| {
+            let shows = until_ok(|| within(QUERY_TIMEOUT, self.find_tables(*address))).await;
+            shows.map_err(|failure| {
+                format!("{node} does not show them after {CLUSTER_TIMEOUT:?}: {}", failure.why())
+            })
+        });
+        try_join_all(shown).await.map(drop)
+    }
+
+    async fn create_tables_at(&self, address: SocketAddr) -> Result<(), Failure> {
+        let session = &mut *self.open(address).await?;
+        let data_folder = value(session, self.dialect.data_folder()).await?.map(PathBuf::from);
+        let snapshot_isolation = match self.dialect {
+            Dialect::Postgres => None,
+            Dialect::MySql => value(session, "SELECT @@innodb_snapshot_isolation").await?,
+        };
+        let snapshot_isolation = snapshot_isolation.map(|setting| matches!(&*setting, "1" | "ON"));
+        *self.server.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Server { data_folder, snapshot_isolation });
+
+        for table in self.shared.tables.definitions(self.dialect) {
+            let create = format!("CREATE TABLE IF NOT EXISTS {} ({})", table.name, table.columns);
+            session.run(&self.dialect.with_long_timeout(&create)).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails unless this node has all tables.
+    async fn find_tables(&self, address: SocketAddr) -> Result<(), Failure> {
+        let session = &mut *self.open(address).await?;
+        for table in self.shared.tables.definitions(self.dialect) {
+            session.run(&format!("SELECT id FROM {} WHERE 1 = 0", table.name)).await?;
+        }
+        Ok(())
+    }
+
+    /// The node that takes writes: of several, the one that was promoted last, or else the first by name.
+    async fn primary(&self, nodes: &Nodes) -> Result<(NodeId, SocketAddr), String> {
+        let terms = self.terms(nodes).await;
+        let writable = terms.iter().filter_map(|(node, term)| Some((*node, (*term.as_ref().ok()?)?)));
+        if let Some((node, _)) = writable.rev().max_by_key(|(_, term)| *term) {
+            return Ok((node, nodes[&node]));
+        }
+        let mut states = terms.into_iter().map(|(node, term)| match term {
+            Ok(_) => format!("{node} is read-only"),
+            Err(failure) => format!("{node}: {}", failure.why()),
+        });
+        Err(format!("no node accepts writes ({})", states.join("; ")))
+    }
+
+    /// The term of each node. A replica has none.
+    async fn terms(&self, nodes: &Nodes) -> Vec<(NodeId, Result<Option<u64>, Failure>)> {
+        let terms = nodes.iter().map(async |(node, address)| {
+            let status = within(QUERY_TIMEOUT, self.probe_of(*node, *address).version_and_term()).await;
+            (*node, status.map(|(_, term)| term))
+        });
+        join_all(terms).await
+    }
+
+    /// Why a run with this plan would say nothing about the database, if so.
+    pub(super) async fn find_obstacle(&self, nodes: &Nodes, plan: &Plan) -> Option<String> {
+        let has_transactions = matches!(plan.workload, Name::ListAppend | Name::Bank | Name::Lock);
+        for (node, term) in self.terms(nodes).await {
+            match term {
+                Ok(Some(_)) if has_transactions => {
+                    // Single statements would still succeed, and the run would be valid without any transaction.
+                    if let Some(refusal) = self.refusal_of_transaction(nodes[&node], plan).await {
+                        let (level, workload) = (plan.isolation, plan.workload);
+                        return Some(format!(
+                            "{node} does not allow transactions at {level}, which the workload {workload} \
+                             needs: {refusal}"
+                        ));
+                    }
+                }
+                Ok(None) if self.can_write_to_replica(nodes[&node]).await => {
+                    let user = &self.login.user;
+                    return Some(format!(
+                        "{node} is read-only, but the user `{user}` may write to it, so clients would make the nodes \
+                         differ: set `user` in the system file to a user without the privileges SUPER and READ_ONLY ADMIN"
+                    ));
+                }
+                _ => {}
+            }
+        }
+        None
+    }
+
+    /// Runs a transaction that changes nothing. Returns how the node refuses it, if it does.
+    async fn refusal_of_transaction(&self, address: SocketAddr, plan: &Plan) -> Option<String> {
+        let attempt = async {
+            let mut session = self.open(address).await.ok()?;
+            for sql in [&self.dialect.begin(plan.isolation), "SELECT 1", "COMMIT"] {
+                // A pooler closes the connection instead of refusing the statement.
+                if let Err(failure) = session.run(sql).await {
+                    return Some(failure.why());
+                }
+            }
+            None
+        };
+        timeout(QUERY_TIMEOUT, attempt).await.ok()?
+    }
+
+    /// Whether `read_only` does not hold for this user, as for administrators of MySQL and MariaDB.
+    async fn can_write_to_replica(&self, address: SocketAddr) -> bool {
+        // It matches no row, and is rolled back: not even the binary log of the replica changes.
+        let delete = format!("DELETE FROM {} WHERE 1 = 0", self.shared.tables.ids);
+        let attempt = async {
+            let session = &mut *self.open(address).await?;
+            for sql in ["START TRANSACTION", &delete, "ROLLBACK"] {
+                session.run(sql).await?;
+            }
+            Ok(())
+        };
+        self.dialect == Dialect::MySql && within(QUERY_TIMEOUT, attempt).await.is_ok()
+    }
+
+    /// Describes a table that the primary no longer has. A replica may only be behind.
+    pub(super) async fn lost_table(&self, nodes: &Nodes) -> Option<String> {
+        let (node, address) = self.primary(nodes).await.ok()?;
+        let failure = within(QUERY_TIMEOUT, self.find_tables(address)).await.err()?;
+        self.dialect.is_missing_table(&failure).then(|| {
+            format!(
+                "lost table: all nodes had it before the first op, and now {node} answers: {}",
+                failure.why()
+            )
+        })
+    }
+
+    /// Drops the tables, unless the database is in the folder of the run. There they may help to explain a verdict.
+    pub(super) async fn drop_tables(&self, nodes: &Nodes, run_folder: &Path) -> Result<(), String> {
+        if self.is_foreign {
+            return self.drop_tables_at_primary(nodes).await;
+        }
+        let Some(server) = self.server() else { return Ok(()) };
+        let data_folder = server.data_folder.filter(|folder| folder.is_absolute());
+        let data_folder = data_folder.and_then(|folder| folder.canonicalize().ok());
+        if data_folder.is_some_and(|folder| folder.starts_with(run_folder)) {
+            return Ok(());
+        }
+        let dropped = self.drop_tables_at_primary(nodes).await;
+        dropped
+            .map_err(|why| format!("the tables {}* could not be dropped: {why}", self.shared.tables.prefix))
+    }
+
+    async fn drop_tables_at_primary(&self, nodes: &Nodes) -> Result<(), String> {
+        let (node, address) = self.primary(nodes).await?;
+        let names = self.shared.tables.definitions(self.dialect).map(|table| table.name).join(", ");
+        let sql = self.dialect.with_long_timeout(&format!("DROP TABLE IF EXISTS {names}"));
+        let dropped = within(CLUSTER_TIMEOUT, async { self.open(address).await?.run(&sql).await }).await;
+        dropped.map(drop).map_err(|failure| format!("{node}: {}", failure.why()))
+    }
+
+    /// Known from the moment when the first table may exist.
+    pub(super) fn server(&self) -> Option<Server> {
+        self.server.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) async fn open(&self, address: SocketAddr) -> Result<Box<dyn Session>, Failure> {
+        open(self.dialect, address, &self.login).await
+    }
+}
+
+/// The result of `work`, unless it takes longer than `limit`.
+pub(super) async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    timeout(limit, work).await.unwrap_or_else(|_| Err(Failure::Lost(format!("no answer within {limit:?}"))))
+}
+
+/// Repeats a check until it succeeds. After [`CLUSTER_TIMEOUT`], returns its last error.
+async fn until_ok<T, E, F: Future<Output = Result<T, E>>>(check: impl Fn() -> F) -> Result<T, E> {
+    let deadline = Instant::now() + CLUSTER_TIMEOUT;
+    loop {
+        let result = check().await;
+        if result.is_ok() || Instant::now() >= deadline {
+            return result;
+        }
+        sleep(POLL).await;
+    }
+}

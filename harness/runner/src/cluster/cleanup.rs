@@ -1,0 +1,327 @@
+//! What a run must undo outside its own processes: faults of the user, and its data in a system that already runs.
+//!
+//! Each item is written to `cleanup.json` in the run's folder before it exists, and is deleted there after it has been
+//! undone. The end of a run and [`heal`](crate::heal), which is for a run that was killed, work through the same list in the same way.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use connection::{Remote, process_environment};
+use engine::words::{program, quote};
+use itertools::Itertools as _;
+use nemesis::NodeId;
+use nemesis_net::Launch;
+use serde::{Deserialize, Serialize};
+use system_url::{Password, UrlError, WrittenUrl};
+
+use crate::cluster::foreign_data::{ForeignData, is_prefix};
+use crate::cluster::interface::client_entry::FindClient;
+use crate::cluster::programs::Programs;
+use crate::error::Error;
+use crate::folder::Folder;
+
+const FILE: &str = "cleanup.json";
+const FORMAT: u32 = 1;
+/// How long the end of a run tries to remove its data. The system may still be recovering from the last fault.
+const RECOVERY: Duration = Duration::from_secs(20);
+/// A node that was healed may still carry out writes that it got during the fault, and no request tells when it is done.
+/// So data is removed once more after this time.
+const LATE_WRITES: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    format: u32,
+    items: Vec<Item>,
+}
+
+/// One thing to undo.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub(crate) enum Item {
+    /// A fault of the user on one node, with the command that heals it.
+    Fault {
+        name: String,
+        command: Vec<String>,
+        folder: Option<PathBuf>,
+        environment: BTreeMap<String, String>,
+        timeout: Duration,
+    },
+    /// Tables or keys.
+    Data {
+        url: String,
+        prefix: String,
+        #[serde(skip)]
+        password: Option<Password>,
+    },
+}
+
+/// What could not be undone, and why.
+#[derive(Debug, thiserror::Error)]
+enum Left {
+    #[error("{what} ({why})")]
+    Because { what: String, why: String },
+    #[error("data whose prefix in {FILE} is damaged")]
+    DamagedPrefix,
+    #[error("data whose URL in {FILE} cannot be used ({0})")]
+    DamagedUrl(#[from] UrlError),
+    #[error("data whose URL in {FILE} cannot be used (its protocol has no built-in client)")]
+    NoClient,
+}
+
+impl Item {
+    pub(crate) fn fault(name: &str, node: NodeId, heal: &Launch, timeout: Duration) -> Item {
+        let text = |word: &OsString| word.to_string_lossy().into_owned();
+        let program = heal.program.to_string_lossy().into_owned();
+        let variables =
+            heal.environment.iter().filter_map(|(name, value)| Some((text(name), text(value.as_ref()?))));
+        Item::Fault {
+            name: format!("{name} {node}"),
+            command: [program].into_iter().chain(heal.arguments.iter().map(text)).collect(),
+            folder: heal.folder.clone(),
+            environment: variables.collect(),
+            timeout,
+        }
+    }
+
+    /// Returns what was undone, or else what is left and why.
+    async fn undo(
+        &self,
+        run_folder: &Path,
+        clients: FindClient,
+        retry_for: Duration,
+    ) -> Result<String, Left> {
+        match self {
+            Item::Fault { name, command, folder, environment, timeout } => {
+                let output = run_folder.join("heal");
+                let launch = Launch {
+                    program: command.first().cloned().unwrap_or_default().into(),
+                    arguments: command.iter().skip(1).map(Into::into).collect(),
+                    folder: folder.clone(),
+                    environment: environment
+                        .iter()
+                        .map(|(name, value)| (name.into(), Some(value.into())))
+                        .collect(),
+                    stdout: output.clone(),
+                    stderr: output,
+                    ..Launch::default()
+                };
+                let what = format!("the fault `{name}`");
+                match Programs::default().run_for_user(&launch, *timeout).await {
+                    Ok(_) => Ok(format!("healed {what}")),
+                    Err(why) => Err(Left::Because { what, why }),
+                }
+            }
+            Item::Data { url, prefix, password } => {
+                // The file may have been edited, and an empty prefix would match all keys.
+                if !is_prefix(prefix) {
+                    return Err(Left::DamagedPrefix);
+                }
+                let resolved =
+                    WrittenUrl::parse(url)?.resolve_recorded(password.clone(), &process_environment())?;
+                let client = clients(resolved.url.protocol()).ok_or(Left::NoClient)?;
+                let data =
+                    ForeignData::new(Remote::new(resolved), prefix.clone(), client).ok_or(Left::NoClient)?;
+                match remove_data(&data, run_folder, retry_for).await {
+                    Ok(()) => Ok(format!("removed {data}")),
+                    Err(why) => Err(Left::Because { what: data.to_string(), why: data.remote.explain(&why) }),
+                }
+            }
+        }
+    }
+}
+
+async fn remove_data(data: &ForeignData, run_folder: &Path, retry_for: Duration) -> Result<(), String> {
+    let protocol = data.protocol();
+    let addresses = data.remote.open().await.map_err(|error| error.to_string())?;
+    let nodes = (1..).map(NodeId).zip(addresses).collect();
+    let deadline = Instant::now() + retry_for;
+    loop {
+        let removed = protocol.clean_up(&nodes, run_folder).await;
+        if removed.is_ok() || Instant::now() >= deadline {
+            return removed;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// The list of one run. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Cleanup {
+    folder: Folder,
+    /// An item names its client only by the scheme of its URL.
+    clients: FindClient,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    items: Vec<Item>,
+    /// Whether a fault of the user has ever begun.
+    had_fault: bool,
+    /// Keeps [`heal`](crate::heal) away while the run goes on.
+    lock: Option<File>,
+    /// Each item that could not be undone, with the reason. None until that was tried.
+    left: Option<Vec<String>>,
+}
+
+impl Cleanup {
+    pub(crate) fn new(folder: Folder, clients: FindClient) -> Cleanup {
+        Cleanup { folder, clients, state: Arc::default() }
+    }
+
+    /// The list that an earlier run has left in its folder. That run must have ended.
+    pub(crate) fn read(folder: Folder, clients: FindClient) -> Result<Cleanup, Error> {
+        let lock = Some(lock(folder.path())?);
+        let items = read_items(&folder.file(FILE))?;
+        let had_fault = items.iter().any(|item| matches!(item, Item::Fault { .. }));
+        let state = State { items, had_fault, lock, left: None };
+        Ok(Cleanup { folder, clients, state: Arc::new(Mutex::new(state)) })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.state().items.is_empty()
+    }
+
+    /// The command that undoes what is left.
+    pub(crate) fn command(&self) -> String {
+        command(self.folder.path())
+    }
+
+    /// Records an item that is about to be created.
+    pub(crate) fn add(&self, item: Item) -> Result<(), Error> {
+        let mut state = self.state();
+        if state.lock.is_none() {
+            state.lock = Some(lock(self.folder.path())?);
+        }
+        state.had_fault |= matches!(item, Item::Fault { .. });
+        state.items.push(item);
+        self.write(&state.items).inspect_err(|_| drop(state.items.pop()))
+    }
+
+    /// Records data that is about to be created, if an attempt shows that it can be removed again.
+    pub(crate) async fn add_data(&self, data: &ForeignData) -> Result<(), Error> {
+        let password = Some(data.remote.login.password.clone());
+        let item = Item::Data { url: data.remote.url.to_string(), prefix: data.prefix.clone(), password };
+        let tried = item.undo(self.folder.path(), self.clients, Duration::ZERO).await;
+        tried.map_err(|what| {
+            Error::Plan(format!(
+                "the run would not be able to remove {}",
+                history::printable(&what.to_string())
+            ))
+        })?;
+        self.add(item)
+    }
+
+    /// A line for each other run in the same output folder that has ended and left something.
+    pub(crate) fn of_other_runs(&self) -> Vec<String> {
+        let within =
+            |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let groups = self.folder.path().ancestors().nth(2).into_iter().flat_map(within);
+        let runs = groups.filter(|group| !group.is_symlink()).flat_map(|group| within(&group));
+        let others =
+            runs.filter(|run| run != self.folder.path() && run.join(FILE).exists() && lock(run).is_ok());
+        others
+            .sorted()
+            .map(|run| format!("another run has left something behind; clean up with: {}", command(&run)))
+            .collect()
+    }
+
+    /// Deletes an item that has been undone.
+    pub(crate) fn remove(&self, item: &Item) -> Result<(), Error> {
+        let mut state = self.state();
+        state.items.retain(|other| other != item);
+        self.write(&state.items)
+    }
+
+    /// Whether a fault is not known to be healed.
+    pub(crate) fn has_faults(&self) -> bool {
+        self.state().items.iter().any(|item| matches!(item, Item::Fault { .. }))
+    }
+
+    /// Undoes all items, unless that was tried before. Returns a line that says what is left.
+    pub(crate) async fn finish(&self) -> Option<String> {
+        if self.state().left.is_none() {
+            self.undo_all(RECOVERY, &|_| {}).await;
+        }
+        self.left()
+    }
+
+    /// The newest item comes first, so faults are healed before data is removed.
+    pub(crate) async fn undo_all(&self, retry_for: Duration, tell: &(dyn Fn(&str) + Sync)) {
+        let items = self.state().items.clone();
+        let mut left = Vec::new();
+        for item in items.iter().rev() {
+            let mut undone = item.undo(self.folder.path(), self.clients, retry_for).await;
+            if undone.is_ok() && matches!(item, Item::Data { .. }) && self.state().had_fault {
+                tokio::time::sleep(LATE_WRITES).await;
+                undone = item.undo(self.folder.path(), self.clients, retry_for).await;
+            }
+            match undone {
+                Ok(done) => {
+                    tell(&done);
+                    // A list that is too long does no harm: each item can be undone twice.
+                    if let Err(error) = self.remove(item) {
+                        tracing::warn!("{error}");
+                    }
+                }
+                Err(what) => left.push(what.to_string()),
+            }
+        }
+        self.state().left = Some(left);
+    }
+
+    /// A line that says what could not be undone.
+    pub(crate) fn left(&self) -> Option<String> {
+        let left = self.state().left.clone().filter(|left| !left.is_empty())?;
+        let left = left.iter().map(|what| history::printable(what)).join(", and ");
+        Some(format!("left to heal or remove: {left}; to try again: {}", self.command()))
+    }
+
+    fn write(&self, items: &[Item]) -> Result<(), Error> {
+        if !items.is_empty() {
+            return self.folder.write_json(FILE, &Record { format: FORMAT, items: items.to_vec() });
+        }
+        let path = self.folder.file(FILE);
+        fs::remove_file(&path).map_err(Error::file(&path))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn command(folder: &Path) -> String {
+    format!("{} heal {}", program(), quote(&folder.to_string_lossy()))
+}
+
+fn lock(folder: &Path) -> Result<File, Error> {
+    let file = File::open(folder).map_err(Error::file(folder))?;
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => {
+            Err(Error::Plan(format!("{}: this run is still going on; end it with Ctrl-C", folder.display())))
+        }
+        // Some network file systems have no locks.
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
+    }
+}
+
+/// A missing file has no items.
+fn read_items(path: &Path) -> Result<Vec<Item>, Error> {
+    let content = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        content => content.map_err(Error::file(path))?,
+    };
+    match serde_json::from_slice(&content) {
+        Ok(Record { format: FORMAT, items }) => Ok(items),
+        Ok(Record { format, .. }) => {
+            Err(Error::Plan(format!("{}: format {format} needs a later version", path.display())))
+        }
+        Err(error) => Err(Error::Plan(format!("{}: {error}", path.display()))),
+    }
+}

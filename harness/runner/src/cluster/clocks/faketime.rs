@@ -1,0 +1,150 @@
+//! Wrong clocks of programs that know nothing of the harness, through [libfaketime].
+//!
+//! The library stands between a program and the functions of libc that read the time, and adds an offset that it
+//! reads from a file, each time anew. The program has read its wall clock when it has opened the file: that is the
+//! evidence.
+//!
+//! Only the wall clock is wrong: the library would let a monotonic clock jump. A program that reads the time without
+//! libc, as those in Go do, never sees the library.
+//!
+//! [libfaketime]: https://github.com/wolfcw/libfaketime
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use nemesis_net::Launch;
+use nix::errno::Errno;
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+
+/// The name of the library for programs with several threads.
+const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
+/// The folders in which distributions install it.
+const FOLDERS: [&str; 5] =
+    ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib", "/usr/local/lib"];
+/// The file with the offset.
+const OFFSET: &str = "faketime";
+
+/// Says how to install the library, if it is missing.
+pub(crate) fn missing_library() -> Option<String> {
+    library().is_none().then(|| "libfaketime is not installed (apt-get install libfaketime)".to_owned())
+}
+
+fn library() -> Option<PathBuf> {
+    FOLDERS.iter().map(|folder| Path::new(folder).join(LIBRARY)).find(|path| path.exists())
+}
+
+/// The same program, with the library and a file in this folder for its offset.
+pub(in crate::cluster) fn preload(mut launch: Launch, folder: &Path) -> io::Result<Launch> {
+    let Some(library) = library() else { return Ok(launch) };
+    fs::create_dir_all(folder)?;
+    let folder = std::path::absolute(folder)?;
+    set_offset(&folder, 0)?;
+    // The memory allocator jemalloc reads the time before the library is ready for it. So libc's own one comes first.
+    let mut libraries = library.into_os_string();
+    libraries.push(":libc.so.6");
+    let others = launch.environment.iter().rfind(|(name, _)| name == "LD_PRELOAD");
+    if let Some((_, Some(others))) = others {
+        libraries.push(":");
+        libraries.push(others);
+    }
+    launch.environment.extend([
+        ("LD_PRELOAD".into(), Some(libraries)),
+        ("FAKETIME_TIMESTAMP_FILE".into(), Some(folder.join(OFFSET).into())),
+        ("FAKETIME_NO_CACHE".into(), Some("1".into())),
+        ("FAKETIME_DISABLE_SHM".into(), Some("1".into())), // it would outlast a killed node
+        ("FAKETIME_DONT_FAKE_MONOTONIC".into(), Some("1".into())),
+    ]);
+    Ok(launch)
+}
+
+/// Replaces the offset, in nanoseconds. A program reads the old one or the new one, and never a part.
+fn set_offset(folder: &Path, offset: i64) -> io::Result<()> {
+    let sign = if offset < 0 { '-' } else { '+' };
+    let (seconds, rest) = (offset.unsigned_abs() / 1_000_000_000, offset.unsigned_abs() % 1_000_000_000);
+    let next = folder.join("faketime.next");
+    fs::write(&next, format!("{sign}{seconds}.{rest:09}\n"))?;
+    fs::rename(next, folder.join(OFFSET))
+}
+
+/// The file from which programs with the library read their offset.
+pub(in crate::cluster) struct OffsetFile {
+    folder: PathBuf,
+    opened: Inotify,
+}
+
+impl OffsetFile {
+    /// Starts to count how often the file in this folder is read.
+    pub(in crate::cluster) fn watch(folder: &Path) -> io::Result<OffsetFile> {
+        let opened = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
+        opened.add_watch(folder, AddWatchFlags::IN_OPEN)?;
+        Ok(OffsetFile { folder: folder.to_owned(), opened })
+    }
+
+    /// Replaces the offset, in nanoseconds.
+    pub(in crate::cluster) fn set(&self, offset: i64) -> io::Result<()> {
+        set_offset(&self.folder, offset)
+    }
+
+    /// The readings since the last call. The kernel counts several in a row as one, so this is the least number.
+    pub(in crate::cluster) fn new_readings(&self) -> io::Result<u64> {
+        let events = match self.opened.read_events() {
+            Err(Errno::EAGAIN) => return Ok(0),
+            events => events?,
+        };
+        let names = events.iter().filter_map(|event| event.name.as_ref());
+        Ok(names.filter(|name| *name == OFFSET).count() as u64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::{Command, Stdio};
+    use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+    use machine::clock::ClockFiles;
+    use nemesis::{Fault, Met, NodeId, Shift, Skew, effect_of};
+
+    use super::*;
+    use crate::cluster::clocks::foreign_clock::ForeignClock;
+    use crate::cluster::clocks::{Clocks, Folders};
+
+    /// A shell that prints the time whenever it is asked.
+    #[test]
+    fn program_reads_a_wrong_time() {
+        if library().is_none() {
+            println!("skipped: libfaketime is not installed");
+            return;
+        }
+        let folder = tempfile::tempdir().unwrap();
+        let (_clock, launch) =
+            ForeignClock::start(NodeId(1), Launch::default(), None, folder.path()).unwrap();
+        let of = Folders::from([(NodeId(1), folder.path().to_owned())]);
+        let ahead = || {
+            let mut date = Command::new("date");
+            date.arg("+%s%N").stdin(Stdio::null());
+            date.envs(launch.environment.iter().filter_map(|(name, value)| Some((name, value.as_ref()?))));
+            let read = String::from_utf8(date.output().unwrap().stdout).unwrap();
+            let truth = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos();
+            read.trim().parse::<i128>().unwrap() - i128::try_from(truth).unwrap()
+        };
+        let second = 1_000_000_000;
+        assert!(ahead().abs() < 100 * second);
+        let (mut clocks, begin) = (Clocks::default(), Instant::now());
+        let evidence = |clocks| nemesis::Evidence { clocks, ..nemesis::Evidence::default() };
+        let skew = Skew::Jump { by: Shift::millis(-1_000_000) };
+        let injected = evidence(clocks.skew(&of, skew).unwrap());
+        let files = ClockFiles::open(folder.path()).unwrap();
+        // The use of the wrong clock is counted in the background.
+        while ahead() > -900 * second || files.used().unwrap().offsets.wall == 0 {
+            assert!(begin.elapsed() < Duration::from_mins(1), "the clock is right");
+        }
+        let healed = evidence(clocks.set_right(&of).unwrap());
+        let met = Met { ops: 1, lasted: begin.elapsed(), ..Met::default() };
+        let effect = effect_of(&Fault::Clock { nodes: [NodeId(1)].into(), skew }, &injected, &healed, met);
+        assert!(effect.is_observed(), "{effect:?}");
+        while ahead() < -900 * second {
+            assert!(begin.elapsed() < Duration::from_mins(1), "the clock stays wrong");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Wrong clocks of nodes.
+//!
+//! Each of our servers reads from a file how its clocks are wrong, and writes to another one how it used them
+//! ([`machine::clock`]). So the evidence comes from the node itself. For other programs,
+//! [`foreign_clock`](super::foreign_clock) does the same.
+
+pub(crate) mod faketime;
+pub(crate) mod foreign_clock;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use machine::clock::{Both, ClockFiles, ClockUse, Strobe, WrongClocks};
+use nemesis::evidence::{ClockReading, Offsets};
+use nemesis::{NodeId, Skew};
+use nix::time::{ClockId, clock_gettime};
+
+/// How long to wait until a node has read its new clocks. A node that runs does so within milliseconds.
+const ANSWER: Duration = Duration::from_millis(500);
+/// The interval of checks while waiting.
+const POLL: Duration = Duration::from_millis(1);
+
+/// The clocks of a cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Clocks {
+    /// What the affected nodes had done with their clocks when the fault began.
+    before: BTreeMap<NodeId, ClockUse>,
+}
+
+/// The folder of each affected node.
+pub(crate) type Folders = Vec<(NodeId, PathBuf)>;
+
+impl Clocks {
+    /// Makes clocks wrong, and reads them before and after.
+    pub(crate) fn skew(&mut self, of: &Folders, skew: Skew) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+        for (node, folder) in of {
+            self.before.insert(*node, ClockFiles::open(folder)?.used()?);
+        }
+        self.change(of, |clocks, now| match skew {
+            Skew::Jump { by } => clocks.jump(now, by.0),
+            Skew::Drift { percent } => clocks.drift(now, percent),
+            Skew::Strobe { by, every } => clocks.strobe(now, Strobe { by: by.0, every: every.0 }),
+        })
+    }
+
+    /// Corrects clocks, and reads them before and after.
+    pub(crate) fn set_right(&mut self, of: &Folders) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+        self.change(of, WrongClocks::set_right)
+    }
+
+    fn change(
+        &self,
+        of: &Folders,
+        change: impl Fn(&WrongClocks, u64) -> WrongClocks,
+    ) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+        let mut changed = Vec::new();
+        for (node, folder) in of {
+            let files = ClockFiles::open(folder)?;
+            let (wrong, used, now) = (files.wrong()?, files.used()?, now()?);
+            let clocks = change(&wrong, now);
+            files.set_wrong(&clocks)?;
+            let begun = self.before.get(node).copied().unwrap_or_default();
+            let reading = ClockReading {
+                before: offsets(used.offsets),
+                // For a node that is paused or down: it reads this when it continues.
+                after: offsets(clocks.offsets(now)),
+                jumps: wrong.jumps(now),
+                stamps: used.stamps - begun.stamps,
+                timers: used.timers - begun.timers,
+            };
+            // A node that read its clocks between `now` and the write still got the old ones.
+            let written = self::now()?;
+            changed.push((*node, files, written, reading));
+        }
+        let deadline = Instant::now() + ANSWER;
+        let read = changed.into_iter().map(|(node, files, since, reading)| {
+            loop {
+                let used = files.used()?;
+                if used.read_at > since {
+                    return Ok((node, ClockReading { after: offsets(used.offsets), ..reading }));
+                }
+                if Instant::now() >= deadline {
+                    return Ok((node, reading));
+                }
+                thread::sleep(POLL);
+            }
+        });
+        read.collect()
+    }
+}
+
+/// The clock that the nodes measure with.
+pub(super) fn now() -> io::Result<u64> {
+    let time = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME)?);
+    Ok(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX))
+}
+
+fn offsets(read: Both<i64>) -> Offsets {
+    Offsets { wall: read.wall, mono: read.mono }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::clock::NodeClocks;
+    use nemesis::{Fault, Met, Shift, effect_of};
+
+    use super::*;
+
+    /// A fault of these clocks, and whether it had an effect on a node that uses them 20 times.
+    fn takes_effect(skew: Skew, uses: impl Fn(&NodeClocks)) -> bool {
+        let folder = tempfile::tempdir().unwrap();
+        let (n1, of) = (NodeId(1), Folders::from([(NodeId(1), folder.path().to_owned())]));
+        let node = NodeClocks::open(folder.path()).unwrap();
+        let read = |node: &NodeClocks| node.read(Both { mono: now().unwrap(), wall: 0 }).unwrap();
+        let mut clocks = Clocks::default();
+        let evidence = |clocks| nemesis::Evidence { clocks, ..nemesis::Evidence::default() };
+        let injected = evidence(clocks.skew(&of, skew).unwrap());
+        let begin = Instant::now();
+        let mut lasted = Duration::ZERO;
+        for _ in 0..20 {
+            thread::sleep(POLL);
+            // Before the reading, so that the clock has drifted for at least this long.
+            lasted = begin.elapsed();
+            read(&node);
+            uses(&node);
+        }
+        let healed = evidence(clocks.set_right(&of).unwrap());
+        read(&node);
+        let used = ClockFiles::open(folder.path()).unwrap().used().unwrap();
+        assert_eq!(used.offsets.wall, 0, "{skew}");
+        let met = Met { ops: 1, lasted, ..Met::default() };
+        effect_of(&Fault::Clock { nodes: [n1].into(), skew }, &injected, &healed, met).is_observed()
+    }
+
+    #[test]
+    fn effect_is_read_back_from_the_node() {
+        let stamps = |node: &NodeClocks| node.count(1, 0).unwrap();
+        let timers = |node: &NodeClocks| node.count(0, 1).unwrap();
+        let jump = Skew::Jump { by: Shift::millis(-300) };
+        let drift = Skew::Drift { percent: 40 };
+        let strobe = Skew::Strobe { by: Shift::millis(5), every: nemesis::Span::millis(2) };
+        // Each case waits a second for the node to read its clocks, so they run side by side.
+        let effects = thread::scope(|scope| {
+            let cases = [
+                scope.spawn(|| takes_effect(jump, stamps)),
+                scope.spawn(|| takes_effect(strobe, stamps)),
+                scope.spawn(|| takes_effect(drift, timers)),
+                scope.spawn(|| takes_effect(jump, timers)),
+                scope.spawn(|| takes_effect(strobe, timers)),
+                scope.spawn(|| takes_effect(drift, |_| ())),
+            ];
+            cases.map(|case| case.join().unwrap())
+        });
+        assert_eq!(effects, [true, true, true, false, false, false]);
+    }
+}

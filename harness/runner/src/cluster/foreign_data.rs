@@ -1,0 +1,78 @@
+//! The tables or keys that a run creates in a system which it has not started, and must leave as it found it.
+//!
+//! Built-in clients use only names with a prefix that is new in each run, and [`cleanup`](super::cleanup) removes these.
+//! A prefix keeps a run away from the data of others, but not from what reacts to all data: a subscriber of all tables
+//! stops at the first row of a table that it lacks. So each node is surveyed before anything is created.
+
+use std::fmt;
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::SocketAddr;
+
+use connection::Remote;
+use history::printable;
+use itertools::Itertools as _;
+
+use super::interface::client_entry::{ClientEntry, ForRunning, Survey, Surveyed};
+use super::interface::protocol::Protocol;
+use crate::error::Error;
+
+/// The data of one run in one system.
+#[derive(Clone, Debug)]
+pub(crate) struct ForeignData {
+    pub(crate) remote: Remote,
+    /// What the names of all tables or keys of the run begin with.
+    pub(crate) prefix: String,
+    client: ForRunning,
+}
+
+impl ForeignData {
+    /// None if this client cannot work beside the data of others.
+    pub(crate) fn new(remote: Remote, prefix: String, client: &ClientEntry) -> Option<ForeignData> {
+        Some(ForeignData { remote, prefix, client: client.for_running? })
+    }
+
+    /// A client that touches only this data.
+    pub(crate) fn protocol(&self) -> Box<dyn Protocol> {
+        (self.client.create)(self.remote.login.clone(), &self.prefix)
+    }
+
+    /// Returns warnings, or why the run must not begin. A node that cannot be surveyed is such a reason.
+    pub(crate) async fn survey(&self, addresses: &[SocketAddr]) -> Result<Vec<String>, Error> {
+        let login = &self.remote.login;
+        let mut warnings = Vec::new();
+        for &address in addresses {
+            let host = login.transport.host(address);
+            let survey = (self.client.survey)(login, Surveyed { address, listed: addresses.len() }).await;
+            let Survey { hazards, doubts } = survey.map_err(|why| {
+                let why = self.remote.explain(&why);
+                Error::Plan(format!("cannot find out whether a run would harm {host}: {}", printable(&why)))
+            })?;
+            if !hazards.is_empty() {
+                let hazards = hazards.iter().map(|hazard| printable(hazard)).join("; ");
+                return Err(Error::Plan(format!("the run was not begun at {host}: {hazards}")));
+            }
+            warnings.extend(doubts.iter().map(|doubt| format!("{host}: {}", printable(doubt))));
+        }
+        Ok(warnings)
+    }
+}
+
+impl fmt::Display for ForeignData {
+    /// Such as `the tables harness_0c1f44a2_* in postgres://tester@db:5432/scratch`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let url = &self.remote.url;
+        let objects = if url.is_sql() { "tables" } else { "keys" };
+        write!(f, "the {objects} {}* in {}", self.prefix, url.without_parameters())
+    }
+}
+
+/// A new prefix for tables or keys. It does not depend on the seed, since a run that is repeated must not find old data.
+pub(crate) fn new_prefix() -> String {
+    format!("harness_{:08x}_", RandomState::new().hash_one(()) >> 32)
+}
+
+/// Whether [`new_prefix`] can have returned this text.
+pub(crate) fn is_prefix(text: &str) -> bool {
+    let random = text.strip_prefix("harness_").and_then(|rest| rest.strip_suffix('_'));
+    random.is_some_and(|random| random.len() == 8 && random.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}

@@ -1,0 +1,92 @@
+//! What a built-in client offers. The [registry](crate::registry) lists these entries.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use connection::Login;
+use futures_util::future::BoxFuture;
+use system_url::Account;
+
+use super::invariant::Query;
+use super::protocol::Protocol;
+
+/// Finds a built-in client by its name.
+pub(crate) type FindClient = fn(&str) -> Option<&'static ClientEntry>;
+
+/// The SQL statements of each op of a system file.
+pub(crate) type Statements = Arc<BTreeMap<String, Vec<String>>>;
+
+/// A built-in client, for the key `protocol` of a system file.
+#[derive(Debug)]
+pub struct ClientEntry {
+    pub(crate) name: &'static str,
+    pub(crate) description: &'static str,
+    /// The user and the database that a new installation has, if the client logs in.
+    pub(crate) login: Option<(&'static str, &'static str)>,
+    pub(crate) create: fn(Login) -> Box<dyn Protocol>,
+    /// The client for a system that already runs, if there is one.
+    pub(crate) for_running: Option<ForRunning>,
+    /// The client for the statements and queries of a system file, if it speaks SQL.
+    pub(crate) for_sql: Option<ForSql>,
+}
+
+/// What a client offers for the SQL of a user.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ForSql {
+    /// Creates a client whose ops are these transactions.
+    pub(crate) create: fn(Login, Statements) -> Box<dyn Protocol>,
+    /// Creates the query of an invariant.
+    pub(crate) query: fn(Login, &str) -> Box<dyn Query>,
+}
+
+/// What a client needs to work beside the data of others.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ForRunning {
+    /// Creates a client that touches only tables or keys with this prefix, and whose `clean_up` removes them all.
+    pub(crate) create: fn(Login, &str) -> Box<dyn Protocol>,
+    /// Looks at one node without changing anything.
+    pub(crate) survey: for<'a> fn(&'a Login, Surveyed) -> BoxFuture<'a, Result<Survey, String>>,
+}
+
+impl ClientEntry {
+    /// Its name.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// A description in one line.
+    pub fn description(&self) -> &'static str {
+        self.description
+    }
+
+    /// The client with its default login.
+    pub fn protocol(&self) -> Box<dyn Protocol> {
+        (self.create)(self.default_account().unwrap_or_default().into())
+    }
+
+    pub(crate) fn default_account(&self) -> Option<Account> {
+        let (user, database) = self.login?;
+        Some(Account::new(user, database))
+    }
+}
+
+/// The free memory, in bytes, that a store with a memory limit needs. A full store rejects writes or evicts keys.
+pub(crate) const MIN_FREE_BYTES: u32 = 64 << 20;
+
+/// A node to look at.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Surveyed {
+    pub(crate) address: SocketAddr,
+    /// How many nodes the user has listed, this one included.
+    pub(crate) listed: usize,
+}
+
+/// What was found at one node. Each entry is a sentence.
+#[derive(Default, Debug)]
+pub(crate) struct Survey {
+    /// What would reach the tables or keys of the run, or suffer from them, with the remedy.
+    pub(crate) hazards: Vec<String>,
+    /// What may do so, though the server does not tell.
+    pub(crate) doubts: Vec<String>,
+}

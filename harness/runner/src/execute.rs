@@ -1,0 +1,110 @@
+//! A whole run: from a plan to its settings, through the course of the run, to the report.
+//!
+//! A verdict is *valid* only if the run could have found something: if faults were requested, one must have had
+//! an effect; if a kind of op was invoked ten times, one must have succeeded; no node may have ended by itself;
+//! the cluster must have recovered after the heal; a failover that the system promises must have happened; and every final read must have been answered. The history
+//! itself must [be able to show a violation](checker::proof). Otherwise a history without a contradiction is
+//! *unknown*, with the reason, and so is one of a workload without a checker. A contradiction is *invalid*
+//! whatever else went wrong. So are a response with data that no client wrote, and nodes that hold different
+//! data at the same revision at the end, or that all serve and never agree, and a node that does not start after a power
+//! failure. Only if the harness's own file system has failed, nothing is a finding.
+//!
+//! If one kind of fault had no effect and others had, the verdict stays as it is, and the report names that
+//! kind.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+
+use crate::cluster::cleanup::Cleanup;
+use crate::error::Error;
+use crate::execution::course::Run;
+use crate::execution::progress::Progress;
+use crate::folder::Folder;
+use crate::registry;
+use crate::report::again::{Commands, flags_with};
+use crate::report::{Report, Results, conclude};
+use crate::settings::Settings;
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::Plan;
+
+/// Carries out a plan. Cancelling ends it early. In any case, no process outlives the call.
+///
+/// Needs an async runtime of several threads, with blocking threads.
+pub fn run(
+    plan: Plan,
+    progress: Arc<dyn Progress>,
+    cancel: CancellationToken,
+) -> BoxFuture<'static, Result<Report, Error>> {
+    let run = run_with(plan, Overrides::default(), progress, cancel);
+    Box::pin(async { Ok(run.await?.report) })
+}
+
+/// The same, with what the user changes about roles and time limits, and with more results.
+pub fn run_with(
+    plan: Plan,
+    overrides: Overrides,
+    progress: Arc<dyn Progress>,
+    cancel: CancellationToken,
+) -> BoxFuture<'static, Result<Results, Error>> {
+    // Boxed, since an `async fn` is compiled again in each crate that awaits it.
+    Box::pin(start(plan, overrides, progress, cancel))
+}
+
+async fn start(
+    mut requested: Plan,
+    mut overrides: Overrides,
+    progress: Arc<dyn Progress>,
+    cancel: CancellationToken,
+) -> Result<Results, Error> {
+    // Find the system, and lay the user's choices over its own.
+    requested.move_password(&mut overrides)?;
+    let system = requested.check_with(&overrides)?;
+    let layout = requested.layout(&*system)?;
+    let workload = overrides.workload_of(&requested).entry();
+    let plan = requested.clone().settled_for(&*system, workload);
+    let settings = Settings::new(plan, overrides, layout);
+
+    // From here on, the run has a folder, and may have something to undo.
+    let folder = Folder::create_for(
+        &settings.plan,
+        system.name(),
+        workload,
+        &settings.fault_names(),
+        SystemTime::now(),
+    )?;
+    let cleanup = Cleanup::new(folder.clone(), registry::client);
+    progress.begun(settings.plan.seed, folder.path());
+    let run = Run::new(system, settings.clone(), folder.clone(), cleanup.clone(), progress, cancel);
+    let whole = async {
+        let outcome = Box::pin(run.carry_out()).await?;
+        // The recorded schedule has the faults as long as they were, so a repetition needs the longer run.
+        requested.time_limit += Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
+        let flags = flags_with(&requested, &settings.overrides, &settings.layout);
+        conclude(outcome, &settings, &folder, Commands::with_flags(&requested, &flags, folder.path()))
+    };
+    let ended = AssertUnwindSafe(whole).catch_unwind().await;
+
+    // A run that has ended in order has cleaned up already.
+    let had_faults = cleanup.has_faults();
+    match (ended, cleanup.finish().await) {
+        (Ok(Err(Error::Fault { fault, source })), None) if had_faults => {
+            let source = io::Error::other(format!("{source}; a second attempt has healed everything"));
+            Err(Error::Fault { fault, source })
+        }
+        (Ok(Err(error)), Some(left)) => Err(Error::Machine {
+            what: "the run failed",
+            source: io::Error::other(format!("{error}\n{left}")),
+        }),
+        (Ok(ended), _) => ended,
+        (Err(panic), left) => {
+            left.inspect(|left| tracing::warn!("{left}"));
+            resume_unwind(panic)
+        }
+    }
+}

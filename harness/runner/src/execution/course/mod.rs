@@ -1,0 +1,492 @@
+//! The course of a run, from the first process to the checked history.
+//!
+//! ```text
+//! start the nodes, role by role ─ wait until each serves
+//! create what clients need                   the time of the history begins after that
+//! client programs answer their first op      the time of the schedule begins after that
+//! clients and faults are active              until the time limit, plus the wait for failovers
+//! heal all faults ─ wait until each serves   with a deadline: TCP and elections need a moment
+//! clients continue for half a second         only a later write shows that the system works again
+//! wait until the nodes agree                 with a deadline: replicas need a moment
+//! read every key once more                   some workloads: kill all nodes, start them, read again
+//! evaluate the invariants of an application
+//! clean up ─ stop all nodes ─ check the history
+//! ```
+
+mod final_reads;
+mod observer;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use checker::{Verdict, proof};
+use nemesis::{Nemesis, Time};
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::block_in_place;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+use workload::Remark;
+
+use self::observer::{Observer, several_leaders};
+use crate::cluster::Cluster;
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::cleanup::Cleanup;
+use crate::cluster::interface::protocol::Protocol;
+use crate::cluster::interface::system::System;
+use crate::cluster::probe::Leadership;
+use crate::error::Error;
+use crate::execution::drive::{Drive, End};
+use crate::execution::failover::{Failovers, Waiting};
+use crate::execution::findings::{Check, Program, Sent};
+use crate::execution::invariants::Evaluation;
+use crate::execution::online_check::OnlineCheck;
+use crate::execution::ops::{Ops, ops_of};
+use crate::execution::outcome::{Ending, Outcome};
+use crate::execution::play::{Player, Recovery};
+use crate::execution::progress::{Live, Phase, Progress};
+use crate::execution::recorder::Recorder;
+use crate::execution::run_record::{RunRecord, fingerprint, resolved, table};
+use crate::execution::schedule::{schedule_of, with_random_moments, with_rolling_restarts};
+use crate::folder::Folder;
+use crate::paths::is_file;
+use crate::settings::Settings;
+use crate::settings::layout::LeaderSource;
+use crate::settings::plan::Plan;
+
+/// How long it may take at least to create what clients need.
+const PREPARATION: Duration = Duration::from_mins(2);
+/// How often the progress is reported.
+const TICK: Duration = Duration::from_millis(200);
+
+/// A run under way.
+pub(crate) struct Run {
+    system: Arc<dyn System>,
+    settings: Settings,
+    folder: Folder,
+    progress: Arc<dyn Progress>,
+    cancel: CancellationToken,
+    /// Ends the run early if it finds a violation.
+    online: OnlineCheck,
+    ending: Ending,
+    invariants: Evaluation,
+    cleanup: Cleanup,
+}
+
+impl Run {
+    pub(crate) fn new(
+        system: Arc<dyn System>,
+        settings: Settings,
+        folder: Folder,
+        cleanup: Cleanup,
+        progress: Arc<dyn Progress>,
+        cancel: CancellationToken,
+    ) -> Run {
+        let program = Program { system: system.name().to_owned(), ..Program::default() };
+        let ending = Ending { program, ..Ending::default() };
+        let online = OnlineCheck::new(cancel.child_token());
+        Run {
+            system,
+            settings,
+            folder,
+            progress,
+            cancel,
+            online,
+            ending,
+            invariants: Evaluation::default(),
+            cleanup,
+        }
+    }
+
+    /// All steps, up to the check of the history. After an error, the caller must finish the cleanup.
+    pub(crate) async fn carry_out(mut self) -> Result<Outcome, Error> {
+        self.warn_of_settings();
+        let mut record = RunRecord::default();
+        record.write(&self.settings, &self.folder)?;
+
+        // Start the nodes, and create what clients need.
+        self.progress.phase(Phase::Starting);
+        let mut cluster = tokio::select! {
+            started = Cluster::start_for_run(Arc::clone(&self.system), &self.settings, &self.folder) => Some(started?),
+            () = self.cancel.cancelled() => None,
+        };
+        if let Some(cluster) = &mut cluster {
+            self.set_up(cluster, &mut record).await?;
+        }
+
+        // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
+        let Settings { plan, layout, workload, .. } = &self.settings;
+        let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
+        let mut ops = ops_of(workload, plan, layout.timeouts.for_op(), &recorder);
+        if let Some(cluster) = cluster {
+            self.carry_out_on(cluster, &mut *ops, &recorder, &mut record).await?;
+        } else {
+            self.interrupt("interrupted before the cluster had started".to_owned());
+        }
+
+        // Check the history.
+        self.progress.phase(Phase::Checking);
+        let excused_from = self.ending.played.excuse.as_ref().map(|(_, from)| *from);
+        let mut checked = ops.check(self.online, excused_from, self.ending.agreed_from);
+        self.ending.sent =
+            explain_contradiction(&mut checked.checks, self.system.protocol(), &self.settings.plan);
+        Ok(Outcome { recorder, ending: self.ending, checked })
+    }
+
+    fn warn_of_settings(&mut self) {
+        let Settings { plan, layout, .. } = &self.settings;
+        let mut warnings = Vec::new();
+        if plan.schedule.is_some() && plan.faults().is_empty() {
+            warnings.push("the schedule has no faults".to_owned());
+        }
+        warnings.extend(layout.warnings.iter().cloned());
+        // What other runs have left may be why this one cannot start.
+        if layout.reaches_outside() {
+            warnings.extend(self.cleanup.of_other_runs());
+        }
+        for warning in warnings {
+            self.warn(warning);
+        }
+    }
+
+    /// The steps between the start of the nodes and the first op. After an error, the nodes are stopped.
+    async fn set_up(&mut self, cluster: &mut Cluster, record: &mut RunRecord) -> Result<(), Error> {
+        let layout = &self.settings.layout;
+        let invariants = std::mem::take(&mut cluster.invariants);
+        self.invariants = Evaluation::new(invariants, &layout.ops, layout.timeouts.for_setup());
+        record.nodes = table(cluster);
+        record.write(&self.settings, &self.folder)?;
+        cluster.record_own_faults_in(&self.cleanup);
+
+        let cancel = self.cancel.clone();
+        if let Some(Err(error)) = cancel.run_until_cancelled(self.prepare(cluster)).await {
+            if let Err(left) = self.stop(cluster).await {
+                tracing::warn!("{left}");
+            }
+            return Err(error);
+        }
+        cancel.run_until_cancelled(self.identify(cluster, record)).await;
+        Ok(())
+    }
+
+    /// Tells the user at once, and again in the report.
+    fn warn(&mut self, warning: String) {
+        self.progress.warning(&warning);
+        self.ending.notes.push(warning);
+    }
+
+    /// Says what the run will change outside its own processes, and makes sure that it can be undone.
+    async fn record_changes(&mut self, cluster: &Cluster) -> Result<(), Error> {
+        let (_, own_faults) = self.settings.faults();
+        let records_faults = cluster.records_own_faults() && !own_faults.is_empty();
+        if cluster.foreign_data.is_none() && !records_faults {
+            return Ok(());
+        }
+        if let Some(data) = &cluster.foreign_data {
+            let addresses: Vec<_> = cluster.addresses().into_values().collect();
+            for warning in data.survey(&addresses).await? {
+                self.warn(warning);
+            }
+            self.cleanup.add_data(data).await?;
+            self.progress.announce(&format!("this run creates {data}, and removes them at its end"));
+        }
+        self.progress.announce(&format!("if it is killed, clean up with: {}", self.cleanup.command()));
+        Ok(())
+    }
+
+    /// Finds out which version runs, and whether the leader is clear.
+    async fn identify(&mut self, cluster: &Cluster, record: &mut RunRecord) {
+        let statuses = cluster.probes().statuses().await;
+        record.versions = statuses.into_iter().map(|(node, status)| (node, status.version)).collect();
+        let of_protocol =
+            record.versions.values().next().cloned().filter(|_| self.system.reports_own_version());
+        self.ending.program.version = match cluster.version().await {
+            None => of_protocol,
+            Some(Ok(version)) => Some(version),
+            Some(Err(why)) => {
+                self.warn(format!("the version is not known: the command `version` failed ({why})"));
+                None
+            }
+        };
+        if let Some(warning) = several_leaders(cluster).await {
+            self.warn(warning);
+        }
+    }
+
+    /// Creates what clients need, and refuses a cluster that cannot be tested.
+    async fn prepare(&mut self, cluster: &Cluster) -> Result<(), Error> {
+        self.record_changes(cluster).await?;
+        let protocol = self.system.protocol();
+        let nodes = cluster.addresses();
+        let limit = self.settings.layout.timeouts.for_setup().max(PREPARATION);
+        let prepared = timeout(limit, protocol.prepare(&nodes)).await;
+        if let Err(why) = prepared.unwrap_or_else(|_| Err(format!("timed out after {limit:?}"))) {
+            let error = Error::Machine { what: "creating the tables", source: io::Error::other(why) };
+            return Err(if self.system.is_user_defined() {
+                Error::OwnSystem(Box::new(error))
+            } else {
+                error
+            });
+        }
+        match protocol.obstacle(&nodes, &self.settings.plan).await {
+            Some(obstacle) => Err(Error::Plan(obstacle)),
+            None => self.invariants.try_queries().await,
+        }
+    }
+
+    /// Removes what would outlive the run, and stops the nodes. The error says what is left.
+    async fn stop(&self, cluster: &mut Cluster) -> Result<(), String> {
+        self.progress.phase(Phase::Stopping);
+        // Data in a system of others is removed later, when no proxy holds a connection any more.
+        let cleaned = match cluster.foreign_data {
+            Some(_) => Ok(()),
+            None => self.system.protocol().clean_up(&cluster.addresses(), self.folder.path()).await,
+        };
+        block_in_place(|| cluster.stop());
+        cleaned
+    }
+
+    /// All that needs the cluster. Stops it at the end.
+    async fn carry_out_on(
+        &mut self,
+        cluster: Cluster,
+        ops: &mut dyn Ops,
+        recorder: &Arc<Recorder>,
+        record: &mut RunRecord,
+    ) -> Result<(), Error> {
+        // Identify the program under test. Reading it may take long, so that happens beside the run.
+        let tested = self.settings.layout.roles.default_role().nodes();
+        let first = cluster.table().find(|started| tested.contains(&started.node));
+        let first = first.filter(|started| cluster.controls(started.node));
+        let program = first.map(|node| self.system.program(node.launch));
+        self.ending.program.path = if is_file(&self.settings.plan.system) {
+            Some(PathBuf::from(&self.settings.plan.system))
+        } else {
+            program
+                .as_deref()
+                .map(resolved)
+                .filter(|_| !self.system.is_user_defined() || self.settings.plan.bin.is_some())
+        };
+        let binary = tokio::task::spawn_blocking(move || program.map(|path| fingerprint(&path)));
+
+        // The check needs the roles to tell whether a fault has left a quorum.
+        if let roles @ [_, _, ..] = self.settings.layout.roles.as_slice() {
+            let roles = roles.iter().map(|role| (role.name().to_owned(), json!(role.nodes())));
+            recorder.nemesis(proof::ROLES, Value::Object(roles.collect()))?;
+        }
+
+        // Run clients and faults, while leaders and invariants are watched.
+        let observer = Observer::start(&cluster, recorder, &self.cancel).await;
+        self.invariants.watch(recorder);
+        let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
+        self.invariants.stop().await?;
+        self.ending.leaders = observer.changes.changes();
+        drop(observer);
+
+        // Collect what the cluster has noticed, while its nodes can still be asked.
+        self.ending.failings.ended.extend(cluster.unexpected_exits());
+        self.ending.failings.stuck.extend(cluster.doubts());
+        self.ending.notes.extend(cluster.losses());
+        self.ending.upgrades = cluster.upgrades(&record.versions).await;
+        self.ending.notes.extend(cluster.mounted.note_on_syncs());
+        self.ending.explanations.splice(..0, std::mem::take(&mut cluster.mounted.losses));
+        self.ending.disk_failure = cluster.mounted.failure();
+
+        // Stop the nodes, and undo what would outlive them.
+        let left = self.stop(&mut cluster).await.err();
+        self.ending.notes.extend(left);
+        self.ending.left = self.cleanup.finish().await;
+        self.ending.notes.append(&mut cluster.closing_notes);
+        record.binary = binary.await.expect("reading a file does not panic");
+        record.write(&self.settings, &self.folder)
+    }
+
+    /// The main phase, the heal, and the final reads.
+    async fn work(
+        &mut self,
+        cluster: Cluster,
+        ops: &mut dyn Ops,
+        recorder: &Arc<Recorder>,
+        observer: &Observer,
+    ) -> Result<Cluster, Error> {
+        let (faults_sender, active_faults) = watch::channel(Vec::new());
+        let _ticker = self.ticker(recorder, &observer.leader, active_faults);
+        if self.settings.plan.fail_fast {
+            ops.check_online(&mut self.online);
+        }
+
+        // Connect the clients.
+        self.progress.phase(Phase::Running);
+        let outlive_all_nodes = ops.outlive_all_nodes();
+        let system = Arc::clone(&self.system);
+        let protocol = system.protocol();
+        let reads = self.settings.plan.reads;
+        let connect = |node, endpoints: &Endpoints| protocol.client(node, endpoints, reads);
+        let mut drive = Drive::of(ops, connect, recorder, cluster.endpoints());
+        if self.settings.layout.follows_leader {
+            drive.follow(observer.leader.clone());
+        }
+        if protocol.starts_programs() && !self.warm_up(&mut drive, recorder).await? {
+            return Ok(cluster);
+        }
+
+        // The nemesis takes the cluster to a thread of its own.
+        cluster.mounted.settle();
+        let limit = Time::default().after(self.settings.plan.time_limit);
+        let player = Player {
+            nemesis: self.nemesis(limit),
+            cluster,
+            recorder: Arc::clone(recorder),
+            folder: self.folder.clone(),
+            leader: observer.leader.clone(),
+            progress: Arc::clone(&self.progress),
+            active_faults: faults_sender,
+            recovery: Recovery::default(),
+        };
+        // If a contradiction ends the run, faults are healed as usual, which shows their effects.
+        let stop = CancellationToken::new();
+        let cancel = self.cancel.clone();
+        let runtime = Handle::current();
+        let _stops_when_dropped = stop.clone().drop_guard();
+        let stopped = stop.clone();
+        let failovers = self.failovers();
+        let other_roles = observer.other_roles.clone();
+        let play = move || player.play_with(failovers, &other_roles, &runtime, &stopped, &cancel);
+        let mut nemesis = tokio::task::spawn_blocking(play);
+
+        // Clients work until the time limit, or until a contradiction is found.
+        let deadline = recorder.schedule_instant(limit);
+        let mut failed = None;
+        let mut driven = Ok(End::Done);
+        tokio::select! {
+            end = drive.run_past(deadline, self.online.ending()) => driven = end,
+            // The nemesis ends by itself only if it fails.
+            ended = &mut nemesis => failed = Some(ended),
+        }
+        let lasted = recorder.time().since(Time::default());
+        self.ending.lasted = lasted;
+
+        // Heal all faults, and get the cluster back.
+        stop.cancel();
+        self.progress.phase(Phase::Healing);
+        let ended = match failed {
+            Some(ended) => ended,
+            None => nemesis.await,
+        };
+        let (mut cluster, played) = ended.expect("the nemesis does not panic");
+        self.ending.played = played?;
+        let driven = driven?;
+        match drive.remark_on_pauses() {
+            Some(Remark::Doubt(doubt)) => self.ending.doubts.push(doubt),
+            Some(Remark::Note(note)) => self.ending.notes.push(note),
+            _ => {}
+        }
+
+        // Only a run that was not ended early has final reads.
+        if let Some(sentence) = self.online.found() {
+            self.ending.notes.push(format!("ended early, after {lasted:.1?}: {sentence}"));
+            return Ok(cluster);
+        }
+        if driven == End::Cancelled || self.cancel.is_cancelled() {
+            self.interrupt(format!("interrupted after {lasted:.1?}"));
+            return Ok(cluster);
+        }
+        self.finish(&mut cluster, &mut drive, recorder, outlive_all_nodes).await?;
+        Ok(cluster)
+    }
+
+    fn interrupt(&mut self, doubt: String) {
+        self.ending.interrupted = true;
+        self.ending.doubts.push(doubt);
+    }
+
+    /// Starts the client programs, and then the clock of the schedule. Returns whether the run can go on.
+    async fn warm_up(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<bool, Error> {
+        drive.warm_up(&self.cancel).await?;
+        recorder.start_schedule();
+        let counts = recorder.counts();
+        let limit = self.settings.layout.timeouts.for_client();
+        let is_silent = counts.ok + counts.fail == 0 && recorder.time().since(Time::default()) >= limit;
+        if is_silent {
+            self.interrupt(format!(
+                "no client program answered its first op within {limit:?}; it must flush each line that it prints, and \
+                 `timeouts.client` gives it more time to start"
+            ));
+        }
+        Ok(!is_silent)
+    }
+
+    fn nemesis(&self, limit: Time) -> Nemesis {
+        let roles = self.settings.layout.roles.clone();
+        let mut schedule =
+            schedule_of(&self.settings.plan, &*self.system, roles.default_role().nodes().len(), limit);
+        if self.settings.overrides.upgrade_to.is_some() && self.settings.plan.schedule.is_none() {
+            schedule = with_rolling_restarts(schedule, &self.settings.layout.clients);
+        }
+        let targets =
+            with_random_moments(self.settings.overrides.targets.clone(), &schedule, &self.settings.plan);
+        Nemesis::with_roles(schedule, roles, &targets, self.settings.plan.seed, limit)
+    }
+
+    fn failovers(&self) -> Failovers {
+        let timeouts = self.settings.layout.timeouts;
+        let has_durations =
+            self.settings.plan.schedule.is_some() || self.settings.overrides.keeps_fault_durations;
+        let failover =
+            timeouts.failover.filter(|_| self.settings.layout.can_show_failover() && !has_durations);
+        Failovers::new(failover.map(|failover| Waiting {
+            failover,
+            recovery: timeouts.for_recovery(),
+            extends_run: !self.settings.overrides.keeps_time_limit,
+        }))
+    }
+
+    fn ticker(
+        &self,
+        recorder: &Arc<Recorder>,
+        leadership: &watch::Receiver<Leadership>,
+        active_faults: watch::Receiver<Vec<String>>,
+    ) -> AbortOnDropHandle<()> {
+        let (recorder, leadership) = (Arc::clone(recorder), leadership.clone());
+        let progress = Arc::clone(&self.progress);
+        let is_observed = self.settings.layout.leader == LeaderSource::Observed;
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            let mut tick = tokio::time::interval(TICK);
+            loop {
+                tick.tick().await;
+                let time = recorder.time().since(Time::default());
+                let faults = active_faults.borrow().clone();
+                let leader = leadership.borrow().leader.filter(|_| is_observed);
+                progress.extended(recorder.overtime());
+                progress.tick(&Live { time, counts: recorder.counts(), faults, leader });
+            }
+        }))
+    }
+}
+
+/// Adds the protocol's caveat to each check that has found a contradiction. Returns what clients sent for the ops of the
+/// first one.
+fn explain_contradiction(checks: &mut [Check], protocol: &dyn Protocol, plan: &Plan) -> Vec<Sent> {
+    for check in &mut *checks {
+        if matches!(check.verdict, Verdict::Invalid { .. }) && check.name != Check::DURABILITY {
+            check.remarks.extend(protocol.caveat(plan));
+        }
+    }
+    let first = checks.iter().find_map(|check| match &check.verdict {
+        Verdict::Invalid { witness } => Some(witness),
+        _ => None,
+    });
+    let Some(witness) = first else { return Vec::new() };
+    let mut sent = Vec::new();
+    for op in &witness.ops {
+        let requests = protocol.sent(op, plan);
+        if !requests.is_empty() {
+            sent.push(Sent::of(witness, op, requests));
+        }
+    }
+    sent
+}

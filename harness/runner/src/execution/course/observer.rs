@@ -1,0 +1,78 @@
+//! Watches which node of each role leads, for the faults, the clients and the report.
+
+use std::sync::Arc;
+
+use itertools::Itertools as _;
+use nemesis::Role;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::cluster::Cluster;
+use crate::cluster::leaders::Leaders;
+use crate::cluster::probe::{Leadership, ROUND};
+use crate::execution::recorder::Recorder;
+use crate::settings::layout::LeaderSource;
+
+/// It asks the nodes until it is dropped.
+pub(super) struct Observer {
+    /// The leader of the default role, which is the leader of the cluster.
+    pub(super) leader: watch::Receiver<Leadership>,
+    /// The leaders of the other roles that have one.
+    pub(super) other_roles: Vec<(String, watch::Receiver<Leadership>)>,
+    pub(super) changes: Leaders,
+    _tasks: Vec<AbortOnDropHandle<()>>,
+}
+
+impl Observer {
+    pub(super) async fn start(
+        cluster: &Cluster,
+        recorder: &Arc<Recorder>,
+        cancel: &CancellationToken,
+    ) -> Observer {
+        let mut tasks = Vec::new();
+        let mut watch_role = |role: &Role| {
+            let (sender, receiver) = watch::channel(Leadership::default());
+            let interval = cluster.poll_interval(role.nodes(), ROUND);
+            let watching = cluster.probes().only(role.nodes()).watch_every(interval, sender);
+            tasks.push(AbortOnDropHandle::new(tokio::spawn(watching)));
+            receiver
+        };
+        let roles = &cluster.layout.roles;
+        let mut leader = watch_role(roles.default_role());
+        let others =
+            roles.as_slice().iter().filter(|role| role.has_leader() && *role != roles.default_role());
+        let other_roles = others.map(|role| (role.name().to_owned(), watch_role(role))).collect();
+
+        // Clients that follow the leader need one for their first op. There was one a moment ago.
+        if cluster.layout.follows_leader {
+            let is_known = leader.wait_for(|leadership| leadership.leader.is_some());
+            let limit = cluster.layout.timeouts.for_start();
+            drop(cancel.run_until_cancelled(tokio::time::timeout(limit, is_known)).await);
+        }
+        let clock = Arc::clone(recorder);
+        let changes = Leaders::record(leader.clone(), move || clock.time());
+        Observer { leader, other_roles, changes, _tasks: tasks }
+    }
+}
+
+/// A warning if several nodes of a system file seem to lead although there is no fault. Faults at the leader may then
+/// miss it, as when each node has a proxy to the primary.
+pub(super) async fn several_leaders(cluster: &Cluster) -> Option<String> {
+    if !cluster.layout.expects_one_leader || cluster.layout.leader != LeaderSource::Observed {
+        return None;
+    }
+    let statuses = cluster.probes().only(cluster.layout.roles.default_role().nodes()).statuses().await;
+    let leaders = statuses
+        .iter()
+        .filter(|(_, status)| status.leader == status.member)
+        .map(|(node, _)| node)
+        .collect_vec();
+    (leaders.len() > 1).then(|| {
+        format!(
+            "{} all seem to lead, so faults at the leader hit any one of them; if there should be only one, set or \
+             correct the key `leader`",
+            leaders.iter().join(" ")
+        )
+    })
+}

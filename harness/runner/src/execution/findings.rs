@@ -1,0 +1,196 @@
+//! What the course of a run observes, in the form in which the report lists it.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use checker::{Verdict, Witness, WitnessOp};
+use itertools::Itertools as _;
+use nemesis::{Effect, Fault, Nodes, Time};
+use serde::Serialize;
+
+/// The program under test.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct Program {
+    /// The name of the system on the command line.
+    pub system: String,
+    /// The version that the first node reported.
+    pub version: Option<String>,
+    /// The path of the program.
+    pub path: Option<PathBuf>,
+}
+
+impl fmt::Display for Program {
+    /// Such as `etcd 3.5.1 (/usr/bin/etcd)`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.system)?;
+        self.version.iter().try_for_each(|version| write!(f, " {version}"))?;
+        self.path.iter().try_for_each(|path| write!(f, " ({})", path.display()))
+    }
+}
+
+/// Failures of nodes that no client saw as a wrong result. A `disagreement` makes the verdict `invalid`; the
+/// others make it `unknown` unless it is `invalid` anyway.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Failings {
+    /// Nodes that ended by themselves, with the last line of their output.
+    pub ended: Vec<String>,
+    /// What did not recover after all faults were healed. Slow final reads are not included: the machine may be
+    /// the cause.
+    pub stuck: Vec<String>,
+    /// A difference between the data of two nodes at the same revision, or one that did not end.
+    pub disagreement: Option<String>,
+}
+
+/// The verdict of one checker.
+#[derive(Clone, Debug, Serialize)]
+pub struct Check {
+    /// The model that the history was checked against.
+    pub name: &'static str,
+    /// The verdict.
+    #[serde(flatten)]
+    pub verdict: Verdict,
+    /// What else it has found.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub remarks: Vec<String>,
+}
+
+impl Check {
+    /// The name of the check for lost commits. It needs more than the history, and is listed only if it found one.
+    pub const DURABILITY: &str = "durability";
+}
+
+/// What a client sent for an op, such as SQL statements.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Sent {
+    /// The op: its process, and its lines in the history.
+    pub op: String,
+    /// Each request.
+    pub requests: Vec<String>,
+}
+
+impl Sent {
+    /// What was sent for this op.
+    pub(crate) fn of(witness: &Witness, op: &WitnessOp, requests: Vec<String>) -> Sent {
+        let name = witness.name_of(op).map_or_else(String::new, |name| format!("{name}, "));
+        let last = op.completed.map_or_else(String::new, |line| format!(" to {line}"));
+        Sent { op: format!("{name}process {}, index {}{last}", op.process, op.invoked), requests }
+    }
+}
+
+/// A kind of fault that was requested, and that the verdict says nothing about.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Untested {
+    /// The kind of fault.
+    pub fault: &'static str,
+    /// Why it was not tested.
+    pub why: &'static str,
+}
+
+impl Untested {
+    /// Why a kind of fault is untested, if it is. `effects` tells for each injected one whether it had an effect.
+    pub(crate) fn why(
+        missed_moment: bool,
+        effects: impl Iterator<Item = bool>,
+        was_skipped: bool,
+    ) -> Option<&'static str> {
+        match effects.max() {
+            _ if missed_moment => Some("was not injected by a step whose moment never came"),
+            Some(true) => None,
+            Some(false) => Some("had no effect"),
+            None if was_skipped => Some("could not be injected"),
+            None => Some("was not injected: the run was too short"),
+        }
+    }
+}
+
+impl fmt::Display for Untested {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.fault, self.why)
+    }
+}
+
+/// A fault that was injected and healed.
+#[derive(Clone, Debug, Serialize)]
+pub struct FaultReport {
+    /// The fault, with the names of the nodes or links.
+    #[serde(flatten)]
+    pub fault: Fault,
+    /// When it was requested.
+    pub began: Time,
+    /// When its end was requested.
+    pub heal_requested: Time,
+    /// When it was healed completely, and all nodes had been started again.
+    pub heal_effective: Time,
+    /// Client ops that were open when it took effect, or began before its end was requested.
+    pub ops: u64,
+    /// Whether it took effect.
+    pub took_effect: bool,
+    /// The fact that shows it, or that is missing.
+    pub because: String,
+    /// Both, as earlier releases wrote them.
+    #[doc(hidden)]
+    pub bite: Standing,
+}
+
+impl fmt::Display for FaultReport {
+    /// `2.003 s to 7.008 s: kill n1; took effect: n1 (process 81) ended by signal 9`
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&fault_line(
+            [self.began, self.heal_effective],
+            &self.fault,
+            self.took_effect,
+            &self.because,
+        ))
+    }
+}
+
+/// A fault of the system file that was injected and healed. The fields mean the same as in a [`FaultReport`].
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct OwnFaultReport {
+    /// Its name.
+    pub fault: String,
+    /// The nodes for which its commands ran.
+    pub nodes: Nodes,
+    /// When it was requested.
+    pub began: Time,
+    /// When its end was requested.
+    pub heal_requested: Time,
+    /// When its command `heal` had ended.
+    pub heal_effective: Time,
+    /// The client ops that met it.
+    pub ops: u64,
+    /// Whether it took effect.
+    pub took_effect: bool,
+    /// The fact that shows it, or that is missing.
+    pub because: String,
+}
+
+impl fmt::Display for OwnFaultReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fault = format!("{} {}", self.fault, self.nodes.iter().join(" "));
+        f.write_str(&fault_line([self.began, self.heal_effective], &fault, self.took_effect, &self.because))
+    }
+}
+
+fn fault_line(times: [Time; 2], fault: &dyn fmt::Display, took_effect: bool, because: &str) -> String {
+    let [from, to] = times.map(|time| time.since(Time::default()).as_secs_f64());
+    let effect = if took_effect { "took effect" } else { "no effect" };
+    format!("{from:.3} s to {to:.3} s: {fault}; {effect}: {because}")
+}
+
+/// Whether a fault took effect, as earlier releases wrote it.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Standing {
+    pub bit: bool,
+    pub because: String,
+}
+
+impl From<Effect> for Standing {
+    fn from(effect: Effect) -> Standing {
+        let bit = effect.is_observed();
+        let (Effect::Observed(because) | Effect::NotObserved(because)) = effect;
+        Standing { bit, because }
+    }
+}

@@ -1,0 +1,51 @@
+//! What the course of a run hands to the report.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::findings::{Failings, Program, Sent};
+use super::ops::Checked;
+use super::play::Played;
+use super::recorder::Recorder;
+use crate::cluster::leaders::LeaderChange;
+
+/// A run that has ended, and whose history has been checked.
+pub(crate) struct Outcome {
+    pub(crate) recorder: Arc<Recorder>,
+    pub(crate) ending: Ending,
+    pub(crate) checked: Checked,
+}
+
+/// What is known at the end of a run, beside its history.
+#[derive(Default)]
+pub(crate) struct Ending {
+    pub(crate) program: Program,
+    pub(crate) failings: Failings,
+    pub(crate) leaders: Vec<LeaderChange>,
+    /// Facts for the user, which no checker considers.
+    pub(crate) notes: Vec<String>,
+    /// What clients sent for the ops that contradict each other.
+    pub(crate) sent: Vec<Sent>,
+    /// The faults.
+    pub(crate) played: Played,
+    /// Reasons why a history without a contradiction would prove nothing.
+    pub(crate) doubts: Vec<String>,
+    /// What is wrong even if the history has no contradiction.
+    pub(crate) finding: Option<String>,
+    /// Facts that matter only if the run is not valid.
+    pub(crate) explanations: Vec<String>,
+    /// A line for each node that was upgraded.
+    pub(crate) upgrades: Vec<String>,
+    /// What could not be healed or removed.
+    pub(crate) left: Option<String>,
+    /// Why a file system of the harness has failed.
+    pub(crate) disk_failure: Option<String>,
+    /// Whether the run was cancelled while clients and faults were active.
+    pub(crate) interrupted: bool,
+    /// Whether some final reads have no answer.
+    pub(crate) misses_final_reads: bool,
+    /// The line of the history at which the final reads began, if all nodes had the same data then.
+    pub(crate) agreed_from: Option<u64>,
+    /// How long clients and faults were active.
+    pub(crate) lasted: Duration,
+}

@@ -1,0 +1,209 @@
+//! The folder of a run: all that is needed to examine its verdict and to repeat it.
+//!
+//! `OUT/<system>-<workload>-<nemesis>/<time>-<seed>/` holds
+//!
+//! * `run.json`: the settings, the builds and the machine;
+//! * `history.jsonl`: all ops and faults;
+//! * `schedule.toml`: every fault as it was injected, to repeat it;
+//! * `results.json`: the verdict, its evidence, and figures;
+//! * `report.html`: the same as a page for a browser;
+//! * `certificate.json`: an order of the ops that explains a valid history;
+//! * `cleanup.json`: what must still be healed or removed, while there is any;
+//! * `hosts`, `traffic.pcapng`: the addresses in a private network, and with `--capture` its packets;
+//! * `nodes/<node>/`: the output of each node, and if the run was not valid, its data and what power failures left.
+//!
+//! `OUT/latest` links to the newest.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+pub use engine::stamp;
+use nemesis::NodeId;
+use serde::Serialize;
+
+use crate::error::Error;
+use crate::settings::plan::{Plan, title};
+
+/// The folder that has a folder for each node.
+const NODES: &str = "nodes";
+/// The folder of a node that has the state after each power failure.
+pub(crate) const AFTER_POWER: &str = "after-power";
+
+/// Data of nodes that was kept after the run.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct KeptData {
+    /// The folder with the folders of all nodes.
+    pub path: PathBuf,
+    /// The total size in bytes.
+    pub bytes: u64,
+}
+
+/// The folder of one run.
+#[derive(Clone, Debug)]
+pub struct Folder {
+    inner: engine::Folder,
+}
+
+impl Folder {
+    /// Creates a new folder for a run of the system with this name, and links `latest` to it.
+    pub(crate) fn create_for(
+        plan: &Plan,
+        system: &str,
+        workload: &workload::registry::Entry,
+        faults: &str,
+        started: SystemTime,
+    ) -> Result<Folder, Error> {
+        let group = title(system, workload, faults);
+        Folder::named(&plan.out, &group, &format!("{}-{}", stamp(started), plan.seed))
+    }
+
+    /// Creates `out/group/name`, or `name.2` and so on if that exists, and links `latest` to it.
+    pub fn named(out: &Path, group: &str, name: &str) -> Result<Folder, Error> {
+        Ok(Folder { inner: engine::Folder::of_run(out, group, name)? })
+    }
+
+    /// The folder of an earlier run.
+    pub(crate) fn open(path: &Path) -> Result<Folder, Error> {
+        let inner = engine::Folder::open(path)?;
+        if !inner.file("run.json").exists() {
+            return Err(Error::Plan(format!(
+                "{}: this is not the folder of a run; it has no run.json",
+                inner.path().display()
+            )));
+        }
+        Ok(Folder { inner })
+    }
+
+    /// Its path.
+    pub fn path(&self) -> &Path {
+        self.inner.path()
+    }
+
+    /// The path of a file in it.
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.inner.file(name)
+    }
+
+    /// Creates a new file in it.
+    pub fn create_file(&self, name: &str) -> Result<File, Error> {
+        Ok(self.inner.create_file(name)?)
+    }
+
+    /// Replaces a file atomically: a reader finds the old or the new content, never a part.
+    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), Error> {
+        Ok(self.inner.write(name, content)?)
+    }
+
+    /// Writes a file as indented JSON.
+    pub fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), Error> {
+        Ok(self.inner.write_json(name, content)?)
+    }
+
+    /// The folder of a node.
+    pub fn node(&self, node: NodeId) -> Result<PathBuf, Error> {
+        let path = self.file(NODES).join(node.to_string());
+        fs::create_dir_all(&path).map_err(Error::file(&path))?;
+        Ok(path)
+    }
+
+    /// The folder of the run that has this [folder of a node](Folder::node). None if it is no such folder.
+    pub(crate) fn containing(node: &Path) -> Option<&Path> {
+        node.parent().filter(|nodes| nodes.ends_with(NODES))?.parent()
+    }
+
+    /// The data of all nodes, unless there is none.
+    pub fn data(&self) -> Option<KeptData> {
+        let path = self.file(NODES);
+        let nodes = fs::read_dir(&path).ok()?.flatten();
+        let bytes =
+            nodes.flat_map(|node| ["data", AFTER_POWER].map(|name| size(&node.path().join(name)))).sum();
+        (bytes > 0).then_some(KeptData { path, bytes })
+    }
+
+    /// Deletes the data of all nodes.
+    pub fn drop_data(&self) -> Result<(), Error> {
+        let nodes = self.file(NODES);
+        for node in fs::read_dir(&nodes).map_err(Error::file(&nodes))? {
+            let node = node.map_err(Error::file(&nodes))?.path();
+            for data in ["data", "tmp", AFTER_POWER].map(|name| node.join(name)) {
+                match fs::remove_dir_all(&data) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    other => other.map_err(Error::file(&data))?,
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The space that all files below a path take up on disk. Files of a log are longer than what was written to
+/// them. Files that cannot be read count as 0: the figure is only shown to users.
+fn size(path: &Path) -> u64 {
+    let Ok(about) = fs::symlink_metadata(path) else { return 0 };
+    if !about.is_dir() {
+        return about.blocks() * 512;
+    }
+    fs::read_dir(path).into_iter().flatten().flatten().map(|entry| size(&entry.path())).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+    use crate::released::systems::systems;
+
+    #[test]
+    fn each_run_has_its_own_folder_and_latest_links_to_the_newest() {
+        let out = tempfile::tempdir().unwrap();
+        let plan = Plan { out: out.path().join("runs"), seed: 7, ..Plan::default() };
+        let started = UNIX_EPOCH + Duration::from_secs(1_795_391_883);
+        let first = Folder::create(&plan, &*systems()[0], started).unwrap();
+        let second = Folder::create(&plan, &*systems()[0], started).unwrap();
+        assert!(first.path().ends_with("runs/raft-register-none/20261122T235803-7"));
+        assert!(second.path().ends_with("runs/raft-register-none/20261122T235803-7.2"));
+        let latest = plan.out.join("latest");
+        assert_eq!(fs::canonicalize(&latest).unwrap(), second.path());
+        assert!(fs::read_link(&latest).unwrap().is_relative(), "the folder of runs can be moved");
+    }
+
+    #[test]
+    fn only_data_is_dropped() {
+        let out = tempfile::tempdir().unwrap();
+        let plan = Plan { out: out.path().to_owned(), ..Plan::default() };
+        let folder = Folder::create(&plan, &*systems()[0], UNIX_EPOCH).unwrap();
+        let node = folder.node(NodeId(1)).unwrap();
+        folder.node(NodeId(2)).unwrap();
+        fs::create_dir(node.join("data")).unwrap();
+        fs::write(node.join("stderr"), "words").unwrap();
+        assert_eq!(folder.data(), None, "an empty folder is not reported");
+        fs::create_dir(node.join("data/wal")).unwrap();
+        fs::write(node.join("data/wal/1"), [0; 1000]).unwrap();
+        assert!(folder.data().is_some_and(|data| data.bytes > 0));
+        folder.drop_data().unwrap();
+        assert!(!node.join("data").exists() && node.join("stderr").exists());
+    }
+
+    #[test]
+    fn errors_name_the_file_in_the_way() {
+        let out = tempfile::tempdir().unwrap();
+        let file = out.path().join("runs");
+        fs::write(&file, "not a folder").unwrap();
+        let plan = Plan { out: file.clone(), ..Plan::default() };
+        let error = Folder::create(&plan, &*systems()[0], UNIX_EPOCH).unwrap_err();
+        assert!(error.to_string().starts_with(&file.display().to_string()), "{error}");
+        assert_eq!(error.exit_code(), 254, "the user can choose another folder");
+
+        let plan = Plan { out: out.path().join("other"), ..plan };
+        fs::create_dir_all(plan.out.join("latest")).unwrap();
+        let error = Folder::create(&plan, &*systems()[0], UNIX_EPOCH).unwrap_err().to_string();
+        assert!(error.contains("/latest: "), "{error}");
+        let left = fs::read_dir(&plan.out).unwrap().map(|entry| entry.unwrap().file_name());
+        let left: BTreeSet<_> = left.collect();
+        assert_eq!(left, ["latest", "raft-register-none"].map(Into::into).into(), "no half of a link stays");
+    }
+}

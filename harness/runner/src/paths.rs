@@ -1,0 +1,42 @@
+//! Where programs and system files are found.
+
+use std::env;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use system_url::is_url;
+
+/// The path of a program. A bare name is searched in `PATH`, as when it is started.
+pub(crate) fn find_program_of(program: &Path) -> PathBuf {
+    let is_bare = program.components().count() == 1;
+    let found = program.to_str().filter(|_| is_bare).and_then(find_program);
+    found.unwrap_or_else(|| program.to_owned())
+}
+
+/// The path of the program with this name in a folder of `PATH`.
+fn find_program(name: &str) -> Option<PathBuf> {
+    let folders = env::var_os("PATH")?;
+    env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| is_program(path))
+}
+
+pub(crate) fn is_program(path: &Path) -> bool {
+    path.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
+}
+
+/// Whether this is the path of a system file, existing or not, and not the name or the URL of a system.
+pub fn is_file(system: &str) -> bool {
+    let is_path =
+        system.contains('/') || Path::new(system).extension().is_some_and(|ending| ending == "toml");
+    is_path && !is_url(system)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn program_is_found_in_path() {
+        assert!(find_program("sh").is_some_and(|path| path.is_absolute()));
+        assert_eq!(find_program("no-such-program-anywhere"), None);
+    }
+}

@@ -1,0 +1,137 @@
+//! What a run must know about the cluster of a system: its roles, ports and time limits.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connection::Remote;
+use nemesis::{NodeId, Nodes, Roles, ids};
+use nix::sys::signal::Signal;
+use serde::Serialize;
+use system_file::Timeouts;
+use workload::application::Ops;
+
+/// How a run knows which node leads.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(tag = "source", content = "node", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum LeaderSource {
+    /// The nodes are asked.
+    Observed,
+    /// The leader is not known. Faults that are aimed at it hit this node.
+    Assumed(NodeId),
+}
+
+/// The nodes of a cluster, and how a run uses them.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    pub(crate) roles: Roles,
+    /// The nodes that clients connect to. They have the first numbers.
+    pub(crate) clients: Nodes,
+    /// Whether clients connect only to the leader of these nodes.
+    pub(crate) follows_leader: bool,
+    pub(crate) leader: LeaderSource,
+    /// Whether the system file says how to find the leader. Then a run does not begin without one.
+    pub(crate) needs_leader: bool,
+    /// Whether several leaders in a calm phase point to a mistake in the system file.
+    pub(crate) expects_one_leader: bool,
+    /// The ports of each node in a private network.
+    pub(crate) ports: BTreeMap<NodeId, Ports>,
+    /// The nodes that need another signal than SIGTERM for an orderly shutdown.
+    pub(crate) stop_signals: BTreeMap<NodeId, Signal>,
+    pub(crate) timeouts: Timeouts,
+    /// Values for flags of `harness run` that the user has not given.
+    pub(crate) defaults: BTreeMap<String, String>,
+    /// What is probably a mistake in the system file.
+    pub(crate) warnings: Vec<String>,
+    /// The ops that it defines.
+    pub(crate) ops: Arc<Ops>,
+    /// The roles whose nodes the harness does not start. Only the place of the nodes reads this.
+    pub(crate) running: Vec<(Nodes, Remote)>,
+}
+
+impl Layout {
+    /// A cluster whose nodes are all alike.
+    pub(crate) fn of_one_role(count: u16, ports: Ports, start_timeout: Duration) -> Layout {
+        let nodes = ids::cluster(count);
+        let mut timeouts = Timeouts::default();
+        timeouts.start = Some(start_timeout);
+        Layout {
+            roles: Roles::single(nodes.clone()),
+            ports: nodes.iter().map(|node| (*node, ports)).collect(),
+            stop_signals: BTreeMap::new(),
+            clients: nodes,
+            follows_leader: false,
+            leader: LeaderSource::Observed,
+            needs_leader: false,
+            expects_one_leader: false,
+            timeouts,
+            defaults: BTreeMap::new(),
+            warnings: Vec::new(),
+            ops: Arc::default(),
+            running: Vec::new(),
+        }
+    }
+
+    /// Whether some nodes already run, so that the harness does not start them.
+    pub fn has_running_nodes(&self) -> bool {
+        !self.running.is_empty()
+    }
+
+    /// Whether a run can change something that outlives its own processes.
+    pub(crate) fn reaches_outside(&self) -> bool {
+        self.has_running_nodes() || self.roles.own_faults().next().is_some()
+    }
+
+    pub(crate) fn stop_signal(&self, node: NodeId) -> Signal {
+        self.stop_signals.get(&node).copied().unwrap_or(Signal::SIGTERM)
+    }
+
+    /// The kinds of nodes.
+    pub fn roles(&self) -> &Roles {
+        &self.roles
+    }
+
+    /// The nodes that clients connect to.
+    pub fn client_nodes(&self) -> &Nodes {
+        &self.clients
+    }
+
+    /// Values for flags of `harness run`, by their names without dashes.
+    pub fn defaults(&self) -> &BTreeMap<String, String> {
+        &self.defaults
+    }
+
+    /// How a run knows which node leads.
+    pub fn leader(&self) -> LeaderSource {
+        self.leader
+    }
+
+    /// How long a failover may take, if the system says so.
+    pub fn failover_timeout(&self) -> Option<Duration> {
+        self.timeouts.failover
+    }
+
+    /// Whether there is a node that could take over, and a run would notice it.
+    pub fn can_show_failover(&self) -> bool {
+        self.leader == LeaderSource::Observed && self.roles.default_role().nodes().len() > 1
+    }
+}
+
+/// The ports of a node in a private network, where all nodes have the same.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Ports {
+    /// For clients.
+    pub client: u16,
+    /// For the other nodes.
+    pub peer: u16,
+    /// For metrics and health, or for a second program.
+    pub metrics: u16,
+}
+
+impl Ports {
+    /// This port for clients, and the next two.
+    pub(crate) const fn starting_at(client: u16) -> Ports {
+        Ports { client, peer: client + 1, metrics: client + 2 }
+    }
+}

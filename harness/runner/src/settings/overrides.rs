@@ -1,0 +1,54 @@
+//! The settings of a run that a [`Plan`] has no field for.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use nemesis::Targets;
+use system_file::Timeouts;
+use system_url::Password;
+use workload::registry::Choice;
+
+use crate::settings::plan::Plan;
+
+/// What the user changes about the workload, roles, time limits and disks. By default, the plan and the system decide.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Overrides {
+    /// Any workload of the registry with its flags, in place of the one that the plan names.
+    pub workload: Option<Choice>,
+    /// The number of nodes of other roles than the one that clients use.
+    pub role_nodes: BTreeMap<String, u16>,
+    /// The program that the nodes of a role run.
+    pub role_programs: BTreeMap<String, PathBuf>,
+    /// The program that the nodes of the clients' role run after their first `restart`. Random restarts then take these
+    /// nodes in turn.
+    pub upgrade_to: Option<PathBuf>,
+    /// Time limits.
+    pub timeouts: Timeouts,
+    /// The roles that the faults of the plan are aimed at.
+    pub targets: Targets,
+    /// Whether faults last as long as the plan says, even if no failover has happened yet.
+    pub keeps_fault_durations: bool,
+    /// Whether the run ends at the time limit of the plan, even if it has waited for failovers.
+    pub keeps_time_limit: bool,
+    /// How faulty disks behave, if the run has them.
+    pub disks: faulty_disk::Settings,
+    /// Whether it has them even if no fault needs them.
+    pub mounts_disks: bool,
+    /// The password for a system that the plan names by URL.
+    pub password: Option<Password>,
+}
+
+impl Overrides {
+    /// The workload of a run with this plan.
+    pub(crate) fn workload_of(&self, plan: &Plan) -> Choice {
+        self.workload
+            .clone()
+            .unwrap_or_else(|| Choice::of_plan_fields(plan.workload, plan.fencing, plan.requests_progress))
+    }
+
+    /// The faults of a run with this plan, as `--nemesis` names them. Those of the system file have their own names.
+    pub fn faults_of(&self, plan: &Plan) -> String {
+        self.targets.names(&plan.faults())
+    }
+}

@@ -1,0 +1,220 @@
+//! The settings of a run.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use nemesis::{Kinds, NodeId, Rhythm, Schedule};
+use nemesis_net::Cores;
+use strum::IntoStaticStr;
+pub use system_file::NetworkKind;
+use workload::Isolation;
+
+/// The settings of a run. The seed fixes the ops and the faults; processes still race.
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other, as flags are")]
+pub struct Plan {
+    /// The name of the system under test, the path of its file, or its URL.
+    pub system: String,
+    /// The workload of the clients, unless [`Overrides`](crate::Overrides) name one.
+    pub workload: workload::Name,
+    /// The kinds of fault that are injected at random.
+    pub nemesis: Kinds,
+    /// Faults at fixed times, instead of random ones.
+    pub schedule: Option<Schedule>,
+    /// The lengths of calm and fault phases, for random faults.
+    pub rhythm: Rhythm,
+    /// The number of nodes.
+    pub nodes: u16,
+    /// The number of client slots; by default twice the number of nodes.
+    pub concurrency: Option<usize>,
+    /// Ops per second of all clients together; 0 is as fast as they are answered.
+    pub rate: f64,
+    /// How long clients and faults are active, before healing and the final reads.
+    pub time_limit: Duration,
+    /// Whether the run ends at the first violation.
+    pub fail_fast: bool,
+    /// Fixes the ops and the faults.
+    pub seed: u64,
+    /// Known bugs to switch on in the system.
+    pub bugs: Vec<String>,
+    /// Whether a killed node loses its unsynced data.
+    pub disk: Disk,
+    /// The consistency of reads.
+    pub reads: Reads,
+    /// The isolation level that transactions ask a SQL database for.
+    pub isolation: Isolation,
+    /// The level that is checked, for the workload `list-append`; by default the same, and for other systems the strictest.
+    pub expect: Option<Isolation>,
+    /// Some transactions stay open until others have committed, at most so many; only for SQL databases.
+    pub stay_open: u32,
+    /// Whether the holders of locks write with rising numbers, and only these writes are checked.
+    pub fencing: bool,
+    /// Whether watchers ask for progress notes, in the workload `watch`.
+    pub requests_progress: bool,
+    /// Another build of the system than the one in this program.
+    pub bin: Option<PathBuf>,
+    /// Flags for the system.
+    pub settings: BTreeMap<String, String>,
+    /// Extra delay of every message between nodes, in each direction.
+    pub link_delay: Duration,
+    /// The URL of a Toxiproxy server that carries out the faults of links; by default the harness does.
+    pub toxiproxy: Option<String>,
+    /// What connects the nodes; if none, [`Plan::enter_network`] decides, or else there are proxies.
+    pub network: Option<NetworkKind>,
+    /// Whether all packets are written to a file.
+    pub capture: bool,
+    /// Whether nodes are connected without proxies, for benchmarks. Then no link can be cut.
+    pub direct: bool,
+    /// The cores that all nodes share, for benchmarks; by default all.
+    pub cores: Option<Cores>,
+    /// Whether the verdict is *unknown* if one kind of fault had no effect.
+    pub strict: bool,
+    /// When the nodes' data stays in the run's folder.
+    pub keep: Keep,
+    /// The folder for run folders.
+    pub out: PathBuf,
+    /// The command line, to record it and to repeat the run.
+    pub argv: Vec<String>,
+}
+
+/// What happens to unsynced writes when a node is killed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Disk {
+    /// The kernel keeps them, so a kill never shows a missing sync.
+    #[default]
+    Real,
+    /// They are lost with the process.
+    Lossy,
+}
+
+impl Disk {
+    /// The name in flags and records.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+}
+
+/// The consistency of reads.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Reads {
+    /// Reads return the latest state of the system, as the workloads require.
+    #[default]
+    Linearizable,
+    /// Reads return the state of the node that is asked, which may be old. Many users choose that for speed.
+    Local,
+}
+
+impl Reads {
+    /// The name in flags and records.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+}
+
+/// When the nodes' data stays after a run. It takes hundreds of megabytes for some systems.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Keep {
+    /// If the run was not valid: it may help to find the cause.
+    #[default]
+    Doubtful,
+    /// Always.
+    Always,
+    /// Never.
+    Never,
+}
+
+impl Keep {
+    /// Whether the data of a run with this verdict stays.
+    pub fn keeps(self, valid: bool) -> bool {
+        match self {
+            Keep::Doubtful => !valid,
+            Keep::Always => true,
+            Keep::Never => false,
+        }
+    }
+}
+
+impl Default for Plan {
+    /// The register workload on `raft`: three nodes, 30 seconds, no faults.
+    fn default() -> Plan {
+        Plan {
+            system: "raft".to_owned(),
+            workload: workload::Name::Register,
+            nemesis: Kinds::default(),
+            schedule: None,
+            rhythm: Rhythm::default(),
+            nodes: 3,
+            concurrency: None,
+            rate: 0.0,
+            fail_fast: false,
+            time_limit: Duration::from_secs(30),
+            seed: 0,
+            bugs: Vec::new(),
+            disk: Disk::Real,
+            reads: Reads::default(),
+            isolation: Isolation::Serializable,
+            expect: None,
+            stay_open: 3000,
+            fencing: false,
+            requests_progress: true,
+            bin: None,
+            settings: BTreeMap::new(),
+            link_delay: Duration::ZERO,
+            toxiproxy: None,
+            network: None,
+            capture: false,
+            direct: false,
+            cores: None,
+            strict: false,
+            keep: Keep::default(),
+            out: PathBuf::from("histories/runs"),
+            argv: Vec::new(),
+        }
+    }
+}
+
+/// The most nodes: n nodes need n·(n-1) proxies, and one machine has room for few.
+pub const MOST_NODES: u16 = system_file::MAX_NODES;
+/// The most clients. More show nothing new.
+pub const MOST_CLIENTS: usize = 10_000;
+
+impl Plan {
+    /// The number of client slots.
+    pub fn concurrency(&self) -> usize {
+        self.concurrency.unwrap_or(2 * usize::from(self.nodes))
+    }
+
+    /// Whether the nodes are in a private network.
+    pub fn is_private(&self) -> bool {
+        self.network == Some(NetworkKind::Private)
+    }
+
+    /// All kinds of fault in this run, from the schedule or chosen at random.
+    pub fn faults(&self) -> Kinds {
+        self.schedule.as_ref().map_or_else(|| self.nemesis.clone(), Schedule::kinds)
+    }
+
+    /// The settings of this node: those of all nodes, and those with its name (`n1:sync-delay`).
+    pub fn settings_of(&self, node: NodeId) -> BTreeMap<&str, &str> {
+        let (own, common): (Vec<_>, Vec<_>) = self
+            .settings
+            .iter()
+            .map(|(name, value)| (name.split_once(':').unwrap_or(("", name)), value.as_str()))
+            .filter(|((whose, _), _)| whose.is_empty() || *whose == node.to_string())
+            .partition(|((whose, _), _)| !whose.is_empty());
+        common.into_iter().chain(own).map(|((_, name), value)| (name, value)).collect()
+    }
+
+    /// The name of a run's group, such as `raft-register-partition+kill`.
+    pub fn title(&self, system: &str) -> String {
+        title(system, self.workload.entry(), &self.faults().to_string())
+    }
+}
+
+/// The same for any workload of the registry, and for faults with any names.
+pub(crate) fn title(system: &str, workload: &workload::registry::Entry, faults: &str) -> String {
+    format!("{system}-{workload}-{}", faults.replace(',', "+"))
+}

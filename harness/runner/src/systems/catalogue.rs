@@ -1,0 +1,168 @@
+//! The systems of others that are built into the program as files. They use nothing that a user's file could not.
+//!
+//! To add one, write a folder in `harness/runner/catalogue` and a line here.
+
+use std::path::Path;
+use std::{fs, io};
+
+use system_file::{Description, Files};
+
+use super::load;
+use crate::registry::bundled;
+
+/// A folder of files, one of which is `system.toml`.
+#[derive(Debug)]
+pub struct Entry {
+    name: &'static str,
+    /// The name and the text of each file.
+    files: &'static [(&'static str, &'static str)],
+}
+
+/// An entry whose files are in this folder, relative to the crate.
+macro_rules! entry {
+    ($name:literal in $folder:literal: $($file:literal),+) => {
+        Entry {
+            name: $name,
+            files: &[$(($file, include_str!(concat!("../../", $folder, "/", $file)))),+],
+        }
+    };
+}
+
+/// Files of the Python package, with their paths from the folder that contains it.
+macro_rules! python_files {
+    ($($file:literal),+) => {
+        &[$((
+            concat!("distributed_harness/", $file),
+            include_str!(concat!("../../../python/distributed_harness/", $file)),
+        )),+]
+    };
+}
+
+/// The path and the text of each file of the Python package `distributed_harness`.
+pub const PYTHON_PACKAGE: &[(&str, &str)] = python_files!(
+    "__init__.py",
+    "commands.py",
+    "history.py",
+    "programs.py",
+    "pytest_plugin.py",
+    "_states.py",
+    "py.typed"
+);
+
+static ENTRIES: &[Entry] = &[
+    entry!("etcd" in "catalogue/etcd": "system.toml"),
+    entry!("redis" in "catalogue/redis": "system.toml", "redis.conf", "replication.conf", "sentinel.conf", "start.sh"),
+    entry!("postgres" in "catalogue/postgres": "system.toml", "start.sh"),
+    entry!("mariadb" in "catalogue/mariadb": "system.toml", "init.sql", "start.sh"),
+    entry!("galera" in "catalogue/galera": "system.toml", "start.sh"),
+    entry!("patroni" in "catalogue/patroni": "system.toml", "patroni.yml", "haproxy.cfg", "agree.py"),
+    entry!("mongodb" in "catalogue/mongodb": "system.toml", "client.py", "admin.py", "leads.py"),
+    entry!("zookeeper" in "catalogue/zookeeper": "system.toml", "zoo.cfg", "client.py", "status.sh", "agree.sh"),
+    entry!("mysql" in "catalogue/mysql": "system.toml", "init.sql"),
+    entry!("valkey" in "catalogue/valkey": "system.toml", "valkey.conf", "sentinel.conf", "start.sh"),
+    entry!("rabbitmq" in "catalogue/rabbitmq": "system.toml", "rabbitmq.conf", "enabled_plugins", "start.sh", "ask.sh", "client.py"),
+    entry!("nats" in "catalogue/nats": "system.toml", "start.sh", "client.py", "leads.py"),
+    entry!("redis-streams" in "catalogue/redis-streams": "system.toml", "client.py"),
+    entry!("redis-cluster" in "../../docs/examples/redis-cluster": "system.toml"),
+    entry!("redis-sentinel" in "../../docs/examples/redis-sentinel": "system.toml", "start.sh"),
+    entry!("postgres-replicas" in "../../docs/examples/postgres-replicas": "system.toml", "start.sh"),
+    entry!("booking" in "../../docs/examples/booking": "system.toml", "service.py", "confirmed.py", "test_booking.py"),
+    entry!("example" in "../../docs/examples/own-system": "system.toml", "server.py", "client.py"),
+];
+
+/// All entries.
+pub fn entries() -> &'static [Entry] {
+    ENTRIES
+}
+
+/// The entry with this name.
+pub fn find(name: &str) -> Option<&'static Entry> {
+    ENTRIES.iter().find(|entry| entry.name == name)
+}
+
+/// The names of all systems that need no file of the user.
+pub fn names() -> Vec<String> {
+    let ours = bundled().map(|system| system.name().to_owned());
+    ours.into_iter().chain(ENTRIES.iter().map(|entry| entry.name.to_owned())).collect()
+}
+
+impl Entry {
+    /// Its name for `--system`.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// The names of the files and folders that [`Entry::unpack`] writes.
+    pub fn file_names(&self) -> impl Iterator<Item = &'static str> {
+        let package = self.imports_python_package().then_some("distributed_harness/");
+        self.files.iter().map(|(name, _)| *name).chain(package)
+    }
+
+    /// Its options: the name, the default, and what each does.
+    pub fn options(&'static self) -> Vec<(String, String, String)> {
+        let options = self.description().options.into_iter();
+        options.map(|(name, option)| (name, option.default, option.about)).collect()
+    }
+
+    /// Its system file.
+    pub(super) fn description(&self) -> Description {
+        let files = self.files();
+        let text = files.read("system.toml").expect("each entry has a system file");
+        load::parse(&text, &files).unwrap_or_else(|why| panic!("{}: {why}", self.name))
+    }
+
+    fn files(&self) -> Files {
+        Files::BuiltIn { name: self.name, texts: self.files }
+    }
+
+    /// Writes its files into a folder, which is created if necessary.
+    pub fn unpack(&self, folder: &Path) -> io::Result<()> {
+        fs::create_dir_all(folder)?;
+        let mut files = self.files.to_vec();
+        // Python looks beside a script first, so the package need not be installed, and always fits the script.
+        if self.imports_python_package() {
+            fs::create_dir_all(folder.join("distributed_harness"))?;
+            files.extend(PYTHON_PACKAGE);
+        }
+        files.iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
+    }
+
+    fn imports_python_package(&self) -> bool {
+        self.files.iter().any(|(_, text)| text.contains("\nfrom distributed_harness import "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_entry_is_a_system_with_a_description() {
+        for entry in entries() {
+            let system = crate::system::find(entry.name).unwrap();
+            assert_eq!(system.name(), entry.name);
+            assert!(!system.description().contains("described by a file"), "{}", entry.name);
+            for (name, _, about) in entry.options() {
+                assert!(!about.is_empty(), "{}: {name}", entry.name);
+            }
+        }
+    }
+
+    /// It listens on all addresses. Only MySQL has it, and Debian has no package of MySQL to try this with.
+    #[test]
+    fn x_plugin_is_switched_off() {
+        for (name, file) in [("mariadb", "start.sh"), ("mysql", "system.toml")] {
+            assert!(find(name).unwrap().files().read(file).unwrap().contains("mysqlx=OFF"), "{name}");
+        }
+    }
+
+    #[test]
+    fn unpacked_entry_is_the_same_system() {
+        for entry in entries() {
+            let folder = tempfile::tempdir().unwrap();
+            entry.unpack(folder.path()).unwrap();
+            let copy = load::read(&folder.path().join("system.toml")).unwrap();
+            assert_eq!(copy.about, entry.description().about);
+        }
+    }
+}

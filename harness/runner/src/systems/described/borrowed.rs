@@ -1,0 +1,51 @@
+//! Roles whose nodes are started by one of our own servers.
+//!
+//! Such a system expects to be the whole cluster, with the nodes n1, n2 and so on. So it gets a map and a plan in which
+//! the nodes of its role have these numbers.
+
+use std::collections::BTreeMap;
+
+use nemesis::{Link, NodeId};
+use nemesis_net::Launch;
+
+use super::roster::{Role, Roster};
+use crate::cluster::addresses::ClusterMap;
+use crate::cluster::interface::system::System;
+use crate::error::Error;
+use crate::settings::plan::Plan;
+
+/// Refuses a role that its system does not support, or a system that is not installed.
+pub(super) fn check(roster: &Roster, role: &Role, system: &dyn System, plan: &Plan) -> Result<(), Error> {
+    system.check(&own_plan(roster, role.first(), system, plan))
+}
+
+/// How to start a node of such a role.
+pub(super) fn launch(roster: &Roster, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
+    let role = roster.role_of(node);
+    let system = role.system.as_deref().expect("a role without a command has a system");
+    let numbers: BTreeMap<NodeId, NodeId> = role.nodes.iter().copied().zip((1..).map(NodeId)).collect();
+    let renumbered = |link: &Link| Some(Link::new(*numbers.get(&link.from)?, *numbers.get(&link.to)?));
+    let own_map = ClusterMap {
+        token: format!("{}-{}", map.token, role.spec.name),
+        nodes: numbers.iter().map(|(node, own)| (*own, map.nodes[node].clone())).collect(),
+        dial: map.dial.iter().filter_map(|(link, address)| Some((renumbered(link)?, *address))).collect(),
+        second_ports: BTreeMap::new(),
+    };
+    system.launch(numbers[&node], &own_map, &own_plan(roster, node, system, plan))
+}
+
+/// The plan as the system of this node sees it.
+fn own_plan(roster: &Roster, node: NodeId, system: &dyn System, plan: &Plan) -> Plan {
+    let role = roster.role_of(node);
+    let (_, settings) = roster.settings_of(node, &plan.settings);
+    let own = Plan {
+        system: system.name().to_owned(),
+        nodes: u16::try_from(role.nodes.len()).expect("a cluster has few nodes"),
+        concurrency: Some(plan.concurrency()),
+        bin: role.program.clone(),
+        settings,
+        network: plan.network,
+        ..Plan::default()
+    };
+    own.settled(system)
+}

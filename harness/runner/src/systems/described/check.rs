@@ -1,0 +1,142 @@
+//! Refuses a plan that a described system cannot run, before anything starts.
+
+use nemesis::Kind;
+use system_file::{CommandLine, InvariantSpec, Rule, node_number};
+
+use super::installed::SearchPath;
+use super::roster::{Role, Roster};
+use super::{Described, borrowed, invariants, running};
+use crate::cluster::clocks::{faketime, foreign_clock};
+use crate::cluster::interface::system::refuses_bugs_and_lossy_disks;
+use crate::error::Error;
+use crate::paths::is_program;
+use crate::settings::plan::Plan;
+
+pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
+    refuses_bugs_and_lossy_disks(system, plan)?;
+    running::check(roster, plan, &system.overrides).map_err(Error::Plan)?;
+    let path = SearchPath::with(&roster.path);
+    for role in &roster.roles {
+        if let (Some(given), Some(found)) = (&role.program, role.program(&path))
+            && !is_program(&found)
+        {
+            return Err(Error::Plan(format!("--bin {}: there is no such program", given.display())));
+        }
+    }
+    let checked = references(system, roster).and_then(|()| programs(system, roster, plan));
+    checked.map_err(|why| Error::Plan(format!("{}: {why}", system.file.name)))?;
+    if plan.faults().as_slice().contains(&Kind::Clock) {
+        clocks(roster)?;
+    }
+    for role in &roster.roles {
+        if let Some(system) = &role.system {
+            borrowed::check(roster, role, &**system, plan)?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses nodes and roles that the file names and this run does not have.
+fn references(system: &Described, roster: &Roster) -> Result<(), String> {
+    let primary = system.file.primary;
+    let client_nodes = &roster.roles[roster.client_role].nodes;
+    if !client_nodes.contains(&primary) {
+        return Err(format!("the primary is {primary}, but there are only {} nodes", client_nodes.len()));
+    }
+
+    for InvariantSpec { name, rule, .. } in &system.file.application.invariants {
+        if let Rule::Query { on, .. } = rule {
+            let database = invariants::database(system, roster, on.as_deref());
+            database.map_err(|why| format!("the invariant \"{name}\": {why}"))?;
+        }
+    }
+
+    let count: usize = roster.roles.iter().map(|role| role.nodes.len()).sum();
+    let is_absent = |name: &str| {
+        let is_declared = system.file.roles.iter().any(|role| role.name == name);
+        is_declared && roster.roles.iter().all(|role| role.spec.name != name)
+    };
+    for name in roster.roles.iter().flat_map(|role| role.spec.placeholders()) {
+        if node_number(name).is_some_and(|number| usize::from(number) > count) {
+            return Err(format!("it refers to {{{name}}}, but `--nodes` is only {count}"));
+        }
+        // A line with `each` is repeated for no node, which is fine.
+        if let Some((role, field)) = name.split_once('.')
+            && is_absent(role)
+            && !field.starts_with("each.")
+        {
+            return Err(format!("it refers to {{{name}}}, but the options switch the role `{role}` off"));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a system whose programs are not installed. The file's own advice comes first.
+fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), String> {
+    let path = SearchPath::with(&roster.path);
+    // The user can supply what is needed with `--bin`, or with a setting of that name.
+    let passed_on = || plan.settings.keys().filter(|name| !roster.options.contains_key(*name));
+    let is_replaced = |name: &str| {
+        roster.roles.iter().any(|role| role.program.is_some() && role.program_name() == Some(name))
+            || passed_on().any(|setting| setting.replace('_', "-") == name)
+    };
+    if let Some(need) = roster.needs.iter().find(|need| !is_replaced(&need.name) && !path.satisfies(need)) {
+        return Err(format!("{} is not installed: {}", need.name, need.install));
+    }
+
+    let client = system.file.client_program();
+    let of_file = [("client", &client), ("agree", &roster.agree)];
+    let of_file = of_file.into_iter().filter_map(|(key, command)| Some((key, command.as_ref()?)));
+    let of_roles = roster.roles.iter().flat_map(|role| {
+        role.spec.commands().into_iter().filter(|(key, _)| *key != "start" || !role.replaces_start())
+    });
+    let of_invariants =
+        system.file.application.invariants.iter().filter_map(|invariant| invariant.rule.command());
+    // A fault that cannot be healed must not begin.
+    let (_, requested) = system.overrides.targets.split(&plan.faults());
+    let faults = requested.into_iter().filter_map(|name| system.file.own_faults.get(name));
+    let of_faults = faults.flat_map(|fault| fault.commands.with_keys());
+    for (key, command) in of_roles.chain(of_file).chain(of_invariants).chain(of_faults) {
+        path.find_program(command).map_err(|why| format!("`{key}`: {why}"))?;
+    }
+    for role in roster.roles.iter().filter(|role| role.program.is_none()) {
+        if let (Some(program), Some(start)) = (&role.spec.program, role.spec.start()) {
+            let command = CommandLine::new(vec![program.clone()], start.files.clone());
+            path.find_program(&command).map_err(|why| format!("`program`: {why}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses wrong clocks for a program that would not notice them.
+fn clocks(roster: &Roster) -> Result<(), Error> {
+    let path = SearchPath::with(&roster.path);
+    let mut roles = roster.roles.iter().filter(|role| role.allowed_faults().contains(&Kind::Clock));
+    match roles.find_map(|role| foreign_clock::obstacle(&role.program(&path)?)) {
+        Some(why) => Err(Error::Plan(format!("fault `{}` is not supported: {why}", Kind::Clock))),
+        None => Ok(()),
+    }
+}
+
+/// Why no run of this system can have wrong clocks. Only a plan decides about a program that needs no library.
+pub(super) fn clock_obstacle(roster: &Roster) -> Option<String> {
+    let (why, path) = (faketime::missing_library()?, SearchPath::with(&roster.path));
+    let mut programs = clocked_roles(roster).filter_map(|role| role.program(&path));
+    programs.any(|program| !foreign_clock::bypasses_libc(&program)).then_some(why)
+}
+
+/// Whether `all` leaves out `clock` although the file lists it, as it does wherever libfaketime cannot cause it. The key
+/// `program` expects `--bin`, so the program that it names does not count.
+pub(super) fn clock_is_only_by_name(roster: &Roster) -> bool {
+    let path = SearchPath::with(&roster.path);
+    clocked_roles(roster).any(|role| {
+        let Some(program) = role.program(&path) else { return false };
+        faketime::missing_library().is_some()
+            || (role.spec.program.is_none() && foreign_clock::bypasses_libc(&program))
+    })
+}
+
+/// The roles that list `clock` among their `faults`.
+fn clocked_roles(roster: &Roster) -> impl Iterator<Item = &Role> {
+    roster.roles.iter().filter(|role| role.faults().contains(&Kind::Clock))
+}

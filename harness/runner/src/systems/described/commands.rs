@@ -1,0 +1,126 @@
+//! The commands of one cluster of a described system, and the files that they need.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::{env, fs};
+
+use nemesis::NodeId;
+use nemesis_net::Launch;
+use system_file::{CommandLine, FaultSpec, Files, Placeholders};
+
+use super::launcher::{Launcher, config_folder, own_values};
+use super::roster::{Role, Roster, Settings};
+use crate::cluster::addresses::ClusterMap;
+use crate::cluster::interface::system::Stage;
+use crate::cluster::own_faults::OwnFault;
+use crate::error::Error;
+use crate::systems::catalogue;
+
+/// Writes the files that commands need: those of the catalogue, and the templates of each node.
+pub(super) fn write_files(
+    roster: &Roster,
+    map: &ClusterMap,
+    launchers: &BTreeMap<NodeId, Launcher>,
+) -> Result<(), Error> {
+    for files in &roster.files {
+        if let Files::BuiltIn { name, .. } = files
+            && files.needs_folder()
+        {
+            let entry = catalogue::find(name).expect("built-in files are from the catalogue");
+            let folder = files.folder(map.run_folder());
+            entry.unpack(&folder).map_err(Error::file(&folder))?;
+        }
+    }
+    for (node, launcher) in launchers {
+        let own_role = roster.role_of(*node);
+        let nodes_of = |name: &str| -> Vec<Placeholders> {
+            let named = roster.roles.iter().find(|role| role.names().any(|other| other == name));
+            let role = if name.is_empty() { Some(own_role) } else { named };
+            role.iter().flat_map(|role| role.nodes.iter().map(|node| own_values(role, *node, map))).collect()
+        };
+        let folder = config_folder(&map.nodes[node]);
+        for template in &own_role.spec.templates {
+            fs::create_dir_all(&folder).map_err(Error::file(&folder))?;
+            let path = folder.join(&template.name);
+            fs::write(&path, template.fill(&launcher.values, nodes_of)).map_err(Error::file(&path))?;
+        }
+    }
+    Ok(())
+}
+
+/// The steps that start the nodes of a role.
+pub(super) fn stage(role: &Role, launchers: &BTreeMap<NodeId, Launcher>) -> Stage {
+    let mut stage = Stage { nodes: role.nodes.clone(), ..Stage::default() };
+    if let Some(prepare) = &role.spec.prepare {
+        stage.prepare =
+            role.nodes.iter().map(|node| (*node, on_node(prepare, role, &launchers[node]))).collect();
+    }
+    stage.setup = role.spec.setup.as_ref().map(|setup| on_node(setup, role, &launchers[&role.first()]));
+    stage
+}
+
+/// A fault of the file, with its commands for each node.
+pub(super) fn own_fault(
+    (name, spec): (&String, &FaultSpec),
+    map: &ClusterMap,
+    launchers: &BTreeMap<NodeId, Launcher>,
+) -> (String, OwnFault) {
+    let of_node = |(node, launcher): (&NodeId, &Launcher)| {
+        let launch = |key: &str, command: &CommandLine| {
+            let output = map.nodes[node].folder.join(format!("{name}.{key}"));
+            Launch { stdout: output.clone(), stderr: output, ..launcher.launch(command) }
+        };
+        (*node, spec.commands.map(launch))
+    };
+    let commands = launchers.iter().map(of_node).collect();
+    (name.clone(), OwnFault { causes_failover: spec.causes_failover, commands })
+}
+
+/// How to start a node with this command, and with the settings that are passed on to it.
+pub(super) fn start(command: &CommandLine, role: &Role, launcher: &Launcher, passed_on: Settings) -> Launch {
+    let mut launch = on_node(command, role, launcher);
+    if role.replaces_start() {
+        launch.program = role.program(&launcher.search_path).expect("the role has a command");
+    }
+    for (name, value) in passed_on {
+        let mut setting = Placeholders::default();
+        setting.set("name", name);
+        setting.set("value", value);
+        launch.arguments.extend(role.spec.set_as.iter().map(|word| OsString::from(setting.fill(word))));
+    }
+    launch
+}
+
+/// How to start a command on a node, with the environment of its role.
+pub(super) fn on_node(command: &CommandLine, role: &Role, launcher: &Launcher) -> Launch {
+    let mut launch = Launch { refuses_root: role.spec.refuses_root, ..launcher.launch(command) };
+    let inherited = env::vars_os().map(|(name, _)| name);
+    let removed = inherited.filter(|name| is_unset(&role.spec.unset, &name.to_string_lossy()));
+    launch.environment.splice(..0, removed.map(|name| (name, None)));
+    for (name, value) in &role.spec.environment {
+        launch.environment.push((name.into(), Some(launcher.values.fill(value).into())));
+    }
+    launch
+}
+
+/// A pattern is a name, or its beginning followed by `*`. The last one that matches decides, and `!` keeps a variable.
+fn is_unset(patterns: &[String], variable: &str) -> bool {
+    let matches = |pattern: &str| {
+        pattern.strip_suffix('*').map_or(pattern == variable, |start| variable.starts_with(start))
+    };
+    let last = patterns.iter().rfind(|pattern| matches(pattern.trim_start_matches('!')));
+    last.is_some_and(|pattern| !pattern.starts_with('!'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_matching_pattern_decides_whether_a_variable_is_unset() {
+        let patterns = ["ETCD_*", "!ETCD_UNSUPPORTED_ARCH", "LANG"].map(str::to_owned);
+        let variables = ["PATH", "ETCD_QUOTA", "MY_ETCD_NAME", "ETCD_UNSUPPORTED_ARCH", "LANG", "LANGUAGE"];
+        let unset: Vec<_> = variables.into_iter().filter(|name| is_unset(&patterns, name)).collect();
+        assert_eq!(unset, ["ETCD_QUOTA", "LANG"]);
+    }
+}

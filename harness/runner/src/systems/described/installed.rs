@@ -1,0 +1,120 @@
+//! Whether the programs of a described system are installed.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{env, fs, io, thread};
+
+use system_file::{CommandLine, Files, Need};
+
+use crate::paths::is_program;
+
+/// How long the check of a need may take, and how often its end is polled.
+const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
+const POLL: Duration = Duration::from_millis(5);
+
+/// The folders of `PATH`, followed by those that the system file adds.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SearchPath {
+    added: Vec<PathBuf>,
+}
+
+impl SearchPath {
+    pub(super) fn with(patterns: &[String]) -> SearchPath {
+        SearchPath { added: patterns.iter().flat_map(|pattern| matching_folders(pattern)).collect() }
+    }
+
+    fn folders(&self) -> Vec<PathBuf> {
+        let path = env::var_os("PATH").unwrap_or_default();
+        env::split_paths(&path).chain(self.added.iter().cloned()).collect()
+    }
+
+    /// The value for `PATH`, if the file adds to it.
+    pub(super) fn variable(&self) -> Option<OsString> {
+        if self.added.is_empty() { None } else { env::join_paths(self.folders()).ok() }
+    }
+
+    /// The path of the program with this bare name.
+    pub(super) fn find(&self, name: &Path) -> Option<PathBuf> {
+        let is_bare = name.components().count() == 1;
+        self.folders().iter().map(|folder| folder.join(name)).find(|path| is_bare && is_program(path))
+    }
+
+    fn has(&self, program: &str) -> bool {
+        self.find(program.as_ref()).is_some()
+    }
+
+    /// Whether something that the file needs is installed.
+    pub(super) fn satisfies(&self, need: &Need) -> bool {
+        match &need.check {
+            Some(check) => self.succeeds(check).unwrap_or(false),
+            None => self.has(&need.name),
+        }
+    }
+
+    fn succeeds(&self, check: &CommandLine) -> io::Result<bool> {
+        let mut command = Command::new(&check.words[0]);
+        command.args(&check.words[1..]);
+        // Built-in files get their folder only when a run begins.
+        if let Files::Folder(folder) = &check.files {
+            command.current_dir(folder);
+        }
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.envs(self.variable().map(|path| ("PATH", path)));
+        let mut child = command.spawn()?;
+        let deadline = Instant::now() + CHECK_TIMEOUT;
+        while child.try_wait()?.is_none() && Instant::now() < deadline {
+            thread::sleep(POLL);
+        }
+        child.kill()?;
+        Ok(child.wait()?.success())
+    }
+
+    /// Says where the program of a command was expected, if it is not there.
+    pub(super) fn find_program(&self, command: &CommandLine) -> Result<(), String> {
+        let program = &command.words[0];
+        let is_path = Path::new(program).components().count() > 1;
+        match &command.files {
+            // It is known only when the node starts.
+            _ if program.contains('{') => Ok(()),
+            Files::Folder(folder) if is_path && !folder.join(program).exists() => {
+                Err(format!("program {program} not found in {}", folder.display()))
+            }
+            _ if !is_path && !self.has(program) => Err(format!("program {program} not found in PATH")),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The folders that match a pattern with at most one `*`, the highest version first.
+fn matching_folders(pattern: &str) -> Vec<PathBuf> {
+    let Some((before, after)) = pattern.split_once('*') else { return vec![pattern.into()] };
+    let (parent, prefix) = before.rsplit_once('/').unwrap_or((".", before));
+    let entries = fs::read_dir(format!("{parent}/")).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    let mut versions: Vec<String> =
+        names.filter_map(|name| Some(name.strip_prefix(prefix)?.to_owned())).collect();
+    versions.sort_by_key(|version| std::cmp::Reverse(numbers_in(version)));
+    let folders = versions.iter().map(|version| PathBuf::from(format!("{before}{version}{after}")));
+    folders.filter(|folder| folder.is_dir()).collect()
+}
+
+fn numbers_in(version: &str) -> Vec<u64> {
+    version.split(|letter: char| !letter.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pattern_prefers_the_highest_version() {
+        let root = tempfile::tempdir().unwrap();
+        for folder in ["pg-9.6/bin", "pg-15/bin", "pg-16", "other/bin"] {
+            fs::create_dir_all(root.path().join(folder)).unwrap();
+        }
+        let found = matching_folders(&format!("{}/pg-*/bin", root.path().display()));
+        assert_eq!(found, ["pg-15/bin", "pg-9.6/bin"].map(|folder| root.path().join(folder)));
+    }
+}

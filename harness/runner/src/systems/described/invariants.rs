@@ -1,0 +1,73 @@
+//! Binds the invariants of a system file to the nodes of a cluster.
+
+use connection::Login;
+use itertools::Itertools as _;
+use nemesis_net::Launch;
+use system_file::{CommandLine, InvariantSpec, Rule};
+
+use super::Described;
+use super::launcher::Launcher;
+use super::roster::{Role, Roster};
+use crate::cluster::addresses::ClusterMap;
+use crate::cluster::interface::client_entry::ForSql;
+use crate::cluster::interface::invariant::{Invariant, Subject};
+use crate::registry;
+
+/// The invariants of a cluster whose roster was [checked](database). Programs get the placeholders of `launcher`.
+pub(super) fn of_cluster(
+    system: &Described,
+    roster: &Roster,
+    map: &ClusterMap,
+    launcher: &Launcher,
+) -> Vec<Invariant> {
+    let bind = |(InvariantSpec { name, rule, .. }, number): (&InvariantSpec, usize)| {
+        let launch = |command: &CommandLine| {
+            let output = |stream| map.run_folder().join(format!("invariant-{number}.{stream}"));
+            Launch { stdout: output("stdout"), stderr: output("stderr"), ..launcher.launch(command) }
+        };
+        let subject = match rule {
+            Rule::Program(command) => Subject::Program(launch(command)),
+            Rule::Model { command, scope } => {
+                Subject::Model { launch: launch(command), scope: scope.clone() }
+            }
+            Rule::Query { sql, on, every } => {
+                let (role, client, login) =
+                    database(system, roster, on.as_deref()).expect("the plan was checked");
+                let query = (client.query)(login, sql);
+                let nodes = role.nodes.iter().map(|node| (*node, map.nodes[node].client)).collect();
+                Subject::Query { query, nodes, every: *every }
+            }
+            _ => unreachable!("the parser has no other rule"),
+        };
+        Invariant { name: name.clone(), subject }
+    };
+    system.file.application.invariants.iter().zip(1..).map(bind).collect()
+}
+
+/// The role that a query runs on, with its client and login. `on` is its name, if the file gives one.
+pub(super) fn database<'a>(
+    system: &Described,
+    roster: &'a Roster,
+    on: Option<&str>,
+) -> Result<(&'a Role, ForSql, Login), String> {
+    let file = &system.file;
+    let mut databases = Vec::new();
+    for (index, role) in roster.roles.iter().enumerate() {
+        let of_clients = file.protocol.built_in().filter(|_| index == roster.client_role);
+        let Some(protocol) = of_clients.or(role.spec.protocol) else { continue };
+        let Some(client) = registry::client(protocol) else { continue };
+        let Some((sql, default)) = client.for_sql.zip(client.default_account()) else { continue };
+        let of_file = || file.given_login.over(role.login.clone().unwrap_or(default)).into();
+        let login = system.running.login(&role.spec.name).cloned().unwrap_or_else(of_file);
+        databases.push((role, sql, login));
+    }
+    let names = databases.iter().map(|(role, ..)| &role.spec.name).join(", ");
+    databases.retain(|(role, ..)| on.is_none_or(|on| on == role.spec.name));
+    databases.into_iter().exactly_one().map_err(|_| {
+        if names.is_empty() {
+            "`sql` needs a role whose `protocol` or `system` is that of PostgreSQL or MySQL".to_owned()
+        } else {
+            format!("`on` must name the role that runs the query: {names}")
+        }
+    })
+}

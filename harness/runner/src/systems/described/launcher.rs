@@ -1,0 +1,197 @@
+//! Turns the commands of a system file into launches for one node.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use itertools::Itertools as _;
+use nemesis::{Link, NodeId};
+use nemesis_net::Launch;
+use system_file::{CommandLine, Placeholders};
+use system_url::Host;
+use workload::registry::Choice;
+
+use super::installed::SearchPath;
+use super::roster::{Role, Roster};
+use crate::cluster::addresses::{ClusterMap, Endpoints, Links};
+use crate::settings::plan::Plan;
+
+/// All that the commands for one node depend on.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Launcher {
+    pub(super) values: Placeholders,
+    pub(super) search_path: SearchPath,
+    run_folder: PathBuf,
+    proxy: Option<SocketAddr>,
+}
+
+impl Launcher {
+    /// The launcher of a node in this cluster.
+    pub(super) fn new(
+        node: NodeId,
+        roster: &Roster,
+        map: &ClusterMap,
+        links: Links,
+        plan: &Plan,
+        workload: &Choice,
+    ) -> Launcher {
+        let view = View { node, map, links };
+        let role = roster.role_of(node);
+        let endpoints = &map.nodes[&node];
+        let advertised = map.advertised(node);
+        let search_path = SearchPath::with(&roster.path);
+        let run_folder = map.run_folder().to_owned();
+
+        // The placeholders of the node itself, and of its role.
+        let mut values = own_values(role, node, map);
+        let proxy = role.host(node).and(Some(endpoints.client)).filter(|client| *client != endpoints.peer);
+        values.set("advertised-address", advertised);
+        values.set("advertised-host", advertised.ip());
+        values.set("advertised-port", advertised.port());
+        values.set("second-port", endpoints.metrics.port());
+        values
+            .set("advertised-second-port", map.second_ports.get(&node).unwrap_or(&endpoints.metrics).port());
+        values.set("cluster", &map.token);
+        values.set("clients", plan.concurrency());
+        values.set("data", endpoints.data().display());
+        values.set("config", config_folder(endpoints).display());
+        values.set("history", run_folder.join("history.jsonl").display());
+        values.set("workload", workload);
+        values.set("program", role.program(&search_path).unwrap_or_default().display());
+        values.set("first", address_of(role, role.first(), map).name);
+        values.set(
+            "peers",
+            view.members(role).filter(|(other, _)| *other != node).map(|(_, text)| text).join(","),
+        );
+        values.add("", &view.lists(role));
+        for other in map.nodes.keys() {
+            values.set(&other.to_string(), view.reaches(*other));
+        }
+
+        // Those of each role, such as `{db.members}`.
+        let named_roles = roster.roles.iter().filter(|role| !role.spec.is_implicit);
+        for (name, role) in named_roles.flat_map(|role| role.names().map(move |name| (name, role))) {
+            let mut of_role = view.lists(role);
+            of_role.set_address(&address_of(role, role.first(), map));
+            values.add(&format!("{name}."), &of_role);
+        }
+
+        // The options of the file.
+        let (options, _) = roster.settings_of(node, &plan.settings);
+        for (name, value) in options {
+            values.set(&name, value);
+        }
+        Launcher { values, search_path, run_folder, proxy }
+    }
+
+    /// The same for a client program, whose connections must pass the proxy of a node that already runs.
+    pub(super) fn for_client(mut self) -> Launcher {
+        if let Some(proxy) = self.proxy {
+            self.values.set_address(&proxy.into());
+        }
+        self
+    }
+
+    /// How to start this command. A program with a path is relative to the folder of its system file.
+    pub(super) fn launch(&self, command: &CommandLine) -> Launch {
+        let folder = command.files.folder(&self.run_folder);
+        let mut words = command.words.iter().map(|word| self.values.fill(word));
+        let program = PathBuf::from(words.next().expect("a command has a program"));
+        let is_path = program.components().count() > 1;
+        let variables = self.values.variables().map(|(name, value)| (name.into(), Some(value.into())));
+        let path = self.search_path.variable().map(|path| (OsString::from("PATH"), Some(path)));
+        Launch {
+            program: if is_path {
+                folder.join(program.strip_prefix(".").unwrap_or(&program))
+            } else {
+                program
+            },
+            arguments: words.map(Into::into).collect(),
+            folder: command.files.needs_folder().then_some(folder),
+            environment: variables.chain(path).collect(),
+            ..Launch::default()
+        }
+    }
+}
+
+/// The launchers of the cluster that was started last. Clients and probes share them, since they are created from the
+/// address of a node alone.
+#[derive(Clone, Default)]
+pub(super) struct Launchers(Arc<Mutex<BTreeMap<NodeId, Launcher>>>);
+
+impl Launchers {
+    pub(super) fn replace(&self, launchers: BTreeMap<NodeId, Launcher>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = launchers;
+    }
+
+    /// Without a cluster, it has only the placeholders that follow from the address.
+    pub(super) fn of(&self, node: NodeId, endpoints: &Endpoints) -> Launcher {
+        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
+        known.unwrap_or_else(|| Launcher {
+            values: Placeholders::of_address(node, node.0.into(), endpoints.client),
+            ..Launcher::default()
+        })
+    }
+}
+
+/// The cluster as one node sees it.
+struct View<'a> {
+    node: NodeId,
+    map: &'a ClusterMap,
+    links: Links,
+}
+
+impl View<'_> {
+    /// Other nodes are reached through the proxies, if there are any.
+    fn reaches(&self, other: NodeId) -> SocketAddr {
+        match self.links {
+            Links::PerDestination => self.map.advertised(other),
+            Links::PerPair => {
+                let proxy = self.map.dial.get(&Link::new(self.node, other));
+                proxy.copied().unwrap_or(self.map.nodes[&other].peer)
+            }
+        }
+    }
+
+    /// Each node of a role, written as its key `member` says.
+    fn members<'r>(&'r self, role: &'r Role) -> impl Iterator<Item = (NodeId, String)> + 'r {
+        role.nodes.iter().zip(1..).map(|(other, index)| {
+            let mut values = Placeholders::of_address(*other, index, self.reaches(*other));
+            if let Some(host) = role.host(*other) {
+                values.set_address(host);
+            }
+            (*other, values.fill(&role.spec.member))
+        })
+    }
+
+    fn lists(&self, role: &Role) -> Placeholders {
+        let mut values = Placeholders::default();
+        values.set("members", self.members(role).map(|(_, text)| text).join(","));
+        values.set("addresses", role.nodes.iter().map(|node| address_of(role, *node, self.map)).join(","));
+        values.set("nodes", role.nodes.len());
+        values
+    }
+}
+
+/// The name and the addresses of a node.
+pub(super) fn own_values(role: &Role, node: NodeId, map: &ClusterMap) -> Placeholders {
+    let endpoints = &map.nodes[&node];
+    let index = role.nodes.range(..=node).count();
+    let mut values = Placeholders::of_address(node, index, endpoints.client);
+    values.set_address(&address_of(role, node, map));
+    values.set("peer-address", endpoints.peer);
+    values.set("peer-port", endpoints.peer.port());
+    values
+}
+
+/// Where a node listens for clients. A node that already runs keeps the name that the file gives it.
+fn address_of(role: &Role, node: NodeId, map: &ClusterMap) -> Host {
+    role.host(node).cloned().unwrap_or_else(|| map.nodes[&node].client.into())
+}
+
+/// The folder for a node's templates. Its data folder will not do: some programs need that to be empty.
+pub(super) fn config_folder(endpoints: &Endpoints) -> PathBuf {
+    endpoints.folder.join("config")
+}

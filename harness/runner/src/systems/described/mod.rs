@@ -1,0 +1,524 @@
+//! A system that a file describes: a file of the user, or one of the catalogue.
+//!
+//! ```text
+//! Description ─ options and flags ─▶ Roster ─ addresses ─▶ a Launcher for each node
+//! ```
+//!
+//! [`Described`] presents the result as a [`System`]. `docs/testing/system-files.md` describes the format.
+
+mod borrowed;
+mod check;
+mod commands;
+mod data_folder;
+mod installed;
+mod invariants;
+mod launcher;
+mod probe;
+mod question;
+mod roster;
+mod running;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use itertools::Itertools as _;
+use nemesis::{Kind, NodeId, Roles};
+use nemesis_net::Launch;
+use nix::sys::signal::Signal;
+use system_file::{CommandLine, DISK_FAULTS, Description, Files, HTTP, Runs, Speaks};
+
+use self::launcher::{Launcher, Launchers};
+use self::probe::{FileProbe, LeaderQuestion};
+use self::question::Question;
+use self::roster::{Role, Roster, Settings};
+use self::running::RunningRoles;
+use crate::cluster::addresses::{ClusterMap, Endpoints, Links, url};
+use crate::cluster::claims::Claims;
+use crate::cluster::interface::client_entry::ClientEntry;
+use crate::cluster::interface::protocol::{Probe, Protocol};
+use crate::cluster::interface::system::{Commands, System, ports_of};
+use crate::cluster::probe::Listening;
+use crate::cluster::programs::Programs;
+use crate::error::Error;
+use crate::registry;
+use crate::settings::layout::{Layout, LeaderSource, Ports};
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::{NetworkKind, Plan};
+
+/// A system that a file describes.
+pub(super) struct Described {
+    file: Description,
+    overrides: Overrides,
+    protocol: Box<dyn Protocol>,
+    /// The faults of all roles.
+    faults: Vec<Kind>,
+    faults_by_name: Vec<Kind>,
+    /// Why its disks cannot have faults.
+    no_disk: Option<String>,
+    /// Why its clocks cannot be made wrong, if the file says that they can.
+    no_clock: Option<String>,
+    programs: Programs,
+    launchers: Launchers,
+    running: RunningRoles,
+    /// The cluster that was started last; before that, the default one.
+    current: Mutex<Arc<Current>>,
+}
+
+/// What the probes of a cluster need.
+struct Current {
+    /// The name of the cluster whose files were written.
+    token: Option<String>,
+    roster: Roster,
+    /// By role.
+    claims: BTreeMap<String, Arc<Mutex<Claims>>>,
+    /// The built-in client of each role that has one of its own. Its probes share what they know.
+    clients: BTreeMap<String, Box<dyn Protocol>>,
+}
+
+impl Current {
+    fn of(roster: Roster, running: &RunningRoles, token: Option<String>) -> Arc<Current> {
+        let claims = roster.roles.iter().map(|role| (role.spec.name.clone(), Arc::default())).collect();
+        Arc::new(Current { token, roster, claims, clients: running.clients() })
+    }
+}
+
+impl Described {
+    pub(super) fn new(file: Description, overrides: &Overrides) -> Result<Described, Error> {
+        let roster = Roster::new(&file, None, &Settings::new(), &Overrides::default());
+        let roster = roster.map_err(|why| Error::Plan(format!("{}: {why}", file.name)))?;
+
+        // An option may add a role, so the faults of the file count as well.
+        let of_file = file.roles.iter().flat_map(|role| role.faults.iter().flatten());
+        let mut faults =
+            roster.roles.iter().flat_map(Role::faults).chain(of_file).copied().unique().collect_vec();
+        let no_clock = check::clock_obstacle(&roster);
+        if check::clock_is_only_by_name(&roster) {
+            faults.retain(|kind| *kind != Kind::Clock);
+        }
+
+        // The harness causes the faults of disks even if the file makes them part of `all`.
+        let no_disk = data_folder::obstacle(&file, &roster);
+        let is_possible = |kind: &Kind| no_disk.is_none() || !DISK_FAULTS.contains(kind);
+        faults.retain(is_possible);
+        let is_by_name = |kind: &Kind| DISK_FAULTS.contains(kind) || !faults.contains(kind);
+        let mut faults_by_name = roster.roles.iter().flat_map(Role::allowed_faults).unique().collect_vec();
+        faults_by_name
+            .retain(|kind| is_by_name(kind) && is_possible(kind) && !file.unsupported.contains_key(kind));
+        faults_by_name.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
+
+        // Only the links from the clients to nodes that already run have proxies, so those faults must be chosen by name.
+        let running = RunningRoles::of(&file);
+        if !running.is_empty() {
+            faults.retain(|kind| !running::LINK_FAULTS.contains(kind));
+            faults_by_name.extend(running::LINK_FAULTS);
+        }
+
+        let programs = Programs::default();
+        let launchers = Launchers::default();
+        let protocol = protocol_of(&file, overrides, &running, &launchers, &programs);
+        let current = Mutex::new(Current::of(roster, &running, None));
+        Ok(Described {
+            file,
+            overrides: overrides.clone(),
+            protocol,
+            faults,
+            faults_by_name,
+            no_disk,
+            no_clock,
+            programs,
+            launchers,
+            running,
+            current,
+        })
+    }
+
+    fn roster(&self, nodes: Option<u16>, settings: &Settings) -> Result<Roster, Error> {
+        let roster = Roster::new(&self.file, nodes, settings, &self.overrides);
+        roster.map_err(|why| Error::Plan(format!("{}: {why}", self.file.name)))
+    }
+
+    /// The roster of a plan, whose `--bin` belongs to the role that clients use.
+    fn roster_of(&self, plan: &Plan) -> Result<Roster, Error> {
+        let mut roster = self.roster(Some(plan.nodes), &plan.settings)?;
+        let program = &mut roster.roles[roster.client_role].program;
+        *program = plan.bin.clone().or(program.take());
+        Ok(roster)
+    }
+
+    fn current(&self) -> Arc<Current> {
+        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn launcher(&self, node: NodeId, roster: &Roster, map: &ClusterMap, plan: &Plan) -> Launcher {
+        Launcher::new(node, roster, map, self.links(), plan, &self.overrides.workload_of(plan))
+    }
+
+    /// Whether the nodes of this role tell which of them leads.
+    fn observes_leader(&self, role: &Role, is_client_role: bool) -> bool {
+        let speaks_protocol = is_client_role && self.file.protocol.built_in().is_some();
+        role.spec.leader.is_some() || role.system.is_some() || role.spec.protocol.is_some() || speaks_protocol
+    }
+
+    fn ports_of(&self, role: &Role) -> Ports {
+        if let Some(system) = &role.system {
+            return ports_of(&**system);
+        }
+        let protocol = role.spec.protocol.map(|name| client(name).protocol());
+        let usual = protocol.as_ref().unwrap_or(&self.protocol).ports();
+        let port = role.spec.port.unwrap_or(usual.client);
+        let peer = if role.spec.one_port { port } else { role.spec.peer_port.unwrap_or(usual.peer) };
+        Ports { client: port, peer, ..usual }
+    }
+
+    /// The probe that speaks the protocol of a role, or else only connects.
+    fn protocol_probe(
+        &self,
+        roster: &Roster,
+        role: &Role,
+        node: NodeId,
+        endpoints: &Endpoints,
+    ) -> Arc<dyn Probe> {
+        let is_client_role = role.nodes == roster.roles[roster.client_role].nodes;
+        let speaks_known = self.file.protocol.built_in().is_some();
+        if let Some(protocol) = self.current().clients.get(&role.spec.name) {
+            return protocol.probe(node, endpoints);
+        }
+        if let Some(login) = self.running.login(&role.spec.name) {
+            let assumed_leader = is_client_role.then_some(self.file.primary);
+            return Arc::new(
+                Listening::new(node, assumed_leader, endpoints.client).by(login.transport.clone()),
+            );
+        }
+        match (&role.system, role.spec.protocol.map(|name| client(name).protocol())) {
+            (Some(system), _) => system.probe(node, endpoints),
+            // The protocol of the file has its login.
+            _ if is_client_role && speaks_known => self.protocol.probe(node, endpoints),
+            (None, Some(protocol)) => protocol.probe(node, endpoints),
+            _ if is_client_role => self.protocol.probe(node, endpoints),
+            _ => Arc::new(Listening::new(node, None, endpoints.client)),
+        }
+    }
+}
+
+impl System for Described {
+    fn name(&self) -> &str {
+        &self.file.name
+    }
+
+    fn description(&self) -> &str {
+        &self.file.about
+    }
+
+    fn protocol(&self) -> &dyn Protocol {
+        &*self.protocol
+    }
+
+    fn faults(&self) -> &[Kind] {
+        &self.faults
+    }
+
+    fn faults_by_name(&self) -> Vec<Kind> {
+        self.faults_by_name.clone()
+    }
+
+    fn obstacle(&self, fault: Kind) -> Option<String> {
+        let no_disk = self.no_disk.as_ref().filter(|_| DISK_FAULTS.contains(&fault));
+        let no_clock = self.no_clock.as_ref().filter(|_| fault == Kind::Clock);
+        let is_not_ours = self.has_running_nodes() && !self.allowed_faults().contains(&fault);
+        let reason = self.file.unsupported.get(&fault).or(no_clock).or(no_disk).cloned();
+        reason.or_else(|| is_not_ours.then(|| running::NOT_OURS.to_owned()))
+    }
+
+    fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
+        let Current { roster, claims, .. } = &*self.current();
+        let role = roster.roles.iter().find(|role| role.nodes.contains(&node));
+        let role = role.unwrap_or(&roster.roles[roster.client_role]);
+        let launcher = self.launchers.of(node, endpoints);
+        let question = |check, name| Question::new(check, name, &launcher, endpoints, &self.programs);
+        let claims = Arc::clone(&claims[&role.spec.name]);
+        Arc::new(FileProbe {
+            protocol: self.protocol_probe(roster, role, node, endpoints),
+            ready: role.spec.ready.as_ref().map(|check| question(check, "ready")),
+            leader: role
+                .spec
+                .leader
+                .as_ref()
+                .map(|check| LeaderQuestion::new(node, question(check, "leader"), claims)),
+        })
+    }
+
+    fn is_user_defined(&self) -> bool {
+        matches!(self.file.files, Files::Folder(_))
+    }
+
+    fn missing_feature(&self) -> Option<&'static str> {
+        self.running.missing_feature().or(self.protocol.missing_feature())
+    }
+
+    fn has_running_nodes(&self) -> bool {
+        !self.running.is_empty()
+    }
+
+    /// A node that tells the others its address has only one.
+    fn links(&self) -> Links {
+        if self.file.advertises_addresses() || self.file.roles.len() > 1 {
+            Links::PerDestination
+        } else {
+            Links::PerPair
+        }
+    }
+
+    fn needs_private_network(&self) -> bool {
+        self.file.network == Some(NetworkKind::Private)
+    }
+
+    fn accepts_any_network(&self) -> bool {
+        self.file.network.is_none()
+    }
+
+    fn has_second_port(&self, plan: &Plan) -> bool {
+        plan.nodes > 1 && self.file.advertises_second_ports()
+    }
+
+    fn leaves_shared_memory(&self) -> bool {
+        self.file.roles.iter().any(|role| role.leaves_shared_memory)
+    }
+
+    fn start_time(&self) -> Duration {
+        self.file.timeouts.for_start()
+    }
+
+    /// Each role has settings of its own, so only those of a file without roles are settings of the run.
+    fn settings(&self) -> Settings {
+        self.file.roles.iter().filter(|role| role.is_implicit).flat_map(|role| role.set.clone()).collect()
+    }
+
+    fn ports(&self) -> Ports {
+        let Current { roster, .. } = &*self.current();
+        self.ports_of(&roster.roles[roster.client_role])
+    }
+
+    fn one_port(&self) -> bool {
+        self.file.default_client_role().one_port
+    }
+
+    fn loses_data(&self) -> bool {
+        self.current().roster.forgets
+    }
+
+    fn setup(&self, map: &ClusterMap) -> Option<Launch> {
+        let Current { roster, .. } = &*self.current();
+        let role = &roster.roles[roster.client_role];
+        let (first, endpoints) = map.nodes.first_key_value()?;
+        Some(commands::on_node(role.spec.setup.as_ref()?, role, &self.launchers.of(*first, endpoints)))
+    }
+
+    fn usual_nodes(&self) -> u16 {
+        let Current { roster, .. } = &*self.current();
+        roster.roles[roster.client_role].spec.nodes.expect("each role has a default")
+    }
+
+    fn reports_own_version(&self) -> bool {
+        self.file.protocol.built_in().is_some()
+    }
+
+    fn check(&self, plan: &Plan) -> Result<(), Error> {
+        check::plan(self, &self.roster_of(plan)?, plan)
+    }
+
+    fn layout(&self, nodes: Option<u16>, settings: &Settings) -> Result<Layout, Error> {
+        let roster = self.roster(nodes, settings)?;
+        let client_role = &roster.roles[roster.client_role];
+
+        // Clients can follow a leader only if the run sees it.
+        let default = roster.default_role();
+        let is_observed = self.observes_leader(&roster.roles[default], default == roster.client_role);
+        if roster.follows_leader && !(is_observed && default == roster.client_role) {
+            let (file, role) = (&self.file.name, &client_role.spec.name);
+            return Err(Error::Plan(format!(
+                "{file}: clients follow the leader of `{role}`, which needs the key `leader`"
+            )));
+        }
+
+        // Collect what the nodes of each role allow and need.
+        let mut roles = Vec::new();
+        let mut ports = BTreeMap::new();
+        let mut stop_signals = BTreeMap::new();
+        for (index, role) in roster.roles.iter().enumerate() {
+            let has_leader = index == default || self.observes_leader(role, false);
+            roles.push(nemesis::Role::new(
+                &role.spec.name,
+                role.nodes.clone(),
+                &role.allowed_faults(),
+                has_leader,
+            ));
+            ports.extend(role.nodes.iter().map(|node| (*node, self.ports_of(role))));
+            if let Some(name) = &role.spec.stop_signal {
+                let signal: Signal = name.parse().expect("the file was checked");
+                stop_signals.extend(role.nodes.iter().map(|node| (*node, signal)));
+            }
+        }
+        if roster.timeouts.failover.is_some() && !is_observed {
+            let file = &self.file.name;
+            return Err(Error::Plan(format!(
+                "{file}: `timeouts.failover` needs the key `leader`, to see a failover"
+            )));
+        }
+
+        // Faults of the user can be aimed at any role.
+        let mut roles = Roles::new(roles, default);
+        for (name, fault) in &self.file.own_faults {
+            let added = roles.add_own_fault(name, fault.nodes.as_deref());
+            added.map_err(|why| Error::Plan(format!("{}: line {}: {why}", self.file.name, fault.line)))?;
+        }
+        let needs_leader = roster.roles[default].spec.leader.is_some() || roster.follows_leader;
+        // A URL has no key to correct, and may name a cluster with several primaries.
+        let is_correctable = self.is_user_defined() && self.running.is_empty();
+        Ok(Layout {
+            roles,
+            running: self.running.nodes(&roster),
+            clients: client_role.nodes.clone(),
+            follows_leader: roster.follows_leader,
+            leader: if is_observed {
+                LeaderSource::Observed
+            } else {
+                LeaderSource::Assumed(self.file.primary)
+            },
+            needs_leader,
+            expects_one_leader: needs_leader || is_correctable,
+            ports,
+            stop_signals,
+            timeouts: roster.timeouts,
+            defaults: self.file.defaults.clone(),
+            ops: self.running.ops(&self.file),
+            warnings: self
+                .file
+                .warnings
+                .iter()
+                .map(|warning| format!("{}: {warning}", self.file.name))
+                .collect(),
+        })
+    }
+
+    fn commands(&self, map: &ClusterMap, plan: &Plan) -> Result<Commands, Error> {
+        let roster = self.roster_of(plan)?;
+        let launchers: BTreeMap<NodeId, Launcher> =
+            map.nodes.keys().map(|node| (*node, self.launcher(*node, &roster, map, plan))).collect();
+        commands::write_files(&roster, map, &launchers)?;
+        let stages = roster.roles.iter().map(|role| commands::stage(role, &launchers)).collect();
+
+        // These run on the host of the clients, with the placeholders of the role that they are about.
+        let about =
+            |role: usize, command: &CommandLine| launchers[&roster.roles[role].first()].launch(command);
+        let agree_role = roster.agree_role.as_ref().and_then(|name| roster.index_of(name));
+        let agree = roster.agree.as_ref().map(|agree| about(agree_role.unwrap_or(roster.client_role), agree));
+        let version = self.file.version.as_ref().map(|version| about(roster.default_role(), version));
+        let of_clients = &launchers[&roster.roles[roster.client_role].first()];
+        let invariants = invariants::of_cluster(self, &roster, map, of_clients);
+        let own_faults =
+            self.file.own_faults.iter().map(|fault| commands::own_fault(fault, map, &launchers)).collect();
+
+        self.launchers.replace(launchers);
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) =
+            Current::of(roster, &self.running, Some(map.token.clone()));
+        Ok(Commands {
+            stages,
+            agree,
+            version,
+            invariants,
+            own_faults,
+            foreign_data: self.running.foreign_data(&self.file),
+        })
+    }
+
+    fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
+        // A `System` of an earlier release that wraps this one calls only `launch`, and counts the nodes of the map. If
+        // the files cannot be written, the node does not start, and the error names its folder.
+        let mut plan = Cow::Borrowed(plan);
+        if self.file.roles.len() == 1 && map.nodes.len() != usize::from(plan.nodes) {
+            plan.to_mut().nodes = u16::try_from(map.nodes.len()).expect("a cluster has few nodes");
+        }
+        let plan = &*plan;
+        if self.current().token.as_ref() != Some(&map.token) {
+            drop(self.commands(map, plan));
+        }
+
+        let roster = self.roster_of(plan).expect("the plan was checked");
+        let role = roster.role_of(node);
+        let start = match &role.spec.runs {
+            Runs::Command(start) => start,
+            Runs::System(_) => return borrowed::launch(&roster, node, map, plan),
+            // The harness starts nothing.
+            _ => return Launch::default(),
+        };
+        let (_, passed_on) = roster.settings_of(node, &plan.settings);
+        commands::start(start, role, &self.launcher(node, &roster, map, plan), passed_on)
+    }
+
+    fn program(&self, launch: &Launch) -> PathBuf {
+        let variable = launch.environment.iter().find(|(name, _)| name == "HARNESS_PROGRAM");
+        variable.and_then(|(_, value)| value.clone()).map_or_else(|| launch.program.clone(), PathBuf::from)
+    }
+
+    fn peer_url(&self, node: NodeId, map: &ClusterMap) -> String {
+        match self.links() {
+            Links::PerDestination => url(map.advertised(node)),
+            Links::PerPair => url(map.nodes[&node].peer),
+        }
+    }
+
+    fn joining(&self, mut launch: Launch) -> Launch {
+        launch.arguments.extend(self.file.default_client_role().join.iter().map(OsString::from));
+        launch
+    }
+}
+
+/// The protocol in which clients send their ops.
+fn protocol_of(
+    file: &Description,
+    overrides: &Overrides,
+    running: &RunningRoles,
+    launchers: &Launchers,
+    programs: &Programs,
+) -> Box<dyn Protocol> {
+    let has_own_ops = !file.application.ops.is_empty();
+    let name = match &file.protocol {
+        Speaks::Known(name) => *name,
+        Speaks::Command(words) => {
+            let command = CommandLine::new(words.clone(), file.files.clone());
+            let launchers = launchers.clone();
+            let launch = move |node, endpoints: &Endpoints| {
+                launchers.of(node, endpoints).for_client().launch(&command)
+            };
+            let start_timeout = overrides.timeouts.or(file.timeouts).for_client();
+            return registry::program_client(
+                Box::new(launch),
+                programs.clone(),
+                file.primary,
+                start_timeout,
+                has_own_ops,
+            );
+        }
+    };
+
+    let login = running.login(&file.default_client_role().name).cloned();
+    let login = login.unwrap_or_else(|| file.login.clone().unwrap_or_default().into());
+    if name == HTTP {
+        registry::http_client(Arc::clone(&file.application.requests), file.primary, login.transport)
+    } else if has_own_ops {
+        let sql = client(name).for_sql.expect("the file was checked");
+        (sql.create)(login, Arc::clone(&file.application.statements))
+    } else if let Some(data) = running.foreign_data(file) {
+        data.protocol()
+    } else {
+        (client(name).create)(login)
+    }
+}
+
+fn client(name: &str) -> &'static ClientEntry {
+    registry::client(name).expect("the file was checked")
+}

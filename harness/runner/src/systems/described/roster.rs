@@ -1,0 +1,503 @@
+//! The nodes of one run of a described system: which roles exist with the given options, and which nodes each has.
+//!
+//! The role that clients use gets the first numbers, so `n1` is always a node that clients talk to. A role that runs
+//! another system file is replaced by the roles of that file.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use history::meant_by;
+use itertools::Itertools as _;
+use nemesis::{Kind, NodeId, Nodes};
+use system_file::{CommandLine, DISK_FAULTS, Description, Files, Need, OptionSpec, RoleSpec, Runs, Timeouts};
+use system_url::{Account, Host};
+
+use super::installed::SearchPath;
+use super::running::LINK_FAULTS;
+use crate::cluster::interface::system::System;
+use crate::paths::{is_file, is_program};
+use crate::registry::bundled;
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::{MOST_NODES, NetworkKind};
+use crate::systems::{catalogue, load};
+
+/// How deeply system files can include each other. More is surely a file that includes itself.
+const MAX_DEPTH: usize = 4;
+
+/// The values of `--set`. A name may begin with a role or a node, as in `db:sync`.
+pub(super) type Settings = BTreeMap<String, String>;
+
+/// The roles of a run, in the order of their start.
+pub(super) struct Roster {
+    pub(super) roles: Vec<Role>,
+    /// The index of the role that clients use.
+    pub(super) client_role: usize,
+    pub(super) follows_leader: bool,
+    /// These come from all files of the system.
+    pub(super) options: BTreeMap<String, OptionSpec>,
+    pub(super) needs: Vec<Need>,
+    pub(super) path: Vec<String>,
+    pub(super) files: Vec<Files>,
+    /// Whether the nodes of any role lose their data when they are killed.
+    pub(super) forgets: bool,
+    /// These come from an included file or system only if the including file lacks them.
+    pub(super) agree: Option<CommandLine>,
+    /// The role whose placeholders `agree` gets, if it is from an included file.
+    pub(super) agree_role: Option<String>,
+    pub(super) timeouts: Timeouts,
+    /// The name of an included system that needs the private network.
+    needs_private: Option<String>,
+}
+
+/// A role with its nodes.
+pub(super) struct Role {
+    pub(super) spec: RoleSpec,
+    /// Its names in the files that it was taken from, for their placeholders.
+    pub(super) aliases: Vec<String>,
+    pub(super) nodes: Nodes,
+    /// The system that starts its nodes, if they run one of our servers.
+    pub(super) system: Option<Arc<dyn System>>,
+    /// Replaces the program of its nodes.
+    pub(super) program: Option<PathBuf>,
+    /// The SQL login of the file that it was taken from.
+    pub(super) login: Option<Account>,
+}
+
+impl Role {
+    pub(super) fn first(&self) -> NodeId {
+        *self.nodes.first().expect("a role has a node")
+    }
+
+    /// The host of this node, if the file names one. Otherwise the place of the nodes gives it an address.
+    pub(super) fn host(&self, node: NodeId) -> Option<&Host> {
+        let index = self.nodes.range(..node).count();
+        Some(&self.spec.running()?.url.hosts[index])
+    }
+
+    pub(super) fn faults(&self) -> &[Kind] {
+        self.spec.faults.as_deref().unwrap_or_default()
+    }
+
+    /// Its faults, with those that must be chosen by name. A node that can be killed can have those of disks.
+    pub(super) fn allowed_faults(&self) -> Vec<Kind> {
+        let mut kinds = [self.faults(), &self.spec.faults_by_name].concat();
+        if kinds.contains(&Kind::Kill) {
+            kinds.extend(DISK_FAULTS);
+        }
+        kinds.into_iter().unique().collect()
+    }
+
+    /// The program under test, as the file names it. None if one of our servers runs on its nodes.
+    pub(super) fn program_name(&self) -> Option<&str> {
+        let start = self.spec.start()?;
+        Some(self.spec.program.as_ref().unwrap_or(&start.words[0]))
+    }
+
+    /// The path of that program, or of the one that replaces it. A program that is not installed has only its name.
+    pub(super) fn program(&self, search_path: &SearchPath) -> Option<PathBuf> {
+        let start = self.spec.start()?;
+        let path = match (&self.program, Path::new(self.program_name()?)) {
+            // The catalogue takes a bare name for a program in `PATH`. A user's file prefers the current folder.
+            (Some(given), _) if is_program(given) && matches!(start.files, Files::Folder(_)) => given.clone(),
+            (Some(given), _) => search_path.find(given).unwrap_or_else(|| given.clone()),
+            (None, name) if name.components().count() > 1 => start.files.folder("".as_ref()).join(name),
+            (None, name) => match search_path.find(name) {
+                Some(path) => path,
+                None => return Some(name.to_owned()),
+            },
+        };
+        Some(std::path::absolute(&path).unwrap_or(path))
+    }
+
+    /// Whether `--bin` replaces the first word of `start`.
+    pub(super) fn replaces_start(&self) -> bool {
+        self.program.is_some() && self.spec.program.is_none()
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        [&self.spec.name].into_iter().chain(&self.aliases)
+    }
+}
+
+impl Roster {
+    /// `nodes` is the number of nodes that clients use, if the user has chosen it.
+    pub(super) fn new(
+        file: &Description,
+        nodes: Option<u16>,
+        settings: &Settings,
+        overrides: &Overrides,
+    ) -> Result<Roster, String> {
+        let mut roster = Roster::of_file(file, settings, 0)?;
+        for name in overrides.role_nodes.keys().chain(overrides.role_programs.keys()) {
+            roster.check_role(name)?;
+        }
+        if roster.has_running_nodes() {
+            roster.without_links()?;
+        }
+        roster.number_nodes(nodes, overrides)?;
+        roster.check_settings(settings)?;
+        Ok(roster)
+    }
+
+    fn has_running_nodes(&self) -> bool {
+        self.roles.iter().any(|role| role.spec.running().is_some())
+    }
+
+    /// Beside nodes that already run, all others connect directly, so their links cannot have faults.
+    fn without_links(&mut self) -> Result<(), String> {
+        if let Some(name) = &self.needs_private {
+            return Err(format!("{name} needs a private network, which cannot reach nodes that already run"));
+        }
+        for RoleSpec { faults, faults_by_name, .. } in self.roles.iter_mut().map(|role| &mut role.spec) {
+            for kinds in faults.iter_mut().chain([faults_by_name]) {
+                kinds.retain(|kind| !LINK_FAULTS.contains(kind));
+            }
+        }
+        Ok(())
+    }
+
+    /// The roles of a file, still without nodes.
+    fn of_file(file: &Description, settings: &Settings, depth: usize) -> Result<Roster, String> {
+        let mut roster = Roster {
+            roles: Vec::new(),
+            client_role: 0,
+            follows_leader: false,
+            options: file.options.clone(),
+            needs: file.needs.clone(),
+            path: file.path.clone(),
+            files: vec![file.files.clone()],
+            forgets: file.forgets,
+            agree: file.agree.clone(),
+            agree_role: None,
+            timeouts: file.timeouts,
+            needs_private: None,
+        };
+        let value_of = |option: &String| settings.get(option).unwrap_or(&file.options[option].default);
+        for spec in &file.roles {
+            if spec.only_if.as_ref().is_some_and(|(option, value)| value_of(option) != value) {
+                continue;
+            }
+            let added = roster.add(spec.clone(), &file.files, settings, depth);
+            added.map_err(|why| format!("line {}: {why}", spec.line))?;
+        }
+
+        let mut destinations = file.connect_to.iter();
+        let found = destinations.find_map(|to| Some((roster.index_of(&to.role)?, to.follows_leader)));
+        (roster.client_role, roster.follows_leader) = found.expect("the last destination always exists");
+        Ok(roster)
+    }
+
+    fn add(
+        &mut self,
+        mut spec: RoleSpec,
+        files: &Files,
+        settings: &Settings,
+        depth: usize,
+    ) -> Result<(), String> {
+        self.needs.append(&mut spec.needs);
+        let Runs::System(name) = &spec.runs else { return self.push(spec, None) };
+
+        if let Some(entry) = catalogue::find(name) {
+            return self.include(spec, &entry.description(), settings, depth);
+        }
+        if is_file(name) {
+            let path = files.folder("".as_ref()).join(name);
+            let file = load::read(&path).map_err(|error| error.to_string())?;
+            return self.include(spec, &file, settings, depth);
+        }
+        let Some(system) = bundled().into_iter().find(|system| system.name() == name) else {
+            let known = catalogue::names();
+            let known = known.iter().map(String::as_str).collect_vec();
+            let near = meant_by(name, &known)
+                .map_or_else(|| ";".to_owned(), |near| format!("; did you mean `{near}`?"));
+            return Err(format!("unknown system `{name}`{near} known: {}", known.join(", ")));
+        };
+        self.timeouts.start.get_or_insert(system.start_time());
+        self.forgets |= system.loses_data();
+        spec.nodes.get_or_insert(system.usual_nodes());
+        // The other faults need the cooperation of the system, which only a whole cluster gets.
+        let is_external = |kind: &&Kind| matches!(kind, Kind::Kill | Kind::Pause | Kind::Restart);
+        let of_processes = system.faults().iter().filter(is_external).copied();
+        spec.faults.get_or_insert([Kind::Partition, Kind::Packets].into_iter().chain(of_processes).collect());
+        self.push(spec, Some(system))
+    }
+
+    /// Adds the roles of another file. The one that its clients use takes the place of `outer`.
+    fn include(
+        &mut self,
+        outer: RoleSpec,
+        file: &Description,
+        settings: &Settings,
+        depth: usize,
+    ) -> Result<(), String> {
+        if depth == MAX_DEPTH {
+            return Err("system files include each other".to_owned());
+        }
+        let mut inner_settings = outer.set.clone();
+        inner_settings.extend(settings.clone());
+        let mut inner = Roster::of_file(file, &inner_settings, depth + 1)
+            .map_err(|why| format!("{}: {why}", file.name))?;
+
+        if inner.has_running_nodes() {
+            return Err(format!(
+                "{} has nodes that already run, so it cannot be included; use `addresses` here",
+                file.name
+            ));
+        }
+        if file.network == Some(NetworkKind::Private) {
+            self.needs_private = Some(file.name.clone());
+        }
+
+        for (name, mut option) in inner.options {
+            option.default = outer.set.get(&name).cloned().unwrap_or(option.default);
+            self.options.entry(name).or_insert(option);
+        }
+        self.needs.append(&mut inner.needs);
+        self.path.append(&mut inner.path);
+        self.files.append(&mut inner.files);
+        self.forgets |= inner.forgets;
+        if self.agree.is_none() && inner.agree.is_some() {
+            let client_role = &inner.roles[inner.client_role].spec.name;
+            let role = inner.agree_role.filter(|role| role != client_role);
+            self.agree = inner.agree;
+            self.agree_role = role.or_else(|| Some(outer.name.clone()));
+        }
+        self.timeouts = self.timeouts.or(inner.timeouts);
+
+        let Role { spec, aliases, login, .. } = &mut inner.roles[inner.client_role];
+        login.clone_from(&file.login);
+        let inner_name = std::mem::replace(&mut spec.name, outer.name);
+        if !spec.is_implicit && inner_name != spec.name {
+            aliases.push(inner_name);
+        }
+        spec.is_implicit = false;
+        spec.nodes = outer.nodes.or(spec.nodes);
+        spec.faults = outer.faults.or(spec.faults.take());
+        // Not inherited: an inner `clock` would draw the fault away from the roles that the outer file gives it to.
+        spec.faults_by_name = outer.faults_by_name;
+        // Members are replaced only in a cluster of one role.
+        spec.faults.iter_mut().for_each(|faults| faults.retain(|kind| *kind != Kind::Membership));
+        spec.ready = outer.ready.or(spec.ready.take());
+        spec.leader = outer.leader.or(spec.leader.take());
+        spec.set.extend(outer.set);
+        spec.protocol = file.protocol.built_in().or(spec.protocol);
+        if outer.setup.is_some() && spec.setup.is_some() {
+            return Err(format!(
+                "{} has a `setup` of its own; use `prepare` of a later role instead",
+                file.name
+            ));
+        }
+        spec.setup = outer.setup.or(spec.setup.take());
+
+        for role in inner.roles {
+            role.names().try_for_each(|name| self.check_unused(name))?;
+            self.roles.push(role);
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, spec: RoleSpec, system: Option<Arc<dyn System>>) -> Result<(), String> {
+        self.check_unused(&spec.name)?;
+        self.roles.push(Role {
+            spec,
+            aliases: Vec::new(),
+            nodes: Nodes::new(),
+            system,
+            program: None,
+            login: None,
+        });
+        Ok(())
+    }
+
+    fn check_unused(&self, name: &str) -> Result<(), String> {
+        if self.roles.iter().flat_map(Role::names).any(|other| other == name) {
+            return Err(format!("this file and an included one both have a role `{name}`"));
+        }
+        Ok(())
+    }
+
+    fn number_nodes(&mut self, client_nodes: Option<u16>, overrides: &Overrides) -> Result<(), String> {
+        let client_role = self.client_role;
+        let others = (0..self.roles.len()).filter(|index| *index != client_role);
+        let mut numbered = 0_u16;
+        for index in [client_role].into_iter().chain(others) {
+            let role = &mut self.roles[index];
+            let name = &role.spec.name;
+            let chosen =
+                client_nodes.filter(|_| index == client_role).or(overrides.role_nodes.get(name).copied());
+            let count = chosen.or(role.spec.nodes).expect("each role has a default");
+            let of_role = if role.spec.is_implicit { String::new() } else { format!("role `{name}`: ") };
+            role.spec.node_limits.check(count).map_err(|why| format!("{of_role}{why}"))?;
+            role.nodes = (numbered + 1..=numbered + count).map(NodeId).collect();
+            role.program = overrides.role_programs.get(name).cloned();
+            numbered += count;
+            if numbered > MOST_NODES {
+                return Err(format!("all roles together can have at most {MOST_NODES} nodes"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_role(&self, name: &str) -> Result<(), String> {
+        if self.index_of(name).is_some() {
+            return Ok(());
+        }
+        let known = self.roles.iter().map(|role| &role.spec.name).join(", ");
+        Err(format!("there is no role `{name}` in this run; the roles are {known}"))
+    }
+
+    /// Refuses a value that an option does not have, and a name that is probably a misspelt option.
+    fn check_settings(&self, settings: &Settings) -> Result<(), String> {
+        let declared = self.options.keys().map(String::as_str).collect_vec();
+        for (whole_name, value) in settings {
+            let name = whole_name.split_once(':').map_or(whole_name.as_str(), |(_, name)| name);
+            match self.options.get(name) {
+                Some(option) if !option.values.is_empty() && !option.values.contains(value) => {
+                    return Err(format!(
+                        "--set {whole_name}={value}: expected one of {}",
+                        option.values.join(", ")
+                    ));
+                }
+                None if name == whole_name && name.len() > 3 => {
+                    if let Some(near) = meant_by(name, &declared) {
+                        let role = &self.roles[self.client_role].spec.name;
+                        return Err(format!(
+                            "--set {name}: did you mean the option `{near}`? To pass `{name}` on to the nodes, write \
+                             {role}:{name}={value}"
+                        ));
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn index_of(&self, name: &str) -> Option<usize> {
+        self.roles.iter().position(|role| role.spec.name == name)
+    }
+
+    /// The role whose leader is the leader of the run. A proxy or an application in front of a cluster has none.
+    pub(super) fn default_role(&self) -> usize {
+        let mut candidates = [self.client_role].into_iter().chain(0..self.roles.len());
+        candidates.find(|index| self.roles[*index].spec.leader.is_some()).unwrap_or(self.client_role)
+    }
+
+    pub(super) fn role_of(&self, node: NodeId) -> &Role {
+        self.roles.iter().find(|role| role.nodes.contains(&node)).expect("each node has a role")
+    }
+
+    /// The settings of one node: first the values of all options, then those that are passed on to its program.
+    ///
+    /// A setting without a role or a node is passed on only to the role that clients use.
+    pub(super) fn settings_of(&self, node: NodeId, settings: &Settings) -> (Settings, Settings) {
+        let role = self.role_of(node);
+        let is_client_role = role.nodes == self.roles[self.client_role].nodes;
+        let mut all: Settings =
+            self.options.iter().map(|(name, option)| (name.clone(), option.default.clone())).collect();
+        all.extend(role.spec.set.clone());
+
+        // From the most general to the most specific.
+        let general = settings.iter().filter(|(name, _)| !name.contains(':'));
+        let general = general.filter(|(name, _)| is_client_role || self.options.contains_key(*name));
+        all.extend(general.map(|(name, value)| (name.clone(), value.clone())));
+        for prefix in [format!("{}:", role.spec.name), format!("{node}:")] {
+            let own = settings.iter().filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)));
+            all.extend(own.map(|(name, value)| (name.to_owned(), value.clone())));
+        }
+        all.into_iter().partition(|(name, _)| self.options.contains_key(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const APP: &str = "
+        protocol = 'redis'
+        connect-to = 'app'
+        [role.app]
+        start = ['app']
+        nodes = 2
+        after = 'store'
+        [role.store]
+        system = 'patroni'
+        set = { sync = 'on' }";
+
+    fn settings(pairs: &[(&str, &str)]) -> Settings {
+        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    fn roster(
+        text: &str,
+        nodes: Option<u16>,
+        set: &[(&str, &str)],
+        overrides: &Overrides,
+    ) -> Result<Roster, String> {
+        let file = load::parse(text, &Files::Folder("/app".into())).unwrap();
+        Roster::new(&file, nodes, &settings(set), overrides)
+    }
+
+    fn numbers(roster: &Roster) -> String {
+        roster
+            .roles
+            .iter()
+            .map(|role| format!("{} {}", role.spec.name, role.nodes.iter().join(" ")))
+            .join("; ")
+    }
+
+    #[test]
+    fn included_file_brings_its_roles_and_clients_come_first() {
+        let roster = roster(APP, None, &[], &Overrides::default()).unwrap();
+        assert_eq!(numbers(&roster), "etcd n3 n4 n5; store n6 n7 n8; app n1 n2");
+        assert_eq!(roster.role_of(NodeId(6)).aliases, ["db"]);
+        assert_eq!(roster.options["sync"].default, "on");
+    }
+
+    #[test]
+    fn flags_and_options_change_the_roles() {
+        let overrides = Overrides { role_nodes: [("etcd".to_owned(), 1)].into(), ..Overrides::default() };
+        let roster = roster(APP, Some(1), &[("haproxy", "on")], &overrides).unwrap();
+        assert_eq!(numbers(&roster), "etcd n2; db n3 n4 n5; store n6; app n1");
+    }
+
+    #[test]
+    fn specific_setting_wins_and_flags_stay_with_their_role() {
+        let set = [("sync", "off"), ("n7:sync", "on"), ("log", "1"), ("etcd:log", "2")];
+        let roster = roster(APP, None, &set, &Overrides::default()).unwrap();
+        let of = |node| {
+            let (options, passed_on) = roster.settings_of(NodeId(node), &settings(&set));
+            format!("sync={} log={:?}", options["sync"], passed_on.get("log"))
+        };
+        assert_eq!(of(1), r#"sync=off log=Some("1")"#);
+        assert_eq!(of(3), r#"sync=off log=Some("2")"#);
+        assert_eq!(of(7), "sync=on log=None");
+    }
+
+    #[test]
+    fn included_file_keeps_its_meaning() {
+        let patroni = roster(APP, None, &[], &Overrides::default()).unwrap();
+        assert_eq!((patroni.agree_role.as_deref(), patroni.forgets), (Some("store"), false));
+
+        let cache = APP.replace("patroni", "cache");
+        assert!(roster(&cache, None, &[], &Overrides::default()).unwrap().forgets);
+
+        // Patroni's files say `{db.addresses}`, which must not mean another role.
+        let clash = roster(&APP.replace("app", "db"), None, &[], &Overrides::default()).err().unwrap();
+        assert!(clash.ends_with("both have a role `db`"), "{clash}");
+    }
+
+    #[test]
+    fn impossible_choice_is_refused() {
+        let error =
+            |text: &str, nodes, set: &[_]| roster(text, nodes, set, &Overrides::default()).err().unwrap();
+        assert_eq!(error(APP, None, &[("sync", "yes")]), "--set sync=yes: expected one of off, on");
+        assert!(error(APP, None, &[("haproxi", "on")]).contains("did you mean the option `haproxy`?"));
+        assert_eq!(error(APP, Some(10), &[]), "all roles together can have at most 15 nodes");
+        assert!(
+            error(&APP.replace("patroni", "oracle"), None, &[])
+                .starts_with("line 8: unknown system `oracle`")
+        );
+    }
+}

@@ -1,0 +1,175 @@
+//! The roles of a file whose nodes already run: how clients reach them, and what a run cannot do to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use connection::{Login, Remote};
+use nemesis::{Aim, Fault, Kind, Link, NodeId, Nodes};
+use system_file::Description;
+use workload::application::Ops;
+
+use super::roster::Roster;
+use crate::cluster::foreign_data::{ForeignData, new_prefix};
+use crate::cluster::interface::protocol::Protocol;
+use crate::registry;
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::Plan;
+
+/// The faults that the proxy for clients can cause.
+pub(super) const LINK_FAULTS: [Kind; 2] = [Kind::Partition, Kind::Packets];
+
+/// Why there is no other built-in fault.
+pub(super) const NOT_OURS: &str =
+    "the harness did not start these nodes; a table [fault.NAME] in a system file can run your own commands";
+
+/// These roles, by name. They are always those of the file itself: an included file cannot have any.
+pub(super) struct RunningRoles(BTreeMap<String, RunningRole>);
+
+struct RunningRole {
+    remote: Remote,
+    /// None if its protocol has no built-in client.
+    data: Option<ForeignData>,
+}
+
+impl RunningRoles {
+    pub(super) fn of(file: &Description) -> RunningRoles {
+        let mut roles = BTreeMap::new();
+        for role in &file.roles {
+            let Some(resolved) = role.running() else { continue };
+            let remote = Remote::new(resolved.clone());
+            let client = registry::client(remote.url.protocol());
+            let data = client.and_then(|client| ForeignData::new(remote.clone(), new_prefix(), client));
+            roles.insert(role.name.clone(), RunningRole { remote, data });
+        }
+        RunningRoles(roles)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The login at the nodes of this role, if it is one of them.
+    pub(super) fn login(&self, role: &str) -> Option<&Login> {
+        Some(&self.0.get(role)?.remote.login)
+    }
+
+    /// A new built-in client for each role that has one.
+    pub(super) fn clients(&self) -> BTreeMap<String, Box<dyn Protocol>> {
+        self.0
+            .iter()
+            .filter_map(|(name, role)| Some((name.clone(), role.data.as_ref()?.protocol())))
+            .collect()
+    }
+
+    /// The nodes of each role in a run, in the order of their start.
+    pub(super) fn nodes(&self, roster: &Roster) -> Vec<(Nodes, Remote)> {
+        let roles = roster.roles.iter();
+        roles
+            .filter_map(|role| Some((role.nodes.clone(), self.0.get(&role.spec.name)?.remote.clone())))
+            .collect()
+    }
+
+    /// What the built-in client of a run creates there. The ops of a file and client programs use the user's own data.
+    pub(super) fn foreign_data(&self, file: &Description) -> Option<ForeignData> {
+        if file.protocol.built_in().is_none() || !file.application.ops.is_empty() {
+            return None;
+        }
+        self.0.get(&file.default_client_role().name)?.data.clone()
+    }
+
+    /// The ops of the file for a run that begins now.
+    pub(super) fn ops(&self, file: &Description) -> Arc<Ops> {
+        let mut ops = Arc::clone(&file.application.ops);
+        if !self.is_empty() {
+            let offset = unique_offset(SystemTime::now());
+            for op in Arc::make_mut(&mut ops).values_mut() {
+                op.unique_offset = offset;
+            }
+        }
+        ops
+    }
+
+    /// The feature of this crate that a role needs and that this build lacks.
+    pub(super) fn missing_feature(&self) -> Option<&'static str> {
+        self.0.values().find_map(|role| {
+            let of_client = role.data.as_ref().and_then(|data| data.protocol().missing_feature());
+            of_client.or(role.remote.lacks_tls().then_some("tls"))
+        })
+    }
+}
+
+/// Where the unique arguments of a user's ops begin. Rows of an earlier run must not pass for writes of this one.
+///
+/// It grows by 1,000 a second, which is more than a modest run uses. It wraps after 23 days, to fit a 32-bit column.
+fn unique_offset(now: SystemTime) -> u64 {
+    let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+    (since_epoch.as_millis() % 2_000_000_000) as u64
+}
+
+/// Refuses flags and faults that need control of such nodes.
+pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Result<(), String> {
+    let roles = || roster.roles.iter().filter(|role| role.spec.running().is_some());
+    let Some(first) = roles().next() else { return Ok(()) };
+    let nodes: Nodes = roles().flat_map(|role| role.nodes.iter().copied()).collect();
+    let has_clients = roster.roles[roster.client_role].spec.running().is_some();
+
+    let flags = [
+        ("--bin", roles().any(|role| role.program.is_some())),
+        ("--set", nodes.iter().any(|node| !roster.settings_of(*node, &plan.settings).1.is_empty())),
+        ("--upgrade-to", has_clients && overrides.upgrade_to.is_some()),
+        ("--disk faulty", overrides.mounts_disks),
+        ("--network private", plan.is_private()),
+        ("--capture", plan.capture),
+        ("--toxiproxy", plan.toxiproxy.is_some()),
+        ("--link-delay", !plan.link_delay.is_zero()),
+    ];
+    if let Some((flag, _)) = flags.iter().find(|(_, is_given)| *is_given) {
+        return Err(format!("{flag} is not possible with nodes that already run"));
+    }
+
+    let is_proxied =
+        |link: &Link| link.has_clients() && (nodes.contains(&link.from) || nodes.contains(&link.to));
+    let (kinds, _) = overrides.targets.split(&plan.faults());
+    for kind in kinds.as_slice() {
+        if !LINK_FAULTS.contains(kind) {
+            if let Some(node) = named_nodes(*kind, plan, overrides).intersection(&nodes).next() {
+                return Err(format!("fault `{kind}` is not supported on {node}: {NOT_OURS}"));
+            }
+        } else if !links(*kind, plan, overrides).is_some_and(|links| links.iter().all(is_proxied)) {
+            let role = &first.spec.name;
+            return Err(format!(
+                "fault `{kind}` is possible only between the clients and nodes that already run, as in --nemesis \
+                 '{kind}:clients->{role}'; for links between nodes, a table [fault.NAME] can run your own commands"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// All links that faults of this kind act on. None if some are chosen during the run.
+fn links(kind: Kind, plan: &Plan, overrides: &Overrides) -> Option<BTreeSet<Link>> {
+    let Some(schedule) = &plan.schedule else { return overrides.targets.links(kind) };
+    if schedule.random.as_ref().is_some_and(|random| random.kinds.as_slice().contains(&kind)) {
+        return None;
+    }
+    let mut all = BTreeSet::new();
+    for step in schedule.steps.iter().filter(|step| step.aim.kind() == kind) {
+        match &step.aim {
+            Aim::Exactly(Fault::Partition { grudge, .. }) => all.extend(grudge.links()),
+            Aim::Exactly(Fault::Packets { links, .. }) => all.extend(links),
+            _ => return None,
+        }
+    }
+    Some(all)
+}
+
+/// The nodes that a schedule lists for faults of this kind, or for their moments.
+fn named_nodes(kind: Kind, plan: &Plan, overrides: &Overrides) -> BTreeSet<NodeId> {
+    let steps = plan.schedule.iter().flat_map(|schedule| &schedule.steps);
+    let listed = steps.flat_map(|step| match &step.aim {
+        Aim::Exactly(fault) if fault.kind() == kind => fault.nodes(),
+        _ => Nodes::new(),
+    });
+    listed.chain(overrides.targets.moments().filter_map(|moment| moment.node)).collect()
+}

@@ -1,0 +1,49 @@
+//! Finds a system by its name, file or URL, and refuses a plan that does not fit it.
+
+pub mod catalogue;
+mod described;
+pub(crate) mod load;
+mod network_choice;
+mod plan_check;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use system_url::is_url;
+
+use self::described::Described;
+use crate::cluster::interface::system::System;
+use crate::error::Error;
+use crate::paths::is_file;
+use crate::registry::bundled;
+use crate::settings::overrides::Overrides;
+
+/// The system with this name, file or URL.
+pub fn find(name: &str) -> Result<Arc<dyn System>, Error> {
+    find_with(name, &Overrides::default())
+}
+
+/// The same, with what the user changes about its roles.
+pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
+    if let Some(system) = bundled().into_iter().find(|system| system.name() == name) {
+        if let Some(role) = overrides.role_nodes.keys().chain(overrides.role_programs.keys()).next() {
+            return Err(Error::Plan(format!(
+                "{name} has only one kind of node, so there is no role `{role}`"
+            )));
+        }
+        return Ok(system);
+    }
+    let file = match catalogue::find(name) {
+        Some(entry) => entry.description(),
+        None if is_url(name) => load::of_url(name, overrides.password.clone())?,
+        None if is_file(name) => load::read(Path::new(name))?,
+        None => {
+            let known = catalogue::names().join(", ");
+            let why = format!(
+                "unknown system `{name}`; known: {known}, or a system file such as ./system.toml, or a URL"
+            );
+            return Err(Error::Plan(why));
+        }
+    };
+    Ok(Arc::new(Described::new(file, overrides)?))
+}

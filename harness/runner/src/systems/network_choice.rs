@@ -1,0 +1,100 @@
+//! Which network a plan gets.
+//!
+//! Proxies work on every machine, and leave the nodes within reach of other programs. So a plan gets the private
+//! network only if it needs one, or if its faults are more exact there.
+
+use std::io::ErrorKind;
+
+use nemesis::{Kind, Schedule};
+
+use crate::cluster::addresses::Links;
+use crate::cluster::interface::system::System;
+use crate::error::Error;
+use crate::paths::{find_program_of, is_program};
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::{NetworkKind, Plan};
+
+/// The part of a plan that is not possible with proxies.
+fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
+    let mut conditions = plan.schedule.iter().flat_map(Schedule::link_conditions);
+    if system.has_running_nodes() {
+        None
+    } else if system.needs_private_network() {
+        Some(system.name().to_owned())
+    } else if plan.capture {
+        Some("--capture".to_owned())
+    } else if plan.schedule.as_ref().is_some_and(Schedule::names_clients) {
+        Some("--schedule: a fault between clients and nodes".to_owned())
+    } else if overrides.targets.names_clients() {
+        Some("--nemesis: a fault between clients and nodes".to_owned())
+    } else if let Some(hidden) = conditions.find(|conditions| conditions.is_fine_on_connections()) {
+        Some(format!("--schedule: packets ({hidden})"))
+    } else {
+        plan.is_private().then(|| "--network private".to_owned())
+    }
+}
+
+/// Proxies only imitate the faults of packets, and at a shared address they must find out who has connected. But with
+/// an address for each link they can stop the messages of one direction alone, which finds more than a cut that also
+/// drops acknowledgements. And the programs of a system file may rely on loopback.
+fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
+    let has = |kind| plan.faults().as_slice().contains(&kind);
+    let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && system.accepts_any_network();
+    is_free && if has(Kind::Partition) { system.links() == Links::PerDestination } else { has(Kind::Packets) }
+}
+
+/// Why no network fits the plan.
+pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
+    let flag = match plan.network {
+        Some(NetworkKind::Proxy) => "--network proxy",
+        _ if plan.toxiproxy.is_some() => "--toxiproxy",
+        _ => return None,
+    };
+    Some(format!(
+        "{} needs a private network, so it cannot be combined with {flag}",
+        needs_private(plan, system, overrides)?
+    ))
+}
+
+/// Refuses a `--bin` that is no program, where a script would start it.
+fn refuses_missing_program(plan: &Plan) -> Result<(), Error> {
+    match &plan.bin {
+        Some(bin) if !is_program(&find_program_of(bin)) => {
+            Err(Error::Plan(format!("--bin {}: there is no such program", bin.display())))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Plan {
+    /// Decides on the [network](Plan::network), and for a private one [moves this process](private_net::enter) there.
+    /// Returns why proxies are used instead, if this machine allows no better.
+    pub fn enter_network(&mut self) -> Result<Option<String>, Error> {
+        self.enter_network_with(&Overrides::default())
+    }
+
+    /// The same, with what the user changes about roles.
+    pub fn enter_network_with(&mut self, overrides: &Overrides) -> Result<Option<String>, Error> {
+        let system = self.check_with(overrides)?;
+        let needs = needs_private(self, &*system, overrides);
+        if needs.is_none() && !prefers_private(self, &*system) {
+            return Ok(None);
+        }
+        refuses_missing_program(self)?;
+        let (network, note) = match (private_net::enter(), needs) {
+            (Ok(()), _) => (NetworkKind::Private, None),
+            (Err(source), _) if source.kind() != ErrorKind::Unsupported => {
+                return Err(Error::Machine { what: "the private network", source });
+            }
+            (Err(why), Some(what)) => {
+                return Err(Error::Plan(format!("{what} needs a private network, and {why}")));
+            }
+            (Err(why), None) => (
+                NetworkKind::Proxy,
+                Some(format!("using proxies instead of a private network, because {why}")),
+            ),
+        };
+        self.network = Some(network);
+        Ok(note)
+    }
+}

@@ -1,0 +1,18 @@
+//! Why a system file is refused.
+
+use std::fmt::Display;
+
+/// A mistake in a system file, or in one of its templates.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("line {line}: {message}")]
+pub struct ParseError {
+    line: usize,
+    message: String,
+}
+
+impl ParseError {
+    /// Lines are counted from 1.
+    pub(crate) fn new(line: usize, message: impl Display) -> ParseError {
+        ParseError { line, message: message.to_string() }
+    }
+}

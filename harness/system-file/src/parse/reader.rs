@@ -1,0 +1,198 @@
+//! Reads single values of a system file. Each error names the line.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::ops::Range;
+use std::time::Duration;
+
+use history::meant_by;
+use itertools::Itertools as _;
+use nemesis::Span;
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::ParseContext;
+use crate::description::{Check, Need};
+use crate::error::ParseError;
+use crate::files::{CommandLine, Files};
+use crate::placeholders::Known;
+
+/// The keys of a table, with their places in the file.
+pub(super) type Keys = BTreeMap<Spanned<String>, toml::Value>;
+
+/// The longest time limit. A longer one is surely a typing error.
+const MAX_TIMEOUT: Duration = Duration::from_hours(24);
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected \"tcp\", an address that begins with http://, or a command")]
+pub(super) enum CheckEntry {
+    Text(String),
+    Command(Vec<String>),
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected how to install it, or { check = [COMMAND], install = \"…\" }")]
+pub(super) enum NeedEntry {
+    Program(String),
+    Checked { check: Vec<String>, install: String },
+}
+
+/// One name, or several.
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a name in quotes, or a list of names")]
+pub(super) enum Names {
+    One(String),
+    Several(Vec<String>),
+}
+
+impl Names {
+    pub(super) fn as_slice(&self) -> &[String] {
+        match self {
+            Names::One(name) => std::slice::from_ref(name),
+            Names::Several(names) => names,
+        }
+    }
+}
+
+/// The value of an option or flag, which needs no quotes if it is a number or a boolean.
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a string, a number, true or false")]
+pub(super) enum Scalar {
+    Text(String),
+    Integer(i64),
+    Float(f64),
+    Boolean(bool),
+}
+
+impl Scalar {
+    pub(super) fn to_text(&self) -> String {
+        match self {
+            Scalar::Text(text) => text.clone(),
+            Scalar::Integer(number) => number.to_string(),
+            Scalar::Float(number) => number.to_string(),
+            Scalar::Boolean(flag) => flag.to_string(),
+        }
+    }
+}
+
+/// The text of a file, and what its values may refer to.
+pub(super) struct Reader<'a> {
+    pub(super) text: &'a str,
+    pub(super) files: &'a Files,
+    pub(super) context: &'a ParseContext,
+    pub(super) known: Known,
+}
+
+impl Reader<'_> {
+    pub(super) fn line(&self, span: &Range<usize>) -> usize {
+        let before = self.text.get(..span.start).unwrap_or(self.text);
+        before.matches('\n').count() + 1
+    }
+
+    pub(super) fn error(&self, span: Range<usize>, why: impl Display) -> ParseError {
+        ParseError::new(self.line(&span), why)
+    }
+
+    pub(super) fn toml<T: serde::de::DeserializeOwned>(&self) -> Result<T, ParseError> {
+        toml::from_str(self.text).map_err(|error| {
+            let span = error.span().unwrap_or_default();
+            // The message would repeat the value.
+            let before = self.text.get(..span.start).unwrap_or_default();
+            if before.trim_end_matches([' ', '=']).ends_with("password") {
+                return self.error(span, "the password must be a string in quotes");
+            }
+            let found = self.text.get(span.clone()).unwrap_or_default();
+            let expected = match error.message().strip_prefix("invalid type: ").unwrap_or_default() {
+                kind if kind.starts_with("map") => {
+                    "expected a list; each table of a list has [[two brackets]]".into()
+                }
+                kind if kind.starts_with("string") => {
+                    r#"expected a list such as ["./server", "{port}"]"#.into()
+                }
+                _ => format!("expected a list such as [{found}]"),
+            };
+            self.error(span, error.message().replace("expected a sequence", &expected))
+        })
+    }
+
+    /// Refuses a name that is not one of the known ones. `what` is "key", "role" or the like.
+    pub(super) fn check_name(
+        &self,
+        what: &str,
+        name: &str,
+        span: Range<usize>,
+        known: &[&str],
+    ) -> Result<(), ParseError> {
+        if known.contains(&name) {
+            return Ok(());
+        }
+        let near = meant_by(name, known).map_or_else(String::new, |near| format!("; did you mean `{near}`?"));
+        let known = if known.is_empty() { "none".to_owned() } else { known.iter().sorted().join(", ") };
+        Err(self.error(span, format!("unknown {what} `{name}`{near} (known: {known})")))
+    }
+
+    /// Checks the placeholders of a text.
+    pub(super) fn text(&self, text: Spanned<String>) -> Result<String, ParseError> {
+        self.known.check(text.get_ref()).map_err(|why| self.error(text.span(), why))?;
+        Ok(text.into_inner())
+    }
+
+    pub(super) fn command(&self, words: Spanned<Vec<String>>) -> Result<CommandLine, ParseError> {
+        let span = words.span();
+        let words = words.into_inner();
+        if words.first().is_none_or(String::is_empty) {
+            return Err(self.error(span, "a command must be a list: the program, followed by its arguments"));
+        }
+        words.iter().try_for_each(|word| self.known.check(word)).map_err(|why| self.error(span, why))?;
+        Ok(CommandLine { words, files: self.files.clone() })
+    }
+
+    pub(super) fn optional_command(
+        &self,
+        words: Option<Spanned<Vec<String>>>,
+    ) -> Result<Option<CommandLine>, ParseError> {
+        words.map(|words| self.command(words)).transpose()
+    }
+
+    pub(super) fn check(&self, entry: Spanned<CheckEntry>) -> Result<Check, ParseError> {
+        let span = entry.span();
+        match entry.into_inner() {
+            CheckEntry::Text(text) if text == "tcp" => Ok(Check::Tcp),
+            CheckEntry::Text(url) if url.starts_with("http://") => {
+                Ok(Check::Http(self.text(Spanned::new(span, url))?))
+            }
+            CheckEntry::Text(text) => {
+                let expected = "`tcp`, an address that begins with http://, or a command given as a list";
+                Err(self.error(span, format!("`{text}` must be {expected}")))
+            }
+            CheckEntry::Command(words) => Ok(Check::Command(self.command(Spanned::new(span, words))?)),
+        }
+    }
+
+    pub(super) fn timeout(&self, text: Option<&Spanned<String>>) -> Result<Option<Duration>, ParseError> {
+        let Some(text) = text else { return Ok(None) };
+        let span: Span = text.get_ref().parse().map_err(|why| self.error(text.span(), why))?;
+        if span.duration().is_zero() || span.duration() > MAX_TIMEOUT {
+            return Err(self.error(text.span(), "a time limit must be more than 0 and at most 24 hours"));
+        }
+        Ok(Some(span.duration()))
+    }
+
+    pub(super) fn needs(
+        &self,
+        entries: BTreeMap<String, Spanned<NeedEntry>>,
+    ) -> Result<Vec<Need>, ParseError> {
+        let mut needs = Vec::new();
+        for (name, entry) in entries {
+            let span = entry.span();
+            let (check, install) = match entry.into_inner() {
+                NeedEntry::Program(install) => (None, install),
+                NeedEntry::Checked { check, install } => {
+                    (Some(self.command(Spanned::new(span, check))?), install)
+                }
+            };
+            needs.push(Need { name, check, install });
+        }
+        Ok(needs)
+    }
+}

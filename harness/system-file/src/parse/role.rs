@@ -1,0 +1,316 @@
+//! Reads a role: a table `[role.NAME]`, or the top level of a file without roles.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::ops::Range;
+
+use itertools::Itertools as _;
+use nemesis::Kind;
+use serde::Deserialize;
+use system_url::{GivenLogin, is_url};
+use toml::Spanned;
+
+use super::reader::{CheckEntry, Names, NeedEntry, Reader, Scalar};
+use crate::description::{Check, DISK_FAULTS, NetworkKind, OptionSpec, RoleSpec, Runs};
+use crate::error::ParseError;
+use crate::node_limits::{MAX_NODES, NodeLimits};
+use crate::placeholders::Known;
+use crate::templates::Template;
+
+/// The keys that describe nodes. A file without roles has them at its top level.
+pub(super) const NODE_KEYS: [&str; 24] = [
+    "addresses",
+    "environment",
+    "faults",
+    "faults-by-name",
+    "join",
+    "leader",
+    "leaves-shared-memory",
+    "member",
+    "node-limits",
+    "nodes",
+    "one-port",
+    "peer-port",
+    "port",
+    "prepare",
+    "program",
+    "ready",
+    "refuses-root",
+    "set",
+    "set-as",
+    "setup",
+    "start",
+    "stop-signal",
+    "templates",
+    "unset",
+];
+/// The other keys of a role.
+pub(super) const ROLE_KEYS: [&str; 5] = ["after", "needs", "only-if", "protocol", "system"];
+/// The keys of a role that runs another system, which has the rest.
+pub(super) const SYSTEM_KEYS: [&str; 9] =
+    ["after", "faults", "leader", "nodes", "only-if", "ready", "set", "setup", "system"];
+
+/// The faults that need only signals and links, so that every system supports them.
+pub(super) const DEFAULT_FAULTS: [Kind; 5] =
+    [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Packets, Kind::Restart];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct RoleEntry {
+    start: Option<Spanned<Vec<String>>>,
+    system: Option<Spanned<String>>,
+    addresses: Option<Spanned<Names>>,
+    nodes: Option<Spanned<u16>>,
+    node_limits: Option<Spanned<NodeLimitsEntry>>,
+    program: Option<String>,
+    #[serde(default)]
+    join: Vec<String>,
+    stop_signal: Option<Spanned<String>>,
+    #[serde(default)]
+    refuses_root: bool,
+    #[serde(default)]
+    leaves_shared_memory: bool,
+    #[serde(default)]
+    unset: Vec<String>,
+    faults: Option<Vec<Spanned<String>>>,
+    #[serde(default)]
+    faults_by_name: Vec<Spanned<String>>,
+    pub(super) after: Option<Spanned<Names>>,
+    only_if: Option<Spanned<String>>,
+    protocol: Option<Spanned<String>>,
+    prepare: Option<Spanned<Vec<String>>>,
+    setup: Option<Spanned<Vec<String>>>,
+    ready: Option<Spanned<CheckEntry>>,
+    leader: Option<Spanned<CheckEntry>>,
+    #[serde(default)]
+    templates: Vec<Spanned<String>>,
+    member: Option<Spanned<String>>,
+    port: Option<Spanned<i64>>,
+    peer_port: Option<Spanned<i64>>,
+    #[serde(default)]
+    one_port: bool,
+    #[serde(default)]
+    pub(super) environment: BTreeMap<Spanned<String>, Spanned<String>>,
+    #[serde(default)]
+    set: BTreeMap<String, Scalar>,
+    set_as: Option<Vec<String>>,
+    #[serde(default)]
+    needs: BTreeMap<String, Spanned<NeedEntry>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table such as { allowed = \"1, 3-7\", why = \"…\" }")]
+struct NodeLimitsEntry {
+    allowed: Scalar,
+    #[serde(default)]
+    why: String,
+}
+
+impl RoleEntry {
+    pub(super) fn is_running(&self) -> bool {
+        self.addresses.is_some() || self.system.as_ref().is_some_and(|system| is_url(system.get_ref()))
+    }
+
+    /// Drops the keys that have another meaning at the top level of a file.
+    pub(super) fn at_top_level(self) -> RoleEntry {
+        RoleEntry { protocol: None, needs: BTreeMap::new(), ..self }
+    }
+}
+
+/// What a role depends on in the rest of its file.
+pub(super) struct FileFacts<'a> {
+    pub(super) protocol: &'a str,
+    /// None if the file has only one role.
+    pub(super) client_role: Option<&'a str>,
+    pub(super) login: &'a GivenLogin,
+    pub(super) network: Option<NetworkKind>,
+    /// Whether the harness can replace members, which it does through the API of etcd.
+    pub(super) has_membership: bool,
+    pub(super) default_nodes: u16,
+    pub(super) options: &'a BTreeMap<String, OptionSpec>,
+}
+
+impl Reader<'_> {
+    pub(super) fn role(
+        &self,
+        name: &str,
+        span: Range<usize>,
+        entry: RoleEntry,
+        file: &FileFacts<'_>,
+    ) -> Result<RoleSpec, ParseError> {
+        // Decide what the nodes run.
+        let mut protocol = entry.protocol.map(|name| self.probed_protocol(&name)).transpose()?;
+        let has_clients = file.client_role.is_none_or(|role| role == name);
+        let spoken = if has_clients { Some(file.protocol) } else { protocol };
+        let running = |addresses: &Names, span| {
+            self.running(addresses, span, spoken, file).map(|running| Runs::Already(Box::new(running)))
+        };
+        let runs = match (entry.start, entry.system, entry.addresses) {
+            (Some(start), ..) => Runs::Command(self.command(start)?),
+            (None, _, Some(addresses)) => running(addresses.get_ref(), addresses.span())?,
+            (None, Some(url), None) if is_url(url.get_ref()) => {
+                running(&Names::One(url.get_ref().clone()), url.span())?
+            }
+            (None, Some(system), None) => Runs::System(system.into_inner()),
+            (None, None, None) => {
+                let why = "missing field `start`: the command that starts a node, or `addresses` if the nodes already run";
+                return Err(self.error(span, why));
+            }
+        };
+
+        // Another system has defaults of its own.
+        let mut nodes = entry.nodes.map(|nodes| self.nodes(&nodes)).transpose()?;
+        let mut faults = entry
+            .faults
+            .map(|names| names.iter().map(|name| self.fault(name, file)).collect())
+            .transpose()?;
+        let mut node_limits =
+            entry.node_limits.map(|limits| self.node_limits(limits)).transpose()?.unwrap_or_default();
+        if matches!(runs, Runs::Command(_)) {
+            nodes.get_or_insert(node_limits.or_first(file.default_nodes));
+            faults.get_or_insert_with(|| DEFAULT_FAULTS.to_vec());
+        }
+        if let Runs::Already(running) = &runs {
+            let count = u16::try_from(running.url.hosts.len()).expect("a URL has few hosts");
+            node_limits = NodeLimits::exactly(count, "each node that already runs has one address");
+            nodes = Some(count);
+            faults = Some(Vec::new());
+            protocol = self.context.client(running.url.protocol());
+        }
+
+        let mut environment = BTreeMap::new();
+        for (variable, value) in entry.environment {
+            environment.insert(variable.into_inner(), self.text(value)?);
+        }
+        Ok(RoleSpec {
+            name: name.to_owned(),
+            line: self.line(&span),
+            is_implicit: span.is_empty(),
+            runs,
+            program: entry.program,
+            join: entry.join,
+            stop_signal: entry.stop_signal.map(|name| self.signal(&name)).transpose()?,
+            refuses_root: entry.refuses_root,
+            leaves_shared_memory: entry.leaves_shared_memory,
+            unset: entry.unset,
+            nodes,
+            node_limits,
+            faults,
+            faults_by_name: entry.faults_by_name.iter().map(|name| self.fault(name, file)).try_collect()?,
+            only_if: entry.only_if.map(|condition| self.condition(&condition, file.options)).transpose()?,
+            protocol,
+            prepare: self.optional_command(entry.prepare)?,
+            setup: self.optional_command(entry.setup)?,
+            ready: entry.ready.map(|ready| self.check(ready)).transpose()?,
+            leader: entry.leader.map(|leader| self.leader(leader)).transpose()?,
+            templates: entry.templates.iter().map(|name| self.template(name)).try_collect()?,
+            member: entry.member.map_or(Ok("{address}".to_owned()), |member| self.member(member))?,
+            port: entry.port.map(|port| self.port(&port, file.network)).transpose()?,
+            peer_port: entry.peer_port.map(|port| self.port(&port, file.network)).transpose()?,
+            one_port: entry.one_port,
+            environment,
+            set: entry.set.into_iter().map(|(name, value)| (name, value.to_text())).collect(),
+            set_as: entry.set_as.unwrap_or_else(|| vec!["--{name}".to_owned(), "{value}".to_owned()]),
+            needs: self.needs(entry.needs)?,
+        })
+    }
+
+    fn nodes(&self, nodes: &Spanned<u16>) -> Result<u16, ParseError> {
+        if (1..=MAX_NODES).contains(nodes.get_ref()) {
+            return Ok(*nodes.get_ref());
+        }
+        Err(self.error(nodes.span(), format!("the number of nodes must be between 1 and {MAX_NODES}")))
+    }
+
+    fn node_limits(&self, entry: Spanned<NodeLimitsEntry>) -> Result<NodeLimits, ParseError> {
+        let span = entry.span();
+        let NodeLimitsEntry { allowed, why } = entry.into_inner();
+        NodeLimits::parse(&allowed.to_text(), why).map_err(|why| self.error(span, why))
+    }
+
+    /// `INT` or `SIGINT`.
+    fn signal(&self, name: &Spanned<String>) -> Result<String, ParseError> {
+        let short = name.get_ref().trim_start_matches("SIG");
+        self.check_name("signal", short, name.span(), &["HUP", "INT", "QUIT", "TERM", "USR1", "USR2"])?;
+        Ok(format!("SIG{short}"))
+    }
+
+    /// Not every program notices a wrong clock, so that fault is no default.
+    fn fault(&self, name: &Spanned<String>, file: &FileFacts<'_>) -> Result<Kind, ParseError> {
+        let kind: Kind = name.get_ref().parse().map_err(|why| self.error(name.span(), why))?;
+        if kind == Kind::Membership && !file.has_membership {
+            return Err(self.error(
+                name.span(),
+                "the fault `membership` needs the protocol `etcd`, and a file without roles",
+            ));
+        }
+        let known = [&DEFAULT_FAULTS[..], &[Kind::Clock, Kind::Membership], DISK_FAULTS].concat();
+        if known.contains(&kind) {
+            return Ok(kind);
+        }
+        let known = known.iter().join(", ");
+        Err(self.error(
+            name.span(),
+            format!("the fault `{kind}` is not available in a system file (available: {known})"),
+        ))
+    }
+
+    /// `haproxy=on`.
+    fn condition(
+        &self,
+        text: &Spanned<String>,
+        options: &BTreeMap<String, OptionSpec>,
+    ) -> Result<(String, String), ParseError> {
+        let Some((name, value)) = text.get_ref().split_once('=') else {
+            return Err(self.error(text.span(), "expected an option and its value, such as \"proxy=on\""));
+        };
+        let (name, value) = (name.trim(), value.trim());
+        self.check_name("option", name, text.span(), &options.keys().map(String::as_str).collect_vec())?;
+        let values = options[name].values.iter().map(String::as_str).collect_vec();
+        if !values.is_empty() {
+            self.check_name("value", value, text.span(), &values)?;
+        }
+        Ok((name.to_owned(), value.to_owned()))
+    }
+
+    fn probed_protocol(&self, name: &Spanned<String>) -> Result<&'static str, ParseError> {
+        let known = self.context.clients().collect_vec();
+        self.check_name("protocol", name.get_ref(), name.span(), &known)?;
+        Ok(self.context.client(name.get_ref()).expect("the name was checked"))
+    }
+
+    fn leader(&self, entry: Spanned<CheckEntry>) -> Result<Check, ParseError> {
+        match entry.get_ref() {
+            CheckEntry::Text(text) if !text.starts_with("http://") => {
+                let expected = "an address that begins with http://, or a command given as a list";
+                Err(self.error(
+                    entry.span(),
+                    format!("`leader` must be {expected}; to assume a leader, use `primary`"),
+                ))
+            }
+            _ => self.check(entry),
+        }
+    }
+
+    fn template(&self, name: &Spanned<String>) -> Result<Template, ParseError> {
+        let refuse =
+            |why: &dyn Display| self.error(name.span(), format!("template {}: {why}", name.get_ref()));
+        let text = self.files.read(name.get_ref()).map_err(|error| refuse(&error))?;
+        Template::parse(name.get_ref(), text, &self.known).map_err(|error| refuse(&error))
+    }
+
+    fn member(&self, member: Spanned<String>) -> Result<String, ParseError> {
+        Known::check_member(member.get_ref()).map_err(|why| self.error(member.span(), why))?;
+        Ok(member.into_inner())
+    }
+
+    fn port(&self, port: &Spanned<i64>, network: Option<NetworkKind>) -> Result<u16, ParseError> {
+        match (u16::try_from(*port.get_ref()), network) {
+            (_, None | Some(NetworkKind::Proxy)) => {
+                Err(self.error(port.span(), "a fixed port needs `network = \"private\"`"))
+            }
+            (Ok(port @ 1..), _) => Ok(port),
+            _ => Err(self.error(port.span(), "a port must be between 1 and 65535")),
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Reads the parts of a system file that reach beyond the harness: nodes that already run, and faults of the user.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use nemesis::Kind;
+use serde::Deserialize;
+use system_url::{GivenLogin, Resolved, WrittenUrl, is_url};
+use toml::Spanned;
+
+use super::reader::{Keys, Names, Reader};
+use super::role::{FileFacts, NODE_KEYS, ROLE_KEYS};
+use crate::description::{FaultCommands, FaultSpec};
+use crate::error::ParseError;
+use crate::placeholders::Known;
+
+/// The keys of a role whose nodes already run.
+const RUNNING_KEYS: [&str; 9] =
+    ["addresses", "after", "environment", "leader", "member", "needs", "protocol", "ready", "setup"];
+
+/// Names that `--nemesis` or the lines of a history use already, beside those of faults.
+const RESERVED_NAMES: [&str; 6] = ["all", "invariants", "none", "restart-all", "roles", "upgrade"];
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with the commands `begin` and `heal`")]
+pub(super) struct FaultEntry {
+    begin: Spanned<Vec<String>>,
+    heal: Spanned<Vec<String>>,
+    effect: Option<Spanned<Vec<String>>>,
+    nodes: Option<String>,
+    #[serde(default)]
+    failover: bool,
+}
+
+impl Reader<'_> {
+    /// Returns whether the nodes of this table already run. If so, it refuses keys about their start, except `allowed`.
+    pub(super) fn check_keys_of_running(&self, keys: &Keys, allowed: &[&str]) -> Result<bool, ParseError> {
+        let has_url = keys.get("system").and_then(toml::Value::as_str).is_some_and(is_url);
+        if !keys.contains_key("addresses") && !has_url {
+            return Ok(false);
+        }
+        let is_about_start = |name: &str| {
+            let is_allowed =
+                RUNNING_KEYS.contains(&name) || allowed.contains(&name) || (has_url && name == "system");
+            !is_allowed && (NODE_KEYS.contains(&name) || ROLE_KEYS.contains(&name))
+        };
+        match keys.keys().find(|key| is_about_start(key.get_ref())) {
+            Some(key) => {
+                let (name, known) = (key.get_ref(), RUNNING_KEYS.join(", "));
+                Err(self.error(
+                    key.span(),
+                    format!("nodes that already run cannot have `{name}` (allowed: {known})"),
+                ))
+            }
+            None => Ok(true),
+        }
+    }
+
+    /// The nodes of `addresses`, which is a URL or a list. `protocol` is that of their role, if it has one.
+    pub(super) fn running(
+        &self,
+        addresses: &Names,
+        span: Range<usize>,
+        protocol: Option<&str>,
+        file: &FileFacts<'_>,
+    ) -> Result<Resolved, ParseError> {
+        let is_list = !matches!(addresses, Names::One(text) if is_url(text));
+        let url = if is_list {
+            WrittenUrl::of_addresses(protocol.unwrap_or("command"), addresses.as_slice())
+        } else {
+            WrittenUrl::parse(&addresses.as_slice()[0])
+        };
+        let url =
+            url.map_err(|why| self.error(span.clone(), why))?.relative_to(&self.files.folder("".as_ref()));
+        // A client program speaks whatever it likes.
+        if let Some(protocol) = protocol.filter(|protocol| ![url.protocol(), "command"].contains(protocol)) {
+            return Err(self.error(span, format!("this URL is not one of the protocol `{protocol}`")));
+        }
+
+        // The file's login is that of its protocol, or else that of the database for its invariants.
+        let has_own_client = ["http", "command"].contains(&file.protocol);
+        let has_login = if has_own_client { url.is_sql() } else { url.protocol() == file.protocol };
+        let given = if has_login { file.login.clone() } else { GivenLogin::default() };
+        if given.has_database() && !url.is_sql() {
+            return Err(
+                self.error(span, "`database` is only for SQL; the URL of Redis can end with a number")
+            );
+        }
+
+        // The default login of a list is that of nodes which the harness starts.
+        let environment = (self.context.environment)();
+        let resolved = if is_list {
+            let default = self.context.default_account(url.protocol()).unwrap_or_default();
+            url.resolve_list(&given, &environment, default)
+        } else {
+            url.resolve(&given, &environment)
+        };
+        resolved.map_err(|why| self.error(span, why))
+    }
+
+    pub(super) fn own_faults(
+        &self,
+        entries: BTreeMap<Spanned<String>, FaultEntry>,
+    ) -> Result<BTreeMap<String, FaultSpec>, ParseError> {
+        let mut faults = BTreeMap::new();
+        for (name, entry) in entries {
+            let text = name.get_ref();
+            Known::check_spelling(text).map_err(|why| self.error(name.span(), why))?;
+            let is_taken = text.parse::<Kind>().is_ok() || RESERVED_NAMES.contains(&text.as_str());
+            if is_taken || text.starts_with("heal-") || text.starts_with("await") {
+                let why =
+                    format!("the harness uses the name `{text}` itself; choose another, such as `my-{text}`");
+                return Err(self.error(name.span(), why));
+            }
+            let commands = FaultCommands {
+                begin: self.command(entry.begin)?,
+                heal: self.command(entry.heal)?,
+                effect: self.optional_command(entry.effect)?,
+            };
+            let line = self.line(&name.span());
+            faults.insert(
+                name.into_inner(),
+                FaultSpec { commands, nodes: entry.nodes, causes_failover: entry.failover, line },
+            );
+        }
+        Ok(faults)
+    }
+}

@@ -1,0 +1,211 @@
+//! What is read from system files, and what is refused.
+
+use std::path::Path;
+
+use super::*;
+use crate::parse::role::DEFAULT_FAULTS;
+
+const SMALLEST: &str =
+    "protocol = \"command\"\nstart = [\"./server\", \"{port}\"]\nclient = [\"./client\"]\n";
+
+fn parse(text: &str) -> Result<Description, String> {
+    let clients = vec![
+        ("etcd", None),
+        ("redis", None),
+        ("kurrent", None),
+        ("postgres", Some(Account::new("postgres", "postgres"))),
+        ("mysql", Some(Account::new("root", "test"))),
+    ];
+    let context = ParseContext::new(clients, vec!["private", "proxy"], Environment::default);
+    let files = Files::Folder(Path::new("/systems/my db").to_owned());
+    super::parse(text, &files, &context).map_err(|error| error.to_string())
+}
+
+#[test]
+fn file_needs_protocol_start_and_client() {
+    let file = parse(SMALLEST).unwrap();
+    assert_eq!((file.name.as_str(), file.roles[0].nodes, file.primary), ("my-db", Some(3), NodeId(1)));
+    assert_eq!(file.protocol, Speaks::Command(vec!["./client".to_owned()]));
+    assert_eq!(file.roles[0].faults, Some(DEFAULT_FAULTS.to_vec()));
+    assert!(parse("protocol = \"redis\"\nstart = [\"redis-server\"]").is_ok());
+}
+
+#[test]
+fn ops_and_arguments_may_have_capitals() {
+    let op = "op.bookSeat = { request = 'PUT /{bookingId}', arguments.bookingId = 'unique' }";
+    assert!(parse(&format!("protocol = 'http'\nstart = ['sh', '-c', 'echo ${{HOME}}']\n{op}")).is_ok());
+    let arguments = serde_json::json!({ "bookingId": 7 });
+    assert_eq!(crate::fill_arguments("/{bookingId}", &arguments, ToString::to_string), "/7");
+}
+
+#[test]
+fn login_is_the_usual_one_unless_given() {
+    let login = |text: &str| {
+        let login = parse(&format!("start = [\"db\"]\n{text}")).unwrap().login.unwrap();
+        [login.user, login.password.expose().to_owned(), login.database]
+    };
+    assert_eq!(login("protocol = \"mysql\""), ["root", "", "test"]);
+    let given = "protocol = \"postgres\"\nuser = \"root\"\npassword = \"p\"\ndatabase = \"defaultdb\"";
+    assert_eq!(login(given), ["root", "p", "defaultdb"]);
+    let error = parse("protocol = \"redis\"\nstart = [\"db\"]\nuser = \"a\"").unwrap_err();
+    assert_eq!(error, "line 3: login settings are only for the protocols postgres and mysql");
+}
+
+#[test]
+fn errors_name_the_line_and_the_nearest_match() {
+    for (more, said) in [
+        ("strt = 1", "line 4: unknown key `strt`; did you mean `start`? (known: about, "),
+        ("network = \"own\"", "line 4: unknown network `own` (known: any, private, proxy)"),
+        ("faults = ['membership']", "line 4: the fault `membership` needs the protocol `etcd`"),
+        ("node-limits = { allowed = '3-1' }", "line 4: `allowed` must list numbers or ranges"),
+        ("stop-signal = 'KILL'", "line 4: unknown signal `KILL`"),
+        ("unsupported.clok = 'no'", "line 4: unknown fault `clok`"),
+        ("port = 80", "line 4: a fixed port needs `network = "),
+        ("port = 0\nnetwork = \"private\"", "line 4: a port must be between 1"),
+        ("nodes = 99", "line 4: the number of nodes must be between 1 and 15"),
+        ("nodes = \"3\"", "line 4: "),
+        ("password = 1234", "line 4: the password must be a string in quotes"),
+        ("path = 7", "line 4: invalid type: integer `7`, expected a list such as [7]"),
+        (
+            "[invariant]",
+            "line 4: invalid type: map, expected a list; each table of a list has [[two brackets]]",
+        ),
+        ("ready = \"udp\"", "line 4: `udp` must be `tcp`, an address"),
+        (
+            "ready = [\"pg_isready\", \"{prt}\"]",
+            "line 4: unknown placeholder `{prt}`; did you mean `{port}`?",
+        ),
+        ("faults = [\"kil\"]", "line 4: "),
+        (
+            "faults = [\"wipe\"]",
+            "line 4: the fault `wipe` is not available in a system file (available: partition, ",
+        ),
+        ("primary = \"m1\"", "line 4: nodes are named n1 to n15"),
+        ("name = \"a/b\"", "line 4: a name may contain only"),
+        ("setup = []", "line 4: a command must be a list"),
+        ("environment = { A = \"{nod}\" }", "line 4: unknown placeholder `{nod}`; did you mean `{node}`?"),
+        ("= 3", "line 4: "),
+        ("leader = 'n1'", "line 4: `leader` must be an address"),
+        ("templates = ['db.conf']", "line 4: template db.conf: "),
+        ("timeouts = { op = '0s' }", "line 4: a time limit must be more than 0"),
+        ("timeouts = { stat = '1s' }", "line 4: unknown field `stat`"),
+        ("defaults = { isolaton = 'x' }", "line 4: unknown flag `isolaton`; did you mean `isolation`?"),
+        ("options.port = { default = 1 }", "line 4: `port` is a placeholder already"),
+        ("options.sync = { default = 'no', values = ['on'] }", "line 4: the default `no` is not one of"),
+    ] {
+        let error = parse(&format!("{SMALLEST}{more}\n")).unwrap_err();
+        assert!(error.starts_with(said), "{more}: {error}");
+    }
+    for (text, said) in [
+        ("start = [\"x\"]", "line 1: missing field `protocol`"),
+        ("start = [\"x\"]\nprotocol = \"command\"", "line 2: `command` needs a `client`"),
+        ("start = [\"x\"]\nprotocol = \"etcd\"\nclient = [\"y\"]", "line 3: `client` is only for"),
+        (
+            "start = [\"x\"]\nprotocol = \"oracle\"",
+            "line 2: unknown protocol `oracle` (known: command, etcd, redis, kurrent, postgres, mysql, http)",
+        ),
+    ] {
+        let error = parse(text).unwrap_err();
+        assert!(error.starts_with(said), "{text}: {error}");
+    }
+}
+
+const ROLES: &str = "\
+protocol = 'redis'
+connect-to = 'app'
+options.cache = { default = 'off', values = ['off', 'on'] }
+[role.app]
+start = ['app', '{db.address}']
+after = 'db'
+[role.db]
+start = ['db']
+";
+
+#[test]
+fn roles_are_in_the_order_of_their_start() {
+    let file = parse(ROLES).unwrap();
+    assert_eq!(file.roles.iter().map(|role| role.name.as_str()).collect_vec(), ["db", "app"]);
+    assert_eq!(file.network, Some(NetworkKind::Private));
+}
+
+#[test]
+fn mistakes_with_roles_name_their_line() {
+    for (from, to, expected) in [
+        ("after = 'db'", "after = 'bd'", "line 6: unknown role `bd`"),
+        (
+            "start = ['db']",
+            "start = ['db']\nafter = 'app'",
+            "line 6: roles wait for each other, so none can start: app after db after app",
+        ),
+        ("connect-to = 'app'", "connect-to = 'web.leader'", "line 2: unknown role `web` (known: app, db)"),
+        ("connect-to = 'app'", "", "line 1: missing field `connect-to`"),
+        ("connect-to = 'app'", "nodes = 3", "line 2: in a file with roles, `nodes` belongs to a [role.NAME]"),
+        ("connect-to = 'app'", "network = 'proxy'", "line 2: a file with roles needs the private network"),
+        ("{db.address}", "{store.address}", "line 5: unknown role in `{store.address}`"),
+        ("start = ['db']", "nodes = 1", "line 7: missing field `start`"),
+        ("start = ['db']", "strat = ['db']", "line 8: unknown key `strat`; did you mean `start`?"),
+        (
+            "start = ['db']",
+            "start = ['db']\nagree = ['true']",
+            "line 9: `agree` must come before the first table",
+        ),
+        ("start = ['db']", "system = 'redis'\nport = 1", "line 9: a role with `system` cannot have `port`"),
+        ("after = 'db'", "only-if = 'cache=yes'", "line 6: unknown value `yes`"),
+        (
+            "after = 'db'",
+            "only-if = 'cache=on'",
+            "line 2: `connect-to` must end with a role that has no `only-if`",
+        ),
+        ("[role.app]", "[role.all]", "line 4: a role cannot be named `all`"),
+    ] {
+        let error = parse(&ROLES.replace(from, to)).unwrap_err();
+        assert!(error.starts_with(expected), "{to}: {error}");
+    }
+}
+
+#[test]
+fn key_below_environment_gets_a_warning() {
+    let warnings = |more: &str| parse(&format!("{SMALLEST}{more}")).unwrap().warnings;
+    let misplaced = warnings("[environment]\nHOME = '/'\nnetwork = 'private'");
+    assert!(
+        matches!(&misplaced[..], [only] if only.starts_with("line 6: `network` is below")),
+        "{misplaced:?}"
+    );
+    assert_eq!(warnings("environment = { user = 'me' }"), [""; 0]);
+}
+
+#[test]
+fn mistakes_in_ops_and_invariants_are_refused() {
+    let file =
+        |protocol: &str, rest: &str| parse(&format!("protocol = '{protocol}'\nstart = ['app']\n{rest}"));
+    let get = |rest: &str| file("http", &format!("[op.a]\nrequest = 'GET /'\n{rest}"));
+    assert!(get("").unwrap().application.ops["a"].only_reads);
+    for (result, words) in [
+        (file("http", ""), "line 1: the protocol `http` needs at least one table"),
+        (file("redis", "[op.a]"), "needs the protocol http, postgres, mysql or command"),
+        (file("http", "[op.a]\nrequest = '/a'"), "line 4: `request` must be a method and a path"),
+        (file("http", "[op.a]\nrequest = 'GET /{id}'"), "line 4: unknown argument `id`"),
+        (
+            file("postgres", "[op.a]\narguments.id = 'unique'\nsql = \"SELECT '{id}'\""),
+            "must not be within quotes",
+        ),
+        (file("postgres", "[op.a]\nsql = ['SELECT 1', '/* now */ commit']"), "`COMMIT` is not allowed"),
+        (file("mysql", "[op.a]\nsql = 'SELECT 1; SELECT 2'"), "several statements as a list"),
+        (get("body = { n = '{seatId}' }"), "unknown argument `seatId`"),
+        (get("[[invariant]]\nname = 'x'\nmodel = ['c']\nkey = 'k'"), "the op `a` has no argument `k`"),
+        (get("wieght = 1"), "line 5: unknown key `wieght`; did you mean `weight`?"),
+        (get("body = { n = ['{m}'] }"), "unknown argument `m`"),
+        (get("ok = [200]\nfail = [200]"), "line 6: the status 200 is listed twice"),
+        (get("arguments.n = { min = 2, max = 1 }"), "`min` is greater than `max`"),
+        (get("arguments.n = { min = 2 }"), "expected \"unique\", { min"),
+        (get("arguments.n.earlier = 'b.id'"), "unknown op `b`"),
+        (get("arguments.n.earlier = 'a.id'"), "would never run"),
+        (get("final = true"), "at least one op needs a `weight`"),
+        (get("[[invariant]]\nname = 'x'"), "line 6: an invariant needs exactly one of"),
+        (get("[[invariant]]\nname = 'x'\ncommand = ['c']\nevery = '1s'"), "only for an invariant with `sql`"),
+        (file("redis", "[[invariant]]\nname = 'x'\ncommand = ['c']"), "needs ops of your own"),
+    ] {
+        let error = result.unwrap_err();
+        assert!(error.contains(words), "{error}");
+    }
+}

@@ -1,0 +1,324 @@
+//! Placeholders in the commands and templates of a system file, such as `{port}` and `{etcd.addresses}`.
+//!
+//! A brace that does not begin a name in braces is left as it is, so an argument can contain JSON.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use history::meant_by;
+use itertools::Itertools as _;
+use nemesis::NodeId;
+use system_url::Host;
+
+/// The placeholders that need only a node and an address. `member` can have these.
+const OF_ADDRESS: [&str; 6] = ["address", "host", "index", "node", "number", "port"];
+/// Where all other nodes reach this one.
+const ADVERTISED: [&str; 4] =
+    ["advertised-address", "advertised-host", "advertised-port", ADVERTISED_SECOND_PORT];
+pub(crate) const ADVERTISED_SECOND_PORT: &str = "advertised-second-port";
+/// The other placeholders of a node, beside `{n1}`, `{n2}` and so on.
+const OF_NODE: [&str; 15] = [
+    "addresses",
+    "clients",
+    "cluster",
+    "config",
+    "data",
+    "first",
+    "history",
+    "members",
+    "nodes",
+    "peer-address",
+    "peer-port",
+    "peers",
+    "program",
+    "second-port",
+    "workload",
+];
+/// What can follow the name of a role.
+const OF_ROLE: [&str; 6] = ["address", "addresses", "host", "members", "nodes", "port"];
+/// What can follow `each.` in a template.
+const OF_EACH: [&str; 8] =
+    ["address", "host", "index", "node", "number", "peer-address", "peer-port", "port"];
+
+/// The value of each placeholder.
+#[derive(Clone, Debug, Default)]
+pub struct Placeholders(BTreeMap<String, String>);
+
+impl Placeholders {
+    /// The values for a node at this address. `index` counts the nodes of its role, from 1.
+    pub fn of_address(node: NodeId, index: usize, address: SocketAddr) -> Placeholders {
+        let mut values = Placeholders::default();
+        values.set_address(&address.into());
+        values.set("index", index);
+        values.set("node", node);
+        values.set("number", node.0);
+        values
+    }
+
+    /// Sets `{address}`, `{host}` and `{port}`.
+    pub fn set_address(&mut self, address: &Host) {
+        self.set("address", address);
+        self.set("host", &address.name);
+        self.set("port", address.port);
+    }
+
+    /// Sets one value.
+    pub fn set(&mut self, name: &str, value: impl std::fmt::Display) {
+        self.0.insert(name.to_owned(), value.to_string());
+    }
+
+    /// Adds the values of `other`, with a prefix before each name.
+    pub fn add(&mut self, prefix: &str, other: &Placeholders) {
+        self.0.extend(other.0.iter().map(|(name, value)| (format!("{prefix}{name}"), value.clone())));
+    }
+
+    /// The text with all placeholders replaced. Values are not searched for placeholders again.
+    pub fn fill(&self, text: &str) -> String {
+        let mut out = String::with_capacity(text.len());
+        let mut rest = text;
+        while let Some((before, name, after)) = next(rest) {
+            out.push_str(before);
+            match self.0.get(name) {
+                Some(value) => out.push_str(value),
+                None => out.extend(["{", name, "}"]),
+            }
+            rest = after;
+        }
+        out + rest
+    }
+
+    /// All values as environment variables, such as `HARNESS_PEER_PORT`. A shell can quote these.
+    pub fn variables(&self) -> impl Iterator<Item = (String, &str)> {
+        self.0.iter().map(|(name, value)| {
+            let name = name.to_ascii_uppercase().replace(['-', '.'], "_");
+            (format!("HARNESS_{name}"), value.as_str())
+        })
+    }
+}
+
+/// Why a name or a placeholder is refused.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum BadName {
+    #[error("the name `{0}` may contain only lower-case letters, digits, - and _")]
+    Spelling(String),
+    #[error("the name `{0}` may contain only letters, digits, - and _")]
+    SpellingInOp(String),
+    #[error("`{0}` is a placeholder already; choose another name")]
+    Taken(String),
+    #[error("`--set` cannot change an option named `{0}`, which is a flag; choose another name")]
+    Flag(String),
+    #[error("`{{{0}}}` repeats a line, so only a template can have it")]
+    EachOutsideTemplate(String),
+    #[error("a line can be repeated for the nodes of one role only")]
+    EachOfSeveralRoles,
+    #[error("unknown role in `{{{placeholder}}}` (known: {known})")]
+    UnknownRole { placeholder: String, known: String },
+    /// `hint` is empty, or names the nearest match.
+    #[error("unknown placeholder `{{{placeholder}}}`{hint} (known: {known})")]
+    UnknownPlaceholder { placeholder: String, hint: String, known: String },
+}
+
+/// The names that a file adds to the placeholders.
+#[derive(Default)]
+pub(crate) struct Known {
+    roles: Vec<String>,
+    options: Vec<String>,
+}
+
+impl Known {
+    pub(crate) fn new(roles: Vec<String>, options: Vec<String>) -> Known {
+        Known { roles, options }
+    }
+
+    /// Refuses a name that cannot be written in a placeholder.
+    pub(crate) fn check_spelling(name: &str) -> Result<(), BadName> {
+        if !name.is_empty() && name.chars().all(|letter| is_of_name(letter) && letter != '.') {
+            return Ok(());
+        }
+        Err(BadName::Spelling(name.to_owned()))
+    }
+
+    /// The same for an op or its argument. These may have capitals, as the names of many APIs do.
+    pub(crate) fn check_spelling_in_op(name: &str) -> Result<(), BadName> {
+        Known::check_spelling(&name.to_ascii_lowercase()).map_err(|_| BadName::SpellingInOp(name.to_owned()))
+    }
+
+    /// Refuses a name that cannot be written in a placeholder, or that is a placeholder already.
+    pub(crate) fn check_new_name(name: &str) -> Result<(), BadName> {
+        if built_in().contains(&name) || node_number(name).is_some() {
+            return Err(BadName::Taken(name.to_owned()));
+        }
+        if ["bug", "disk"].contains(&name) {
+            return Err(BadName::Flag(name.to_owned()));
+        }
+        Known::check_spelling(name)
+    }
+
+    pub(crate) fn check_member(text: &str) -> Result<(), BadName> {
+        let unknown = names(text).find(|name| !OF_ADDRESS.contains(name) && !name.contains(['.', '_']));
+        unknown.map_or(Ok(()), |name| Err(unknown_placeholder(name, "", &OF_ADDRESS)))
+    }
+
+    /// Refuses a text with a placeholder that has no value.
+    pub(crate) fn check(&self, text: &str) -> Result<(), BadName> {
+        for name in names(text) {
+            if each_role(name).is_some() {
+                return Err(BadName::EachOutsideTemplate(name.to_owned()));
+            }
+            self.check_name(name)?;
+        }
+        Ok(())
+    }
+
+    /// The same for a line of a template. `${name}` is common in configuration files, so it may be unknown.
+    pub(crate) fn check_template(&self, line: &str) -> Result<(), BadName> {
+        for name in names(line).filter(|name| !line.contains(&format!("${{{name}}}"))) {
+            match each_role(name) {
+                Some((role, _)) if !role.is_empty() && !self.has_role(role) => {
+                    return Err(self.unknown_role(name));
+                }
+                Some((_, field)) if !OF_EACH.contains(&field) => {
+                    return Err(unknown_placeholder(field, &name[..name.len() - field.len()], &OF_EACH));
+                }
+                Some(_) => {}
+                None => self.check_name(name)?,
+            }
+        }
+        if names(line).filter_map(each_role).map(|(role, _)| role).all_equal() {
+            Ok(())
+        } else {
+            Err(BadName::EachOfSeveralRoles)
+        }
+    }
+
+    fn check_name(&self, name: &str) -> Result<(), BadName> {
+        if let Some((role, field)) = name.split_once('.') {
+            return match self.has_role(role) {
+                true if OF_ROLE.contains(&field) => Ok(()),
+                true => Err(unknown_placeholder(field, &format!("{role}."), &OF_ROLE)),
+                false if !self.roles.is_empty() && OF_ROLE.contains(&field) => Err(self.unknown_role(name)),
+                // Such as `{self.name}` in a line of Python.
+                false => Ok(()),
+            };
+        }
+        let mut known = built_in();
+        known.extend(self.options.iter().map(String::as_str));
+        let is_other_syntax = name.contains('_') && meant_by(name, &known[built_in().len()..]).is_none();
+        if known.contains(&name) || node_number(name).is_some() || is_other_syntax {
+            return Ok(());
+        }
+        known.push("n1");
+        Err(unknown_placeholder(name, "", &known))
+    }
+
+    fn has_role(&self, name: &str) -> bool {
+        self.roles.iter().any(|role| role == name)
+    }
+
+    fn unknown_role(&self, placeholder: &str) -> BadName {
+        let known = if self.roles.is_empty() { "none".to_owned() } else { self.roles.join(", ") };
+        BadName::UnknownRole { placeholder: placeholder.to_owned(), known }
+    }
+}
+
+fn built_in() -> Vec<&'static str> {
+    [&OF_ADDRESS[..], &ADVERTISED, &OF_NODE].concat()
+}
+
+fn unknown_placeholder(name: &str, prefix: &str, known: &[&str]) -> BadName {
+    let hint = meant_by(name, known)
+        .map_or_else(String::new, |near| format!("; did you mean `{{{prefix}{near}}}`?"));
+    let known = known.iter().sorted().map(|name| format!("{{{prefix}{name}}}")).join(" ");
+    BadName::UnknownPlaceholder { placeholder: format!("{prefix}{name}"), hint, known }
+}
+
+/// The role and the field of `db.each.host`. The role is empty for `each.host`.
+pub(crate) fn each_role(name: &str) -> Option<(&str, &str)> {
+    match name.strip_prefix("each.") {
+        Some(field) => Some(("", field)),
+        None => name.split_once(".each."),
+    }
+}
+
+/// The names of the placeholders in a command or a template. `${HOME}` is none.
+pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
+    names_in_op(text).filter(|name| name.chars().all(is_of_name))
+}
+
+/// The names of the placeholders in the request or the statement of an op.
+pub(crate) fn names_in_op(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let (_, name, after) = next(text)?;
+        text = after;
+        Some(name)
+    })
+}
+
+/// The number of the node that a placeholder names: 3 for `n3`.
+pub fn node_number(name: &str) -> Option<u16> {
+    name.strip_prefix('n')?.parse().ok()
+}
+
+/// Whether this placeholder is the address by which all nodes know this one.
+pub(crate) fn is_advertised(name: &str) -> bool {
+    ADVERTISED.contains(&name)
+}
+
+fn is_of_name(letter: char) -> bool {
+    letter.is_ascii_lowercase() || letter.is_ascii_digit() || "-_.".contains(letter)
+}
+
+/// The first placeholder, with the text before and after it.
+fn next(text: &str) -> Option<(&str, &str, &str)> {
+    let mut from = 0;
+    loop {
+        let open = from + text[from..].find('{')?;
+        let inside = &text[open + 1..];
+        if let Some(length @ 1..) = inside.find(|letter: char| !is_of_name(letter.to_ascii_lowercase()))
+            && inside[length..].starts_with('}')
+        {
+            return Some((&text[..open], &inside[..length], &inside[length + 1..]));
+        }
+        from = open + 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn known() -> Known {
+        Known::new(vec!["db".to_owned()], vec!["sync_mode".to_owned()])
+    }
+
+    #[test]
+    fn placeholders_are_replaced_and_other_braces_stay() {
+        let values = Placeholders::of_address(NodeId(2), 1, ([127, 0, 0, 1], 7001).into());
+        assert_eq!(values.fill("{node}: http://{host}:{port}/{{number}"), "n2: http://127.0.0.1:7001/{2");
+        let other_syntax = r#"{"a": {"b": 1}, "{}": "{x y}"} f"{self.name} {line_count}""#;
+        assert_eq!(values.fill(other_syntax), other_syntax);
+        assert_eq!(known().check(other_syntax), Ok(()));
+    }
+
+    #[test]
+    fn unknown_placeholder_is_refused_with_the_nearest_match() {
+        for (text, expected) in [
+            ("--data={dta}", "unknown placeholder `{dta}`; did you mean `{data}`? (known: {address} "),
+            ("{sync_mod}", "unknown placeholder `{sync_mod}`; did you mean `{sync_mode}`?"),
+            ("{db.hots}", "unknown placeholder `{db.hots}`; did you mean `{db.host}`?"),
+            ("{etcd.members}", "unknown role in `{etcd.members}` (known: db)"),
+            ("{db.each.host}", "`{db.each.host}` repeats a line, so only a template"),
+        ] {
+            let error = known().check(text).unwrap_err().to_string();
+            assert!(error.starts_with(expected), "{text}: {error}");
+        }
+        assert_eq!(known().check("{n3} {sync_mode} {db.addresses}"), Ok(()));
+    }
+
+    #[test]
+    fn variables_are_named_for_a_shell() {
+        let mut values = Placeholders::default();
+        values.set("my-db.host", "a b");
+        assert_eq!(values.variables().collect_vec(), [("HARNESS_MY_DB_HOST".to_owned(), "a b")]);
+    }
+}

@@ -1,0 +1,50 @@
+//! `etcdctl`, which has a variable for each flag. The hosts of a URL are its `--endpoints`.
+
+use super::Client;
+use crate::environment::Environment;
+use crate::error::Problem;
+use crate::settings::Meaning::{Chooses, Harmless, Only, Sets, Unsupported};
+use crate::settings::{Key, Parameter, Settings, parameter, variable};
+
+pub(crate) static ETCD: Client = Client {
+    parameters: PARAMETERS,
+    complete,
+    complete_tls,
+    password_sources: "ETCDCTL_USER or ETCDCTL_PASSWORD",
+};
+
+const PARAMETERS: &[Parameter] = &[
+    variable("password", "ETCDCTL_PASSWORD", Sets(Key::Password)),
+    variable("discovery-srv", "ETCDCTL_DISCOVERY_SRV", Unsupported),
+    variable("auth-jwt-token", "ETCDCTL_AUTH_JWT_TOKEN", Unsupported),
+    variable(
+        "insecure-transport",
+        "ETCDCTL_INSECURE_TRANSPORT",
+        Chooses(Key::Mode, &[("true", ""), ("false", "verify-full"), ("1", ""), ("0", "verify-full")]),
+    ),
+    parameter("command-timeout dial-timeout keepalive-time keepalive-timeout", Harmless),
+];
+
+const TLS_VARIABLES: &[Parameter] = &[
+    variable("", "ETCDCTL_CACERT", Sets(Key::Ca)),
+    variable("", "ETCDCTL_CERT", Sets(Key::Certificate)),
+    variable("", "ETCDCTL_KEY", Sets(Key::CertificateSecret)),
+    variable("", "ETCDCTL_INSECURE_SKIP_TLS_VERIFY", Only(&["false", "0"])),
+];
+
+fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
+    settings.add_missing(Settings::of_variables(PARAMETERS, environment)?);
+    if let Some(login) = environment.variable("ETCDCTL_USER") {
+        let (user, password) = login.split_once(':').unwrap_or((&login, ""));
+        settings.set_default(Key::User, user);
+        if settings.password.is_none() && settings.get(Key::User) == Some(user) {
+            settings.set(Key::Password, password);
+        }
+    }
+    Ok(())
+}
+
+fn complete_tls(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
+    settings.add_missing(Settings::of_variables(TLS_VARIABLES, environment)?);
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! Why a URL is refused. No variant has a part of the URL's text, since that could be the password.
+
+use std::io;
+use std::path::PathBuf;
+
+/// Why a URL cannot be used. The message is safe to print.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct UrlError(#[from] Problem);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Problem {
+    // The value of `--system`.
+    #[error("this URL cannot be used: {0}")]
+    Unusable(Box<UrlError>),
+    #[error("the system is neither a file that exists nor a URL such as postgres://USER@HOST/DATABASE")]
+    NeitherFileNorUrl,
+
+    // The syntax.
+    #[error("expected a URL such as postgres://USER@HOST/DATABASE")]
+    NotAUrl,
+    #[error("its scheme is not known (known: {known})")]
+    UnknownScheme { known: String },
+    #[error("it can be read in two ways; write `@` as %40 and `/` as %2F, except where they end a part")]
+    Ambiguous,
+    #[error("an escape does not stand for text; write `%` as %25")]
+    BadEscape,
+    #[error("{scheme}:// has no user")]
+    UnexpectedUser { scheme: &'static str },
+    #[error("{scheme}:// has no path")]
+    UnexpectedPath { scheme: &'static str },
+    #[error("the database of Redis is a number")]
+    RedisDatabase,
+    #[error("a password is inside another part; parameters begin with `?`, and `&` joins them")]
+    StrayPassword,
+    #[error("write the colon before a password as it is, and a user with a colon as `?user=`")]
+    ColonInUser,
+    #[error("it must name a user")]
+    NoUser,
+
+    // Hosts.
+    #[error("the client `{protocol}` cannot use a system that already runs")]
+    NoScheme { protocol: String },
+    #[error("a list has only HOST:PORT; for more, give one URL with all hosts")]
+    UrlInList,
+    #[error("one of the hosts is not an address such as db.example:5432")]
+    NotAnAddress,
+    #[error("a port in the URL or the environment is not between 1 and 65535")]
+    BadPort,
+    #[error("at most {max} addresses are possible")]
+    TooManyHosts { max: usize },
+    #[error("there are {ports} ports for {hosts} hosts")]
+    PortCount { ports: usize, hosts: usize },
+    #[error("`hostaddr` or PGHOSTADDR differs from the host; give only one of them")]
+    HostAddressDiffers,
+    #[error("a socket needs its whole path, as in unix:///run/redis.sock")]
+    RelativeSocket,
+    #[error("a socket needs its path, and no host other than localhost")]
+    NoSocket,
+    #[error("a Unix socket cannot be mixed with TCP or TLS")]
+    MixedSockets,
+
+    // Parameters, variables and option files.
+    #[error("its parameter number {number} is not known; did you mean `{meant}=`?")]
+    MisspeltParameter { number: usize, meant: String },
+    #[error("its parameter number {number} is not known; in a password, write `&` as %26")]
+    UnknownParameter { number: usize },
+    #[error("the parameter `{name}` contradicts an earlier part")]
+    Contradiction { name: &'static str },
+    #[error("the parameter `{name}` {why}")]
+    Parameter { name: &'static str, why: BadValue },
+    #[error("the variable {name} {why}")]
+    Variable { name: &'static str, why: BadValue },
+    #[error("the option `{name}` in {} {why}", file.display())]
+    FileOption { name: &'static str, file: PathBuf, why: BadValue },
+    #[error("{}: {why}", file.display())]
+    UnreadableFile { file: PathBuf, why: io::Error },
+    #[error("{}: option files include each other more than {max} times", file.display())]
+    IncludeDepth { file: PathBuf, max: usize },
+    #[error("the password file has different passwords for its hosts; a run needs one for all")]
+    SeveralPasswords,
+    #[error("~/.mylogin.cnf is encrypted, so the URL must have the user, the host and the port")]
+    EncryptedLoginFile,
+
+    // TLS.
+    #[error("it names certificates, but TLS is off; rediss, etcds and https mean TLS")]
+    CertificatesWithoutTls,
+    #[error("the mode of TLS contradicts the scheme; rediss, etcds and https mean TLS")]
+    ModeContradictsScheme,
+    #[error("the parameter `{name}` contradicts an earlier one about TLS")]
+    ContradictoryTls { name: &'static str },
+    #[error("channel_binding=require needs TLS: add sslmode=verify-full")]
+    BindingWithoutTls,
+    #[error("a client certificate needs both `cert` and `key`")]
+    IncompleteCertificate,
+    #[error("verify-ca is not available for MySQL: the certificate must name the host")]
+    VerifyCaForMySql,
+    #[error("verify-ca needs the authority's file: ca=FILE")]
+    VerifyCaWithoutCa,
+    #[error("{} revokes certificates, which is not supported", file.display())]
+    RevocationList { file: PathBuf },
+}
+
+/// Why a parameter cannot have its value. The message continues a sentence that begins with the parameter's name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BadValue {
+    #[error("must be one of {choices}")]
+    Choice { choices: String },
+    #[error("must be one of {choices}: TLS is verified or off")]
+    TlsMode { choices: String },
+    #[error("is supported only with the value {}", values.join(" or "))]
+    Only { values: &'static [&'static str] },
+    #[error("is not supported, and cannot be ignored safely")]
+    Unsupported,
+}

@@ -1,0 +1,91 @@
+//! The parts of a login.
+
+use std::fmt;
+
+/// A user with a password, and the database that its clients use. An empty part is not sent.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Account {
+    /// The name of the user.
+    pub user: String,
+    /// The password of the user.
+    pub password: Password,
+    /// The name of the database.
+    pub database: String,
+}
+
+impl Account {
+    /// An account without a password.
+    pub fn new(user: &str, database: &str) -> Account {
+        Account { user: user.to_owned(), password: Password::default(), database: database.to_owned() }
+    }
+}
+
+/// The parts of a login that a system file or a flag gives.
+#[derive(Clone, Debug, Default)]
+pub struct GivenLogin {
+    pub(crate) user: Option<String>,
+    pub(crate) password: Option<Password>,
+    pub(crate) database: Option<String>,
+}
+
+impl GivenLogin {
+    /// A login with these parts.
+    pub fn new(user: Option<String>, password: Option<Password>, database: Option<String>) -> GivenLogin {
+        GivenLogin { user, password, database }
+    }
+
+    /// Whether it names a database.
+    pub fn has_database(&self) -> bool {
+        self.database.is_some()
+    }
+
+    /// These parts, and the others of `default`.
+    pub fn over(&self, default: Account) -> Account {
+        Account {
+            user: self.user.clone().unwrap_or(default.user),
+            password: self.password.clone().unwrap_or(default.password),
+            database: self.database.clone().unwrap_or(default.database),
+        }
+    }
+}
+
+/// What a URL can add to the login at PostgreSQL. An empty text is not sent.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Startup {
+    /// Flags for the server, such as `-c search_path=scratch`.
+    pub options: String,
+    /// The name under which the server lists the connection.
+    pub application_name: String,
+    /// Whether the server must prove that it both knows the password and is the other end of the TLS connection.
+    pub binds_channel: bool,
+}
+
+/// A password. It cannot be printed or serialized by accident.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct Password(String);
+
+impl Password {
+    /// Its text, to send it to a server.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+
+    /// Whether there is no password.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl From<String> for Password {
+    fn from(text: String) -> Password {
+        Password(text)
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password(…)")
+    }
+}

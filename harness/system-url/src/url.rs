@@ -1,0 +1,228 @@
+//! A URL that leaves nothing open.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use itertools::Itertools as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::environment::Environment;
+use crate::error::{Problem, UrlError};
+use crate::host::Host;
+use crate::login::{Account, GivenLogin, Password, Startup};
+use crate::scheme::Scheme;
+use crate::settings::{Key, Settings};
+use crate::written::WrittenUrl;
+
+/// What is encoded in a part of a URL.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const RESERVED_IN_VALUES: &AsciiSet = &RESERVED.remove(b'/');
+
+/// All that is needed to reach a system. The password is kept apart from the URL, which is printed and recorded.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Resolved {
+    /// The hosts, the user and all settings.
+    pub url: Url,
+    /// Empty if none was found.
+    pub password: Password,
+}
+
+/// All that is needed to reach a system, except the password.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Url {
+    scheme: &'static Scheme,
+    /// Empty if there is none.
+    pub user: String,
+    /// One for each node.
+    pub hosts: Vec<Host>,
+    /// Empty if there is none.
+    pub database: String,
+    /// None if connections are not encrypted.
+    pub tls: Option<TlsSettings>,
+    /// What else the login sends.
+    pub startup: Startup,
+}
+
+/// How the certificates of nodes are verified, and what clients show in turn.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct TlsSettings {
+    /// The authorities to trust, in place of those of the machine.
+    pub ca: Option<PathBuf>,
+    /// The certificate of the clients.
+    pub certificate: Option<PathBuf>,
+    /// The private key of that certificate.
+    pub key: Option<PathBuf>,
+    /// Whether a certificate from that authority may be for any host.
+    pub ignores_name: bool,
+}
+
+impl WrittenUrl {
+    /// Fills in what the URL lacks: first from `given`, and then as the system's own client would.
+    pub fn resolve(&self, given: &GivenLogin, environment: &Environment) -> Result<Resolved, UrlError> {
+        let scheme = self.scheme;
+        let mut settings = self.settings.clone();
+        settings.add_missing(Settings::of_login(given));
+        (scheme.client.complete)(&mut settings, environment)?;
+
+        // Whether TLS is on depends on the hosts, and decides which other files the client reads.
+        let hosts = Host::list(&settings, scheme)?;
+        let has_tls = has_tls(scheme, &settings, &hosts)?;
+        let is_socket = hosts.iter().any(|host| host.socket.is_some());
+        if self.settings.has_certificates() && !has_tls && !is_socket {
+            return Err(Problem::CertificatesWithoutTls.into());
+        }
+        if has_tls {
+            (scheme.client.complete_tls)(&mut settings, environment)?;
+        }
+        let tls = if has_tls { Some(TlsSettings::of(&settings, scheme)?) } else { None };
+
+        let text = |key| settings.get(key).unwrap_or_default().to_owned();
+        let startup = Startup {
+            options: text(Key::Options),
+            application_name: text(Key::ApplicationName),
+            binds_channel: settings.get(Key::ChannelBinding) == Some("require"),
+        };
+        if startup.binds_channel && !has_tls {
+            return Err(Problem::BindingWithoutTls.into());
+        }
+        let url = Url { scheme, user: text(Key::User), hosts, database: text(Key::Database), tls, startup };
+        Ok(Resolved { url, password: settings.password.unwrap_or_default() })
+    }
+
+    /// The same for a [list of addresses](WrittenUrl::of_addresses), whose user and database are by default those of
+    /// `default`.
+    pub fn resolve_list(
+        &self,
+        given: &GivenLogin,
+        environment: &Environment,
+        default: Account,
+    ) -> Result<Resolved, UrlError> {
+        let environment = Environment { user: Some(default.user), ..environment.clone() };
+        let mut resolved = self.resolve(given, &environment)?;
+        if resolved.url.database.is_empty() {
+            resolved.url.database = default.database;
+        }
+        Ok(resolved)
+    }
+
+    /// The same for the text of a [`Url`] that an earlier run has recorded. Today's environment may give its password,
+    /// but must not lead to another place.
+    pub fn resolve_recorded(
+        &self,
+        password: Option<Password>,
+        environment: &Environment,
+    ) -> Result<Resolved, UrlError> {
+        let url = self.resolve(&GivenLogin::default(), &Environment::default())?.url;
+        let password = match password {
+            Some(password) => password,
+            None => self.resolve(&GivenLogin::default(), environment)?.password,
+        };
+        Ok(Resolved { url, password })
+    }
+}
+
+fn has_tls(scheme: &Scheme, settings: &Settings, hosts: &[Host]) -> Result<bool, Problem> {
+    let requested = settings.requests_tls();
+    if scheme.has_tls.zip(requested).is_some_and(|(of_scheme, requested)| of_scheme != requested) {
+        return Err(Problem::ModeContradictsScheme);
+    }
+    // As in libpq, a Unix socket is not encrypted, whatever the mode is.
+    if hosts.iter().any(|host| host.socket.is_some()) {
+        let is_consistent = hosts.iter().all(|host| host.socket.is_some()) && scheme.has_tls != Some(true);
+        return if is_consistent { Ok(false) } else { Err(Problem::MixedSockets) };
+    }
+    // No password crosses a network unencrypted unless the user says so.
+    let by_default = settings.has_certificates() || !hosts.iter().all(Host::is_loopback);
+    Ok(scheme.has_tls.or(requested).unwrap_or(by_default))
+}
+
+impl TlsSettings {
+    fn of(settings: &Settings, scheme: &Scheme) -> Result<TlsSettings, Problem> {
+        // The paths are recorded for `harness heal`, which may run in another folder.
+        let path = |key| settings.file(key).and_then(|path| std::path::absolute(path).ok());
+        let tls = TlsSettings {
+            ca: path(Key::Ca),
+            certificate: path(Key::Certificate),
+            key: path(Key::CertificateSecret),
+            ignores_name: settings.get(Key::Mode) == Some("verify-ca"),
+        };
+        if tls.certificate.is_some() != tls.key.is_some() {
+            return Err(Problem::IncompleteCertificate);
+        }
+        // `mysql_async` 0.37 recognizes a wrong name by a text that `rustls` no longer writes.
+        if tls.ignores_name && scheme.protocol == "mysql" {
+            return Err(Problem::VerifyCaForMySql);
+        }
+        // Public authorities sign certificates for any owner of any name.
+        if tls.ignores_name && tls.ca.is_none() {
+            return Err(Problem::VerifyCaWithoutCa);
+        }
+        Ok(tls)
+    }
+}
+
+impl Url {
+    /// The name of the protocol, as in system files.
+    pub fn protocol(&self) -> &'static str {
+        self.scheme.protocol
+    }
+
+    /// Whether it is the URL of a SQL database.
+    pub fn is_sql(&self) -> bool {
+        self.scheme.is_sql()
+    }
+
+    /// Where the system's own client looks for a password, for messages.
+    pub fn password_sources(&self) -> &'static str {
+        self.scheme.client.password_sources
+    }
+
+    /// Its text up to the database, for messages.
+    pub fn without_parameters(&self) -> String {
+        let encode = |part| utf8_percent_encode(part, RESERVED);
+        let mut text = format!("{}://", self.scheme.name);
+        if !self.user.is_empty() {
+            text.extend(encode(&self.user));
+            text.push_str(self.scheme.after_user());
+        }
+        let hosts = self.hosts.iter().map(|host| match host.socket {
+            Some(_) if self.protocol() == "postgres" => format!("{}:{}", encode(&host.name), host.port),
+            Some(_) => encode(&host.name).to_string(),
+            None => host.to_string(),
+        });
+        text.push_str(&itertools::join(hosts, ","));
+        if !self.database.is_empty() {
+            text.push('/');
+            text.extend(encode(&self.database));
+        }
+        text
+    }
+}
+
+impl fmt::Display for Url {
+    /// A text that resolves to the same URL in an empty environment.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mode = match &self.tls {
+            None => "disable",
+            Some(tls) if tls.ignores_name => "verify-ca",
+            Some(_) => "verify-full",
+        };
+        let TlsSettings { ca, certificate, key, .. } = self.tls.clone().unwrap_or_default();
+        let path = |path: Option<PathBuf>| path.unwrap_or_default().to_string_lossy().into_owned();
+        let parameters = [
+            ("sslmode", mode.to_owned()),
+            ("ca", path(ca)),
+            ("cert", path(certificate)),
+            ("key", path(key)),
+            ("options", self.startup.options.clone()),
+            ("application_name", self.startup.application_name.clone()),
+            ("channel_binding", if self.startup.binds_channel { "require" } else { "" }.to_owned()),
+        ];
+        let given = parameters.iter().filter(|(_, value)| !value.is_empty());
+        let query =
+            given.map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, RESERVED_IN_VALUES)));
+        write!(f, "{}?{}", self.without_parameters(), query.format("&"))
+    }
+}

@@ -1,0 +1,262 @@
+//! The text of a URL, before the environment is asked.
+//!
+//! Parsers for the web accept only one host. The parser of `tokio-postgres` knows neither certificates nor variables,
+//! and repeats its input in errors.
+
+use std::path::Path;
+
+use history::meant_by;
+use percent_encoding::percent_decode_str;
+
+use crate::error::{Problem, UrlError};
+use crate::host::{is_name, parse_port};
+use crate::login::Password;
+use crate::scheme::Scheme;
+use crate::settings::{Key, Meaning, Settings};
+
+/// A URL whose parts are all understood.
+pub struct WrittenUrl {
+    pub(crate) scheme: &'static Scheme,
+    pub(crate) settings: Settings,
+    /// The text without its password.
+    public: String,
+}
+
+/// Whether this is meant as a URL, even a wrong one, and not as a name or a path.
+pub fn is_url(text: &str) -> bool {
+    let scheme = text.trim_start().split_once(":/").map(|(scheme, _)| scheme);
+    scheme.is_some_and(|scheme| {
+        scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+:_".contains(&byte))
+    })
+}
+
+/// Takes the password out of the value of `--system`, so that the rest can be printed.
+///
+/// # Errors
+/// The text may contain a password, and cannot be read. The error does not repeat it.
+pub fn take_password(system: &str) -> Result<(String, Option<Password>), UrlError> {
+    if is_url(system) {
+        let url = WrittenUrl::parse(system)
+            .and_then(WrittenUrl::refuse_stray_password)
+            .map_err(|why| Problem::Unusable(Box::new(why)))?;
+        return Ok((url.public, url.settings.password));
+    }
+    // Drivers have other forms, such as `host=db password=…` and `user:…@tcp(db)/name`.
+    if system.contains(['=', '@']) && !Path::new(system).exists() {
+        return Err(Problem::NeitherFileNorUrl.into());
+    }
+    Ok((system.to_owned(), None))
+}
+
+/// As [`take_password`], but a text that cannot be read counts as a password as a whole.
+pub fn split_password(system: &str) -> (String, Option<Password>) {
+    take_password(system).unwrap_or_else(|_| {
+        let scheme = system.split_once(":/").filter(|_| is_url(system));
+        let rest = scheme.map_or("…".to_owned(), |(scheme, _)| format!("{scheme}://…"));
+        (rest, Some(system.to_owned().into()))
+    })
+}
+
+impl WrittenUrl {
+    /// Reads the text of a URL.
+    pub fn parse(text: &str) -> Result<WrittenUrl, UrlError> {
+        let (name, rest) = text.trim().split_once("://").ok_or(Problem::NotAUrl)?;
+        let scheme = Scheme::named(name)?;
+        let mut url = WrittenUrl { scheme, settings: Settings::default(), public: format!("{name}://") };
+        let Parts { login, place, query } = Parts::of(rest, scheme)?;
+        url.read_login(login)?;
+        if Scheme::has_socket_as_path(name) {
+            url.read_socket(place)?;
+        } else {
+            url.read_place(place)?;
+        }
+        url.public.push_str(place);
+        url.read_query(query)?;
+
+        // Refuse the parts that this protocol does not have.
+        let database = url.settings.get(Key::Database).unwrap_or_default();
+        match scheme.protocol {
+            "redis" if !database.bytes().all(|byte| byte.is_ascii_digit()) => {
+                Err(Problem::RedisDatabase.into())
+            }
+            _ if scheme.is_service() && !login.is_empty() => {
+                Err(Problem::UnexpectedUser { scheme: scheme.name }.into())
+            }
+            "etcd" | "http" | "command" if !database.is_empty() => {
+                Err(Problem::UnexpectedPath { scheme: scheme.name }.into())
+            }
+            _ => Ok(url),
+        }
+    }
+
+    /// The URL for a list of addresses whose nodes speak this protocol.
+    pub fn of_addresses(protocol: &str, addresses: &[String]) -> Result<WrittenUrl, UrlError> {
+        let scheme = Scheme::of_protocol(protocol);
+        let scheme = scheme.ok_or_else(|| Problem::NoScheme { protocol: protocol.to_owned() })?;
+        if addresses.iter().any(|address| address.contains(['/', '@', '?'])) {
+            return Err(Problem::UrlInList.into());
+        }
+        if addresses.is_empty() || addresses.iter().any(|address| address.trim().is_empty()) {
+            return Err(Problem::NotAnAddress.into());
+        }
+        WrittenUrl::parse(&format!("{}://{}", scheme.name, addresses.join(",")))
+    }
+
+    /// The name of the protocol, as in system files.
+    pub fn protocol(&self) -> &'static str {
+        self.scheme.protocol
+    }
+
+    /// Whether it is the URL of a SQL database.
+    pub fn is_sql(&self) -> bool {
+        self.scheme.is_sql()
+    }
+
+    /// Its text without the password, which is safe to print.
+    pub fn without_password(&self) -> &str {
+        &self.public
+    }
+
+    /// The same URL, with the paths of its files relative to this folder.
+    #[must_use]
+    pub fn relative_to(mut self, folder: &Path) -> WrittenUrl {
+        self.settings.make_relative_to(folder);
+        self
+    }
+
+    /// After a mistyped separator, the password is a part of the user, the database or another parameter.
+    fn refuse_stray_password(self) -> Result<WrittenUrl, UrlError> {
+        let public = percent_decode_str(&self.public).decode_utf8_lossy().to_lowercase();
+        if ["password=", "passwd=", "pwd="].iter().any(|name| public.contains(name)) {
+            return Err(Problem::StrayPassword.into());
+        }
+        let has_user_parameter = public.contains("user=") || public.contains("username=");
+        if !has_user_parameter && self.settings.get(Key::User).is_some_and(|user| user.contains(':')) {
+            return Err(Problem::ColonInUser.into());
+        }
+        Ok(self)
+    }
+
+    fn read_login(&mut self, login: &str) -> Result<(), Problem> {
+        let without_colon = if self.scheme.protocol == "redis" { ("", login) } else { (login, "") };
+        let (user, password) = login.split_once(':').unwrap_or(without_colon);
+        if !user.is_empty() {
+            self.settings.set(Key::User, &decode(user)?);
+            self.public.extend([user, self.scheme.after_user()]);
+        }
+        self.settings.set(Key::Password, &decode(password)?);
+        Ok(())
+    }
+
+    fn read_socket(&mut self, path: &str) -> Result<(), Problem> {
+        if !path.starts_with('/') {
+            return Err(Problem::RelativeSocket);
+        }
+        self.settings.set(Key::Host, &decode(path)?);
+        Ok(())
+    }
+
+    fn read_place(&mut self, place: &str) -> Result<(), Problem> {
+        let (addresses, database) = place.split_once('/').unwrap_or((place, ""));
+        let (names, ports): (Vec<_>, Vec<_>) = addresses.split(',').map(address).collect::<Result<_, _>>()?;
+        let parts =
+            [(Key::Host, names.join(",")), (Key::Port, ports.join(",")), (Key::Database, decode(database)?)];
+        for (key, value) in parts.iter().filter(|(_, value)| !value.is_empty()) {
+            self.settings.set(*key, value);
+        }
+        Ok(())
+    }
+
+    fn read_query(&mut self, query: &str) -> Result<(), Problem> {
+        let client = self.scheme.client;
+        let mut separator = "?";
+        for (text, number) in query.split('&').zip(1..).filter(|(text, _)| !text.is_empty()) {
+            let (name, value) = text.split_once('=').unwrap_or((text, ""));
+            let name = decode(name)?;
+            let value = decode(value)?;
+            // An unknown name may be the rest of a password with `&` in it.
+            let Some((name, meaning)) = client.find(&name).filter(|_| text.contains('=')) else {
+                return Err(match meant_by(&name, &client.names()) {
+                    Some(meant) => Problem::MisspeltParameter { number, meant: meant.to_owned() },
+                    None => Problem::UnknownParameter { number },
+                });
+            };
+            // libpq lets a parameter replace an earlier value. Other clients disagree about which one counts.
+            if let Meaning::Sets(key) = meaning
+                && self.scheme.protocol != "postgres"
+                && self.settings.get(key).is_some_and(|earlier| earlier != value)
+            {
+                return Err(Problem::Contradiction { name });
+            }
+            let requested_tls = self.settings.requests_tls();
+            self.settings.apply(meaning, &value).map_err(|why| Problem::Parameter { name, why })?;
+            if requested_tls.is_some() && requested_tls != self.settings.requests_tls() {
+                return Err(Problem::ContradictoryTls { name });
+            }
+            if !matches!(meaning, Meaning::Sets(Key::Password)) {
+                self.public.extend([separator, text]);
+                separator = "&";
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `LOGIN@PLACE?QUERY`. A missing part is empty.
+struct Parts<'a> {
+    login: &'a str,
+    /// The hosts and the database.
+    place: &'a str,
+    query: &'a str,
+}
+
+impl<'a> Parts<'a> {
+    /// A password need not be encoded, unless a client could take a part of it for a host.
+    fn of(text: &'a str, scheme: &Scheme) -> Result<Parts<'a>, Problem> {
+        // The login ends at the last `@` before the first parameter.
+        let mut question_marks = text.match_indices('?').map(|(at, _)| at);
+        let first_parameter = question_marks.find(|at| begins_with_parameter(&text[at + 1..]));
+        let at_sign = text[..first_parameter.unwrap_or(text.len())].rfind('@');
+        let (login, rest) = at_sign.map_or(("", text), |at| (&text[..at], &text[at + 1..]));
+        let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
+
+        // For libpq and `redis-cli`, it ends at the first `@`, unless a slash comes before that.
+        let authority = text.split('/').next().unwrap_or_default();
+        let strict_at_sign = authority.find('@');
+        if strict_at_sign != at_sign && (at_sign.is_some() || scheme.protocol == "postgres") {
+            let strict_hosts = strict_at_sign.map_or(authority, |at| &authority[at + 1..]);
+            let first_host = strict_hosts.split([',', '?']).next().unwrap_or_default();
+            if address(first_host).is_ok() {
+                return Err(Problem::Ambiguous);
+            }
+        }
+        // Without a colon, such a login would be printed as a user.
+        let user = login.split(':').next().unwrap_or_default();
+        if user.contains(['/', '?', '&', '=']) && scheme.protocol != "redis" {
+            return Err(Problem::Ambiguous);
+        }
+        Ok(Parts { login, place, query })
+    }
+}
+
+fn begins_with_parameter(text: &str) -> bool {
+    let is_word = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    text.split_once('=').is_some_and(|(name, _)| !name.is_empty() && is_word(name))
+}
+
+/// The name and the port of `db`, `db:5432`, `[::1]:5432` or `%2Ftmp`. Both may be empty.
+fn address(text: &str) -> Result<(String, &str), Problem> {
+    let text = text.trim();
+    let (name, port) = text.rsplit_once(':').filter(|_| !text.ends_with(']')).unwrap_or((text, ""));
+    let in_brackets = name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let has_bare_colon = in_brackets.is_none() && name.contains(':');
+    let name = decode(in_brackets.unwrap_or(name))?;
+    let has_name = name.is_empty() || (is_name(&name) && !has_bare_colon);
+    let has_port = port.is_empty() || parse_port(port).is_some();
+    if has_name && has_port { Ok((name, port)) } else { Err(Problem::NotAnAddress) }
+}
+
+fn decode(text: &str) -> Result<String, Problem> {
+    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|decoded| !decoded.contains('\0'));
+    decoded.map(Into::into).ok_or(Problem::BadEscape)
+}
