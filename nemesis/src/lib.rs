@@ -23,9 +23,9 @@
 #![forbid(unsafe_code)]
 
 pub mod aim;
-mod earlier_names;
 pub mod fault;
 pub mod ids;
+mod released;
 mod roles;
 pub mod schedule;
 pub mod span;
@@ -49,6 +49,7 @@ pub use schedule::file::BadSchedule;
 pub use schedule::moment::{Activity, Moment};
 pub use schedule::player::{Action, GivenUp, Nemesis, Seen};
 pub use schedule::random::{RandomFaults, Weights};
+pub use schedule::turn::{AnyAim, AnyFault, Turn};
 pub use schedule::{AppliedFault, End, Happening, Rhythm, Schedule, Start, Step};
 pub use span::{Shift, Span, Wait};
 
@@ -56,10 +57,10 @@ pub use span::{Shift, Span, Wait};
 #[doc(hidden)]
 pub use {
     aim::{route, shape},
-    earlier_names::{Bite, bite},
     fault::conditions::LinkConditions as Weather,
     fault::evidence::{self, ProcessExit as Death, ProcessStart as Birth},
     fault::kind,
+    released::{Bite, bite},
     schedule::random::RandomFaults as Storm,
     schedule::{AppliedFault as Deed, file, player as play, random as storm},
 };

@@ -21,7 +21,7 @@ use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes, list};
 
-pub(crate) use own::{OwnFault, STAND_IN};
+pub(crate) use own::OwnFault;
 pub use targets::{BadTarget, Targets};
 pub(crate) use targets::{Scope, Target};
 

@@ -15,6 +15,7 @@ pub mod file;
 pub(crate) mod moment;
 pub mod player;
 pub mod random;
+pub(crate) mod turn;
 
 use std::fmt;
 use std::time::Duration;

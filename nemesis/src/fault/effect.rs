@@ -364,4 +364,4 @@ fn ops(count: u64) -> String {
 
 /// Names of earlier releases.
 #[doc(hidden)]
-pub use crate::earlier_names::{Bite, bite};
+pub use crate::released::{Bite, bite};

@@ -1,17 +1,14 @@
 //! Faults that a user defines, such as a switchover or a firewall rule.
 //!
-//! [`Kind`] is a closed list. So schedules and the player know such a fault as a [stand-in](STAND_IN), and only its
-//! scope has the name. That gives it all that other faults have: targets, moments, turns, and a record.
+//! A run gets such a fault by its name, as an [`AnyFault`](crate::AnyFault). It has all that other faults have: targets,
+//! moments, turns, and a record. Only the released types hold a [stand-in](crate::released::STAND_IN) for it.
 
 use itertools::Itertools as _;
 
 use super::targets::{Target, nodes_of_role};
 use super::{BadTarget, Roles, Targets};
 use crate::aim::Who;
-use crate::fault::kind::{Kind, Kinds};
-
-/// No run of real processes injects this kind, and it acts on nodes and has no parameters.
-pub(crate) const STAND_IN: Kind = Kind::Transfer;
+use crate::fault::kind::Kinds;
 
 /// A fault of the user, and the nodes that it is aimed at by default.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,20 +50,6 @@ impl Roles {
 }
 
 impl Targets {
-    /// These kinds, and the stand-in for the user's faults if the list named any.
-    pub fn with_own_faults(&self, kinds: &Kinds) -> Kinds {
-        let stand_in = self.own_names().next().map(|_| STAND_IN);
-        Kinds::of(stand_in.into_iter().chain(kinds.as_slice().iter().copied()))
-    }
-
-    /// Splits the kinds of a run into the built-in ones and the names of the user's faults.
-    pub fn split(&self, kinds: &Kinds) -> (Kinds, Vec<&str>) {
-        let has_stand_in = kinds.as_slice().contains(&STAND_IN);
-        let own = self.own_names().filter(|_| has_stand_in).collect_vec();
-        let built_in = kinds.as_slice().iter().copied().filter(|kind| *kind != STAND_IN || own.is_empty());
-        (Kinds::of(built_in), own)
-    }
-
     /// The faults of a run as `--nemesis` names them, such as `switchover,kill`.
     pub fn names(&self, kinds: &Kinds) -> String {
         let (built_in, own) = self.split(kinds);
@@ -76,7 +59,7 @@ impl Targets {
         own.into_iter().chain(built_in.as_slice().iter().map(|kind| kind.name())).join(",")
     }
 
-    fn own_names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn own_names(&self) -> impl Iterator<Item = &str> {
         let random = self.of_kinds.iter().filter_map(|(_, target)| match target {
             Some(Target::Own(fault)) => Some(fault.name.as_str()),
             _ => None,
@@ -89,7 +72,7 @@ impl Targets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Action, Nemesis, NodeId, Rhythm, Role, Schedule, Seen, Time, cluster};
+    use crate::{Kind, Nemesis, NodeId, Rhythm, Role, Schedule, Seen, Time, Turn, cluster};
 
     fn roles() -> Roles {
         let db = Role::new("db", cluster(3), &[Kind::Kill], true);
@@ -106,14 +89,12 @@ mod tests {
         let seen = Seen { leader: Some(NodeId(2)), ..Seen::default() };
         let (mut now, mut faults) = (Time(0), Vec::new());
         loop {
-            match nemesis.next(now, &seen) {
-                Action::Inject(fault) => {
-                    let name = nemesis.own_fault().unwrap_or(fault.kind().name());
-                    faults.push(format!("{name} {}", fault.nodes().iter().join(" ")));
-                }
-                Action::Wait(until) => now = until,
-                Action::Done => return (faults, nemesis.replay()),
-                Action::Heal(_) | Action::Skip(..) => {}
+            match nemesis.next_turn(now, &seen, &mut |_| true) {
+                Turn::Inject(fault) => faults.push(fault.to_string()),
+                Turn::Wait(until) => now = until,
+                Turn::Done => return (faults, nemesis.replay()),
+                Turn::Heal(fault) => assert!(faults.contains(&fault.to_string()), "{fault}"),
+                Turn::Skip(..) => {}
             }
         }
     }
@@ -131,6 +112,25 @@ mod tests {
 
         let (schedule, targets) = Schedule::parse_with_roles(&record, &roles()).unwrap();
         assert_eq!(play(schedule, &targets).0, faults, "{record}");
+    }
+
+    #[test]
+    fn clash_names_the_fault_of_the_user() {
+        let step = |fault: &str, at: &str, nodes: &str| {
+            format!("[[step]]\nat = '{at}'\nuntil = '5s'\nfault = '{fault}'\nnodes = {nodes}\n")
+        };
+        let text = step("isolate", "1s", "['n1']") + &step("drain", "2s", "'db.all'");
+        let (schedule, targets) = Schedule::parse_with_roles(&text, &roles()).unwrap();
+        let mut nemesis = Nemesis::with_roles(schedule, roles(), &targets, 1, Time::seconds(60));
+        let mut now = Time(0);
+        let line = loop {
+            match nemesis.next_turn(now, &Seen::default(), &mut |_| true) {
+                Turn::Wait(until) => now = until,
+                Turn::Skip(aim, why) => break format!("{aim}: {why}"),
+                turn => assert_ne!(turn, Turn::Done),
+            }
+        };
+        assert_eq!(line, "drain: `isolate n1` was active on the same node");
     }
 
     #[test]

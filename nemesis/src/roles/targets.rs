@@ -5,13 +5,14 @@ use std::fmt;
 
 use itertools::{Itertools as _, iproduct};
 
-use super::{OwnFault, Role, Roles, STAND_IN};
+use super::{OwnFault, Role, Roles};
 use crate::aim::route::Route;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::{Fault, Grudge, Harm};
+use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes};
+use crate::released::{STAND_IN, stand_in_at};
 use crate::schedule::Step;
 use crate::schedule::moment::Moment;
 
@@ -68,10 +69,7 @@ impl Target {
             Target::Role(role, who) => (role.clone(), who.clone()),
             Target::Links(links) => return (on_links(aim, links.clone()), None),
             Target::Own(OwnFault { name, role, who }) => {
-                let aim = match who {
-                    Who::These(nodes) => Aim::Exactly(Harm::Transfer.on(nodes.clone())),
-                    who => Aim::Harm { who: who.clone(), harm: Harm::Transfer },
-                };
+                let aim = stand_in_at(who);
                 return (aim, Some(Scope { role: role.clone(), isolated: None, own: Some(name.clone()) }));
             }
         };

@@ -73,18 +73,19 @@ mod write;
 
 use std::collections::BTreeMap;
 
+use reader::{Field, Reader, RoleOrList};
 use serde::Deserialize;
 use toml::Spanned;
+pub(crate) use write::Note;
 
 use crate::aim::Aim;
 use crate::fault::kind::{Kind, Kinds, guess};
 use crate::ids::{Nodes, Time};
-use crate::roles::{Roles, STAND_IN, Scope, Targets};
+use crate::released::STAND_IN;
+use crate::roles::{Roles, Scope, Targets};
 use crate::schedule::random::{RandomFaults, Weights};
 use crate::schedule::{AppliedFault, End, Happening, Schedule, Start, Step};
 use crate::span::{Span, Wait};
-use reader::{Field, Reader, RoleOrList};
-pub(crate) use write::Note;
 
 /// An error in a schedule.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

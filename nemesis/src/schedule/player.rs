@@ -8,6 +8,8 @@
 //! and reported, so that the run does not seem to have tested it. A step with a [`Moment`] also waits for that, for as
 //! long as its end allows.
 
+mod turns;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
@@ -254,16 +256,19 @@ impl Nemesis {
     }
 
     /// The kind of fault of a step with an [awaited moment](Nemesis::awaited_moments).
+    #[doc(hidden)]
     pub fn kind_of_step(&self, step: usize) -> crate::Kind {
         self.steps[step].step.aim.kind()
     }
 
     /// The name of the user's fault that such a step stands for.
+    #[doc(hidden)]
     pub fn own_fault_of_step(&self, step: usize) -> Option<&str> {
         self.steps[step].own_fault()
     }
 
     /// The name of the user's fault that the last [`Action::Inject`] or [`Action::Skip`] stands for.
+    #[doc(hidden)]
     pub fn own_fault(&self) -> Option<&str> {
         self.own_fault_of_step(self.latest?)
     }
@@ -338,11 +343,16 @@ impl Nemesis {
     }
 
     /// The same, each with the name of the user's fault that it stands for.
+    #[doc(hidden)]
     pub fn waiting_with_names(&self) -> impl Iterator<Item = (&Step, Option<&str>)> {
+        self.waiting_steps().map(|index| (&self.steps[index].step, self.own_fault_of_step(index)))
+    }
+
+    fn waiting_steps(&self) -> impl Iterator<Item = usize> {
         let timed = self.timed.iter().map(|(_, index)| *index);
         let unmet = timed.chain(self.watched.iter().copied()).filter(|index| !self.steps[*index].started);
         let due = self.due.iter().map(|due| due.index);
-        due.chain(unmet).map(|index| (&self.steps[index].step, self.own_fault_of_step(index)))
+        due.chain(unmet)
     }
 
     /// What was done so far, as a schedule that repeats it exactly.

@@ -8,11 +8,10 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use nemesis::{Fault, Grudge, NodeId, Nodes};
+use nemesis::{AnyFault, Fault, Grudge, NodeId, Nodes};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use super::own_faults::text_of;
 use super::play::Player;
 
 /// The interval of checks while the schedule stands still.
@@ -26,7 +25,7 @@ pub(crate) struct Failovers {
     /// The kinds of fault that have had their failover.
     done: BTreeSet<String>,
     /// The active fault for which the schedule has waited.
-    awaited: Option<Fault>,
+    awaited: Option<AnyFault>,
     /// How long the schedule has stood still.
     pub(crate) waited: Duration,
     /// The first fault that took the leader away.
@@ -50,23 +49,22 @@ impl Failovers {
     }
 
     /// Waits for a failover if this fault, which was just injected, is the first of its kind to take `leader` away.
-    /// `own` is the name of the user's fault that it stands for.
     pub(crate) fn after_injection(
         &mut self,
         player: &mut Player,
         stop: &CancellationToken,
-        fault: &Fault,
-        own: Option<&str>,
+        fault: &AnyFault,
         leader: Option<NodeId>,
     ) {
-        let is_taken_away = |leader: &NodeId| match own {
-            Some(name) => player.cluster.causes_failover(name) && fault.nodes() == Nodes::from([*leader]),
-            None => takes_away(fault, *leader),
+        let is_taken_away = |leader: &NodeId| match fault.built_in() {
+            Some(fault) => takes_away(fault, *leader),
+            None => player.cluster.causes_failover(fault.name()) && fault.nodes() == Nodes::from([*leader]),
         };
         let Some(old) = leader.filter(is_taken_away) else { return };
-        let (kind, text) = (own.unwrap_or(fault.kind().name()), text_of(fault, own));
-        self.first_hit.get_or_insert_with(|| text.clone());
-        let Some(waiting) = self.waiting.filter(|_| self.done.insert(kind.to_owned())) else { return };
+        self.first_hit.get_or_insert_with(|| fault.to_string());
+        let Some(waiting) = self.waiting.filter(|_| self.done.insert(fault.name().to_owned())) else {
+            return;
+        };
         self.awaited = Some(fault.clone());
 
         // Only a write that is acknowledged after the change shows that the new leader works.
@@ -88,10 +86,10 @@ impl Failovers {
         match successor {
             Some((new, _)) if has_failed_over => player.report(&format!("failover: {new} has replaced {old}, and takes writes")),
             Some((new, _)) => self.missing.push(format!(
-                "{new} took over from {old} during `{text}`, but no write succeeded within {seconds:.0} s; {remedy}"
+                "{new} took over from {old} during `{fault}`, but no write succeeded within {seconds:.0} s; {remedy}"
             )),
             None => self.missing.push(format!(
-                "no other node took over from {old} within {seconds:.0} s of `{text}`, so no failover was tested; {remedy}"
+                "no other node took over from {old} within {seconds:.0} s of `{fault}`, so no failover was tested; {remedy}"
             )),
         }
     }
@@ -102,7 +100,7 @@ impl Failovers {
         player: &mut Player,
         stop: &CancellationToken,
         runtime: &Handle,
-        fault: &Fault,
+        fault: &AnyFault,
     ) {
         if self.awaited.take_if(|awaited| awaited == fault).is_some()
             && let Some(waiting) = self.waiting

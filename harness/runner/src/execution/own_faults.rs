@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use checker::proof::BY_COMMAND;
-use nemesis::{Effect, Fault, Nodes, Time};
+use nemesis::{AnyFault, Effect, Nodes, Time};
 use serde_json::{Value, json};
 
 use super::play::Player;
@@ -23,14 +23,14 @@ pub(crate) struct OwnFaults {
     pub(crate) reports: Vec<OwnFaultReport>,
     /// The names of those that could not be injected.
     pub(super) skipped: BTreeSet<String>,
+    /// A line for each that says why, with the number of built-in faults that were skipped before it.
+    pub(super) skipped_lines: Vec<(usize, String)>,
     /// The names of those whose moment has never come.
     pub(super) without_moment: BTreeSet<String>,
 }
 
 pub(super) struct ActiveOwnFault {
-    name: String,
-    /// What the schedule knows it as.
-    stand_in: Fault,
+    pub(super) fault: AnyFault,
     began: Time,
     /// The clients and the leader before it began.
     clients: ClientState,
@@ -41,21 +41,11 @@ pub(super) struct ActiveOwnFault {
     pub(super) overlaps: bool,
 }
 
-impl ActiveOwnFault {
-    pub(super) fn text(&self) -> String {
-        text_of(&self.stand_in, Some(&self.name))
-    }
-}
-
-/// A fault for people, such as `isolate n1`. `own` is the name of the user's fault that it stands for.
-pub(super) fn text_of(fault: &Fault, own: Option<&str>) -> String {
-    own.map_or_else(|| fault.to_string(), |name| format!("{name} {}", itertools::join(fault.nodes(), " ")))
-}
-
 impl OwnFaults {
-    /// The active one that this fault stands for.
-    pub(super) fn position(&self, fault: &Fault) -> Option<usize> {
-        self.active.iter().position(|active| active.stand_in == *fault)
+    /// The position of this fault among the active ones.
+    pub(super) fn position(&self, fault: &AnyFault) -> usize {
+        let position = self.active.iter().position(|active| active.fault == *fault);
+        position.expect("only what was injected is healed")
     }
 
     /// Those of the requested ones that never had an effect.
@@ -73,21 +63,15 @@ impl OwnFaults {
 }
 
 impl Player {
-    pub(super) fn inject_own(
-        &mut self,
-        name: &str,
-        stand_in: Fault,
-        own: &mut OwnFaults,
-    ) -> Result<(), Error> {
-        let nodes = stand_in.nodes();
-        let text = text_of(&stand_in, Some(name));
+    pub(super) fn inject_own(&mut self, fault: &AnyFault, own: &mut OwnFaults) -> Result<(), Error> {
+        let name = fault.name();
+        let nodes = fault.nodes();
         let seemed_active = matches!(self.cluster.effect_of_own_fault(name, &nodes), Some(Ok(_)));
         let began = self.recorder.nemesis(name, line_value(&nodes, None))?;
         self.recorder.fault_began();
         let (clients, leadership) = (self.recorder.client_state(&nodes), *self.leader.borrow());
         own.active.push(ActiveOwnFault {
-            name: name.to_owned(),
-            stand_in,
+            fault: fault.clone(),
             began,
             clients,
             leadership,
@@ -96,9 +80,9 @@ impl Player {
         });
 
         let begun = self.cluster.begin_own_fault(name, &nodes);
-        begun.map_err(|source| Error::Fault { fault: text.clone(), source })?;
+        begun.map_err(|source| Error::Fault { fault: fault.to_string(), source })?;
         self.recorder.nemesis(name, line_value(&nodes, Some("`begin` succeeded")))?;
-        self.report(&text);
+        self.report(&fault.to_string());
         Ok(())
     }
 
@@ -110,7 +94,9 @@ impl Player {
         is_urgent: bool,
     ) -> Result<(), Error> {
         let active = own.active.remove(position);
-        let (name, nodes, text) = (&active.name, active.stand_in.nodes(), active.text());
+        let fault = &active.fault;
+        let name = fault.name();
+        let nodes = fault.nodes();
         let ops = self.recorder.client_state(&nodes).invoked - active.clients.invoked + active.clients.open;
         let effect = match ops {
             _ if is_urgent => Effect::NotObserved("the run ended before its effect was checked".to_owned()),
@@ -124,16 +110,15 @@ impl Player {
         let requested = self.recorder.nemesis(&heal_name, line_value(&nodes, None));
         self.recorder.fault_ended();
         let healed = self.cluster.heal_own_fault(name, &nodes);
-        healed.map_err(|source| Error::Fault { fault: format!("healing {text}"), source })?;
+        healed.map_err(|source| Error::Fault { fault: format!("healing {fault}"), source })?;
         let heal_effective = self.recorder.nemesis(&heal_name, line_value(&nodes, Some(&because)))?;
-        self.report(&format!("healed: {text}"));
+        self.report(&format!("healed: {fault}"));
 
-        let ActiveOwnFault { name: fault, began, .. } = active;
         let heal_requested = requested?;
         own.reports.push(OwnFaultReport {
-            fault,
+            fault: name.to_owned(),
             nodes,
-            began,
+            began: active.began,
             heal_requested,
             heal_effective,
             ops,
@@ -149,7 +134,7 @@ impl Player {
                 "`effect` succeeded even before `begin`, so it shows nothing".to_owned(),
             );
         }
-        match self.cluster.effect_of_own_fault(&active.name, nodes) {
+        match self.cluster.effect_of_own_fault(active.fault.name(), nodes) {
             Some(Ok(said)) if said.is_empty() => return Effect::Observed("`effect` succeeded".to_owned()),
             Some(Ok(said)) => return Effect::Observed(format!("`effect` says: {said:.200}")),
             Some(Err(why)) => return Effect::NotObserved(why),

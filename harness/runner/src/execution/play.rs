@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use nemesis::{
-    Action, Effect, Evidence, Fault, GivenUp, Kind, Met, Nemesis, NodeId, Nodes, Seen, Time, effect_of,
+    AnyAim, AnyFault, Effect, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Seen, Time, Turn, effect_of,
 };
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::execution::failover::Failovers;
 use crate::execution::findings::{FaultReport, Standing, Untested};
 use crate::execution::moments::{self, Moments};
-use crate::execution::own_faults::{ActiveOwnFault, OwnFaults};
+use crate::execution::own_faults::OwnFaults;
 use crate::execution::progress::Progress;
 use crate::execution::recorder::{ClientState, Recorder};
 use crate::folder::Folder;
@@ -83,11 +83,11 @@ struct ActiveFault {
 pub struct Played {
     /// All that were injected and healed, in the order of their beginnings.
     pub faults: Vec<FaultReport>,
-    /// All that could not be injected, each with a line that says why.
+    /// All built-in ones that could not be injected, each with a line that says why.
     pub skipped: Vec<(Kind, String)>,
     active: Vec<ActiveFault>,
     /// Active faults whose heal must wait for the end of all others.
-    postponed: Vec<Fault>,
+    postponed: Vec<AnyFault>,
     /// Why the system may lose data and still keeps its promises, and from which line on.
     pub(crate) excuse: Option<(String, u64)>,
     pub(crate) failovers: Failovers,
@@ -99,25 +99,29 @@ pub struct Played {
 }
 
 impl Played {
-    fn skip(&mut self, kind: Kind, own: Option<&str>, line: String) {
-        self.own.skipped.extend(own.map(str::to_owned));
-        self.skipped.push((kind, line));
+    fn skip(&mut self, aim: &AnyAim, line: String) {
+        if let Some(kind) = aim.kind() {
+            self.skipped.push((kind, line));
+        } else {
+            self.own.skipped.insert(aim.name().to_owned());
+            self.own.skipped_lines.push((self.skipped.len(), line));
+        }
     }
 
-    fn explain(&self, why: &GivenUp) -> String {
-        if let GivenUp::Clash(other) = why
-            && let Some(position) = self.own.position(other)
-        {
-            return format!("`{}` was active on the same node", self.own.active[position].text());
+    /// A line for each fault of either sort that could not be injected, in their order.
+    pub(crate) fn skipped_lines(&self) -> Vec<String> {
+        let mut lines: Vec<String> = self.skipped.iter().map(|(_, line)| line.clone()).collect();
+        for (position, line) in self.own.skipped_lines.iter().rev() {
+            lines.insert(*position, line.clone());
         }
-        why.to_string()
+        lines
     }
 }
 
 /// Whether the heal of a fault waits until no fault but wrong clocks is active. A new member needs a quorum of the
 /// others to join, and this thread would wait for a quorum that only it can restore.
-fn heals_last(fault: &Fault) -> bool {
-    matches!(fault, Fault::Membership { .. })
+fn heals_last(fault: &AnyFault) -> bool {
+    matches!(fault.built_in(), Some(Fault::Membership { .. }))
 }
 
 /// Whether it ends nodes, or removes one.
@@ -177,67 +181,61 @@ impl Player {
                 let is_safe = !ends_nodes(fault) || !cluster.loses_data();
                 is_safe || !is_ending && recovery.is_complete(cluster, runtime)
             };
-            match self.nemesis.next_if(self.recorder.schedule_time(), &seen, &mut may_begin) {
-                Action::Inject(fault) => {
-                    let own = self.nemesis.own_fault().map(str::to_owned);
-                    match &own {
-                        Some(name) => self.inject_own(name, fault.clone(), &mut played.own)?,
-                        None => self.inject(fault.clone(), played)?,
+            match self.nemesis.next_turn(self.recorder.schedule_time(), &seen, &mut may_begin) {
+                Turn::Inject(fault) => {
+                    match fault.built_in() {
+                        Some(built_in) => self.inject(built_in.clone(), played)?,
+                        None => self.inject_own(&fault, &mut played.own)?,
                     }
                     if played.active.len() + played.own.active.len() > 1 {
                         played.own.active.iter_mut().for_each(|active| active.overlaps = true);
                     }
                     self.publish(played)?;
                     self.watch(&mut moments)?;
-                    played.failovers.after_injection(self, stop, &fault, own.as_deref(), seen.leader);
+                    played.failovers.after_injection(self, stop, &fault, seen.leader);
                 }
-                Action::Heal(fault) if heals_last(&fault) => {
+                Turn::Heal(fault) if heals_last(&fault) => {
                     played.postponed.push(fault);
                     self.heal_postponed(played)?;
                 }
-                Action::Heal(fault) => {
+                Turn::Heal(fault) => {
                     self.heal(&fault, played)?;
                     self.heal_postponed(played)?;
                     played.failovers.after_heal(self, stop, runtime, &fault);
                 }
-                Action::Skip(aim, why) => {
-                    let why = moments.take_given_up(&self.nemesis).unwrap_or_else(|| played.explain(&why));
-                    let own = self.nemesis.own_fault();
-                    let line = format!(
-                        "{}: not injected, {why}",
-                        own.map_or_else(|| aim.to_string(), str::to_owned)
-                    );
+                Turn::Skip(aim, why) => {
+                    let why = moments.take_given_up(&self.nemesis).unwrap_or(why);
+                    let line = format!("{aim}: not injected, {why}");
                     self.report(&line);
-                    played.skip(aim.kind(), own, line);
+                    played.skip(&aim, line);
                 }
-                Action::Wait(until) => {
+                Turn::Wait(until) => {
                     self.watch(&mut moments)?;
                     let until = self.recorder.schedule_instant(until);
                     let until =
                         if moments.is_empty() { until } else { until.min(Instant::now() + moments::POLL) };
                     runtime.block_on(pause(until, stop));
                 }
-                Action::Done => runtime.block_on(stop.cancelled()),
+                // The schedule is done.
+                _ => runtime.block_on(stop.cancelled()),
             }
         }
         if cancel.is_cancelled() {
             return Ok(());
         }
         for step in moments.never_come() {
-            played.without_moment.push(self.nemesis.kind_of_step(step));
-            played.own.without_moment.extend(self.nemesis.own_fault_of_step(step).map(str::to_owned));
+            let aim = self.nemesis.aim_of_step(step);
+            match aim.kind() {
+                Some(kind) => played.without_moment.push(kind),
+                None => drop(played.own.without_moment.insert(aim.name().to_owned())),
+            }
         }
         played.missed_moments.extend(moments.missed());
-        for (step, own) in self.nemesis.waiting_with_names() {
-            let fault = own.map_or_else(|| step.aim.to_string(), str::to_owned);
-            played.skip(
-                step.aim.kind(),
-                own,
-                format!("{fault} {}: not injected, the run had ended", step.start),
-            );
+        for (start, aim) in self.nemesis.waiting_aims() {
+            played.skip(&aim, format!("{aim} {start}: not injected, the run had ended"));
         }
-        let (late, at_once): (Vec<Fault>, Vec<Fault>) =
-            self.nemesis.stop(self.recorder.schedule_time()).into_iter().partition(heals_last);
+        let (late, at_once): (Vec<AnyFault>, Vec<AnyFault>) =
+            self.nemesis.finish(self.recorder.schedule_time()).into_iter().partition(heals_last);
         for fault in at_once {
             self.heal(&fault, played)?;
         }
@@ -298,11 +296,11 @@ impl Player {
         Ok(())
     }
 
-    fn heal(&mut self, fault: &Fault, played: &mut Played) -> Result<(), Error> {
-        if let Some(position) = played.own.position(fault) {
-            self.heal_own(position, &mut played.own, false)?;
+    fn heal(&mut self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
+        let Some(fault) = fault.built_in() else {
+            self.heal_own(played.own.position(fault), &mut played.own, false)?;
             return self.publish(played);
-        }
+        };
         let active = played.active.iter().position(|active| active.fault == *fault);
         let active = played.active.remove(active.expect("only what was injected is healed"));
         let name = fault.kind().heal_name();
@@ -346,7 +344,7 @@ impl Player {
     fn publish(&self, played: &Played) -> Result<(), Error> {
         let active = played.active.iter().map(|active| active.fault.to_string());
         self.active_faults
-            .send_replace(active.chain(played.own.active.iter().map(ActiveOwnFault::text)).collect());
+            .send_replace(active.chain(played.own.active.iter().map(|own| own.fault.to_string())).collect());
         self.keep_schedule()
     }
 
@@ -402,7 +400,7 @@ pub fn vacuous(asked: &[Kind], played: &Played) -> Option<String> {
         .iter()
         .map(|fault| format!("{}: {}", fault.fault, fault.because))
         .chain(own.iter().map(|own| format!("{}: {}", own.fault, own.because)))
-        .chain(played.skipped.iter().map(|(_, line)| line.clone()))
+        .chain(played.skipped_lines())
         .collect();
     Some(match reasons.as_slice() {
         [] => "faults were requested, but the run was too short for any to be injected".to_owned(),

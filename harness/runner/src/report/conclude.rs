@@ -87,7 +87,7 @@ pub(crate) fn conclude(
     let (mut verdict, mut reason) = combined_verdict(&checked.checks, &report.violations, of_nodes, &doubts);
     explanations.extend(finding.filter(|finding| reason.as_ref() != Some(finding)));
     let is_excused = checked.is_excused && verdict == Invalid && report.violations.is_empty();
-    if let Some((excuse, _)) = played.excuse.filter(|_| is_excused) {
+    if let Some((excuse, _)) = played.excuse.as_ref().filter(|_| is_excused) {
         verdict = Unknown;
         reason = Some(format!("{excuse}; otherwise invalid: {}", reason.unwrap_or_default()));
     }
@@ -115,8 +115,9 @@ pub(crate) fn conclude(
     report.data = folder.data();
     report.figures = Figures::new(tally, report.leaders.len() as u64, lasted);
     report.figures.check_seconds = checked.took.as_secs_f64();
+    report.skipped = played.skipped_lines();
+    report.skipped.extend(played.missed_moments);
     report.faults = played.faults;
-    report.skipped = played.skipped.into_iter().map(|(_, line)| line).chain(played.missed_moments).collect();
 
     // Write the page and the results.
     let writes = (checked.writes)(verdict == Invalid);

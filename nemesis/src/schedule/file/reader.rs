@@ -5,9 +5,8 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::str::FromStr;
 
-use strum::{IntoStaticStr, VariantArray};
-
 use serde::Deserialize;
+use strum::{IntoStaticStr, VariantArray};
 use toml::Spanned;
 
 use super::{BadSchedule, Entry};
@@ -17,7 +16,8 @@ use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge, Sever};
 use crate::ids::{Link, NodeId, Nodes};
-use crate::roles::{OwnFault, Roles, STAND_IN, Target};
+use crate::released::STAND_IN;
+use crate::roles::{OwnFault, Roles, Target};
 
 /// A role, or a list of names.
 #[derive(Deserialize)]
