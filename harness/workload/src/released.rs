@@ -1,12 +1,14 @@
 //! Adapters that only programs written against an earlier release need (`docs/contributing/compatibility.md`).
 
+use std::ops::ControlFlow;
+
 use history::Key;
 
 use crate::generator::Workload;
 use crate::redis::{Command, Commands, Dialect, Reply as RedisReply};
 use crate::registry::{Choice, Definition, Visitor};
 use crate::sql::Table;
-use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
+use crate::store::{Advance, Asked, Asking, Call, InvalidResponse, Lease, Reply, Request};
 use crate::{Events, Name, Transfers, Watches, lock, watch};
 
 #[doc(hidden)]
@@ -38,6 +40,56 @@ impl Choice {
     /// The values of those fields, by their keys in `run.json`.
     pub fn plan_fields(&self) -> [(&'static str, bool); 2] {
         [("fencing", self.has(lock::FENCING)), ("requests_progress", !self.has(watch::NO_PROGRESS_REQUESTS))]
+    }
+}
+
+/// A [`Request`] has no variant for a renewal, so earlier releases write it as a grant of this time, which no store grants.
+const RENEWAL: u64 = u64::MAX;
+
+#[doc(hidden)]
+impl Request {
+    /// Starts the time of a lease anew.
+    pub fn renew(lease: Lease) -> Request {
+        Request::Grant(lease, RENEWAL)
+    }
+
+    /// The lease that it renews, if it is a renewal.
+    pub fn renewed(&self) -> Option<Lease> {
+        match self {
+            Request::Grant(lease, RENEWAL) => Some(*lease),
+            _ => None,
+        }
+    }
+}
+
+impl From<Request> for Call {
+    fn from(request: Request) -> Call {
+        request.renewed().map_or(Call::Request(request), Call::Renew)
+    }
+}
+
+impl From<Call> for Request {
+    fn from(call: Call) -> Request {
+        match call {
+            Call::Request(request) => request,
+            Call::Renew(lease) => Request::renew(lease),
+        }
+    }
+}
+
+impl<W: Asking> Asked<W> {
+    pub(crate) fn of_advance(advance: Advance<W>) -> Asked<W> {
+        match advance {
+            ControlFlow::Break(outcome) => Asked::Over(outcome),
+            ControlFlow::Continue((call, open)) => Asked::Again(call.into(), open),
+        }
+    }
+
+    pub(crate) fn into_advance(self) -> Advance<W> {
+        match self {
+            Asked::Over(outcome) => ControlFlow::Break(outcome),
+            Asked::Again(request, open) => ControlFlow::Continue((request.into(), open)),
+        }
     }
 }
 

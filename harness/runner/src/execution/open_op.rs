@@ -9,7 +9,7 @@ use workload::Workload;
 use workload::redis::{Command, Commands, Dialect, Reply as RedisReply};
 use workload::registry::{Exchange, Translations};
 use workload::sql::Terms;
-use workload::store::{InvalidResponse, Reply, Request};
+use workload::store::{Call, InvalidResponse, Reply, Request};
 
 use super::ops::AnyOp;
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
@@ -110,9 +110,13 @@ impl<W: Workload> PendingOp for Open<W> {
     }
 
     fn replied(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse> {
+        Ok(self.advance(reply)?.map(Request::from))
+    }
+
+    fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse> {
         let exchange = self.exchange.as_mut().expect("a reply follows a request");
-        match exchange.replied(&self.workload, &self.op, self.key.as_ref(), reply)? {
-            ControlFlow::Continue(request) => Ok(Some(request)),
+        match exchange.advance(&self.workload, &self.op, self.key.as_ref(), reply)? {
+            ControlFlow::Continue(call) => Ok(Some(call)),
             ControlFlow::Break(outcome) => {
                 self.outcome = Some(outcome);
                 Ok(None)

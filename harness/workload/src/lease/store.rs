@@ -1,6 +1,8 @@
 //! A lock is taken and released as in the workload `lock`. A holder that extends its hold first reads which lease it has.
 //! Then it renews that lease, or grants another and puts the key with it.
 
+use std::ops::ControlFlow::{Break, Continue};
+
 use checker::lock::{Op, Ret};
 use history::{Key, Outcome};
 
@@ -9,7 +11,8 @@ use crate::Locks;
 use crate::store::reply::only;
 use crate::store::request::{object, text, unchanged, whole};
 use crate::store::{
-    Answer, Asked, Asking, InvalidResponse, Keys, Lease, OVERTAKEN, Put, Reply, Request, Revision, Step, Txn,
+    Advance, Answer, Asked, Asking, Call, InvalidResponse, Keys, Lease, OVERTAKEN, Put, Reply, Request,
+    Revision, Step, Txn,
 };
 
 /// What the call in flight is for.
@@ -47,26 +50,36 @@ impl Asking for Leases {
         stage: Stage,
         reply: Reply,
     ) -> Result<Asked<Self>, InvalidResponse> {
+        self.advance(op, key, stage, reply).map(Asked::of_advance)
+    }
+
+    fn advance(
+        &self,
+        op: &Op,
+        key: Option<&Key>,
+        stage: Stage,
+        reply: Reply,
+    ) -> Result<Advance<Self>, InvalidResponse> {
         let (Op::Acquire(number) | Op::Write(number) | Op::Release(number)) = *op;
-        let (name, new_lease) = (object(key), Lease(number.cast_signed()));
+        let name = object(key);
+        let new_lease = Lease(number.cast_signed());
         let has_lease = reply.answer != Answer::NoLease;
-        let failed = |why: &str| Asked::Over(Outcome::Fail(why.to_owned()));
+        let failed = |why: &str| Break(Outcome::Fail(why.to_owned()));
         Ok(match stage {
-            Stage::Lock(stage) => match LOCKS.replied(op, key, stage, reply)? {
-                Asked::Over(outcome) => Asked::Over(outcome),
-                Asked::Again(request, stage) => Asked::Again(request, Stage::Lock(stage)),
-            },
+            Stage::Lock(stage) => {
+                LOCKS.advance(op, key, stage, reply)?.map_continue(|(call, stage)| (call, Stage::Lock(stage)))
+            }
             Stage::Reading => extend(Claim::of(number), name, reply)?,
-            Stage::Renewing => Asked::Over(Outcome::Ok(Ret::of(has_lease))),
+            Stage::Renewing => Break(Outcome::Ok(Ret::of(has_lease))),
             Stage::Granting(since) => {
                 let conditions = vec![unchanged(whole(name), since)];
                 let steps = vec![Step::PutWith(Put { key: whole(name), value: text(number) }, new_lease)];
-                Asked::Again(Request::Txn(Txn { conditions, steps }), Stage::Moving)
+                Continue((Call::Request(Request::Txn(Txn { conditions, steps })), Stage::Moving))
             }
             Stage::Moving if !has_lease => failed("the lease ended before it was used"),
             Stage::Moving => {
                 if reply.txn()?.succeeded {
-                    Asked::Over(Outcome::Ok(Ret::Done))
+                    Break(Outcome::Ok(Ret::Done))
                 } else {
                     failed(OVERTAKEN)
                 }
@@ -76,17 +89,17 @@ impl Asking for Leases {
 }
 
 /// What a holder does when it has read its lock.
-fn extend(claim: Claim, name: &str, reply: Reply) -> Result<Asked<Leases>, InvalidResponse> {
-    let lost = Asked::Over(Outcome::Ok(Ret::Refused));
+fn extend(claim: Claim, name: &str, reply: Reply) -> Result<Advance<Leases>, InvalidResponse> {
+    let lost = Break(Outcome::Ok(Ret::Refused));
     let Some(found) = only(reply.range()?, name)? else { return Ok(lost) };
     let lease: u64 = found.number()?;
     if Claim::of(lease).hold != claim.hold {
         return Ok(lost);
     }
     Ok(if claim.purpose == Purpose::Renew {
-        Asked::Again(Request::renew(Lease(lease.cast_signed())), Stage::Renewing)
+        Continue((Call::Renew(Lease(lease.cast_signed())), Stage::Renewing))
     } else {
         let grant = Request::Grant(Lease(claim.number().cast_signed()), TTL_SECONDS);
-        Asked::Again(grant, Stage::Granting(found.modified))
+        Continue((Call::Request(grant), Stage::Granting(found.modified)))
     })
 }

@@ -7,7 +7,7 @@ use history::{Key, Outcome};
 use crate::generator::Workload;
 use crate::redis::Commands;
 use crate::sql::Table;
-use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
+use crate::store::{Asking, Call, InvalidResponse, Reply, Request};
 
 type Begin<W> = fn(&W, &<W as Workload>::Op, Option<&Key>) -> (Request, Box<dyn Exchange<W>>);
 type RedisCommands<W> = dyn Commands<Op = <W as Workload>::Op, Ret = <W as Workload>::Ret>;
@@ -94,6 +94,17 @@ pub trait Exchange<W: Workload>: Send {
         key: Option<&Key>,
         reply: Reply,
     ) -> Result<ControlFlow<Outcome<W::Ret>, Request>, InvalidResponse>;
+
+    /// The same, but the next call may be of any kind.
+    fn advance(
+        &mut self,
+        workload: &W,
+        op: &W::Op,
+        key: Option<&Key>,
+        reply: Reply,
+    ) -> Result<ControlFlow<Outcome<W::Ret>, Call>, InvalidResponse> {
+        Ok(self.replied(workload, op, key, reply)?.map_continue(Call::from))
+    }
 }
 
 /// What the workload remembers while a call is in flight.
@@ -107,13 +118,20 @@ impl<W: Asking> Exchange<W> for InFlight<W> {
         key: Option<&Key>,
         reply: Reply,
     ) -> Result<ControlFlow<Outcome<W::Ret>, Request>, InvalidResponse> {
+        Ok(self.advance(workload, op, key, reply)?.map_continue(Request::from))
+    }
+
+    fn advance(
+        &mut self,
+        workload: &W,
+        op: &W::Op,
+        key: Option<&Key>,
+        reply: Reply,
+    ) -> Result<ControlFlow<Outcome<W::Ret>, Call>, InvalidResponse> {
         let open = self.0.take().expect("a reply follows a request");
-        Ok(match workload.replied(op, key, open, reply)? {
-            Asked::Over(outcome) => ControlFlow::Break(outcome),
-            Asked::Again(request, open) => {
-                self.0 = Some(open);
-                ControlFlow::Continue(request)
-            }
-        })
+        Ok(workload.advance(op, key, open, reply)?.map_continue(|(call, open)| {
+            self.0 = Some(open);
+            call
+        }))
     }
 }

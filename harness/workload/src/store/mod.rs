@@ -45,19 +45,18 @@ mod sets;
 mod unique_ids;
 
 use std::fmt::Debug;
+use std::ops::ControlFlow;
 
 use history::{Key, Outcome};
+pub use reply::{Answer, Events, KeyValue, Reply, TxnAnswer};
+pub(crate) use request::object;
+pub use request::{Call, Condition, Expected, Keys, Lease, Put, Request, Revision, Step, Txn, Watch};
 
 use crate::generator::Workload;
 
-pub(crate) use request::object;
-
-pub use reply::{Answer, Events, KeyValue, Reply, TxnAnswer};
-pub use request::{Condition, Expected, Keys, Lease, Put, Request, Revision, Step, Txn, Watch};
-
 /// A workload whose ops can be carried out by a store. A driver
 /// 1. makes the call that [`begin`](Asking::begin) returns;
-/// 2. passes the reply to [`replied`](Asking::replied), and makes the next call if there is one;
+/// 2. passes the reply to [`advance`](Asking::advance), and makes the next call if there is one;
 /// 3. if no reply comes, decides whether the call certainly did nothing; if not, [`unanswered`] gives the
 ///    outcome.
 pub trait Asking: Workload + Clone {
@@ -75,7 +74,21 @@ pub trait Asking: Workload + Clone {
         open: Self::Open,
         reply: Reply,
     ) -> Result<Asked<Self>, InvalidResponse>;
+
+    /// The same, but the next call may be of any kind.
+    fn advance(
+        &self,
+        op: &Self::Op,
+        key: Option<&Key>,
+        open: Self::Open,
+        reply: Reply,
+    ) -> Result<Advance<Self>, InvalidResponse> {
+        self.replied(op, key, open, reply).map(Asked::into_advance)
+    }
 }
+
+/// The outcome of an op, or its next call and what must be remembered meanwhile.
+pub type Advance<W> = ControlFlow<Outcome<<W as Workload>::Ret>, (Call, <W as Asking>::Open)>;
 
 /// What a reply means.
 #[derive(Clone, Debug)]

@@ -8,6 +8,26 @@ use std::fmt::Display;
 use bytes::Bytes;
 use history::Key;
 
+/// Any call to a store. [`Request`] is released, so later kinds of call stand beside it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Call {
+    /// One of the released kinds.
+    Request(Request),
+    /// Start the time of a lease anew.
+    Renew(Lease),
+}
+
+impl Call {
+    /// Whether it could change something.
+    pub fn changes(&self) -> bool {
+        match self {
+            Call::Request(request) => request.changes(),
+            Call::Renew(_) => true,
+        }
+    }
+}
+
 /// One call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
@@ -17,7 +37,7 @@ pub enum Request {
     Put(Put),
     /// Several steps in one transaction.
     Txn(Txn),
-    /// Create a lease that lasts so many seconds; or [renew](Request::renew) one.
+    /// Create a lease that lasts so many seconds.
     Grant(Lease, u64),
     /// End a lease.
     Revoke(Lease),
@@ -105,23 +125,7 @@ pub enum Step {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Revision(pub i64);
 
-/// The time of a grant that stands for a renewal. No store grants it, and the released enum can get no other variant.
-const RENEWAL: u64 = u64::MAX;
-
 impl Request {
-    /// Starts the time of a lease anew.
-    pub fn renew(lease: Lease) -> Request {
-        Request::Grant(lease, RENEWAL)
-    }
-
-    /// The lease that it renews, if it is a renewal.
-    pub fn renewed(&self) -> Option<Lease> {
-        match self {
-            Request::Grant(lease, RENEWAL) => Some(*lease),
-            _ => None,
-        }
-    }
-
     /// Whether it could change something.
     pub fn changes(&self) -> bool {
         match self {

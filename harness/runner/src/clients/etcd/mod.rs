@@ -39,7 +39,7 @@ use wire::etcdserverpb::{
 };
 use workload::PATIENCE;
 use workload::registry::{Entry, Via};
-use workload::store::{Answer, InvalidResponse, Reply, Request, Revision, Watch};
+use workload::store::{Answer, Call, InvalidResponse, Reply, Request, Revision, Watch};
 
 use crate::clients::grpc::{COMPACT, LEASE_GRANT, LEASE_KEEP_ALIVE, LEASE_REVOKE, PUT, RANGE, TXN};
 use crate::cluster::Cluster;
@@ -167,13 +167,13 @@ impl Client {
                 return Ok(());
             }
         };
-        let mut next = Some(pending.request());
-        while let Some(request) = next.take() {
-            let changes = request.changes();
-            match timeout_at(deadline, self.call_in_namespace(request, serializable, token.clone())).await {
-                Ok(Ok(reply)) => next = pending.replied(reply?)?,
+        let mut next = Some(Call::from(pending.request()));
+        while let Some(call) = next.take() {
+            let changes = call.changes();
+            match timeout_at(deadline, self.call_in_namespace(call, serializable, token.clone())).await {
+                Ok(Ok(reply)) => next = pending.advance(reply?)?,
                 Ok(Err(status)) => match answer_in(&status) {
-                    Some(answer) => next = pending.replied(Reply { revision: Revision(0), answer })?,
+                    Some(answer) => next = pending.advance(Reply { revision: Revision(0), answer })?,
                     None => classify(pending, changes, &status),
                 },
                 Err(_elapsed) => pending.unanswered(changes, format!("no answer within {limit:?}")),
@@ -191,15 +191,15 @@ impl Client {
 
     async fn call_in_namespace(
         &mut self,
-        request: Request,
+        call: Call,
         serializable: bool,
         token: Option<AsciiMetadataValue>,
     ) -> Result<Result<Reply, InvalidResponse>, Status> {
         let Some(namespace) = self.namespace.clone() else {
-            return self.call(request, serializable, token).await;
+            return self.call(call, serializable, token).await;
         };
-        let request = namespace.confine(request).expect("a workload that needs the whole store is refused");
-        let mut result = self.call(request, serializable, token).await;
+        let call = namespace.confine(call).expect("a workload that needs the whole store is refused");
+        let mut result = self.call(call, serializable, token).await;
         match &mut result {
             Ok(Ok(reply)) => namespace.strip(&mut reply.answer),
             Ok(Err(_)) => {}
@@ -211,16 +211,20 @@ impl Client {
     /// The outer error is that of the call; the inner one means that the response is invalid.
     async fn call(
         &mut self,
-        request: Request,
+        call: Call,
         serializable: bool,
         token: Option<AsciiMetadataValue>,
     ) -> Result<Result<Reply, InvalidResponse>, Status> {
-        if let Some(lease) = request.renewed() {
-            let request = LeaseKeepAliveRequest { id: lease.0 };
-            let response = LEASE_KEEP_ALIVE.call_with(&self.node, token, request).await?;
-            let answer = if response.ttl > 0 { Answer::Done } else { Answer::NoLease };
-            return Ok(Ok(Reply { answer, ..done(response.header) }));
-        }
+        let request = match call {
+            Call::Request(request) => request,
+            Call::Renew(lease) => {
+                let request = LeaseKeepAliveRequest { id: lease.0 };
+                let response = LEASE_KEEP_ALIVE.call_with(&self.node, token, request).await?;
+                let answer = if response.ttl > 0 { Answer::Done } else { Answer::NoLease };
+                return Ok(Ok(Reply { answer, ..done(response.header) }));
+            }
+            _ => unreachable!("no workload makes another call"),
+        };
         match request {
             Request::Range(keys) => {
                 let request = RangeRequest { serializable, ..messages::range_request(keys) };

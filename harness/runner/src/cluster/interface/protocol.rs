@@ -18,7 +18,7 @@ use workload::PATIENCE;
 use workload::redis::{Command, Dialect, Reply as RedisReply};
 use workload::registry::Entry;
 use workload::sql::Terms;
-use workload::store::{InvalidResponse, Reply, Request};
+use workload::store::{Call, InvalidResponse, Reply, Request};
 
 use crate::cluster::Cluster;
 use crate::cluster::addresses::Endpoints;
@@ -209,6 +209,11 @@ pub trait PendingOp: Send {
 
     /// Takes the store's reply to the last call. Returns the next call, unless the op has ended.
     fn replied(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse>;
+
+    /// The same, but the next call may be of any kind.
+    fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse> {
+        Ok(self.replied(reply)?.map(Call::from))
+    }
 
     /// The command for [Redis](workload::redis), or for a server with the same protocol.
     fn command(&self, dialect: Dialect) -> Command;

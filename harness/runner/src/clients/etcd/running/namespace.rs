@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-use workload::store::{Answer, Keys, Lease, Put, Request, Step};
+use workload::store::{Answer, Call, Keys, Lease, Put, Request, Step};
 
 use crate::clients::etcd::root;
 
@@ -54,14 +54,22 @@ impl Namespace {
         Namespace { login, prefix, lease_offset, token: Mutex::default() }
     }
 
-    /// The same request on the keys and leases of the run. None if it concerns the whole store.
-    pub(in crate::clients::etcd) fn confine(&self, mut request: Request) -> Option<Request> {
+    /// The same call on the keys and leases of the run. None if it concerns the whole store.
+    pub(in crate::clients::etcd) fn confine(&self, call: Call) -> Option<Call> {
         let key = |key: &mut Bytes| *key = [&self.prefix[..], key].concat().into();
         let keys = |keys: &mut Keys| match keys {
             Keys::One(one) => key(one),
             Keys::Between(from, to) => [from, to].into_iter().for_each(key),
         };
         let lease = |lease: &mut Lease| lease.0 = lease.0.wrapping_add(self.lease_offset);
+        let mut request = match call {
+            Call::Request(request) => request,
+            Call::Renew(mut id) => {
+                lease(&mut id);
+                return Some(Call::Renew(id));
+            }
+            _ => return None,
+        };
         match &mut request {
             Request::Range(range) => keys(range),
             Request::Put(put) => key(&mut put.key),
@@ -81,7 +89,7 @@ impl Namespace {
                 }
             }
         }
-        Some(request)
+        Some(Call::Request(request))
     }
 
     /// Takes the prefix off the keys of an answer. The workload notices a key that does not have it.
