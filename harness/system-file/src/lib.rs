@@ -29,7 +29,7 @@ pub use description::{
 };
 pub use error::ParseError;
 pub use files::{CommandLine, Files};
-pub use node_limits::MAX_NODES;
+pub use node_limits::{BadNodeCount, MAX_NODES};
 pub use parse::{ParseContext, parse};
 pub use placeholders::{Placeholders, node_number};
 pub use timeouts::Timeouts;

@@ -3,6 +3,7 @@
 use nemesis::Kind;
 use system_file::{CommandLine, InvariantSpec, Rule, node_number};
 
+use super::error::Unfit;
 use super::installed::SearchPath;
 use super::roster::{Role, Roster};
 use super::{Described, borrowed, invariants, running};
@@ -14,7 +15,7 @@ use crate::settings::plan::Plan;
 
 pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
     refuses_bugs_and_lossy_disks(system, plan)?;
-    running::check(roster, plan, &system.overrides).map_err(Error::Plan)?;
+    running::check(roster, plan, &system.overrides)?;
     let path = SearchPath::with(&roster.path);
     for role in &roster.roles {
         if let (Some(given), Some(found)) = (&role.program, role.program(&path))
@@ -24,7 +25,7 @@ pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(
         }
     }
     let checked = references(system, roster).and_then(|()| programs(system, roster, plan));
-    checked.map_err(|why| Error::Plan(format!("{}: {why}", system.file.name)))?;
+    checked.map_err(|why| why.of(&system.file.name))?;
     if plan.faults().as_slice().contains(&Kind::Clock) {
         clocks(roster)?;
     }
@@ -37,17 +38,17 @@ pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(
 }
 
 /// Refuses nodes and roles that the file names and this run does not have.
-fn references(system: &Described, roster: &Roster) -> Result<(), String> {
+fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
     let primary = system.file.primary;
     let client_nodes = &roster.roles[roster.client_role].nodes;
     if !client_nodes.contains(&primary) {
-        return Err(format!("the primary is {primary}, but there are only {} nodes", client_nodes.len()));
+        return Err(Unfit::NoPrimary { primary, nodes: client_nodes.len() });
     }
 
     for InvariantSpec { name, rule, .. } in &system.file.application.invariants {
         if let Rule::Query { on, .. } = rule {
             let database = invariants::database(system, roster, on.as_deref());
-            database.map_err(|why| format!("the invariant \"{name}\": {why}"))?;
+            database.map_err(|why| why.at(format!("the invariant \"{name}\"")))?;
         }
     }
 
@@ -58,21 +59,21 @@ fn references(system: &Described, roster: &Roster) -> Result<(), String> {
     };
     for name in roster.roles.iter().flat_map(|role| role.spec.placeholders()) {
         if node_number(name).is_some_and(|number| usize::from(number) > count) {
-            return Err(format!("it refers to {{{name}}}, but `--nodes` is only {count}"));
+            return Err(Unfit::NoNode { placeholder: name.to_owned(), nodes: count });
         }
         // A line with `each` is repeated for no node, which is fine.
         if let Some((role, field)) = name.split_once('.')
             && is_absent(role)
             && !field.starts_with("each.")
         {
-            return Err(format!("it refers to {{{name}}}, but the options switch the role `{role}` off"));
+            return Err(Unfit::RoleIsOff { placeholder: name.to_owned(), role: role.to_owned() });
         }
     }
     Ok(())
 }
 
 /// Refuses a system whose programs are not installed. The file's own advice comes first.
-fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), String> {
+fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Unfit> {
     let path = SearchPath::with(&roster.path);
     // The user can supply what is needed with `--bin`, or with a setting of that name.
     let passed_on = || plan.settings.keys().filter(|name| !roster.options.contains_key(*name));
@@ -81,9 +82,10 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Stri
             || passed_on().any(|setting| setting.replace('_', "-") == name)
     };
     if let Some(need) = roster.needs.iter().find(|need| !is_replaced(&need.name) && !path.satisfies(need)) {
-        return Err(format!("{} is not installed: {}", need.name, need.install));
+        return Err(Unfit::NotInstalled { name: need.name.clone(), install: need.install.clone() });
     }
 
+    // Look for the program of each command that this run can start.
     let client = system.file.client_program();
     let of_file = [("client", &client), ("agree", &roster.agree)];
     let of_file = of_file.into_iter().filter_map(|(key, command)| Some((key, command.as_ref()?)));
@@ -97,12 +99,12 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Stri
     let faults = requested.into_iter().filter_map(|name| system.file.own_faults.get(name));
     let of_faults = faults.flat_map(|fault| fault.commands.with_keys());
     for (key, command) in of_roles.chain(of_file).chain(of_invariants).chain(of_faults) {
-        path.find_program(command).map_err(|why| format!("`{key}`: {why}"))?;
+        path.find_program(command).map_err(|why| why.at(format!("`{key}`")))?;
     }
     for role in roster.roles.iter().filter(|role| role.program.is_none()) {
         if let (Some(program), Some(start)) = (&role.spec.program, role.spec.start()) {
             let command = CommandLine::new(vec![program.clone()], start.files.clone());
-            path.find_program(&command).map_err(|why| format!("`program`: {why}"))?;
+            path.find_program(&command).map_err(|why| why.at("`program`".to_owned()))?;
         }
     }
     Ok(())

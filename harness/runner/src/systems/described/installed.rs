@@ -8,6 +8,7 @@ use std::{env, fs, io, thread};
 
 use system_file::{CommandLine, Files, Need};
 
+use super::error::Unfit;
 use crate::paths::is_program;
 
 /// How long the check of a need may take, and how often its end is polled.
@@ -72,16 +73,16 @@ impl SearchPath {
     }
 
     /// Says where the program of a command was expected, if it is not there.
-    pub(super) fn find_program(&self, command: &CommandLine) -> Result<(), String> {
+    pub(super) fn find_program(&self, command: &CommandLine) -> Result<(), Unfit> {
         let program = &command.words[0];
         let is_path = Path::new(program).components().count() > 1;
         match &command.files {
             // It is known only when the node starts.
             _ if program.contains('{') => Ok(()),
             Files::Folder(folder) if is_path && !folder.join(program).exists() => {
-                Err(format!("program {program} not found in {}", folder.display()))
+                Err(Unfit::NotInFolder { program: program.clone(), folder: folder.clone() })
             }
-            _ if !is_path && !self.has(program) => Err(format!("program {program} not found in PATH")),
+            _ if !is_path && !self.has(program) => Err(Unfit::NotInPath { program: program.clone() }),
             _ => Ok(()),
         }
     }

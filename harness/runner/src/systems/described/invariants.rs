@@ -6,6 +6,7 @@ use nemesis_net::Launch;
 use system_file::{CommandLine, InvariantSpec, Rule};
 
 use super::Described;
+use super::error::Unfit;
 use super::launcher::Launcher;
 use super::roster::{Role, Roster};
 use crate::cluster::addresses::ClusterMap;
@@ -49,7 +50,7 @@ pub(super) fn database<'a>(
     system: &Described,
     roster: &'a Roster,
     on: Option<&str>,
-) -> Result<(&'a Role, ForSql, Login), String> {
+) -> Result<(&'a Role, ForSql, Login), Unfit> {
     let file = &system.file;
     let mut databases = Vec::new();
     for (index, role) in roster.roles.iter().enumerate() {
@@ -63,11 +64,8 @@ pub(super) fn database<'a>(
     }
     let names = databases.iter().map(|(role, ..)| &role.spec.name).join(", ");
     databases.retain(|(role, ..)| on.is_none_or(|on| on == role.spec.name));
-    databases.into_iter().exactly_one().map_err(|_| {
-        if names.is_empty() {
-            "`sql` needs a role whose `protocol` or `system` is that of PostgreSQL or MySQL".to_owned()
-        } else {
-            format!("`on` must name the role that runs the query: {names}")
-        }
-    })
+    databases
+        .into_iter()
+        .exactly_one()
+        .map_err(|_| if names.is_empty() { Unfit::NoDatabase } else { Unfit::WhichDatabase { roles: names } })
 }

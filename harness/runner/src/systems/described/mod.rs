@@ -10,6 +10,7 @@ mod borrowed;
 mod check;
 mod commands;
 mod data_folder;
+mod error;
 mod installed;
 mod invariants;
 mod launcher;
@@ -89,7 +90,7 @@ impl Current {
 impl Described {
     pub(super) fn new(file: Description, overrides: &Overrides) -> Result<Described, Error> {
         let roster = Roster::new(&file, None, &Settings::new(), &Overrides::default());
-        let roster = roster.map_err(|why| Error::Plan(format!("{}: {why}", file.name)))?;
+        let roster = roster.map_err(|why| why.of(&file.name))?;
 
         // An option may add a role, so the faults of the file count as well.
         let of_file = file.roles.iter().flat_map(|role| role.faults.iter().flatten());
@@ -138,7 +139,7 @@ impl Described {
 
     fn roster(&self, nodes: Option<u16>, settings: &Settings) -> Result<Roster, Error> {
         let roster = Roster::new(&self.file, nodes, settings, &self.overrides);
-        roster.map_err(|why| Error::Plan(format!("{}: {why}", self.file.name)))
+        roster.map_err(|why| why.of(&self.file.name))
     }
 
     /// The roster of a plan, whose `--bin` belongs to the role that clients use.

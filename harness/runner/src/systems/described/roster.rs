@@ -13,6 +13,7 @@ use nemesis::{Kind, NodeId, Nodes};
 use system_file::{CommandLine, DISK_FAULTS, Description, Files, Need, OptionSpec, RoleSpec, Runs, Timeouts};
 use system_url::{Account, Host};
 
+use super::error::Unfit;
 use super::installed::SearchPath;
 use super::running::LINK_FAULTS;
 use crate::cluster::interface::system::System;
@@ -127,7 +128,7 @@ impl Roster {
         nodes: Option<u16>,
         settings: &Settings,
         overrides: &Overrides,
-    ) -> Result<Roster, String> {
+    ) -> Result<Roster, Unfit> {
         let mut roster = Roster::of_file(file, settings, 0)?;
         for name in overrides.role_nodes.keys().chain(overrides.role_programs.keys()) {
             roster.check_role(name)?;
@@ -145,9 +146,9 @@ impl Roster {
     }
 
     /// Beside nodes that already run, all others connect directly, so their links cannot have faults.
-    fn without_links(&mut self) -> Result<(), String> {
+    fn without_links(&mut self) -> Result<(), Unfit> {
         if let Some(name) = &self.needs_private {
-            return Err(format!("{name} needs a private network, which cannot reach nodes that already run"));
+            return Err(Unfit::PrivateBesideRunning { system: name.clone() });
         }
         for RoleSpec { faults, faults_by_name, .. } in self.roles.iter_mut().map(|role| &mut role.spec) {
             for kinds in faults.iter_mut().chain([faults_by_name]) {
@@ -158,7 +159,7 @@ impl Roster {
     }
 
     /// The roles of a file, still without nodes.
-    fn of_file(file: &Description, settings: &Settings, depth: usize) -> Result<Roster, String> {
+    fn of_file(file: &Description, settings: &Settings, depth: usize) -> Result<Roster, Unfit> {
         let mut roster = Roster {
             roles: Vec::new(),
             client_role: 0,
@@ -179,7 +180,7 @@ impl Roster {
                 continue;
             }
             let added = roster.add(spec.clone(), &file.files, settings, depth);
-            added.map_err(|why| format!("line {}: {why}", spec.line))?;
+            added.map_err(|why| why.at(format!("line {}", spec.line)))?;
         }
 
         let mut destinations = file.connect_to.iter();
@@ -194,7 +195,7 @@ impl Roster {
         files: &Files,
         settings: &Settings,
         depth: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), Unfit> {
         self.needs.append(&mut spec.needs);
         let Runs::System(name) = &spec.runs else { return self.push(spec, None) };
 
@@ -203,15 +204,15 @@ impl Roster {
         }
         if is_file(name) {
             let path = files.folder("".as_ref()).join(name);
-            let file = load::read(&path).map_err(|error| error.to_string())?;
+            let file = load::read(&path).map_err(|error| Unfit::Unreadable(Box::new(error)))?;
             return self.include(spec, &file, settings, depth);
         }
         let Some(system) = bundled().into_iter().find(|system| system.name() == name) else {
             let known = catalogue::names();
             let known = known.iter().map(String::as_str).collect_vec();
-            let near = meant_by(name, &known)
-                .map_or_else(|| ";".to_owned(), |near| format!("; did you mean `{near}`?"));
-            return Err(format!("unknown system `{name}`{near} known: {}", known.join(", ")));
+            let hint =
+                meant_by(name, &known).map_or_else(String::new, |near| format!(" did you mean `{near}`?"));
+            return Err(Unfit::UnknownSystem { name: name.clone(), hint, known: known.join(", ") });
         };
         self.timeouts.start.get_or_insert(system.start_time());
         self.forgets |= system.loses_data();
@@ -230,25 +231,23 @@ impl Roster {
         file: &Description,
         settings: &Settings,
         depth: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), Unfit> {
         if depth == MAX_DEPTH {
-            return Err("system files include each other".to_owned());
+            return Err(Unfit::IncludeCycle);
         }
         let mut inner_settings = outer.set.clone();
         inner_settings.extend(settings.clone());
-        let mut inner = Roster::of_file(file, &inner_settings, depth + 1)
-            .map_err(|why| format!("{}: {why}", file.name))?;
+        let mut inner =
+            Roster::of_file(file, &inner_settings, depth + 1).map_err(|why| why.at(file.name.clone()))?;
 
         if inner.has_running_nodes() {
-            return Err(format!(
-                "{} has nodes that already run, so it cannot be included; use `addresses` here",
-                file.name
-            ));
+            return Err(Unfit::IncludesRunning { system: file.name.clone() });
         }
         if file.network == Some(NetworkKind::Private) {
             self.needs_private = Some(file.name.clone());
         }
 
+        // Take over what concerns the whole system. The including file wins.
         for (name, mut option) in inner.options {
             option.default = outer.set.get(&name).cloned().unwrap_or(option.default);
             self.options.entry(name).or_insert(option);
@@ -265,6 +264,7 @@ impl Roster {
         }
         self.timeouts = self.timeouts.or(inner.timeouts);
 
+        // The role that its clients use gets the name and the keys of `outer`.
         let Role { spec, aliases, login, .. } = &mut inner.roles[inner.client_role];
         login.clone_from(&file.login);
         let inner_name = std::mem::replace(&mut spec.name, outer.name);
@@ -283,10 +283,7 @@ impl Roster {
         spec.set.extend(outer.set);
         spec.protocol = file.protocol.built_in().or(spec.protocol);
         if outer.setup.is_some() && spec.setup.is_some() {
-            return Err(format!(
-                "{} has a `setup` of its own; use `prepare` of a later role instead",
-                file.name
-            ));
+            return Err(Unfit::TwoSetups { system: file.name.clone() });
         }
         spec.setup = outer.setup.or(spec.setup.take());
 
@@ -297,7 +294,7 @@ impl Roster {
         Ok(())
     }
 
-    fn push(&mut self, spec: RoleSpec, system: Option<Arc<dyn System>>) -> Result<(), String> {
+    fn push(&mut self, spec: RoleSpec, system: Option<Arc<dyn System>>) -> Result<(), Unfit> {
         self.check_unused(&spec.name)?;
         self.roles.push(Role {
             spec,
@@ -310,14 +307,14 @@ impl Roster {
         Ok(())
     }
 
-    fn check_unused(&self, name: &str) -> Result<(), String> {
+    fn check_unused(&self, name: &str) -> Result<(), Unfit> {
         if self.roles.iter().flat_map(Role::names).any(|other| other == name) {
-            return Err(format!("this file and an included one both have a role `{name}`"));
+            return Err(Unfit::RoleTwice { role: name.to_owned() });
         }
         Ok(())
     }
 
-    fn number_nodes(&mut self, client_nodes: Option<u16>, overrides: &Overrides) -> Result<(), String> {
+    fn number_nodes(&mut self, client_nodes: Option<u16>, overrides: &Overrides) -> Result<(), Unfit> {
         let client_role = self.client_role;
         let others = (0..self.roles.len()).filter(|index| *index != client_role);
         let mut numbered = 0_u16;
@@ -327,45 +324,49 @@ impl Roster {
             let chosen =
                 client_nodes.filter(|_| index == client_role).or(overrides.role_nodes.get(name).copied());
             let count = chosen.or(role.spec.nodes).expect("each role has a default");
-            let of_role = if role.spec.is_implicit { String::new() } else { format!("role `{name}`: ") };
-            role.spec.node_limits.check(count).map_err(|why| format!("{of_role}{why}"))?;
+            if let Err(why) = role.spec.node_limits.check(count) {
+                let why = Unfit::from(why);
+                return Err(if role.spec.is_implicit { why } else { why.at(format!("role `{name}`")) });
+            }
             role.nodes = (numbered + 1..=numbered + count).map(NodeId).collect();
             role.program = overrides.role_programs.get(name).cloned();
             numbered += count;
             if numbered > MOST_NODES {
-                return Err(format!("all roles together can have at most {MOST_NODES} nodes"));
+                return Err(Unfit::TooManyNodes);
             }
         }
         Ok(())
     }
 
-    fn check_role(&self, name: &str) -> Result<(), String> {
+    fn check_role(&self, name: &str) -> Result<(), Unfit> {
         if self.index_of(name).is_some() {
             return Ok(());
         }
         let known = self.roles.iter().map(|role| &role.spec.name).join(", ");
-        Err(format!("there is no role `{name}` in this run; the roles are {known}"))
+        Err(Unfit::UnknownRole { role: name.to_owned(), known })
     }
 
     /// Refuses a value that an option does not have, and a name that is probably a misspelt option.
-    fn check_settings(&self, settings: &Settings) -> Result<(), String> {
+    fn check_settings(&self, settings: &Settings) -> Result<(), Unfit> {
         let declared = self.options.keys().map(String::as_str).collect_vec();
         for (whole_name, value) in settings {
             let name = whole_name.split_once(':').map_or(whole_name.as_str(), |(_, name)| name);
             match self.options.get(name) {
                 Some(option) if !option.values.is_empty() && !option.values.contains(value) => {
-                    return Err(format!(
-                        "--set {whole_name}={value}: expected one of {}",
-                        option.values.join(", ")
-                    ));
+                    return Err(Unfit::OptionValue {
+                        name: whole_name.clone(),
+                        value: value.clone(),
+                        values: option.values.join(", "),
+                    });
                 }
                 None if name == whole_name && name.len() > 3 => {
                     if let Some(near) = meant_by(name, &declared) {
-                        let role = &self.roles[self.client_role].spec.name;
-                        return Err(format!(
-                            "--set {name}: did you mean the option `{near}`? To pass `{name}` on to the nodes, write \
-                             {role}:{name}={value}"
-                        ));
+                        return Err(Unfit::MisspeltOption {
+                            name: name.to_owned(),
+                            value: value.clone(),
+                            meant: near.to_owned(),
+                            role: self.roles[self.client_role].spec.name.clone(),
+                        });
                     }
                 }
                 _ => {}
@@ -434,7 +435,7 @@ mod tests {
         nodes: Option<u16>,
         set: &[(&str, &str)],
         overrides: &Overrides,
-    ) -> Result<Roster, String> {
+    ) -> Result<Roster, Unfit> {
         let file = load::parse(text, &Files::Folder("/app".into())).unwrap();
         Roster::new(&file, nodes, &settings(set), overrides)
     }
@@ -484,14 +485,16 @@ mod tests {
         assert!(roster(&cache, None, &[], &Overrides::default()).unwrap().forgets);
 
         // Patroni's files say `{db.addresses}`, which must not mean another role.
-        let clash = roster(&APP.replace("app", "db"), None, &[], &Overrides::default()).err().unwrap();
+        let clash =
+            roster(&APP.replace("app", "db"), None, &[], &Overrides::default()).err().unwrap().to_string();
         assert!(clash.ends_with("both have a role `db`"), "{clash}");
     }
 
     #[test]
     fn impossible_choice_is_refused() {
-        let error =
-            |text: &str, nodes, set: &[_]| roster(text, nodes, set, &Overrides::default()).err().unwrap();
+        let error = |text: &str, nodes, set: &[_]| {
+            roster(text, nodes, set, &Overrides::default()).err().unwrap().to_string()
+        };
         assert_eq!(error(APP, None, &[("sync", "yes")]), "--set sync=yes: expected one of off, on");
         assert!(error(APP, None, &[("haproxi", "on")]).contains("did you mean the option `haproxy`?"));
         assert_eq!(error(APP, Some(10), &[]), "all roles together can have at most 15 nodes");

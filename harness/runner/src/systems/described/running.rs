@@ -12,6 +12,7 @@ use workload::application::Ops;
 use super::roster::Roster;
 use crate::cluster::foreign_data::{ForeignData, new_prefix};
 use crate::cluster::interface::protocol::Protocol;
+use crate::error::Error;
 use crate::registry;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
@@ -108,7 +109,7 @@ fn unique_offset(now: SystemTime) -> u64 {
 }
 
 /// Refuses flags and faults that need control of such nodes.
-pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Result<(), String> {
+pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Result<(), Error> {
     let roles = || roster.roles.iter().filter(|role| role.spec.running().is_some());
     let Some(first) = roles().next() else { return Ok(()) };
     let nodes: Nodes = roles().flat_map(|role| role.nodes.iter().copied()).collect();
@@ -125,7 +126,7 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
         ("--link-delay", !plan.link_delay.is_zero()),
     ];
     if let Some((flag, _)) = flags.iter().find(|(_, is_given)| *is_given) {
-        return Err(format!("{flag} is not possible with nodes that already run"));
+        return Err(Error::Plan(format!("{flag} is not possible with nodes that already run")));
     }
 
     let is_proxied =
@@ -134,14 +135,14 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
     for kind in kinds.as_slice() {
         if !LINK_FAULTS.contains(kind) {
             if let Some(node) = named_nodes(*kind, plan, overrides).intersection(&nodes).next() {
-                return Err(format!("fault `{kind}` is not supported on {node}: {NOT_OURS}"));
+                return Err(Error::Plan(format!("fault `{kind}` is not supported on {node}: {NOT_OURS}")));
             }
         } else if !links(*kind, plan, overrides).is_some_and(|links| links.iter().all(is_proxied)) {
             let role = &first.spec.name;
-            return Err(format!(
+            return Err(Error::Plan(format!(
                 "fault `{kind}` is possible only between the clients and nodes that already run, as in --nemesis \
                  '{kind}:clients->{role}'; for links between nodes, a table [fault.NAME] can run your own commands"
-            ));
+            )));
         }
     }
     Ok(())

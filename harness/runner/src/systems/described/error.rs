@@ -1,0 +1,78 @@
+//! Why a system file that was read cannot be used for a run.
+
+use std::path::PathBuf;
+
+use nemesis::NodeId;
+use system_file::{BadNodeCount, MAX_NODES};
+
+use crate::error::Error;
+
+/// A file does not fit the files that it includes, the flags of the run, or this machine.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unfit {
+    /// Another problem, after the line, role or key that has it.
+    #[error("{place}: {why}")]
+    At { place: String, why: Box<Unfit> },
+
+    // Included systems.
+    #[error(transparent)]
+    Unreadable(Box<Error>),
+    /// `hint` is empty, or names the nearest match.
+    #[error("unknown system `{name}`;{hint} known: {known}")]
+    UnknownSystem { name: String, hint: String, known: String },
+    #[error("system files include each other")]
+    IncludeCycle,
+    #[error("{system} has nodes that already run, so it cannot be included; use `addresses` here")]
+    IncludesRunning { system: String },
+    #[error("{system} needs a private network, which cannot reach nodes that already run")]
+    PrivateBesideRunning { system: String },
+    #[error("{system} has a `setup` of its own; use `prepare` of a later role instead")]
+    TwoSetups { system: String },
+    #[error("this file and an included one both have a role `{role}`")]
+    RoleTwice { role: String },
+
+    // Flags.
+    #[error(transparent)]
+    NodeCount(#[from] BadNodeCount),
+    #[error("all roles together can have at most {MAX_NODES} nodes")]
+    TooManyNodes,
+    #[error("there is no role `{role}` in this run; the roles are {known}")]
+    UnknownRole { role: String, known: String },
+    #[error("--set {name}={value}: expected one of {values}")]
+    OptionValue { name: String, value: String, values: String },
+    #[error(
+        "--set {name}: did you mean the option `{meant}`? To pass `{name}` on to the nodes, write {role}:{name}={value}"
+    )]
+    MisspeltOption { name: String, value: String, meant: String, role: String },
+
+    // What the file refers to.
+    #[error("the primary is {primary}, but there are only {nodes} nodes")]
+    NoPrimary { primary: NodeId, nodes: usize },
+    #[error("it refers to {{{placeholder}}}, but `--nodes` is only {nodes}")]
+    NoNode { placeholder: String, nodes: usize },
+    #[error("it refers to {{{placeholder}}}, but the options switch the role `{role}` off")]
+    RoleIsOff { placeholder: String, role: String },
+    #[error("`sql` needs a role whose `protocol` or `system` is that of PostgreSQL or MySQL")]
+    NoDatabase,
+    #[error("`on` must name the role that runs the query: {roles}")]
+    WhichDatabase { roles: String },
+
+    // Programs.
+    #[error("{name} is not installed: {install}")]
+    NotInstalled { name: String, install: String },
+    #[error("program {program} not found in {}", folder.display())]
+    NotInFolder { program: String, folder: PathBuf },
+    #[error("program {program} not found in PATH")]
+    NotInPath { program: String },
+}
+
+impl Unfit {
+    pub(super) fn at(self, place: String) -> Unfit {
+        Unfit::At { place, why: Box::new(self) }
+    }
+
+    /// The error for the system with this name.
+    pub(super) fn of(&self, system: &str) -> Error {
+        Error::Plan(format!("{system}: {self}"))
+    }
+}
