@@ -81,7 +81,7 @@ async fn close(mut response: Response) -> Response {
 }
 
 /// Why the node is unhealthy, if it is: it has halted, or knows no leader.
-fn illness(status: &Status) -> Option<String> {
+fn unhealthy_reason(status: &Status) -> Option<String> {
     match (&status.halted, status.replica.leader) {
         (Some(halt), _) => Some(format!("HALTED: {halt}")),
         (None, None) => Some("RAFT NO LEADER".to_owned()),
@@ -89,9 +89,9 @@ fn illness(status: &Status) -> Option<String> {
     }
 }
 
-/// Whether the node is healthy, and the text that says so. `more` is what is wrong with its server.
-pub(crate) fn health_of(shared: &Shared, more: Option<String>) -> (bool, String) {
-    match illness(&shared.status()).or(more) {
+/// Whether the node is healthy, and the text that says so. `of_server` is why its server is unhealthy.
+pub(crate) fn health_of(shared: &Shared, of_server: Option<String>) -> (bool, String) {
+    match unhealthy_reason(&shared.status()).or(of_server) {
         None => (true, serde_json::json!({ "health": "true" }).to_string()),
         Some(reason) => (false, serde_json::json!({ "health": "false", "reason": reason }).to_string()),
     }

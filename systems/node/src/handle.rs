@@ -130,9 +130,9 @@ impl<M: StateMachine> Handle<M> {
         answer.await.ok()
     }
 
-    /// Whether the node is healthy, and the text of `/health`. `illness` is what is wrong with its server.
-    pub fn health(&self, illness: Option<String>) -> (bool, String) {
-        admin::health_of(&self.shared, illness)
+    /// Whether the node is healthy, and the text of `/health`. `of_server` is why its server is unhealthy.
+    pub fn health(&self, of_server: Option<String>) -> (bool, String) {
+        admin::health_of(&self.shared, of_server)
     }
 
     /// The text of `/metrics`, with these further figures.

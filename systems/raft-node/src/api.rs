@@ -60,9 +60,14 @@ impl EtcdApi {
         EtcdApi { latest, quota, ..self }
     }
 
-    /// The size of the store, and its quota.
-    pub(crate) fn space(&self) -> (&Latest, u64) {
-        (&self.latest, self.quota)
+    /// The state of the store after the last applied entry.
+    pub(crate) fn latest(&self) -> &Latest {
+        &self.latest
+    }
+
+    /// The most bytes that the store may have.
+    pub(crate) fn quota(&self) -> u64 {
+        self.quota
     }
 
     /// The revision of this node's store.

@@ -1,9 +1,10 @@
 //! The figures of the store and of the node, under the names of etcd's metrics.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 
 use kv::{Revision, Store};
-use node::Figure;
+use node::{Figure, More};
 
 use crate::services::Services;
 
@@ -24,8 +25,8 @@ impl Latest {
         self.has_alarms.store(store.has_alarms(), Relaxed);
     }
 
-    /// Why the store makes its node unhealthy, if it does.
-    pub(crate) fn illness(&self) -> Option<String> {
+    /// Says so if the store has an alarm, which makes its node unhealthy.
+    pub(crate) fn alarm_notice(&self) -> Option<String> {
         self.has_alarms.load(Relaxed).then(|| "ALARM: see `etcdctl alarm list`".to_owned())
     }
 
@@ -38,9 +39,16 @@ impl Latest {
     }
 }
 
+/// What the store adds to `/health` and `/metrics` of its node.
+pub(crate) fn health_and_metrics(services: &Services) -> More {
+    More { illness: services.api.latest().alarm_notice(), figures: figures(services) }
+}
+
 pub(crate) fn figures(Services { api, watches, .. }: &Services) -> Vec<Figure> {
-    let (status, (latest, quota), (streams, watches)) =
-        (api.handle().status().replica, api.space(), watches.counts());
+    let status = api.handle().status().replica;
+    let latest = api.latest();
+    let quota = api.quota();
+    let (streams, watches) = watches.counts();
     let [revision, compacted] =
         [&latest.revision, &latest.compacted].map(|one| one.load(Relaxed).max(0).unsigned_abs());
     let figures = [

@@ -112,15 +112,15 @@ async fn health(api: &EtcdApi, uri: &Uri) -> Page {
     let counts = |trouble: &Trouble| {
         !excluded.contains(&if *trouble == Trouble::NoSpace { "NOSPACE" } else { "CORRUPT" })
     };
-    let illness = match troubles(api, true).await {
-        Ok(troubles) if troubles.iter().any(counts) => api.space().0.illness(),
+    let unhealthy_reason = match troubles(api, true).await {
+        Ok(troubles) if troubles.iter().any(counts) => api.latest().alarm_notice(),
         Ok(_) => None,
         Err(why) => Some(why),
     };
-    let (is_healthy, body) = if illness.is_none() && values(uri, "serializable").contains(&"true") {
+    let (is_healthy, body) = if unhealthy_reason.is_none() && values(uri, "serializable").contains(&"true") {
         (true, json!({ "health": "true" }).to_string())
     } else {
-        api.handle().health(illness)
+        api.handle().health(unhealthy_reason)
     };
     (if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, "application/json", body)
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::TryStreamExt;
 use kv::Store;
 use node::tls::Protocols;
-use node::{About, Accept, DiskKind, End, Extension, Hooks, Listeners, More, Names, Share, StartError};
+use node::{About, Accept, DiskKind, End, Extension, Hooks, Listeners, Names, Share, StartError};
 use raft::SessionId;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -99,9 +99,15 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports) -> Result<End, Serve
     // The port opens only now: other nodes that start at the same time ask this one for members, and get a
     // quick refusal while it is not listening.
     let listeners = Listeners { peers: bind(&plan.peer_listen)?, admin };
-    let (own, ids) = (place.identity.node, Ids::of(&place.identity.cluster[..]));
-    let (watches, latest, served) = Default::default();
-    let (store, hooks) = (Store::new().with_bugs(plan.bugs), hooks(&watches, &latest, &served));
+    let own = place.identity.node;
+    let ids = Ids::of(&place.identity.cluster[..]);
+
+    // Start the node. Its hooks share these with the services, which can exist only once it runs.
+    let watches = Arc::<Watches>::default();
+    let latest = Arc::<Latest>::default();
+    let served = Arc::<OnceLock<Services>>::default();
+    let store = Store::new().with_bugs(plan.bugs);
+    let hooks = hooks(&watches, &latest, &served);
     let started = node::start_secured(config(&plan, place), &ports.node, listeners, store, hooks).await;
     let handle = started.map_err(|why| match why {
         StartError::Folder(why) => ServeError::Folder(why),
@@ -110,6 +116,7 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports) -> Result<End, Serve
     tracing::info!(node = %own, name = plan.name, clients = ?plan.client_urls, "ready");
     ports.warn_of_open(&plan);
 
+    // Serve clients, until the node is asked to stop or ends by itself.
     let closing = CancellationToken::new();
     let services = served.get_or_init(|| Services {
         api: EtcdApi::new(handle.clone(), own, ids).with_quota(latest, plan.quota),
@@ -143,20 +150,17 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports) -> Result<End, Serve
 
 /// Tells the watches and the metrics what the node has applied. The services exist only once it runs.
 fn hooks(watches: &Arc<Watches>, latest: &Arc<Latest>, services: &Arc<OnceLock<Services>>) -> Hooks<Store> {
-    let (watches, latest, services) = (Arc::clone(watches), Arc::clone(latest), Arc::downgrade(services));
-    let more = move || {
-        let services = services.upgrade()?;
-        services.get().map(|services| More {
-            illness: services.api.space().0.illness(),
-            figures: metrics::figures(services),
-        })
-    };
+    let watches = Arc::clone(watches);
+    let latest = Arc::clone(latest);
+    // The services hold the node, which holds these hooks.
+    let services = Arc::downgrade(services);
+    let health_and_metrics = move || services.upgrade()?.get().map(metrics::health_and_metrics);
     Hooks {
         applied: Box::new(move |store| {
             latest.note(store);
             watches.applied(store);
         }),
-        more: Arc::new(move || more().unwrap_or_default()),
+        more: Arc::new(move || health_and_metrics().unwrap_or_default()),
         ..Hooks::default()
     }
 }
@@ -188,9 +192,12 @@ fn config(plan: &Plan, place: Place) -> node::Config {
         Disk::Real => DiskKind::Real,
         Disk::Lossy => DiskKind::Lossy,
     };
-    let (name, peer_urls, client_urls) =
-        (plan.name.clone(), plan.peer_urls.clone(), plan.client_urls.clone());
-    config.about = About { name, peer_urls, client_urls, ..About::default() };
+    config.about = About {
+        name: plan.name.clone(),
+        peer_urls: plan.peer_urls.clone(),
+        client_urls: plan.client_urls.clone(),
+        ..About::default()
+    };
     config
 }
 

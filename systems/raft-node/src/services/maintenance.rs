@@ -58,7 +58,8 @@ impl Maintenance for EtcdApi {
         let text = |one: &pb::AlarmMember| {
             format!("memberID:{} alarm:{} ", one.member_id, one.alarm().as_str_name())
         };
-        let (errors, db_size_quota) = (alarms.iter().map(text).collect(), self.space().1.cast_signed());
+        let errors = alarms.iter().map(text).collect();
+        let db_size_quota = self.quota().cast_signed();
         Ok(Response::new(pb::StatusResponse {
             errors,
             db_size_quota,
