@@ -104,6 +104,11 @@ pub trait Model: Sized + Send + Sync {
         format!("{state:?}")
     }
 
+    /// The answer to an op as text for people. By default, the `result` of its line, or else the `value`.
+    fn show_answer(&self, op: &Self::Op, ret: &RetOf<Self>) -> String {
+        explain::written_answer(op, ret)
+    }
+
     /// Explains in one sentence, naming at least two ops, why no order explains the history. The search only
     /// knows that there is none; the data type knows how its ops contradict each other.
     fn explain(&self, refuted: &Refuted<'_, Self>) -> Explanation {

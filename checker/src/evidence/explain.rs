@@ -84,17 +84,19 @@ impl<'a, M: Model> Refuted<'a, M> {
 /// An explanation from only the last answer and the states that were possible before it.
 pub(crate) fn by_states<O: Operation>(culprit: &Span<'_, O>, states: &[String]) -> String {
     let states = if states.is_empty() { "one that is not known".to_owned() } else { states.join(" or ") };
-    format!("{}, but after all ops acknowledged before, the state can only be {states}", answered_op(culprit))
+    let answered = answered_op(culprit, written_answer);
+    format!("{answered}, but after all ops acknowledged before, the state can only be {states}")
 }
 
 /// An explanation for any data type.
 pub(crate) fn in_general<M: Model>(refuted: &Refuted<'_, M>) -> Explanation {
-    if let Some(explanation) = among_themselves(refuted, answered_op) {
+    let statement = |span: &Span<'_, M::Op>| answered_op(span, |op, ret| refuted.model.show_answer(op, ret));
+    if let Some(explanation) = among_themselves(refuted, statement) {
         return explanation;
     }
     let culprit = refuted.culprit();
     let mut named = vec![refuted.culprit];
-    let mut sentence = format!("{}, but no order of the ops before it explains that", answered_op(culprit));
+    let mut sentence = format!("{}, but no order of the ops before it explains that", statement(culprit));
     if let Some(last) = refuted.last_before(|_| true) {
         named.push(last);
         sentence.push_str("; the last one acknowledged before was ");
@@ -151,8 +153,9 @@ fn list(
 }
 
 /// Such as "process 1's write 9 on n2 (index 37) was answered 9".
-fn answered_op<O: Operation>(span: &Span<'_, O>) -> String {
-    format!("{} was answered {}", op_name(span), answer(span))
+fn answered_op<O: Operation>(span: &Span<'_, O>, show: impl Fn(&O, &O::Ret) -> String) -> String {
+    let answer = span.ret().map_or_else(String::new, |ret| show(&span.attempt.op, ret));
+    format!("{} was answered {answer}", op_name(span))
 }
 
 /// Such as "process 1's write 9 on n2 (index 37)".
@@ -162,9 +165,10 @@ fn op_name<O: Operation>(span: &Span<'_, O>) -> String {
     format!("process {}'s {}{value}{} {}", span.attempt.process, asked.f, place("on", span), index(span))
 }
 
-fn answer<O: Operation>(span: &Span<'_, O>) -> String {
-    let answered = span.ret().map(|ret| span.attempt.op.answer(ret));
-    answered.map_or_else(String::new, |answered| answered.result.unwrap_or(answered.value).to_string())
+/// The `result` of the line with this answer, or else its `value`.
+pub(crate) fn written_answer<O: Operation>(op: &O, ret: &O::Ret) -> String {
+    let answered = op.answer(ret);
+    answered.result.unwrap_or(answered.value).to_string()
 }
 
 /// Such as " on n2", if the node is known.

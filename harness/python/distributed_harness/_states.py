@@ -1,8 +1,7 @@
 """Keeps the states of a model as Python's objects. The harness gets only a name for each.
 
-A search ends in time only if equal states have one name. Concurrent ops fill a dict in any order, so dicts with the
-same items count as equal, as they do for `==`. That is wrong for a model that looks at the order. So each step is also
-tried with all dicts reversed. If that ever changes its outcome, the order counts from then on, and the search restarts.
+A search ends in time only if equal states have one name, and is right only if states with one name behave alike. A step
+can look at the order of a dict, so that order is part of a state, unless the model says that it means nothing.
 """
 
 from __future__ import annotations
@@ -28,8 +27,6 @@ class Shape:
 
     def __init__(self, state: object, *, is_ordered: bool) -> None:
         self.size = 0
-        #: Its dicts with several items, whose order is not in the key.
-        self.dicts: list[dict[Any, Any]] = []
         #: Its instances of plain `object`, which are compared by `is`, by their ids.
         self.sentinels: dict[int, Any] = {}
         self._is_ordered = is_ordered
@@ -79,8 +76,6 @@ class Shape:
         items = [(self._key_of(key), self._key_of(item)) for key, item in value.items()]
         if self._is_ordered or isinstance(value, OrderedDict):
             return tuple(items)
-        if len(items) > 1:
-            self.dicts.append(value)
         return frozenset(items)
 
     def _key_of_object(self, value: Any) -> Hashable:
@@ -97,23 +92,23 @@ class Shape:
 class States:
     """All states that a model has returned."""
 
-    def __init__(self) -> None:
-        self.is_ordered = False
+    def __init__(self, *, is_ordered: bool) -> None:
+        self._is_ordered = is_ordered
         self._names: dict[Hashable, str] = {}
         self._states: dict[str, tuple[Any, Shape]] = {}
         self._size = 0
 
-    def shape_of(self, state: object) -> Shape:
-        return Shape.of(state, is_ordered=self.is_ordered)
-
     def name_of(self, state: object) -> str:
         """The report shows this name."""
-        shape = self.shape_of(state)
+        shape = Shape.of(state, is_ordered=self._is_ordered)
         if shape.key in self._names:
             return self._names[shape.key]
         self._size += shape.size
         if self._size > MAX_VALUES:
-            raise MemoryError(f"the states have more than {MAX_VALUES} values; check each key by itself")
+            remedy = "check each key by itself"
+            if self._is_ordered:
+                remedy += ", or pass ignore_dict_order=True if no step looks at the order of a dict"
+            raise MemoryError(f"the states have more than {MAX_VALUES} values; {remedy}")
         name = repr(state)[:NAME_LENGTH]
         if name in self._states:
             name = f"{name} #{len(self._states)}"
@@ -125,19 +120,3 @@ class States:
         """A step may change its state, and the search comes back to the original."""
         state, shape = self._states[name]
         return deepcopy(state, dict(shape.sentinels))
-
-    def depends_on_order(self, name: str) -> bool:
-        """Whether this name also stands for the same dicts in other orders."""
-        return not self.is_ordered and bool(self._states[name][1].dicts)
-
-    def reversed_copy(self, name: str) -> Any:
-        state = self.copy(name)
-        for mapping in self.shape_of(state).dicts:
-            for key in reversed(list(mapping)):
-                dict.__setitem__(mapping, key, dict.pop(mapping, key))
-        return state
-
-    def keep_order(self) -> None:
-        """From now on, dicts in different orders are different states."""
-        self.is_ordered = True
-        self._names.clear()

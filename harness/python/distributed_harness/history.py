@@ -45,18 +45,34 @@ def read_history(path: str | os.PathLike[str]) -> list[Op]:
                 _add(json.loads(text), number, ops, open_ops, answers)
             except (ValueError, KeyError, TypeError) as error:
                 raise ValueError(f"{path}: record {number + 1} does not continue a history: {error!r}") from error
-    _fill_in_results(ops, answers)
+    _fill_in_results(ops, answers, path)
     return ops
 
 
-def _fill_in_results(ops: list[Op], answers: dict[int, dict[str, Any]]) -> None:
+def _fill_in_results(ops: list[Op], answers: dict[int, dict[str, Any]], path: str | os.PathLike[str]) -> None:
     """A `value` that equals the argument is an answer only if other ops of that name have their answers there."""
     with_result = {ops[at].f for at, line in answers.items() if "result" in line}
-    with_value = {ops[at].f for at, line in answers.items() if line.get("value") not in (None, ops[at].value)}
+    values = {at: line.get("value") for at, line in answers.items() if "result" not in line}
+    repeating = {at for at, value in values.items() if value is not None and _is_same_json(value, ops[at].value)}
+    with_value = {ops[at].f for at, value in values.items() if value is not None and at not in repeating}
     for at, line in answers.items():
-        op, value = ops[at], line.get("value")
-        is_answer = value != op.value or (op.f in with_value and op.f not in with_result)
-        ops[at] = replace(op, result=line.get("result", value if is_answer else None))
+        op = ops[at]
+        if at in repeating and op.f in with_value and op.f in with_result:
+            raise ValueError(
+                f"{path}: the `{op.f}` at index {op.completed} ends with its argument as `value`, which may or may not "
+                "be its answer: record all answers in `result`"
+            )
+        has_answer = at not in repeating or op.f in with_value
+        ops[at] = replace(op, result=line.get("result", line.get("value") if has_answer else None))
+
+
+def _is_same_json(one: Any, other: Any) -> bool:
+    """For `==`, `true` would be 1."""
+    if isinstance(one, list) and isinstance(other, list):
+        return len(one) == len(other) and all(map(_is_same_json, one, other))
+    if isinstance(one, dict) and isinstance(other, dict):
+        return one.keys() == other.keys() and all(_is_same_json(one[key], other[key]) for key in one)
+    return bool(one == other) and isinstance(one, bool) == isinstance(other, bool)
 
 
 def _add(

@@ -8,12 +8,11 @@ import sys
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import redirect_stdout
-from copy import deepcopy
 from dataclasses import dataclass
 from functools import cache
-from typing import Any
+from typing import Any, NoReturn
 
-from .history import Op, read_history
+from .history import Op, _is_same_json, read_history
 
 
 class Failed(Exception):
@@ -97,53 +96,59 @@ def check_invariant(invariant: Callable[[list[Op]], object]) -> None:
     _print({"verdict": "valid"})
 
 
-def serve_model(first: Any, step: Callable[[Any, str, Any], tuple[Any, Any]]) -> None:
+def serve_model(
+    first: Any, step: Callable[[Any, str, Any], tuple[Any, Any]], *, ignore_dict_order: bool = False
+) -> None:
     """Serves a model. `step(state, f, value)` returns the next state and the result that the op must have.
 
     A state is any object that `copy.deepcopy` can copy, and `step` may change the one that it gets. The result `...`
-    allows any answer. Other results are compared as JSON, so a tuple counts as a list.
+    allows any answer. Other results must be JSON, where a tuple counts as a list.
+
+    Concurrent ops fill a dict in many orders, and the search tries each. `ignore_dict_order` makes them one state,
+    which is much faster. The verdict is then right only if no step looks at that order.
     """
     # Clients do not need it, and are started again after each timeout.
     from ._states import States
 
-    states = States()
-
-    def outcome(state: Any, line: dict[str, Any]) -> tuple[Any, Any] | None:
-        try:
-            state, result = step(state, line["f"], deepcopy(line["value"]))
-        except Impossible:
-            return None
-        return state, result if result is ... else json.loads(json.dumps(result))
-
-    def is_alike(one: tuple[Any, Any] | None, other: tuple[Any, Any] | None) -> bool:
-        if one is None or other is None:
-            return one is other
-        return _is_same_json(one[1], other[1]) and states.shape_of(one[0]).key == states.shape_of(other[0]).key
+    states = States(is_ordered=not ignore_dict_order)
 
     def take_step(line: dict[str, Any]) -> dict[str, Any]:
-        name = line["state"]
-        found = outcome(states.copy(name), line)
-        if states.depends_on_order(name) and not is_alike(found, outcome(states.reversed_copy(name), line)):
-            states.keep_order()
-            return {"restart": True}
-        if found is None:
+        state = states.copy(line["state"])
+        try:
+            state, result = step(state, line["f"], line["value"])
+        except Impossible:
             return {"impossible": True}
-        state, result = found
-        if "result" in line and result is not ... and not _is_same_json(line["result"], result):
-            return {"impossible": True}
+        except Exception as error:  # noqa: BLE001 (any error of the user's code)
+            _exit_with(error)
+        if result is not ...:
+            result = _as_json(result, line["f"])
+            if "result" in line and not _is_same_json(line["result"], result):
+                return {"impossible": True}
         return {"state": states.name_of(state)}
 
     _print({"state": states.name_of(first)})
     _answer_each_line(take_step)
 
 
-def _is_same_json(one: Any, other: Any) -> bool:
-    """For `==`, `true` would be 1."""
-    if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(_is_same_json, one, other))
-    if isinstance(one, dict) and isinstance(other, dict):
-        return one.keys() == other.keys() and all(_is_same_json(one[key], other[key]) for key in one)
-    return bool(one == other) and isinstance(one, bool) == isinstance(other, bool)
+def _as_json(result: Any, f: str) -> Any:
+    try:
+        return json.loads(json.dumps(result))
+    except (TypeError, ValueError) as error:
+        sys.exit(f"the result of `{f}` must be JSON, but `step` returned {repr(result)[:200]}: {error}")
+
+
+def _exit_with(error: Exception) -> NoReturn:
+    """The harness shows only the last line of standard error, so that line says where the user's code has failed."""
+    import traceback
+
+    traceback.print_exc()
+    message = " ".join(f"{type(error).__name__}: {error}".split())
+    # The first frame is that of this package. The last ones may be those of a library.
+    frames = traceback.extract_tb(error.__traceback__)[1:]
+    if not frames:
+        sys.exit(f"`step(state, f, value)` must return the next state and the result: {message}")
+    own = [frame for frame in frames if frame.filename == frames[0].filename]
+    sys.exit(f"{own[-1].filename}, line {own[-1].lineno}: {message}")
 
 
 def _answer_each_line(answer: Callable[[dict[str, Any]], dict[str, Any]]) -> None:

@@ -49,6 +49,19 @@ def oldest_first(items, f, value):
     return items, next(iter(items), -1)
 
 
+def is_first(items, f, value):
+    """For the item in the middle, a dict and its reverse give the same answer."""
+    if f == "put":
+        return {**items, value: None}, None
+    return ({}, None) if f == "clear" else (items, next(iter(items), None) == value)
+
+
+def broken(state, f, value):
+    if f == "raise":
+        return state, json.loads("no JSON")
+    return (state, {value}) if f == "set" else state
+
+
 def recently_used(items, f, value):
     items[value] = True
     items.move_to_end(value)
@@ -99,6 +112,7 @@ MODELS = {
     "holder": (lambda: (FREE,), holder),
     "lines": (lambda: defaultdict(lambda: deque(maxlen=2)), lines),
     "numbers": (lambda: float("inf"), numbers),
+    "is-first": (dict, is_first),
     "add": (int, lambda total, f, value: (total + value, total + value)),
 }
 
@@ -156,20 +170,28 @@ def lines_of(ops):
     return [line for _, line in sorted(timed, key=lambda pair: pair[0])]
 
 
+def in_turn(*ops):
+    """The lines of ops that run one after the other. Each is its name, its argument and its result."""
+    ops = [{"f": f, "value": value, "result": result, "type": "ok"} for f, value, result in ops]
+    return lines_of([{**op, "begin": place, "end": place + 0.5} for place, op in enumerate(ops)])
+
+
 class ModelTest(unittest.TestCase):
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = Path(folder.name)
 
-    def check(self, model, histories):
-        """The verdict on each history, or why it is refused."""
+    def reports(self, model, histories):
         files = [self.folder / f"{number}.jsonl" for number in range(len(histories))]
         for file, history in zip(files, histories):
             file.write_text("".join(json.dumps(line) + "\n" for line in history))
         command = ["harness", "check", "--json", "--model-program", f"'{sys.executable}' '{__file__}' {model}", *files]
-        report = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
-        return [file.get("verdict") or file["error"] for file in report["files"]]
+        return json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["files"]
+
+    def check(self, model, histories):
+        """The verdict on each history, or why it is refused."""
+        return [file.get("verdict") or file["error"] for file in self.reports(model, histories)]
 
     def test_verdicts_agree_with_all_orders(self):
         seen = Counter()
@@ -181,12 +203,25 @@ class ModelTest(unittest.TestCase):
                 seen[verdict] += 1
         self.assertGreater(min(seen["valid"], seen["invalid"]), HISTORIES)
 
-    def test_orders_of_one_dict_are_not_searched_one_by_one(self):
+    def test_dicts_in_different_orders_are_different_states(self):
+        earlier = [("put", item, None) for item in "abc"] + [("clear", None, None)]
+        later = [("put", item, None) for item in "bac"]
+        histories = [in_turn(*earlier, *later, ("get", "b", answer)) for answer in (True, False)]
+        self.assertEqual(self.check("is-first", histories), ["valid", "invalid"])
+
+    def test_failure_of_a_model_names_its_place(self):
+        line = broken.__code__.co_firstlineno + 2
+        reports = self.reports("broken", [in_turn((f, 1, None)) for f in ("raise", "set", "no-pair")])
+        expected = [f"test_models.py, line {line}: JSONDecodeError", "`set` must be JSON", "must return the next state"]
+        for report, words in zip(reports, expected):
+            self.assertIn(words, report["reason"])
+
+    def test_orders_of_one_dict_are_merged_on_request(self):
         """Twelve rounds of four concurrent bookings have 24^12 orders."""
         seats = [*range(48), 0]
         ops = [{"f": "put", "value": seat, "begin": n // 4, "end": n // 4 + 0.5} for n, seat in enumerate(seats)]
         ops = [{**op, "type": "ok", "result": None} for op in ops]
-        self.assertEqual(self.check("seats", [lines_of(ops)]), ["invalid"])
+        self.assertEqual(self.check("seats any-order", [lines_of(ops)]), ["invalid"])
 
     def test_answer_that_equals_its_argument_is_read_like_the_others(self):
         def adds(*pairs):
@@ -198,9 +233,20 @@ class ModelTest(unittest.TestCase):
         self.assertEqual(verdicts, ["invalid", "valid"])
         self.assertEqual([op.result for op in read_history(self.folder / "2.jsonl")], [5, 7])
 
+        mixed = adds((2, 2), (-2, 0), (5, 5))
+        mixed[1]["result"] = 2
+        self.assertIn("record answers in `result`", self.check("add", [mixed])[0])
+        with self.assertRaisesRegex(ValueError, "index 5 ends with its argument"):
+            read_history(self.folder / "0.jsonl")
 
-if sys.argv[1:] and sys.argv[1] in MODELS:
+        self.check("add", [adds((1, True))])
+        self.assertIs(read_history(self.folder / "0.jsonl")[0].result, True)
+
+
+if sys.argv[1:] == ["broken"]:
+    serve_model(0, broken)
+elif sys.argv[1:] and sys.argv[1] in MODELS:
     first, step = MODELS[sys.argv[1]]
-    serve_model(first(), step)
+    serve_model(first(), step, ignore_dict_order="any-order" in sys.argv)
 else:
     unittest.main()

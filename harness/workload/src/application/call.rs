@@ -22,43 +22,41 @@ impl Call {
     }
 }
 
-/// Where a file has the answers to one kind of op.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum AnswerField {
-    /// No line tells: each only repeats its argument.
-    Unclear,
-    Value,
-    Result,
+/// The fields in which a file has the answers to one kind of op.
+#[derive(Clone, Copy, Default)]
+struct AnswerFields {
+    value: bool,
+    result: bool,
 }
 
 /// The ops of a file. A line that ends an op with its own argument, and without a `result`, means what the other lines
-/// of that kind of op mean: Jepsen's clients put the answer in `value`, and others repeat the argument there.
+/// of that kind of op mean: Jepsen's clients put the answer in `value`, and others repeat the argument there. It is unclear
+/// if those lines have answers in neither field, or in both.
 pub fn calls_of(history: History<Plain, Answered>) -> History<Call, Value> {
-    let mut fields: BTreeMap<String, AnswerField> = BTreeMap::new();
+    let mut fields: BTreeMap<String, AnswerFields> = BTreeMap::new();
     for attempt in &history.attempts {
         let Plain(asked) = &attempt.op;
-        let field = match attempt.ret() {
-            Some(Answered { result: Some(_), .. }) => AnswerField::Result,
-            Some(Answered { value, .. }) if *value != asked.value && !value.is_null() => AnswerField::Value,
-            _ => AnswerField::Unclear,
-        };
-        let known = fields.entry(asked.f.clone()).or_insert(field);
-        *known = field.max(*known);
+        let used = fields.entry(asked.f.clone()).or_default();
+        match attempt.ret() {
+            Some(Answered { result: Some(_), .. }) => used.result = true,
+            Some(Answered { value, .. }) if *value != asked.value && !value.is_null() => used.value = true,
+            _ => {}
+        }
     }
 
     let History { attempts, nemesis, lines, torn } = history;
     let attempts = attempts.into_iter().map(|attempt| {
         let Attempt { process, node, key, op: Plain(asked), invoked, completed, outcome } = attempt;
         let mut op = Call::read_ask(&asked).expect("a call has any name");
+        let used = fields[&op.f];
+        let answers_in_value = used.value && !used.result;
         let outcome = match outcome {
             Outcome::Ok(Answered { result: Some(answer), .. }) => Outcome::Ok(answer),
-            Outcome::Ok(Answered { value, .. })
-                if value != op.value || fields[&op.f] == AnswerField::Value =>
-            {
+            Outcome::Ok(Answered { value, .. }) if value != op.value || answers_in_value => {
                 Outcome::Ok(value)
             }
             Outcome::Ok(_) => {
-                op.is_answer_unclear = fields[&op.f] == AnswerField::Unclear && !op.value.is_null();
+                op.is_answer_unclear = used.value == used.result && !op.value.is_null();
                 Outcome::Ok(Value::Null)
             }
             Outcome::Fail(why) => Outcome::Fail(why),

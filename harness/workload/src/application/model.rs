@@ -4,22 +4,36 @@
 //! ops, are those of the built-in models. A search tries the same step many times, so each answer is remembered.
 //!
 //! A state is never parsed: the program gets back the text that it has printed.
+//!
+//! If the program fails, each step that it has not answered leads to a state that allows everything. That only adds
+//! orders, so *invalid* still holds, and *valid* does not. It matters because the reduction ignores answers, and so tries
+//! ops in states that no order of the history reaches.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use checker::{Assessment, Budget, Caveat, Checker, Interval, Linearizable, Model, Verdict};
+use checker::{Assessment, Budget, Caveat, Checker, Interval, Linearizable, Model, Setup, Verdict};
 use history::{Attempt, History};
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::call::Call;
+use crate::messages::named;
 
 /// Remembered steps are dropped when their texts have this many bytes.
 const MAX_REMEMBERED: usize = 128 << 20;
 
-/// A state as the program has printed it.
-type State = Arc<str>;
+const NAME: &str = "user's model";
+
+const TOO_MANY_STATES: &str = "the search is faster if each key is checked by itself, and if states that behave alike are \
+    printed alike; with `serve_model`, pass ignore_dict_order=True if no step looks at the order of a dict";
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum State {
+    Printed(Arc<str>),
+    /// After a step that the program has not answered.
+    Unknown,
+}
 
 /// The lines to and from a model's program. Errors are sentences.
 pub trait Steps: Send {
@@ -31,63 +45,51 @@ pub trait Steps: Send {
 }
 
 /// A checker with the model of a user.
-pub struct UserModel(Linearizable<Program>);
+pub struct UserModel(Program);
 
 impl UserModel {
     /// Reads the first state from the program.
     pub fn new(mut steps: Box<dyn Steps>) -> Result<UserModel, String> {
-        let Answer::State(first) = Answer::of(&steps.receive()?)? else {
+        let Some(first) = state_in(&steps.receive()?)? else {
             return Err("its first line must give the first state".to_owned());
         };
-        let memory = Memory {
-            steps,
-            known: FxHashMap::default(),
-            bytes: 0,
-            failure: None,
-            must_restart: false,
-            ignores_unclear_answers: false,
+        let memory = Memory { steps, known: FxHashMap::default(), bytes: 0, failure: None };
+        Ok(UserModel(Program { first, memory: Arc::new(Mutex::new(memory)), ignores_unclear_answers: false }))
+    }
+
+    /// The verdict, or why the history is refused: its contradiction may come only from taking answers for null.
+    fn search(&self, history: &History<Call, Value>, budget: &Budget) -> Result<Verdict, String> {
+        let with_evidence = || Linearizable::new(NAME, self.0.clone()).check(history, budget);
+        if !history.attempts.iter().any(|attempt| attempt.op.is_answer_unclear) {
+            return Ok(with_evidence());
+        }
+
+        // The evidence comes last, since the program may not survive the search for it.
+        let without_evidence = |program| {
+            let mut setup = Setup::default();
+            setup.bare = true;
+            Linearizable::new(NAME, program).with(setup).check(history, budget)
         };
-        Ok(UserModel(Linearizable::new("user's model", Program { first, memory: Mutex::new(memory) })))
-    }
-
-    /// The search begins again if the program asks for that, but only once.
-    fn search(&self, history: &History<Call, Value>, budget: &Budget) -> Verdict {
-        let program = self.0.model();
-        let mut verdict = self.0.check(history, budget);
-        if program.memory().restart() {
-            verdict = self.0.check(history, budget);
-        }
-        if program.memory().restart() {
-            program.memory().failure = Some("it has asked for a restart twice".to_owned());
-        }
-        verdict
-    }
-
-    /// Refuses a history whose contradiction may come only from taking answers for null.
-    fn unclear_answer(
-        &self,
-        history: &History<Call, Value>,
-        budget: &Budget,
-        verdict: &Verdict,
-    ) -> Option<Caveat> {
-        let Verdict::Invalid { witness } = verdict else { return None };
+        let verdict = without_evidence(self.0.clone());
+        let Verdict::Invalid { witness } = &verdict else { return Ok(verdict) };
         let is_before = |attempt: &&Attempt<Call, Value>| attempt.invoked.index <= witness.prefix_ends;
-        let unclear =
-            history.attempts.iter().filter(is_before).rfind(|attempt| attempt.op.is_answer_unclear)?;
-        self.0.model().memory().ignores_unclear_answers = true;
-        let without_them = self.search(history, budget);
-        self.0.model().memory().ignores_unclear_answers = false;
-        let why = format!(
-            "each `{}` ends with its argument as `value`, which may or may not be its answer: record answers in `result`",
-            history::printable(&unclear.op.f)
-        );
-        (!matches!(without_them, Verdict::Invalid { .. })).then_some(Caveat::Unfit(why))
+        let unclear = history.attempts.iter().filter(is_before).rfind(|attempt| attempt.op.is_answer_unclear);
+        if let Some(unclear) = unclear {
+            let lenient = Program { ignores_unclear_answers: true, ..self.0.clone() };
+            if !matches!(without_evidence(lenient), Verdict::Invalid { .. }) {
+                return Err(format!(
+                    "{} ends with its argument as `value`, which may or may not be its answer: record answers in `result`",
+                    history::printable(&named(unclear))
+                ));
+            }
+        }
+        Ok(with_evidence().and(verdict))
     }
 }
 
 impl Checker<Call, Value> for UserModel {
     fn name(&self) -> &'static str {
-        self.0.name()
+        NAME
     }
 
     fn check(&self, history: &History<Call, Value>, budget: &Budget) -> Verdict {
@@ -95,13 +97,23 @@ impl Checker<Call, Value> for UserModel {
     }
 
     fn assess(&self, history: &History<Call, Value>, budget: &Budget) -> Assessment {
-        let verdict = self.search(history, budget);
-        let unclear = self.unclear_answer(history, budget, &verdict);
-        let failure = self.0.model().memory().failure.clone();
-        let Some(caveat) =
-            failure.map(|why| Caveat::Unchecked(format!("the model has failed: {why}"))).or(unclear)
-        else {
-            return Assessment::new(verdict, Vec::new());
+        let found = self.search(history, budget);
+        let failure = self.0.memory().failure.clone();
+        let caveat = match (found, failure) {
+            (Ok(verdict @ Verdict::Unknown { .. }), None) => {
+                return Assessment::new(verdict, vec![TOO_MANY_STATES.to_owned()]);
+            }
+            (Ok(verdict), None) => return Assessment::new(verdict, Vec::new()),
+            (Ok(Verdict::Invalid { mut witness }), Some(why)) => {
+                witness.minimal = false;
+                witness.shortest = false;
+                let remark = format!(
+                    "the contradiction holds, but may not be the smallest, since the model has failed on another step: {why}"
+                );
+                return Assessment::new(Verdict::Invalid { witness }, vec![remark]);
+            }
+            (_, Some(why)) => Caveat::Unchecked(format!("the model has failed: {why}")),
+            (Err(unclear), None) => Caveat::Unfit(unclear),
         };
         let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
         assessment.caveat = Some(caveat);
@@ -113,9 +125,12 @@ impl Checker<Call, Value> for UserModel {
     }
 }
 
+/// Clones share the running program.
+#[derive(Clone)]
 struct Program {
     first: State,
-    memory: Mutex<Memory>,
+    memory: Arc<Mutex<Memory>>,
+    ignores_unclear_answers: bool,
 }
 
 struct Memory {
@@ -124,9 +139,6 @@ struct Memory {
     known: FxHashMap<String, Option<State>>,
     bytes: usize,
     failure: Option<String>,
-    /// Whether the program has taken back its earlier answers.
-    must_restart: bool,
-    ignores_unclear_answers: bool,
 }
 
 impl Program {
@@ -136,30 +148,26 @@ impl Program {
 }
 
 impl Memory {
-    /// Forgets all answers if the program has asked for that. Returns whether it has.
-    fn restart(&mut self) -> bool {
-        if self.must_restart {
-            self.known.clear();
+    /// The state after a step; none if the step is impossible.
+    fn step(&mut self, line: String) -> Option<State> {
+        if let Some(next) = self.known.get(&line) {
+            return next.clone();
         }
-        std::mem::take(&mut self.must_restart)
+        if self.failure.is_some() {
+            return Some(State::Unknown);
+        }
+        self.ask(line).unwrap_or_else(|why| {
+            self.failure = Some(why);
+            Some(State::Unknown)
+        })
     }
 
-    fn step(&mut self, line: String) -> Result<Option<State>, String> {
-        if let Some(next) = self.known.get(&line) {
-            return Ok(next.clone());
-        }
+    fn ask(&mut self, line: String) -> Result<Option<State>, String> {
         self.steps.send(line.clone())?;
-        let answer = self.steps.receive().and_then(|answer| Answer::of(&answer));
-        let next = match answer.map_err(|why| format!("when sent {line:.200}, {why}"))? {
-            Answer::State(state) => Some(state),
-            Answer::Impossible => None,
-            Answer::Restart => {
-                self.must_restart = true;
-                None
-            }
-        };
+        let answer = self.steps.receive().and_then(|answer| state_in(&answer));
+        let next = answer.map_err(|why| format!("when sent {line:.200}, {why}"))?;
 
-        self.bytes += line.len() + next.as_ref().map_or(0, |state| state.len());
+        self.bytes += line.len() + next.as_ref().map_or(0, State::bytes);
         if self.bytes > MAX_REMEMBERED {
             self.known.clear();
             self.bytes = 0;
@@ -169,26 +177,23 @@ impl Memory {
     }
 }
 
-/// A line of the program.
-enum Answer {
-    State(State),
-    Impossible,
-    /// It has merged states that turned out to differ. Its first state stays.
-    Restart,
+impl State {
+    fn bytes(&self) -> usize {
+        match self {
+            State::Printed(text) => text.len(),
+            State::Unknown => 0,
+        }
+    }
 }
 
-impl Answer {
-    fn of(line: &str) -> Result<Answer, String> {
-        let fields: FxHashMap<String, &RawValue> = serde_json::from_str(line).unwrap_or_default();
-        let flag = |name: &str| fields.get(name).map(|flag| flag.get()).filter(|flag| *flag != "null");
-        match (fields.get("state"), flag("impossible"), flag("restart")) {
-            (Some(state), None, None) => Ok(Answer::State(state.get().into())),
-            (None, Some("true"), None) => Ok(Answer::Impossible),
-            (None, None, Some("true")) => Ok(Answer::Restart),
-            _ => {
-                Err(format!(r#"it printed `{line:.200}` instead of {{"state":…}} or {{"impossible":true}}"#))
-            }
-        }
+/// The state in a line of the program; none if the line says that the step is impossible.
+fn state_in(line: &str) -> Result<Option<State>, String> {
+    let fields: FxHashMap<String, &RawValue> = serde_json::from_str(line).unwrap_or_default();
+    let impossible = fields.get("impossible").map(|flag| flag.get()).filter(|flag| *flag != "null");
+    match (fields.get("state"), impossible) {
+        (Some(state), None) => Ok(Some(State::Printed(state.get().into()))),
+        (None, Some("true")) => Ok(None),
+        _ => Err(format!(r#"it printed `{line:.200}` instead of {{"state":…}} or {{"impossible":true}}"#)),
     }
 }
 
@@ -197,34 +202,34 @@ impl Model for Program {
     type State = State;
 
     fn init(&self) -> State {
-        Arc::clone(&self.first)
+        self.first.clone()
     }
 
     fn advance(&self, state: &mut State, call: &Call, ret: Option<&Value>, _: Interval) -> Option<bool> {
-        let mut memory = self.memory();
-        // After a failure or before a restart, every step is possible, which ends the search soonest. Its verdict is not used.
-        if memory.failure.is_some() || memory.must_restart {
-            return Some(true);
-        }
+        let State::Printed(text) = state else { return Some(true) };
         let f = Value::from(call.f.as_str());
         let value = &call.value;
-        let ret = ret.filter(|_| !(call.is_answer_unclear && memory.ignores_unclear_answers));
+        let ret = ret.filter(|_| !(call.is_answer_unclear && self.ignores_unclear_answers));
         let result = ret.map_or_else(String::new, |result| format!(r#","result":{result}"#));
-        match memory.step(format!(r#"{{"state":{state},"f":{f},"value":{value}{result}}}"#)) {
-            Ok(Some(next)) => *state = next,
-            Ok(None) => return Some(false),
-            Err(why) => memory.failure = Some(why),
-        }
+        let line = format!(r#"{{"state":{text},"f":{f},"value":{value}{result}}}"#);
+        let Some(next) = self.memory().step(line) else { return Some(false) };
+        *state = next;
         Some(true)
     }
 
     fn heap(&self, state: &State) -> usize {
-        state.len()
+        state.bytes()
     }
 
     fn show(&self, state: &State) -> String {
+        let State::Printed(json) = state else { return "not known".to_owned() };
         // A program whose states are no JSON describes them in a string.
-        let text = serde_json::from_str::<String>(state).ok().filter(|text| !text.is_empty());
-        format!("{:.200}", history::printable(text.as_deref().unwrap_or(state)))
+        let text = serde_json::from_str::<String>(json).ok().filter(|text| !text.is_empty());
+        format!("{:.200}", history::printable(text.as_deref().unwrap_or(json)))
+    }
+
+    /// The line of an answer of null only repeats the argument.
+    fn show_answer(&self, _: &Call, ret: &Value) -> String {
+        ret.to_string()
     }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use checker::{Budget, Verdict, kv};
+use checker::{Budget, Caveat, Verdict, kv};
 use history::{Answered, Asked, Attempt, History, Operation, Outcome};
 use rand::RngExt as _;
 use serde_json::json;
 
 use super::*;
-use crate::messages::testing::run;
+use crate::messages::testing::{run, script};
 
 fn op(weight: u32, arguments: &[(&str, Argument)]) -> OpSpec {
     let arguments = arguments.iter().map(|(name, argument)| ((*name).to_owned(), argument.clone())).collect();
@@ -124,4 +124,50 @@ fn broken_model_decides_nothing() {
     let model = UserModel::new(Box::new(Function(|_| json!(false), json!({ "state": "" })))).unwrap();
     let assessment = model.assess(&string_history(1), &Budget::default());
     assert!(assessment.caveat.unwrap().to_string().contains("it printed `false` instead of"));
+}
+
+/// A list whose program fails when it is asked for the position of an item that it lacks.
+fn list_step(step: &Value) -> Value {
+    let mut items = step["state"].as_array().unwrap().clone();
+    if step["f"] == "join" {
+        items.push(step["value"].clone());
+        return json!({ "state": items });
+    }
+    match items.iter().position(|item| *item == step["value"]) {
+        None => json!("no such item"),
+        Some(at) if step.get("result").is_none_or(|result| *result == at) => json!({ "state": items }),
+        Some(_) => json!({ "impossible": true }),
+    }
+}
+
+fn assess_list(ops: &[&str]) -> checker::Assessment {
+    let model = UserModel::new(Box::new(Function(list_step, json!({ "state": [] })))).unwrap();
+    model.assess(&calls_of(script(ops).unwrap()), &Budget::default())
+}
+
+#[test]
+fn failure_of_the_model_during_the_reduction_keeps_the_verdict() {
+    for answer in ["", r#" "result":true"#] {
+        let joins = [7, 8, 9].map(|item| format!("0 join {item} -> ok {item}{answer}"));
+        let found = assess_list(&[&joins[0], &joins[1], &joins[2], "0 position 8 -> ok 0"]);
+        assert!(matches!(found.verdict, Verdict::Invalid { witness } if !witness.minimal));
+        assert!(found.caveat.is_none() && found.remarks[0].contains("no such item"));
+    }
+    let found = assess_list(&["0 join 7 -> ok 7", "0 position 8 -> ok 0", "0 position 7 -> ok 5"]);
+    assert!(matches!(found.caveat, Some(Caveat::Unchecked(_))), "nothing is known after the failed step");
+}
+
+#[test]
+fn answer_of_null_is_not_shown_as_the_argument() {
+    let found = assess_list(&["0 join 7 -> ok 7", r#"0 position 7 -> ok 7 "result":null"#]);
+    let Verdict::Invalid { witness } = found.verdict else { panic!("{found:?}") };
+    assert!(witness.sentence.contains("position 7 (index 3) was answered null"), "{}", witness.sentence);
+}
+
+#[test]
+fn op_with_answers_in_both_fields_is_unclear() {
+    let joins = ["0 join 5 -> ok 5", "0 join 1 -> ok 1"];
+    let asks = [r#"0 position 5 -> ok 5 "result":0"#, "0 position 5 -> ok 0", "0 position 1 -> ok 1"];
+    let found = assess_list(&[&joins[..], &asks].concat());
+    assert!(matches!(found.caveat, Some(Caveat::Unfit(why)) if why.contains("position (index 9)")));
 }
