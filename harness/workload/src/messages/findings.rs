@@ -17,6 +17,8 @@ pub(crate) enum Anomaly {
     OffsetConflict,
     StoredTwice,
     DeliveredAfterAck,
+    /// A dequeue has returned more messages than it asked for.
+    OversizedBatch,
     Skip,
     Rewind,
     SendOrder,
@@ -81,6 +83,9 @@ impl Findings {
             assessment.caveat = Some(Caveat::Unfit(why));
             return assessment;
         }
+        // The example of this kind becomes the reason for the verdict, so its remark does not repeat it.
+        let first_with = |ruling| self.found.keys().copied().find(|anomaly| rule(*anomaly).0 == ruling);
+        let decisive = first_with(Ruling::Invalid).or_else(|| first_with(Ruling::Unknown));
         for (anomaly, (count, (sentence, ops))) in self.found {
             let (ruling, of_jepsen) = rule(anomaly);
             let name =
@@ -91,7 +96,9 @@ impl Findings {
                 Ruling::Allowed => "allowed".to_owned(),
                 Ruling::AllowedWithout(guarantee) => format!("allowed without --expect {guarantee}"),
             };
-            assessment.remarks.push(format!("{name}: {count}, {meaning}; for example, {sentence}"));
+            let example =
+                if Some(anomaly) == decisive { String::new() } else { format!("; for example, {sentence}") };
+            assessment.remarks.push(format!("{name}: {count}, {meaning}{example}"));
 
             match (ruling, &assessment.verdict) {
                 (Ruling::Invalid, Verdict::Valid { .. }) => {

@@ -165,7 +165,8 @@ impl<'a, O: Operation> Ledger<'a, O> {
         }
     }
 
-    /// Counts the acknowledged messages, and returns the positions of those that are not kept, each with its send.
+    /// Counts the acknowledged messages. Returns the positions of the messages that were stored and are not kept, each
+    /// with its send. A delivery proves that a message was stored, even if the outcome of its send is unknown.
     pub(crate) fn undelivered(
         &self,
         is_kept: impl Fn(usize, &Entry<'a>) -> bool,
@@ -173,10 +174,15 @@ impl<'a, O: Operation> Ledger<'a, O> {
     ) -> Vec<(usize, usize)> {
         let mut undelivered = Vec::new();
         for (position, entry) in self.entries.iter().enumerate() {
-            let Some(send) = entry.send.filter(|send| self.attempts[*send].ret().is_some()) else { continue };
-            findings.fates.acknowledged += 1;
+            let Some(send) = entry.send else { continue };
+            let is_acknowledged = self.attempts[send].ret().is_some();
+            let is_recovered = self.attempts[send].is_open() && entry.delivery.is_some();
+            if !is_acknowledged && !is_recovered {
+                continue;
+            }
+            findings.fates.acknowledged += usize::from(is_acknowledged);
             if is_kept(position, entry) {
-                findings.fates.kept += 1;
+                findings.fates.kept += usize::from(is_acknowledged);
             } else {
                 undelivered.push((position, send));
             }
@@ -195,15 +201,18 @@ impl<'a, O: Operation> Ledger<'a, O> {
     ) {
         let sender = &self.attempts[send];
         let anomaly = if proof.is_some() { Anomaly::Lost } else { Anomaly::Unseen };
-        findings.fates.lost.extend(sender.completed.filter(|_| proof.is_some()));
+        let is_acknowledged = sender.ret().is_some();
+        findings.fates.lost.extend(sender.completed.filter(|_| is_acknowledged && proof.is_some()));
         findings.add(anomaly, || {
-            let fate = if entry.delivery.is_some() { "has vanished" } else { "was never delivered" };
-            let sentence = format!(
-                "{} of {} was acknowledged, but the message {fate}{}",
-                named(sender),
-                entry.message,
-                why()
-            );
+            let stored =
+                if is_acknowledged { "was acknowledged" } else { "took effect, as a delivery shows" };
+            let fate = match (entry.delivery, proof) {
+                (None, _) => "was never delivered",
+                (Some(_), None) => "is still due",
+                (Some(_), Some(_)) => "has vanished",
+            };
+            let sentence =
+                format!("{} of {} {stored}, but the message {fate}{}", named(sender), entry.message, why());
             (sentence, [send].into_iter().chain(proof).collect())
         });
     }

@@ -1,9 +1,9 @@
 //! The checker of queues.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::{Assessment, Budget, Checker, TimeUse, Verdict};
-use history::{Attempt, History, Key};
+use history::{Attempt, History, Key, Process};
 
 use super::analysis::Analysis;
 use super::op::{Op, Ret};
@@ -51,18 +51,36 @@ impl Queue {
         }
     }
 
-    /// Each key is a queue of its own.
     pub(super) fn find(&self, attempts: &Attempts) -> Findings {
-        let mut queues: BTreeMap<Option<&Key>, Vec<usize>> = BTreeMap::new();
-        for (op, attempt) in attempts.iter().enumerate() {
-            queues.entry(attempt.key.as_ref()).or_default().push(op);
-        }
         let mut findings = Findings::default();
-        for ops in queues.into_values() {
+        for ops in queues_of(attempts).into_values() {
             let analysis = Analysis::of(self, attempts, ops, &mut findings);
-            analysis.find_overtaken(&mut findings);
-            analysis.find_missing(&mut findings);
+            let taken_unseen = analysis.find_overtaken(&mut findings);
+            // Only a queue that promises an order needs timeouts to explain it.
+            analysis.find_missing(if self.is_fifo { taken_unseen } else { 0 }, &mut findings);
         }
         findings
     }
+}
+
+/// The ops of each queue. Each key is a queue of its own, but a close belongs to all queues that its process has consumed.
+fn queues_of(attempts: &Attempts) -> BTreeMap<Option<&Key>, Vec<usize>> {
+    let mut queues: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    let mut consumed: BTreeMap<Process, BTreeSet<Option<&Key>>> = BTreeMap::new();
+    for (op, attempt) in attempts.iter().enumerate() {
+        let key = attempt.key.as_ref();
+        match attempt.op {
+            Op::Close if attempt.failed() => continue,
+            Op::Close => {
+                for key in consumed.remove(&attempt.process).unwrap_or_default() {
+                    queues.entry(key).or_default().push(op);
+                }
+                continue;
+            }
+            Op::Dequeue(_) => _ = consumed.entry(attempt.process).or_default().insert(key),
+            _ => {}
+        }
+        queues.entry(key).or_default().push(op);
+    }
+    queues
 }

@@ -39,11 +39,11 @@ impl Drain {
         op: &Op,
         outcome: &Outcome<Ret>,
     ) {
-        let has_messages = matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. }))
+        let may_hold_messages = matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. }))
             || op.may_have_returned(outcome);
         let serves = self.nodes.get(&node).is_some_and(|node| node.serves);
         let is_refusal = !serves && lasted.end.saturating_sub(lasted.start) < QUICK;
-        if has_messages || (op.may_have_taken(outcome) && !is_refusal) {
+        if may_hold_messages || (op.may_have_taken(outcome) && !is_refusal) {
             self.nodes.values_mut().for_each(|node| node.empty = None);
         }
         if !matches!(op, Op::Dequeue(_)) {

@@ -326,3 +326,109 @@ fn details_are_read_in_both_forms_or_refused() {
         assert!(read(wrong).is_err(), "{wrong}");
     }
 }
+
+/// The ops, and then enough empty answers to prove a loss.
+fn drained(ops: &[&str]) -> History<Op, Ret> {
+    script(&[ops, &["9 dequeue null -> ok null"; 5]].concat()).unwrap()
+}
+
+/// The reason for the verdict, and the remarks.
+fn said(queue: Queue, history: &History<Op, Ret>) -> String {
+    let assessment = queue.assess(history, &Budget::default());
+    let reason = match assessment.verdict {
+        Verdict::Invalid { witness } => witness.sentence,
+        _ => assessment.caveat.map(|caveat| caveat.to_string()).unwrap_or_default(),
+    };
+    format!("{reason}\n{}", assessment.remarks.join("\n"))
+}
+
+#[test]
+fn delivered_message_is_owed_even_if_its_enqueue_timed_out() {
+    let ops = ["0 enqueue 1 -> info 1", "1 dequeue null -> ok 1", "1 close null -> ok null"];
+    assert_eq!(verdict(AT_LEAST_ONCE, &drained(&ops)), "lost");
+    assert_eq!(verdict(AT_LEAST_ONCE, &drained(&ops[..1])), "valid");
+    assert!(said(AT_LEAST_ONCE, &drained(&ops)).contains("--always-ack"));
+}
+
+#[test]
+fn message_is_lost_only_if_every_holder_gave_it_back() {
+    let taken = ["0 enqueue 1 -> ok 1", "1 dequeue null -> ok 1", "2 dequeue null -> ok 1"];
+    let closes = ["2 close null -> ok null", "1 close null -> ok null"];
+    let after = |closes: &[&str]| verdict(AT_LEAST_ONCE, &drained(&[&taken, closes].concat()));
+    assert_eq!(after(&closes[..1]), "unknown");
+    assert_eq!(after(&closes[1..]), "unknown");
+    assert_eq!(after(&closes), "lost");
+}
+
+#[test]
+fn close_gives_back_the_messages_of_all_queues() {
+    let exactly_once = Queue { is_exactly_once: true, ..AT_LEAST_ONCE };
+    for key_of_close in [None, Some("other")] {
+        let ops = [
+            "0 enqueue 1 -> ok 1",
+            "1 dequeue null -> ok 1",
+            "1 close null -> ok null",
+            "2 dequeue null -> ok 1",
+        ];
+        let mut history = script::<Op>(&ops).unwrap();
+        for attempt in &mut history.attempts {
+            attempt.key =
+                if attempt.op == Op::Close { key_of_close } else { Some("q") }.map(history::Key::new);
+        }
+        assert_eq!(verdict(exactly_once, &history), "valid");
+    }
+}
+
+#[test]
+fn close_of_an_idle_consumer_keeps_the_proof_of_a_loss() {
+    let acked = ["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2", "1 dequeue null -> ok 1", "1 ack 1 -> ok 1"];
+    let closes = ["1 close null -> ok null", "9 close null -> ok null"];
+    let ops = [&acked[..], &["9 dequeue null -> ok null"; 5], &closes].concat();
+    assert_eq!(verdict(AT_LEAST_ONCE, &script(&ops).unwrap()), "lost");
+}
+
+#[test]
+fn timeout_explains_an_order_or_a_loss_but_not_both() {
+    let fifo = Queue { is_fifo: true, ..AT_LEAST_ONCE };
+    let enqueues = ["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2", "0 enqueue 3 -> ok 3"];
+    let timeouts = ["4 dequeue null -> info null", "5 dequeue null -> info null"];
+    let reversed = ["1 dequeue null -> ok 3", "1 dequeue null -> ok 2"];
+    let with = |count: usize| drained(&[&enqueues, &timeouts[..count], &reversed].concat());
+    assert_eq!(verdict(fifo, &with(1)), "lost");
+    assert_eq!(verdict(fifo, &with(2)), "unknown");
+    assert_eq!(verdict(AT_LEAST_ONCE, &with(1)), "unknown");
+}
+
+#[test]
+fn mark_of_redelivery_needs_a_dequeue_that_explains_it() {
+    let fifo = Queue { is_fifo: true, ..AT_LEAST_ONCE };
+    let enqueues = ["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2", "0 enqueue 3 -> ok 3"];
+    let marked = [3, 2, 1].map(|message| format!(r#"1 dequeue null -> ok {message} "redelivered":true"#));
+    let after =
+        |ops: &[&str]| script(&[&enqueues, ops, &marked.each_ref().map(String::as_str)].concat()).unwrap();
+    let explanations = ["4 dequeue null -> ok null", "5 dequeue null -> info null"];
+    assert_eq!(verdict(fifo, &after(&[])), "unknown");
+    assert_eq!(verdict(fifo, &after(&explanations[..1])), "unknown");
+    assert_eq!(verdict(fifo, &after(&explanations)), "valid");
+    assert_eq!(verdict(AT_LEAST_ONCE, &after(&[])), "valid");
+}
+
+#[test]
+fn batch_must_keep_its_limit() {
+    let with = |limit: u8| {
+        let dequeue = format!(r#"1 dequeue {{"max":{limit}}} -> ok [1,2]"#);
+        verdict(AT_LEAST_ONCE, &script(&["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2", &dequeue]).unwrap())
+    };
+    assert_eq!([with(1), with(2)], ["oversized-batch", "valid"]);
+}
+
+#[test]
+fn early_drain_is_explained_once() {
+    let ops = ["0 enqueue 1 -> ok 1", "1 dequeue null -> ok 1", "1 nack 1 -> ok 1", "2 drain null -> ok []"];
+    let text = said(AT_LEAST_ONCE, &script(&ops).unwrap());
+    assert_eq!(
+        text.matches("a `drain` that begins at least 4 s after it was given back").count(),
+        1,
+        "{text}"
+    );
+}

@@ -12,8 +12,8 @@ pub(super) struct Allowance {
     is_estimate: bool,
 }
 
-/// Whether dequeues without an answer can explain something.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// Whether dequeues without an answer can explain something, the best case first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Excuse {
     Holds,
     /// Only with a batch that is larger than all in the history.
@@ -49,3 +49,6 @@ impl Allowance {
 
 /// Ends the sentence about a [doubtful](Excuse::Doubtful) excuse.
 pub(super) const UNKNOWN_BATCH: &str = r#"; a dequeue without an answer may have taken a larger batch than any other: record its limit as {"max": N}"#;
+
+/// Ends the sentence about an excuse that is used up.
+pub(super) const ALL_NEEDED: &str = "; each dequeue without an answer is needed to explain other messages";

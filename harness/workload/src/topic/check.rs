@@ -9,7 +9,9 @@ use rustc_hash::FxHashSet;
 use super::Topic;
 use super::logs::{Log, Pass, Start, logs_of};
 use super::op::{Op, Record, Ret};
-use crate::messages::{Anomaly, Findings, Ledger, Message, Offset, Ruling, acknowledged, is_before, named};
+use crate::messages::{
+    Anomaly, Entry, Findings, Ledger, Message, Offset, Ruling, acknowledged, is_before, named,
+};
 
 type Attempts = [Attempt<Op, Ret>];
 
@@ -284,15 +286,15 @@ impl Analysis<'_, '_> {
             complete.iter().flat_map(|(pass, _)| pass.records()).map(|(_, record)| &record.1).collect();
         let final_poll = complete.first().map(|(_, op)| *op);
         let marker = self.marker().filter(|_| final_poll.is_some());
-        let has_vanished = |message: &Message| {
-            let sends = self.ledger.send_of(message).zip(marker);
-            let is_early = sends
-                .is_some_and(|(send, (marker, _))| is_before(&self.attempts[send], &self.attempts[marker]));
-            is_early && !at_end.contains(message)
+        // A delivery proves that a message was stored, as the acknowledgement of its send does.
+        let has_vanished = |entry: &Entry<'_>| {
+            let Some((marker, _)) = marker else { return false };
+            let mut proofs = entry.send.into_iter().chain(entry.delivery);
+            proofs.any(|op| is_before(&self.attempts[op], &self.attempts[marker]))
+                && !at_end.contains(entry.message)
         };
-        let undelivered = self
-            .ledger
-            .undelivered(|_, entry| entry.delivery.is_some() && !has_vanished(entry.message), findings);
+        let undelivered =
+            self.ledger.undelivered(|_, entry| entry.delivery.is_some() && !has_vanished(entry), findings);
         if undelivered.is_empty() {
             return;
         }

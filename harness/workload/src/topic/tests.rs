@@ -187,3 +187,10 @@ fn jepsens_rules_order_one_client_and_want_every_message_polled() {
     assert_eq!(verdicts(&[first, poll]), ("invalid", "valid"));
     assert_eq!(verdicts(&[first]), ("valid", "invalid"));
 }
+
+#[test]
+fn polled_message_must_stay_even_if_its_send_timed_out() {
+    let polled = ["3 send 1 -> info 1", "1 poll null -> ok [[0,1]]", r#"0 send 2 -> ok 2 "offset":1"#];
+    let final_read = [r#"2 assign {"from":null} -> ok null"#, "2 poll null -> ok [[1,2]]"];
+    assert!(of_script(&[&polled[..], &final_read].concat()).contains(&Anomaly::Lost));
+}

@@ -5,9 +5,11 @@
 mod losses;
 mod order;
 
+use rustc_hash::FxHashMap;
+
 use super::Queue;
 use super::check::Attempts;
-use super::op::{Op, Ret};
+use super::op::{Op, Ret, Wanted};
 use super::returns::Returns;
 use crate::messages::{Anomaly, Findings, Ledger, Message, Offset, acknowledged, is_before, named};
 
@@ -20,6 +22,8 @@ pub(super) struct Analysis<'a> {
     ledger: Ledger<'a, Op>,
     /// For each entry of the ledger.
     seen: Vec<Seen>,
+    /// For each entry with several deliveries, all but the one that ended last.
+    earlier_deliveries: FxHashMap<usize, Vec<usize>>,
     returns: Returns<'a>,
     /// The dequeues and drains without an answer, in the order of their invocations.
     unanswered: Vec<usize>,
@@ -59,6 +63,7 @@ impl<'a> Analysis<'a> {
             ops: Vec::new(),
             ledger: Ledger::new(attempts),
             seen: Vec::new(),
+            earlier_deliveries: FxHashMap::default(),
             returns: Returns::default(),
             unanswered: Vec::new(),
             has_acks: false,
@@ -98,6 +103,7 @@ impl<'a> Analysis<'a> {
                 if attempt.op != Op::Drain {
                     self.largest_batch = self.largest_batch.max(batch.messages().len());
                 }
+                self.check_limit(op, batch.messages().len(), findings);
                 for message in batch.messages() {
                     self.delivered(message, op, *offset, *redelivered, findings);
                 }
@@ -113,6 +119,26 @@ impl<'a> Analysis<'a> {
             }
             _ => {}
         }
+    }
+
+    fn check_limit(&self, op: usize, returned: usize, findings: &mut Findings) {
+        let attempt = &self.attempts[op];
+        if let Op::Dequeue(Wanted::AtMost(limit)) = attempt.op
+            && returned > limit
+        {
+            findings.add(Anomaly::OversizedBatch, || {
+                (
+                    format!("{} asked for at most {limit}, but returned {returned} messages", named(attempt)),
+                    vec![op],
+                )
+            });
+        }
+    }
+
+    /// All ops that have returned the message of this entry.
+    fn deliveries_of(&self, entry: usize) -> impl Iterator<Item = usize> {
+        let earlier = self.earlier_deliveries.get(&entry).into_iter().flatten();
+        earlier.copied().chain(self.seen[entry].latest)
     }
 
     fn seen_mut(&mut self, entry: usize) -> &mut Seen {
@@ -153,6 +179,7 @@ impl<'a> Analysis<'a> {
         };
 
         if let Some(previous) = before.latest {
+            self.earlier_deliveries.entry(entry).or_default().push(previous);
             // A message that was given back has to come again.
             let given_back = self.return_after(previous, message).filter(|_| !before.may_be_removed);
             let is_due = given_back
@@ -162,7 +189,8 @@ impl<'a> Analysis<'a> {
         }
         if let Some(ack) = before.ack.filter(|ack| is_before(&attempts[*ack], &attempts[op])) {
             findings.add(Anomaly::DeliveredAfterAck, || {
-                let (dequeue, confirmed) = (named(&attempts[op]), named(&attempts[ack]));
+                let dequeue = named(&attempts[op]);
+                let confirmed = named(&attempts[ack]);
                 let sentence = format!(
                     "{dequeue} returned {message}, although {confirmed} had been confirmed before it began"
                 );

@@ -1,9 +1,17 @@
 //! Finds the messages that were overtaken: enqueued before another message, but first delivered after it.
+//!
+//! Such a message is in order if an earlier dequeue has taken it without showing it. One without an answer may have. If
+//! the broker marks the message as redelivered, so may one that has failed or was empty, since a client that stops
+//! waiting may report that. Each explains only as many messages as it could have returned.
 
 use super::Analysis;
 use crate::messages::{Anomaly, Findings, Message, acknowledged, is_before, named};
-use crate::queue::op::Ret;
-use crate::queue::timeouts::{Allowance, Excuse, UNKNOWN_BATCH};
+use crate::queue::op::{Op, Ret};
+use crate::queue::timeouts::{ALL_NEEDED, Allowance, Excuse, UNKNOWN_BATCH};
+
+/// Ends the sentence about a message whose first delivery cannot be in the history. A prefetch would explain it.
+const UNEXPLAINED_MARK: &str = ", marked as redelivered, although no earlier dequeue is left that can have taken it; \
+    if clients prefetch messages, switch that off";
 
 /// A message that was delivered, with the op that sent it and two of those that returned it.
 #[derive(Clone, Copy)]
@@ -16,38 +24,49 @@ struct Delivered<'a> {
 }
 
 impl<'a> Analysis<'a> {
-    pub(in crate::queue) fn find_overtaken(&self, findings: &mut Findings) {
+    /// Returns how many messages the dequeues without an answer must have taken to explain the order.
+    pub(in crate::queue) fn find_overtaken(&self, findings: &mut Findings) -> usize {
         let attempts = self.attempts;
-        // A timeout may have taken a message unseen, if it began before that message was overtaken. So the earliest
-        // cases have the fewest timeouts to choose from, and come first.
+        // A dequeue may have taken a message unseen, if it began before that message was overtaken. So the earliest
+        // cases have the fewest dequeues to choose from, and come first.
         let mut pairs = self.overtaken();
+        if pairs.is_empty() {
+            return 0;
+        }
         pairs.sort_by_key(|(_, by)| by.rank);
-        let mut timeouts = self.unanswered.iter().map(|op| &attempts[*op]).peekable();
-        let (mut allowance, mut excused) = (Allowance::default(), 0);
+        let mut dequeues = self.dequeues_without_messages().into_iter().map(|op| &attempts[op]).peekable();
+        let mut timeouts = Allowance::default();
+        let mut others = Allowance::default();
+        let mut by_timeouts = 0;
+        let mut by_others = 0;
         for (one, by) in pairs {
-            let (first, second) = (&attempts[by.ended_first], &attempts[one.began_first]);
-            while let Some(timeout) =
-                timeouts.next_if(|timeout| Some(timeout.invoked.index) < acknowledged(first))
+            let first = &attempts[by.ended_first];
+            let second = &attempts[one.began_first];
+            while let Some(dequeue) =
+                dequeues.next_if(|dequeue| Some(dequeue.invoked.index) < acknowledged(first))
             {
-                allowance.add(timeout, self.largest_batch);
+                let allowance = if dequeue.is_open() { &mut timeouts } else { &mut others };
+                allowance.add(dequeue, self.largest_batch);
             }
             let flag =
                 if let Some(Ret::Delivered { redelivered, .. }) = second.ret() { *redelivered } else { None };
-            let (anomaly, why) = match (flag, allowance.excuses(excused + 1)) {
-                (Some(true), _) => (Anomaly::OvertakenByRedelivery, ""),
-                (None, Excuse::Holds) => {
-                    excused += 1;
+            let (anomaly, why) = match (flag, timeouts.excuses(by_timeouts + 1)) {
+                (Some(true), _) if others.excuses(by_others + 1) == Excuse::Holds => {
+                    by_others += 1;
                     (Anomaly::OvertakenByRedelivery, "")
                 }
+                (Some(true) | None, Excuse::Holds) => {
+                    by_timeouts += 1;
+                    (Anomaly::OvertakenByRedelivery, "")
+                }
+                (Some(true), _) if self.queue.is_fifo => (Anomaly::Unanswered, UNEXPLAINED_MARK),
                 (None, Excuse::Doubtful) if self.queue.is_fifo => (Anomaly::Unanswered, UNKNOWN_BATCH),
-                (None, _) if excused > 0 => (
-                    Anomaly::Overtaken,
-                    "; each dequeue without an answer is needed to explain other messages",
-                ),
+                (None, _) if by_timeouts > 0 => (Anomaly::Overtaken, ALL_NEEDED),
                 _ => (Anomaly::Overtaken, ""),
             };
             findings.add(anomaly, || {
-                let (early, late) = (one.message, by.message);
+                let early = one.message;
+                let late = by.message;
                 let [first, second] = [first, second].map(named);
                 let sentence = format!(
                     "{early} was enqueued before {late}, but {first} returned {late} before {second} returned {early}{why}"
@@ -55,6 +74,19 @@ impl<'a> Analysis<'a> {
                 (sentence, vec![one.send, by.send, by.ended_first, one.began_first])
             });
         }
+        by_timeouts
+    }
+
+    /// In the order of their invocations. Drains without an answer are among them.
+    fn dequeues_without_messages(&self) -> Vec<usize> {
+        let is_without = |op: &usize| {
+            let attempt = &self.attempts[*op];
+            matches!(attempt.op, Op::Dequeue(_)) && (attempt.failed() || attempt.ret() == Some(&Ret::Empty))
+        };
+        let mut ops = self.unanswered.clone();
+        ops.extend(self.ops.iter().copied().filter(is_without));
+        ops.sort_unstable();
+        ops
     }
 
     /// Each such message, with the first delivery among the messages that were enqueued after it.
@@ -63,8 +95,13 @@ impl<'a> Analysis<'a> {
         let entries = self.ledger.entries.iter().zip(&self.seen);
         let mut delivered: Vec<_> = entries
             .filter_map(|(entry, seen)| {
-                let (send, ended_first, began_first) = (entry.send?, entry.delivery?, seen.earliest?);
-                Some(Delivered { message: entry.message, send, ended_first, began_first, rank: seen.rank })
+                Some(Delivered {
+                    message: entry.message,
+                    send: entry.send?,
+                    ended_first: entry.delivery?,
+                    began_first: seen.earliest?,
+                    rank: seen.rank,
+                })
             })
             .collect();
         delivered.sort_unstable_by_key(|one| one.send);
