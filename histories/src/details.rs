@@ -6,6 +6,12 @@
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
+use crate::modifiers::{ABOUT_TIME, KNOWN};
+use crate::observation::{Kind, Line, Observation};
+use crate::ops::Answered;
+use crate::ops::plain::Plain;
+use crate::printable::printable;
+
 /// The names of such fields.
 pub const DETAILS: &[&str] = &["offset", "redelivered", "confirmed"];
 
@@ -16,19 +22,36 @@ pub(crate) type Details = Vec<(&'static str, Value)>;
 #[derive(Clone, Debug, Default)]
 pub struct Extras {
     pub(crate) details: Details,
-    /// The names of the switches that are on.
-    pub(crate) switches: Vec<String>,
+    /// The names of the modifiers that are on.
+    pub(crate) modifiers: Vec<String>,
+    /// The time that the line had, if it was raised to that of the line before and must not be in a copy.
+    pub(crate) time: Option<u64>,
 }
 
 impl Extras {
     pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, Value)> {
         let details = self.details.iter().map(|(name, value)| (*name, value.clone()));
-        details.chain(self.switches.iter().map(|name| (name.as_str(), Value::Bool(true))))
+        details.chain(self.modifiers.iter().map(|name| (name.as_str(), Value::Bool(true))))
     }
 
-    /// The result of a line, with its details in it. The error says why they do not fit.
-    pub fn merged_into(self, result: Option<Value>) -> Result<Option<Value>, String> {
-        with_details(result, self.details)
+    /// Prepares a line for a format that has only ops and answers: the details move into its result. The error says
+    /// what a checker would read, and that format would lose.
+    pub fn merge_into(self, line: &mut Line<Plain, Answered>) -> Result<(), String> {
+        let Line::Client(Observation { index, kind, .. }) = line else { return Ok(()) };
+        if self.time.is_some() {
+            return Err(format!("the time at index {index} is earlier than that of the line before"));
+        }
+        let has_meaning = |name: &&str| {
+            KNOWN.contains(name) || (matches!(kind, Kind::Invoke(_)) && !ABOUT_TIME.contains(name))
+        };
+        if let Some(name) = self.modifiers.iter().map(String::as_str).find(has_meaning) {
+            return Err(format!("the field `{}` at index {index} changes what was asked", printable(name)));
+        }
+        if let Kind::Ok(answered) = kind {
+            let result = with_details(answered.result.take(), self.details);
+            answered.result = result.map_err(|why| format!("index {index}: {why}"))?;
+        }
+        Ok(())
     }
 }
 

@@ -65,7 +65,7 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
         node: node.flatten(),
         written: time,
         unknown: Vec::new(),
-        extras: Extras { details, switches: Vec::new() },
+        extras: Extras { details, ..Extras::default() },
         steps: parser.filter(|_| has_steps).map(|parser| parser.take(kind)),
         is_ambiguous: false,
     };

@@ -12,9 +12,9 @@ use serde_json::Value;
 
 use crate::details::{self, Extras};
 use crate::fields;
+use crate::modifiers;
 use crate::names::{Key, NodeId, Process};
 use crate::ops::txn::{self, Steps};
-use crate::switches;
 use crate::times::Written;
 
 /// The fields of a line, not yet interpreted as an op.
@@ -176,9 +176,9 @@ impl<'de> Visitor<'de> for LineVisitor {
                 Field::Unknown(name) => {
                     if let Some(name) = details::named(&name) {
                         extras.details.push((name, map.next_value()?));
-                    } else if let Some(switch) = switches::named(&name) {
+                    } else if let Some(modifier) = modifiers::named(&name) {
                         match map.next_value()? {
-                            Value::Bool(true) => extras.switches.push(switch.to_owned()),
+                            Value::Bool(true) => extras.modifiers.push(modifier.to_owned()),
                             Value::Bool(false) | Value::Null => {}
                             _ => unknown.push(name),
                         }

@@ -27,6 +27,7 @@ use crate::formats::line::NotALine;
 use crate::formats::reading::{CasErrors, Reading};
 use crate::json::{Actor, RawLine, Type, misspelt_field};
 use crate::keys::Keys;
+use crate::modifiers::{self, ABOUT_TIME, AFTER_UNTIMED, GUESSED_SECONDS, TIME_DECREASES, UNTIMED};
 use crate::names::{Key, Moment, NodeId, Process};
 use crate::observation::{Kind, Line, NemesisOp, Observation, Outcome};
 use crate::ops::plain::Plain;
@@ -34,7 +35,6 @@ use crate::ops::{Answered, Operation, Unreadable};
 use crate::printable::printable;
 use crate::records::Records;
 use crate::rules::{Breach, Open, Rules};
-use crate::switches::{GUESSED_SECONDS, SEEK_TO_BEGINNING, UNTIMED};
 use crate::times::{Began, TimeUnit, Times, Written};
 use ops::Invocation;
 
@@ -47,13 +47,17 @@ pub struct Reader<R, O> {
     /// All keys so far; lines with the same key share its text.
     keys: Keys,
     unknown: BTreeSet<String>,
-    /// The first op with each switch that it does not know.
-    unread_switches: BTreeMap<String, u64>,
+    /// The first op with each modifier that it does not know.
+    unread_modifiers: BTreeMap<String, u64>,
+    /// The ops that a modifier on their last line has changed, each with the index of its invocation.
+    revised: Vec<(u64, O)>,
     /// Those of the last line, if the lines are read to be copied.
     extras: Option<Extras>,
     takes_impossible_answers: bool,
     impossible_answer: Option<Attempt<Plain, Answered>>,
     has_ambiguous_lines: bool,
+    /// Whether one of them was taken for a failure, which no checker looks at.
+    has_skipped_ambiguous_lines: bool,
     cas_errors: CasErrors,
     times: Times,
     /// Whether the lines may be in any order, since they are about to be sorted by time.
@@ -81,7 +85,8 @@ struct Begun<O> {
     node: Option<NodeId>,
     key: Option<Key>,
     began: Began,
-    has_switches: bool,
+    /// Those of the invocation.
+    modifiers: Vec<String>,
 }
 
 /// Why a history cannot be read, and where.
@@ -148,11 +153,13 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             rules: Rules::new(),
             keys,
             unknown: BTreeSet::new(),
-            unread_switches: BTreeMap::new(),
+            unread_modifiers: BTreeMap::new(),
+            revised: Vec::new(),
             extras: None,
             takes_impossible_answers: false,
             impossible_answer: None,
             has_ambiguous_lines: false,
+            has_skipped_ambiguous_lines: false,
             cas_errors: CasErrors::default(),
             times: Times::default(),
             any_order: false,
@@ -201,7 +208,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Reader { any_order: true, ..self }
     }
 
-    /// Reads on after a list of elements or balances with a null in it, which no correct system returns. That read is
+    /// Reads on after a list of elements, balances or records with a null in it, which no correct system returns. That read is
     /// passed on as failed, so the caller must look at [`Reader::impossible_answer`].
     #[must_use]
     pub fn with_impossible_answers(self) -> Reader<R, O> {
@@ -224,9 +231,9 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.extras.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// The [switches](crate::switches) that ops did not know, each with the index of the first such op.
-    pub fn unread_switches(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.unread_switches.iter().map(|(name, index)| (name.as_str(), *index))
+    /// The fields that change what was asked and that ops did not know, each with the index of the first such op.
+    pub fn unread_modifiers(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.unread_modifiers.iter().map(|(name, index)| (name.as_str(), *index))
     }
 
     /// The unit that the times so far suggest, if [none](Reader::in_unit) was named.
@@ -244,6 +251,11 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.times.has_any
     }
 
+    /// Whether some lines of clients so far had a time, and others had none. Those got the time of the line before.
+    pub fn lacks_some_times(&self) -> bool {
+        self.times.has_any && self.times.has_untimed_lines
+    }
+
     /// Whether the [`Reading`] has decided the meaning of any line so far.
     pub fn has_ambiguous_lines(&self) -> bool {
         self.has_ambiguous_lines
@@ -251,7 +263,13 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     /// Sentences about guesses that a verdict depends on.
     pub fn remarks(&self) -> Vec<String> {
-        self.cas_errors.remarks()
+        let mut remarks = self.cas_errors.remarks();
+        if self.has_skipped_ambiguous_lines {
+            let remark = "reads of nil and failed compare-and-sets are ignored, as in Knossos; if they are real answers, \
+                add --semantics literal";
+            remarks.push(remark.to_owned());
+        }
+        remarks
     }
 
     /// Why the times so far do not say how much time has passed, if so. The order of the lines is known all the same.
@@ -287,7 +305,20 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         for line in &mut self {
             pairing.push(line?);
         }
-        Ok(History { torn: self.torn(), ..pairing.finish() })
+        Ok(self.finish(pairing))
+    }
+
+    /// The history of the lines that were read. It has what only later lines have shown: that the last one is
+    /// incomplete, and the modifiers that stand only on the end of an op.
+    pub fn finish(&mut self, lines: Pairing<O, O::Ret>) -> History<O, O::Ret> {
+        let mut history = History { torn: self.torn(), ..lines.finish() };
+        for (index, op) in self.revised.drain(..) {
+            if let Ok(place) = history.attempts.binary_search_by_key(&index, |attempt| attempt.invoked.index)
+            {
+                history.attempts[place].op = op;
+            }
+        }
+        history
     }
 
     /// An error on the last line.
@@ -302,19 +333,27 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     fn interpret(&mut self, mut raw: RawLine) -> Result<Line<O, O::Ret>, Flaw> {
         self.rules.check_index(raw.index, self.records.may_skip_indexes())?;
+        let has_exact_time = self.has_exact_time(&raw);
         let given = self.time_of(&mut raw).map_err(Flaw::Malformed)?;
-        let is_exact = self.records.has_exact_times() && !O::TIMES_MAY_DECREASE;
-        raw.time = match (raw.written, given) {
-            (_, Some(time)) if self.any_order => time,
-            (_, None) if self.any_order => {
+        raw.time = match given {
+            Some(time) if self.any_order => time,
+            None if self.any_order => {
                 return Err(Flaw::Malformed("it has no time, so it cannot be ordered".to_owned()));
             }
-            (Some(Written::Whole(_)), Some(time)) if is_exact => time,
+            Some(time) if has_exact_time && !O::TIMES_MAY_DECREASE => time,
             // Without a time, the order of the lines is all that is known.
-            (_, given) => given.unwrap_or(raw.index).max(self.rules.time()),
+            _ => given.unwrap_or(raw.index).max(self.rules.time()),
         };
         if !self.any_order {
             self.rules.check_time(raw.time)?;
+        }
+        // Most models refuse a time that decreases, so they must refuse the copy, too.
+        if let Some(extras) = &mut self.extras
+            && has_exact_time
+            && given != Some(raw.time)
+        {
+            extras.time = given;
+            extras.modifiers.push(TIME_DECREASES.to_owned());
         }
         let (index, time) = (raw.index, raw.time);
         let line = match raw.process {
@@ -332,20 +371,38 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(line)
     }
 
-    /// The time of a line in nanoseconds. A copy has times in that unit, and switches that say what was guessed.
+    /// Whether the line claims that its time is not earlier than that of the line before.
+    fn has_exact_time(&self, raw: &RawLine) -> bool {
+        let has = |modifier: &str| raw.extras.modifiers.iter().any(|name| name == modifier);
+        let was_whole =
+            matches!(raw.written, Some(Written::Whole(_))) && !has(GUESSED_SECONDS) && !has(UNTIMED);
+        was_whole && (self.records.has_exact_times() || has(TIME_DECREASES))
+    }
+
+    /// The time of a line in nanoseconds. A copy has times in that unit, and modifiers that say what was guessed.
     fn time_of(&mut self, raw: &mut RawLine) -> Result<Option<u64>, String> {
-        for switch in raw.extras.switches.extract_if(.., |name| name == GUESSED_SECONDS || name == UNTIMED) {
-            let written = raw.written.filter(|_| switch == GUESSED_SECONDS);
-            raw.written = written.map(|time| self.times.before_conversion(time));
+        let mut follows_untimed = self.times.has_untimed_lines && !self.times.has_any;
+        for modifier in raw.extras.modifiers.extract_if(.., |name| ABOUT_TIME.contains(&name.as_str())) {
+            match modifier.as_str() {
+                GUESSED_SECONDS => raw.written = raw.written.map(|time| self.times.before_conversion(time)),
+                UNTIMED => raw.written = None,
+                AFTER_UNTIMED => {
+                    follows_untimed = true;
+                    self.times.add_untimed_op();
+                }
+                _ => {}
+            }
         }
         let given = raw.written.map(|time| self.times.in_nanoseconds(time)).transpose()?;
+        self.times.has_untimed_lines |= given.is_none() && raw.process != Actor::Nemesis;
         if let Some(extras) = &mut self.extras {
-            let guess = match given {
-                None => self.times.has_any.then_some(UNTIMED),
-                Some(_) => (self.times.guessed() == Some(TimeUnit::Seconds)).then_some(GUESSED_SECONDS),
-            };
-            *extras =
-                Extras { details: Vec::new(), switches: guess.map(str::to_owned).into_iter().collect() };
+            let marks = [
+                (UNTIMED, given.is_none() && self.times.has_any),
+                (AFTER_UNTIMED, given.is_some() && follows_untimed),
+                (GUESSED_SECONDS, given.is_some() && self.times.guessed() == Some(TimeUnit::Seconds)),
+            ];
+            let modifiers = marks.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| name.to_owned());
+            *extras = Extras { modifiers: modifiers.collect(), ..Extras::default() };
         }
         Ok(given)
     }
@@ -353,6 +410,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     /// What comes first for each line of a client.
     fn prepare(&mut self, raw: &mut RawLine) -> Result<(), Flaw> {
         self.has_ambiguous_lines |= raw.is_ambiguous;
+        self.has_skipped_ambiguous_lines |= raw.is_ambiguous && raw.kind == Type::Fail;
         if self.records.reads_refusals() {
             self.cas_errors.add(raw);
         }
@@ -362,7 +420,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         let details = std::mem::take(&mut raw.extras.details);
         if let Some(extras) = &mut self.extras {
             extras.details = details;
-            extras.switches.append(&mut raw.extras.switches);
+            extras.modifiers.append(&mut raw.extras.modifiers);
         } else if O::HAS_DETAILS && raw.kind == Type::Ok {
             raw.result = with_details(raw.result.take(), details).map_err(Flaw::Malformed)?;
         } else {
@@ -402,24 +460,45 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         at: Option<u64>,
     ) -> Result<Observation<O, O::Ret>, Flaw> {
         self.rules.check_invoke(process)?;
-        let (mut op, mut invocation) = Invocation::read(&mut raw, &mut self.keys)?;
+        let (mut op, mut invocation) = Invocation::<O>::read(&mut raw, &mut self.keys)?;
         let RawLine { index, time, f, key, node, extras, .. } = raw;
-        let has_switches = !extras.switches.is_empty();
-        for switch in extras.switches {
-            if !invocation.switch(&mut op, &switch) {
-                self.unread_switches.entry(switch).or_insert(index);
+        let modifiers = extras.modifiers;
+        for modifier in &modifiers {
+            if let Some(modified) = invocation.modify(modifier) {
+                op = modified;
+            } else {
+                self.unread_modifiers.entry(modifier.clone()).or_insert(index);
             }
         }
         let key = key.map(|key| self.keys.named(key.as_str()));
-        let first = if key.is_some() { &mut self.keyed } else { &mut self.keyless };
-        first.get_or_insert(self.records.line);
+        // Only the reader of a copy knows which ops need a key.
+        if !op.is_about_all_keys() && self.extras.is_none() {
+            let first = if key.is_some() { &mut self.keyed } else { &mut self.keyless };
+            first.get_or_insert(self.records.line);
+        }
         let began = self.times.began(at, index);
-        self.rules.began(
-            index,
-            process,
-            Begun { invocation, f, node, key: key.clone(), began, has_switches },
-        );
+        self.rules.began(index, process, Begun { invocation, f, node, key: key.clone(), began, modifiers });
         Ok(Observation { index, time, process, node, key, kind: Kind::Invoke(op) })
+    }
+
+    /// Reads the modifiers that only the end of an op has. The op was passed on without them: see [`Reader::finish`].
+    fn add_late_modifiers(&mut self, process: Process, raw: &mut RawLine) -> Result<(), Breach> {
+        for modifier in raw.extras.modifiers.drain(..) {
+            let index = self.rules.check_end(process)?.index;
+            let begun = self.rules.open_mut(process).expect("the op is open");
+            if begun.modifiers.contains(&modifier) {
+                continue;
+            }
+            if let Some(op) = begun.invocation.modify(&modifier) {
+                self.revised.push((index, op));
+            } else if modifiers::KNOWN.contains(&modifier.as_str()) {
+                self.unread_modifiers.entry(modifier).or_insert(index);
+            } else {
+                // On this line, it most likely describes the answer.
+                self.unknown.insert(modifier);
+            }
+        }
+        Ok(())
     }
 
     fn end(
@@ -428,18 +507,12 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         mut raw: RawLine,
         at: Option<u64>,
     ) -> Result<Observation<O, O::Ret>, Flaw> {
+        self.add_late_modifiers(process, &mut raw)?;
         let open = self.rules.check_end(process)?;
         open.check_matches(&raw)?;
-        let Begun { invocation, node, key, began, has_switches, .. } = &open.data;
-        let (node, key) = (node.or(raw.node), key.clone());
-        // The op has been passed on without them. Most of them only describe the answer.
-        for switch in raw.extras.switches.drain(..).filter(|_| !has_switches) {
-            if switch == SEEK_TO_BEGINNING {
-                self.unread_switches.entry(switch).or_insert(open.index);
-            } else {
-                self.unknown.insert(switch);
-            }
-        }
+        let Begun { invocation, node, key, began, .. } = &open.data;
+        let node = node.or(raw.node);
+        let key = key.clone();
         let kind = if raw.kind == Type::Ok {
             if let Some(other) = self.times.answered(*began, at).filter(|_| !self.any_order) {
                 return Err(Breach::OutOfOrder { other }.into());

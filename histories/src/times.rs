@@ -56,11 +56,16 @@ const LIMITS: [u64; 4] = [SHORTEST, QUICK, SHORTEST * 1_000, SHORTEST * 1_000_00
 
 /// What the times of a file have shown so far.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent findings")]
 pub(crate) struct Times {
     /// The unit that the user has named.
     pub(crate) unit: Option<TimeUnit>,
     /// Whether any line had a time.
     pub(crate) has_any: bool,
+    /// Whether any line of a client had none.
+    pub(crate) has_untimed_lines: bool,
+    /// The greatest time so far.
+    last: u64,
     has_fractions: bool,
     /// Whether there was a whole number, except 0, before any with a fraction.
     has_whole: bool,
@@ -119,6 +124,7 @@ impl Times {
                 (time < 1.8e19).then_some(time.round() as u64)
             }
         };
+        self.last = self.last.max(time.unwrap_or_default());
         time.ok_or_else(|| match self.unit {
             None if self.has_fractions => {
                 "its time is too large for seconds: specify the unit with --time-unit".to_owned()
@@ -148,19 +154,29 @@ impl Times {
 
     /// The plausible unit that differs most from the guessed one, if there is one.
     pub(crate) fn other_unit(&self) -> Option<TimeUnit> {
-        let [_, are_quick, too_short_in_milliseconds, too_short_in_microseconds] = self.mostly_shorter();
-        let (last, _) = self.latest?;
+        let [too_short, are_quick, too_short_in_milliseconds, too_short_in_microseconds] =
+            self.mostly_shorter();
         match self.guessed()? {
             TimeUnit::Nanoseconds => are_quick.then_some(TimeUnit::Microseconds),
-            _ if THIS_CENTURY.contains(&last) || too_short_in_milliseconds => None,
+            _ if THIS_CENTURY.contains(&self.last) => None,
+            // Ops that are too short in any unit say nothing about it.
+            _ if too_short => Some(TimeUnit::Milliseconds),
+            _ if too_short_in_milliseconds => None,
             _ if too_short_in_microseconds => Some(TimeUnit::Milliseconds),
             _ => Some(TimeUnit::Microseconds),
         }
     }
 
-    /// Whether most ops were shorter than each of the [`LIMITS`].
+    /// Counts an op that had no time before its file was converted.
+    pub(crate) fn add_untimed_op(&mut self) {
+        self.has_untimed_lines = true;
+        self.ended += 1;
+        self.timeless += 1;
+    }
+
+    /// Whether most ops with times were shorter than each of the [`LIMITS`].
     fn mostly_shorter(&self) -> [bool; LIMITS.len()] {
-        self.shorter.map(|count| count > self.ended / 2)
+        self.shorter.map(|count| count > (self.ended - self.timeless) / 2)
     }
 
     /// An op begins.
@@ -213,6 +229,7 @@ mod tests {
         use Written::{Float, Whole};
         for (begin, end, other) in [
             (Float(1.5), Float(1.502), None),
+            (Float(1.5), Float(1.5), Some(TimeUnit::Milliseconds)),
             (Float(1.5), Float(1.9), Some(TimeUnit::Milliseconds)),
             (Float(1.5), Float(400.0), Some(TimeUnit::Microseconds)),
             (Float(1.7e9 + 0.5), Float(1.7e9 + 0.9), None),

@@ -22,7 +22,8 @@ use crate::rules::{Breach, Rules};
 #[derive(Debug)]
 pub struct Writer<W, O> {
     out: W,
-    encode: fn(&RawLine) -> Vec<u8>,
+    /// None for JSON.
+    edn: Option<jepsen_edn::Encoder>,
     rules: Rules<Open<O>>,
     /// The error of the first write that failed.
     failed: Option<String>,
@@ -56,12 +57,12 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
     /// Starts an empty history. `out` is flushed after each line, so it needs no buffer, or one for whole
     /// lines.
     pub fn new(out: W) -> Writer<W, O> {
-        Writer { out, encode: as_json, rules: Rules::new(), failed: None, extras: Extras::default() }
+        Writer { out, edn: None, rules: Rules::new(), failed: None, extras: Extras::default() }
     }
 
     /// The same, in Jepsen's EDN: one map per line.
     pub fn edn(out: W) -> Writer<W, O> {
-        Writer { encode: jepsen_edn::write, ..Writer::new(out) }
+        Writer { edn: Some(jepsen_edn::Encoder::default()), ..Writer::new(out) }
     }
 
     /// Adds a line that was read elsewhere. It gets the next index.
@@ -189,7 +190,9 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
             return Err(WriteError::Ended(why.clone()));
         }
         self.rules.check_time(raw.time)?;
-        let line = (self.encode)(raw);
+        let with_own_time = self.extras.time.map(|time| RawLine { time, ..raw.clone() });
+        let raw = with_own_time.as_ref().unwrap_or(raw);
+        let line = self.edn.as_mut().map_or_else(|| as_json(raw), |encoder| encoder.write(raw));
         let written = self.out.write_all(&line).and_then(|()| self.out.flush());
         self.failed = written.as_ref().err().map(ToString::to_string);
         Ok(written?)

@@ -25,7 +25,7 @@ use terminal::render;
 use terminal::source::{Model, RunRecord, Source};
 use terminal::threads;
 use transactions::{Check, Isolation};
-use workload::registry::{self, Choice, Definition, Entry, Visitor};
+use workload::registry::{self, Choice, Definition, Entry, Flag, Visitor};
 use workload::{Workload, application};
 
 use crate::args::CheckArgs;
@@ -127,7 +127,8 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
         return context.check_as(workload, source);
     }
     if let Some(flag) = args.flags().first() {
-        return Err(Refusal::wrong(format_args!("{flag} does not apply to the model {name}")));
+        let hint = context.hint_about_model(|_| false);
+        return Err(Refusal::wrong(format_args!("{flag} does not apply to the model {name}{hint}")));
     }
     match model {
         Model::Register => {
@@ -282,8 +283,19 @@ impl Context<'_> {
     fn check_as(&self, workload: &'static Entry, source: Source) -> Result<Checked, Refusal> {
         let flags = [source.as_recorded(workload).flags(), &self.args.flags()].concat();
         let choice = Choice::new(workload).with_flags(flags);
-        choice.check().map_err(Refusal::wrong)?;
+        let hint = self.hint_about_model(|flag| workload.takes(flag));
+        choice.check().map_err(|why| Refusal::wrong(format_args!("{why}{hint}")))?;
         workload.visit(AsWorkload { choice, context: self, source })
+    }
+
+    /// Ends the refusal of a flag that the inferred model does not take.
+    fn hint_about_model(&self, takes: impl Fn(Flag) -> bool) -> String {
+        let flag = self.args.flags().into_iter().find(|flag| !takes(*flag));
+        let flag = flag.filter(|_| self.args.model_name == Model::Auto.name());
+        let owner = flag.and_then(|flag| registry::entries().iter().find(|entry| entry.takes(flag)));
+        owner
+            .map(|owner| format!("; if the inferred model is wrong, add --model {owner}"))
+            .unwrap_or_default()
     }
 
     /// Checks with the model that a shell command starts.

@@ -5,9 +5,7 @@
 
 use std::io::{self, BufWriter, Write};
 
-use history::{
-    History, Kind, Line, Observation, Pairing, Plain, Reader, WriteError, Writer, printable, write_porcupine,
-};
+use history::{History, Pairing, Plain, Reader, WriteError, Writer, printable, write_porcupine};
 use terminal::exit::{Exit, Refusal};
 use terminal::overwrite;
 use terminal::source::{self, Source};
@@ -81,10 +79,10 @@ fn operations(reader: &mut Reader<impl io::BufRead, Plain>, out: &mut impl Write
     while let Some(line) = reader.next() {
         let mut line = line.map_err(Failed::Read)?;
         // Porcupine's ops have no place for other fields than their input and output.
-        if let Line::Client(Observation { index, kind: Kind::Ok(answered), .. }) = &mut line {
-            let result = reader.take_extras().merged_into(answered.result.take());
-            answered.result = result.map_err(|why| Failed::Unfit(format!("index {index}: {why}")))?;
-        }
+        let merged = reader.take_extras().merge_into(&mut line);
+        merged.map_err(|why| {
+            Failed::Unfit(format!("{why}, which Porcupine's JSON cannot hold; use jsonl or edn"))
+        })?;
         pairing.push(line);
     }
     let history: History<Plain, _> = pairing.finish();

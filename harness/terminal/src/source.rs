@@ -65,7 +65,7 @@ fn eventual_in_maelstrom(history: &Path) -> Option<&'static str> {
     }
 }
 
-/// What to do with a file that is not text in UTF-8 or UTF-16, if its first bytes show that.
+/// What to do with a file that cannot be read as it is, if its first bytes show that.
 fn conversion_hint(start: &[u8]) -> Option<&'static str> {
     match start {
         [0x1F, 0x8B, ..] => Some("is compressed: unpack it with gunzip first"),
@@ -76,8 +76,17 @@ fn conversion_hint(start: &[u8]) -> Option<&'static str> {
         | [0, 0, 0xFE, 0xFF, ..]
         | [1..=0x7F, 0, 0, 0, ..]
         | [0, 0, 0, 1..=0x7F, ..] => Some("is in UTF-32: save it as UTF-8"),
+        _ if is_for_porcupine(start) => Some(
+            "is JSON for Porcupine, which `harness convert` only exports: check the history that it was made from",
+        ),
         _ => None,
     }
+}
+
+fn is_for_porcupine(start: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(start);
+    let first_op = text.trim_start().strip_prefix('[').and_then(|ops| ops.trim_start().strip_prefix('{'));
+    first_op.is_some_and(|op| op.trim_start().starts_with(r#""ClientId""#) && !op.contains(r#""process""#))
 }
 
 /// What the files beside a history say about the run that recorded it.

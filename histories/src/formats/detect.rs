@@ -18,11 +18,11 @@ use crate::formats::{jepsen_log, porcupine_kv, step_lines};
 use crate::input::Input;
 use crate::json::{Actor, Type};
 use crate::lines::read_line;
+use crate::modifiers;
 use crate::ops::Operation;
 use crate::ops::txn::{self, Txn, TxnRead};
 use crate::reader::{ReadError, Reader};
 use crate::records::Records;
-use crate::switches;
 use crate::untimed::Untimed;
 
 /// The format of a history.
@@ -216,7 +216,7 @@ impl<R: BufRead> Opening<R> {
         let mut records = Records::of(format, self.bytes.as_slice());
         while let Ok(Some(raw)) = records.next(0) {
             let is_final =
-                raw.value == "final" || raw.extras.switches.iter().any(|name| name == switches::FINAL);
+                raw.value == "final" || raw.extras.modifiers.iter().any(|name| name == modifiers::FINAL_READ);
             if is_final && raw.f == "read" && raw.process != Actor::Nemesis {
                 return Ok(true);
             }

@@ -33,7 +33,7 @@
 //! way `:absent true` marks a `nil` that was read as an answer, and `:refused false` a compare-and-set that failed
 //! for another reason than the value.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -89,7 +89,7 @@ impl Decoder {
         for name in DETAILS {
             details.extend(fields.take(name).ok().flatten().map(|value| (*name, value.into_json())));
         }
-        let extras = Extras { details, switches: fields.take_switches() };
+        let extras = Extras { details, modifiers: fields.take_modifiers(), time: None };
         Ok(RawLine { written, node, unknown: fields.unknown(), extras, ..found.at(index) })
     }
 
@@ -339,8 +339,61 @@ fn has_key_tuple(f: &str, value: &Edn) -> bool {
     }
 }
 
-/// A line as one map, with its newline.
-pub(crate) fn write(raw: &RawLine) -> Vec<u8> {
+/// Writes lines as maps.
+#[derive(Debug, Default)]
+pub(crate) struct Encoder {
+    /// The keys of logs that sends have named by a text. In the answer to a poll, JSON makes every key a text.
+    text_keys: BTreeSet<String>,
+}
+
+impl Encoder {
+    /// A line as one map, with its newline.
+    pub(crate) fn write(&mut self, raw: &RawLine) -> Vec<u8> {
+        let value = self.log_steps(raw).unwrap_or_else(|| with_number_keys(&raw.value));
+        write(raw, value)
+    }
+
+    /// The value of a send or a poll in Jepsen's form: `[[:send 1 7]]`, or `[[:poll {1 [[0 7]]}]]`.
+    fn log_steps(&mut self, raw: &RawLine) -> Option<Edn> {
+        let steps = raw.value.as_array().filter(|_| raw.f == "send" || raw.f == "poll")?;
+        let mut written = Vec::new();
+        for step in steps {
+            let (name, rest) = step.as_array()?.split_first()?;
+            let mut parts = vec![Edn::Keyword(name.as_str().filter(|name| *name == raw.f)?.to_owned())];
+            if let [Value::String(key), _] = rest {
+                self.text_keys.insert(key.clone());
+            }
+            parts.extend(rest.iter().map(|part| self.step_part(part)));
+            written.push(Edn::Vector(parts));
+        }
+        Some(Edn::Vector(written))
+    }
+
+    fn step_part(&self, part: &Value) -> Edn {
+        let Value::Object(logs) = part else { return Edn::from_json(part) };
+        let key = |name: &String| {
+            let number = number_named(name).filter(|_| !self.text_keys.contains(name));
+            number.unwrap_or_else(|| Edn::Text(name.clone()))
+        };
+        Edn::Map(logs.iter().map(|(name, records)| (key(name), Edn::from_json(records))).collect())
+    }
+}
+
+/// The value with numbers as the keys of its map where they are digits, as Jepsen has the accounts of a bank.
+fn with_number_keys(value: &Value) -> Edn {
+    let Value::Object(pairs) = value else { return Edn::from_json(value) };
+    let key = |name: &str| number_named(name).unwrap_or_else(|| Edn::keyword_or_text(name));
+    Edn::Map(pairs.iter().map(|(name, value)| (key(name), Edn::from_json(value))).collect())
+}
+
+/// The number that is written exactly like this name.
+fn number_named(name: &str) -> Option<Edn> {
+    let number = name.parse::<i64>().ok().filter(|number| number.to_string() == name)?;
+    Some(Edn::Integer(number.into()))
+}
+
+/// `value` is that of the line, unless the line is of a transaction or asks for a read.
+fn write(raw: &RawLine, value: Edn) -> Vec<u8> {
     let refused = raw.kind == Type::Ok && is_refusal(&raw.f, raw.result.as_ref());
     let kind = if refused { Type::Fail } else { raw.kind };
     let (value, asked) = if txn::is_txn(&raw.f, &raw.value) {
@@ -349,7 +402,7 @@ pub(crate) fn write(raw: &RawLine) -> Vec<u8> {
         let has_argument = raw.kind == Type::Invoke && !raw.value.is_null();
         (Edn::Nil, has_argument.then(|| Edn::from_json(&raw.value)))
     } else {
-        (Edn::from_json(&raw.value), None)
+        (value, None)
     };
     let failed_otherwise = raw.kind == Type::Fail && raw.f == "cas";
     let absent = raw.kind == Type::Ok && raw.f == "read" && raw.value.is_null();

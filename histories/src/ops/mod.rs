@@ -36,9 +36,15 @@ pub trait Operation: Sized + Clone {
     /// The op with these fields.
     fn read_ask(asked: &Asked) -> Result<Self, Unreadable>;
 
-    /// The same op with this [switch](crate::switches) on its invocation. `None` if it does not know that switch.
-    fn switched(&self, _name: &str) -> Option<Self> {
+    /// The same op with a field that changes what was asked, such as [`FINAL_READ`](crate::FINAL_READ). `None` if it does
+    /// not know that modifier.
+    fn modified(&self, _name: &str) -> Option<Self> {
         None
+    }
+
+    /// Whether the op concerns all keys, so that it needs none even if the other ops have keys.
+    fn is_about_all_keys(&self) -> bool {
+        false
     }
 
     /// The fields of an `ok` line with this answer.

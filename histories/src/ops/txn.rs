@@ -266,7 +266,8 @@ fn seen(value: &Value) -> Option<Seen> {
         Value::Array(all) => {
             let mut elements = Vec::with_capacity(all.len());
             for element in all {
-                elements.push(value_number(element)?);
+                // Null cannot be appended, so a checker finds that it comes from nowhere.
+                elements.push(if element.is_null() { values::null_number() } else { value_number(element)? });
             }
             Some(Seen::List(elements))
         }

@@ -33,7 +33,7 @@ pub fn value_number(value: &Value) -> Option<i64> {
     }
 }
 
-/// The number that stands for null in a [write](crate::MicroOp::Write), which deletes its key.
+/// The number that stands for null in a [write](crate::MicroOp::Write), which deletes its key, or in a list that was read.
 pub fn null_number() -> i64 {
     RESERVED.end - 1
 }

@@ -46,21 +46,15 @@ impl<O: Operation> Invocation<O> {
         Ok((op.clone(), Invocation { op, value, announced, has_result }))
     }
 
-    /// Applies a switch of the line. Returns whether the op knows it.
-    pub(super) fn switch(&mut self, op: &mut O, name: &str) -> bool {
-        let Some(switched) = op.switched(name) else { return false };
-        self.op = switched.clone();
-        *op = switched;
-        true
+    /// Applies a modifier. Returns the changed op, if it knows that modifier.
+    pub(super) fn modify(&mut self, name: &str) -> Option<O> {
+        self.op = self.op.modified(name)?;
+        Some(self.op.clone())
     }
 
     /// The op and its answer, if that is a read with a null where the system should have returned a value.
     pub(super) fn impossible_answer(&self, raw: &RawLine) -> Option<(Plain, Answered)> {
-        let has_null = match raw.result.as_ref().unwrap_or(&raw.value) {
-            Value::Array(all) => all.iter().any(Value::is_null),
-            Value::Object(all) => all.values().any(Value::is_null),
-            _ => false,
-        };
+        let has_null = contains_null(raw.result.as_ref().unwrap_or(&raw.value));
         let answered = has_null.then(|| Answered { value: raw.value.clone(), result: raw.result.clone() })?;
         let is_impossible =
             self.op.is_read() && self.op.is_impossible(&answered) && self.op.read_answer(&answered).is_err();
@@ -119,6 +113,16 @@ pub(super) fn split_tuple(raw: &mut RawLine) {
     {
         raw.key = Some(key);
         raw.value = raw.value[1].take();
+    }
+}
+
+/// Whether there is a null inside this value.
+fn contains_null(value: &Value) -> bool {
+    let has_null = |item: &Value| item.is_null() || contains_null(item);
+    match value {
+        Value::Array(all) => all.iter().any(has_null),
+        Value::Object(all) => all.values().any(has_null),
+        _ => false,
     }
 }
 

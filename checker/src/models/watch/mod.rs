@@ -4,6 +4,7 @@
 //! the same revision. A watch of the group returns the events from a revision on, and perhaps a progress note. So it claims
 //! that there is no other event of the group from its first revision up to that of its last event or note. A note never
 //! goes back. Each claim is compared with all acknowledged changes, and with what other watches have seen (`claims`).
+//! Each `watch` op is a new watch, even of the same process: it may begin before an earlier one's note, at a node that lags.
 //!
 //! As JSON:
 //!

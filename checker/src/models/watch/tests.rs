@@ -78,7 +78,7 @@ fn wrong_events_are_found() {
             json!([[5, "a", 20]]),
             "began at revision 1 and got revision 5, but not revision 2, which the change of process 0",
         ),
-        (json!([[5, "a", 20], [2, "a", 10]]), "revision 2 although it was at 6"),
+        (json!([[5, "a", 20], [2, "a", 10]]), "revision 2 although it was at 6: twice, or out of order"),
         (json!([[2, "a", 10], [2, "a", 10]]), "more events at revision 2"),
         (json!([[2, "a", 10], [3, "a", 30]]), "at revision 3 that no change has caused"),
         (json!([[2, "b", 10]]), "at revision 2 that no change has caused"),

@@ -115,8 +115,10 @@ fn blind_writes_are_refuted_by_cases() {
 
 #[test]
 fn write_of_null_deletes_a_register() {
-    let (write, delete) = (r#"[["w","x",1]]"#, r#"[["r","x",1],["w","x",null]]"#);
-    let (absent, present) = (r#"[["r","x",null]]"#, r#"[["r","x",1]]"#);
+    let write = r#"[["w","x",1]]"#;
+    let delete = r#"[["r","x",1],["w","x",null]]"#;
+    let absent = r#"[["r","x",null]]"#;
+    let present = r#"[["r","x",1]]"#;
     assert_eq!(sentence("strict-serializable", &[absent, write, delete, absent]), "valid");
     assert_eq!(sentence("read-committed", &[r#"[["w","x",1],["w","x",null],["r","x",null]]"#]), "valid");
     assert!(sentence("strict-serializable", &[write, delete, present]).starts_with("G-single-realtime"));

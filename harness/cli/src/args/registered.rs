@@ -1,9 +1,10 @@
 //! Flags and choices that come from the registry, so that a new workload or place changes nothing here.
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum as _, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum as _};
 use itertools::Itertools as _;
 use runner::{NetworkKind, registry};
+use terminal::flags::in_seconds;
 use terminal::source::{Model, workloads_without_model};
 use transactions::Isolation;
 use workload::registry::{Flag, Form, flags};
@@ -23,7 +24,7 @@ impl<const IS_RUN: bool> Args for WorkloadFlags<IS_RUN> {
                     arg.help(format!("{} [default: {value}]", flag.help()))
                         .value_name("SECONDS")
                         .allow_negative_numbers(true)
-                        .value_parser(value_parser!(u32).range(..=i64::from(max))),
+                        .value_parser(move |text: &str| whole_seconds(text, max)),
                 ),
                 _ => None,
             }
@@ -49,6 +50,19 @@ impl<const IS_RUN: bool> FromArgMatches for WorkloadFlags<IS_RUN> {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+/// Parses a duration, which workloads and the records of runs have in whole seconds.
+fn whole_seconds(text: &str, max: u32) -> Result<u32, String> {
+    let seconds = in_seconds(text)?;
+    if !(0.0..=f64::from(max)).contains(&seconds) {
+        return Err(format!("must be at most {max} s, and not negative"));
+    }
+    if (seconds - seconds.round()).abs() > 1e-9 {
+        return Err(format!("only whole seconds are possible, such as {}s", seconds.ceil()));
+    }
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it was compared")]
+    Ok(seconds.round() as u32)
 }
 
 fn flags_of(is_run: bool) -> impl Iterator<Item = Flag> {

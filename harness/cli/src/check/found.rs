@@ -1,5 +1,6 @@
 //! Reads a history and checks it, as a whole or line by line.
 
+use std::io::BufRead;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use checker::draw::html;
 use checker::draw::html::RunSummary;
 use checker::proof::unproven;
 use checker::{Assessment, Budget, By, Caveat, Checker, Fates, TimeUse, Verdict, Witness};
-use history::{History, Kind, Line, Observation, Operation, Pairing, Torn, Txn};
+use history::{Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn};
 use serde_json::Value;
 use terminal::exit::Refusal;
 use terminal::flags::quote;
@@ -69,21 +70,21 @@ pub(super) fn load<O: Operation>(
     knows: impl Fn(&O) -> bool,
 ) -> Result<Loaded<O>, Refusal> {
     let (path, mut pairing) = (source.path.clone(), Pairing::default());
-    let (lines, torn, remarks) = read_lines::<O>(model, args, source, |line| pairing.push(line))?;
-    let history = History { torn, ..pairing.finish() };
+    let (lines, mut reader, remarks) = read_lines::<O>(model, args, source, &mut |line| pairing.push(line))?;
+    let history = reader.finish(pairing);
     if let Some(unknown) = history.attempts.iter().find(|attempt| !knows(&attempt.op)) {
         return Err(unknown_op(model, &path, &unknown.op, unknown.invoked.index));
     }
     Ok(Loaded { path, history, lines, remarks })
 }
 
-/// Passes each line to `keep`. Returns how many there were, the incomplete last one, and the remarks about the file.
+/// Passes each line to `keep`. Returns how many there were, the reader at its end, and the remarks about the file.
 pub(super) fn read_lines<O: Operation>(
     model: &str,
     args: &CheckArgs,
     source: Source,
-    mut keep: impl FnMut(Line<O, O::Ret>),
-) -> Result<(u64, Option<Torn>, Remarks), Refusal> {
+    keep: &mut dyn FnMut(Line<O, O::Ret>),
+) -> Result<(u64, Reader<impl BufRead + use<O>, O>, Remarks), Refusal> {
     let (path, format, mut remarks) = (source.path.clone(), source.format, source.remarks());
     let (mut reader, mut lines) =
         (source.reader::<O>().with_impossible_answers().ahead_on(threads::count()), 0);
@@ -92,7 +93,7 @@ pub(super) fn read_lines<O: Operation>(
         lines += 1;
     }
     remarks.add(&path, &reader)?;
-    Ok((lines, reader.torn(), remarks))
+    Ok((lines, reader, remarks))
 }
 
 /// Reads a whole file of transactions without real time.
@@ -118,22 +119,33 @@ pub(super) fn at_once<O: Operation>(
     guesses::require_times(checker.name(), &path, times, &remarks)?;
     let unchecked = audit(checker, &path, &history)?;
     let started = Instant::now();
-    let assessment = checker.assess(&history, budget);
+    // A line without a time may be much later than the line before it. Then no duration is certain.
+    let ignores_times = times == TimeUse::Optional && remarks.lacks_some_times;
+    let assessment = if ignores_times {
+        checker.assess(&guesses::with_times(&history, |_| 0), budget)
+    } else {
+        checker.assess(&history, budget)
+    };
     let took = started.elapsed();
     let unchecked = unchecked.or(refuse_if_unfit(assessment.caveat.clone(), checker.name(), &path)?);
 
-    // Runs record nanoseconds. Times that are missing or too short have decided nothing.
-    let may_depend_on_unit = times != TimeUse::None && run.is_none() && remarks.doubt.is_none();
+    // Runs record nanoseconds. Times that seem too short in that unit, which is the smallest, have proven nothing.
+    let are_too_short = remarks.doubt.is_some() && matches!(remarks.units, Some((TimeUnit::Nanoseconds, _)));
+    let may_depend_on_unit = times != TimeUse::None && run.is_none() && !ignores_times && !are_too_short;
     if let Some(units) = remarks.units.filter(|_| may_depend_on_unit) {
         guesses::require_same_verdict(&path, &history, &assessment, units, |other| {
             checker.assess(other, budget)
         })?;
     }
-    let Assessment { verdict, remarks: of_checker, fates, .. } = assessment;
+    let Assessment { verdict, remarks: mut of_checker, fates, .. } = assessment;
+    if remarks.impossible_answer.is_some() {
+        // They describe the history without that answer.
+        of_checker.clear();
+    }
     let verdict = with_impossible_answer(verdict, &remarks);
-    let unread_switch = guesses::unread_switch(checker.name(), args, &verdict, &remarks);
+    let unread_modifier = guesses::unread_modifier(checker.name(), args, &verdict, &remarks);
 
-    let doubt = remarks.doubt;
+    let doubt = if ignores_times { Some("some of its lines have no time") } else { remarks.doubt };
     let mut notes = with_idle_flags(args, remarks);
     if let Some(doubt) = doubt {
         if times != TimeUse::None && unchecked.is_some() {
@@ -150,8 +162,11 @@ pub(super) fn at_once<O: Operation>(
         notes.extend(initial_value_hint(&history, witness));
     }
     let valid = matches!(verdict, Verdict::Valid { .. });
+    if valid && unchecked.is_none() {
+        notes.extend(unanswered_writes_note(&history));
+    }
     let found = Findings {
-        unproven: if valid { unproven(&history).or(unchecked) } else { unread_switch },
+        unproven: if valid { unproven(&history).or(unchecked) } else { unread_modifier },
         verdict,
         ops: history.attempts.len(),
         lines,
@@ -175,8 +190,20 @@ fn with_impossible_answer(verdict: Verdict, remarks: &Remarks) -> Verdict {
     let Some(op) = &remarks.impossible_answer else { return verdict };
     let by = By { engine: "the reader".into(), since: "no op writes null".into() };
     let index = op.completed.unwrap_or(op.invoked).index;
-    let sentence = format!("the answer to process {}'s read (index {index}) contains null", op.process);
-    verdict.and(Verdict::Invalid { witness: Box::new(Witness::of_rule(by, sentence, &[op])) })
+    let sentence =
+        format!("the answer to process {}'s {} (index {index}) contains null", op.process, op.op.0.f);
+    // The model has not seen that answer, and may miss what it has returned.
+    Verdict::Invalid { witness: Box::new(Witness::of_rule(by, sentence, &[op])) }
+}
+
+/// Says why reads that agree with writes of an unknown outcome are not enough for *valid*.
+fn unanswered_writes_note<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
+    let mut writes = history.attempts.iter().filter(|attempt| attempt.op.is_write());
+    let is_unanswered = writes.clone().all(|write| write.ret().is_none()) && writes.any(Attempt::is_open);
+    let has_answers = history.attempts.iter().any(|attempt| attempt.ret().is_some());
+    let note = "the answers contradict nothing, but a write that timed out may be lost without a violation: \
+        valid needs at least one write that ends with `ok`";
+    (is_unanswered && has_answers).then(|| note.to_owned())
 }
 
 /// Refuses a history that breaks an assumption of the checker. Returns why some answers are not checked, if so.
@@ -192,8 +219,13 @@ fn refuse_if_unfit(caveat: Option<Caveat>, model: &str, path: &Path) -> Result<O
     match caveat {
         None => Ok(None),
         Some(Caveat::Unchecked(why)) => Ok(Some(why)),
-        Some(unfit) => Err(source::refuse(path, format_args!("for the model {model}, {unfit}"))),
+        Some(unfit) => Err(source::refuse(path, format_args!("for {}, {unfit}", the_model(model)))),
     }
+}
+
+/// A model in a sentence: `the model queue`, or `the user's model`.
+pub(super) fn the_model(name: &str) -> String {
+    if name.ends_with(" model") { format!("the {name}") } else { format!("the model {name}") }
 }
 
 /// The notes about the file, and one for each flag that had no effect on how it was read.
@@ -284,7 +316,7 @@ pub(super) fn by_line<O: Operation>(
         return Err(source::refuse(&path, guesses::ask_for_unit(units)));
     }
     watched.verdict = with_impossible_answer(watched.verdict, &remarks);
-    let unread_switch = guesses::unread_switch(checker.name(), args, &watched.verdict, &remarks);
+    let unread_modifier = guesses::unread_modifier(checker.name(), args, &watched.verdict, &remarks);
     let unchecked = audit(checker, &path, &watched.excerpt)?;
     let mut notes = with_idle_flags(args, remarks);
     notes.extend(watched.remarks);
@@ -306,7 +338,7 @@ pub(super) fn by_line<O: Operation>(
     let valid = matches!(watched.verdict, Verdict::Valid { .. });
     Ok(Findings {
         verdict: watched.verdict,
-        unproven: if valid { unproven(&watched.excerpt).or(unchecked) } else { unread_switch },
+        unproven: if valid { unproven(&watched.excerpt).or(unchecked) } else { unread_modifier },
         ops: watched.ops,
         lines: watched.lines,
         torn: reader.torn().is_some(),

@@ -5,10 +5,11 @@
 use std::path::Path;
 
 use checker::{Assessment, TimeUse, Verdict};
-use history::{History, Operation, TimeUnit, printable, switches};
+use history::{FINAL_READ, History, Operation, TimeUnit, printable};
 use terminal::exit::Refusal;
 use terminal::source::{self, Model, Remarks};
 
+use super::found::the_model;
 use crate::args::CheckArgs;
 
 /// Whether the model was inferred, and has an eventual twin with the same ops.
@@ -16,28 +17,28 @@ pub(super) fn may_be_eventual(model: &str, args: &CheckArgs) -> bool {
     args.model_name == Model::Auto.name() && ["set", "counter"].contains(&model)
 }
 
-/// Why a contradiction may not be one: an op before it has a switch that the model does not know.
-pub(super) fn unread_switch(
+/// Why a contradiction may not be one: an op before it has a modifier that the model does not know.
+pub(super) fn unread_modifier(
     model: &str,
     args: &CheckArgs,
     verdict: &Verdict,
     remarks: &Remarks,
 ) -> Option<String> {
     let Verdict::Invalid { witness } = verdict else { return None };
-    let mut unread = remarks.unread_switches.iter();
+    let mut unread = remarks.unread_modifiers.iter();
 
     // Final reads come last, and would have chosen another model.
-    if may_be_eventual(model, args) && unread.clone().any(|(name, _)| name == switches::FINAL) {
+    if may_be_eventual(model, args) && unread.clone().any(|(name, _)| name == FINAL_READ) {
         return Some(format!(
             "it has final reads, so others may be stale: choose --model {model} or eventual-{model}"
         ));
     }
-    let (name, index) =
-        unread.find(|(name, index)| name != switches::FINAL && *index <= witness.prefix_ends)?;
+    let (name, index) = unread.find(|(name, index)| name != FINAL_READ && *index <= witness.prefix_ends)?;
     Some(format!(
-        "the op at index {index} has the field `{}`, which the model {model} does not read and which may explain \
+        "the op at index {index} has the field `{}`, which {} does not read and which may explain \
          this; if it has no such meaning, remove it",
-        printable(name)
+        printable(name),
+        the_model(model)
     ))
 }
 
@@ -60,6 +61,20 @@ fn word(assessment: &Assessment) -> &'static str {
     if is_unchecked { "unknown" } else { assessment.verdict.word() }
 }
 
+/// A copy of the history in which every time is changed.
+pub(super) fn with_times<O: Operation>(
+    history: &History<O, O::Ret>,
+    change: impl Fn(u64) -> u64,
+) -> History<O, O::Ret> {
+    let mut history = history.clone();
+    for attempt in &mut history.attempts {
+        attempt.invoked.time = change(attempt.invoked.time);
+        attempt.completed.iter_mut().for_each(|end| end.time = change(end.time));
+    }
+    history.nemesis.iter_mut().for_each(|op| op.time = change(op.time));
+    history
+}
+
 /// Checks the history again in the other unit, and refuses it if the verdict changes.
 pub(super) fn require_same_verdict<O: Operation>(
     path: &Path,
@@ -68,22 +83,16 @@ pub(super) fn require_same_verdict<O: Operation>(
     (guessed, other): (TimeUnit, TimeUnit),
     assess: impl Fn(&History<O, O::Ret>) -> Assessment,
 ) -> Result<(), Refusal> {
-    let convert = |time: &mut u64| {
+    let history = with_times(history, |time| {
         let converted =
-            u128::from(*time) * u128::from(other.nanoseconds()) / u128::from(guessed.nanoseconds());
-        *time = u64::try_from(converted).unwrap_or(u64::MAX);
-    };
-    let mut history = history.clone();
-    for attempt in &mut history.attempts {
-        convert(&mut attempt.invoked.time);
-        attempt.completed.iter_mut().for_each(|end| convert(&mut end.time));
-    }
-    history.nemesis.iter_mut().for_each(|op| convert(&mut op.time));
+            u128::from(time) * u128::from(other.nanoseconds()) / u128::from(guessed.nanoseconds());
+        u64::try_from(converted).unwrap_or(u64::MAX)
+    });
     if word(&assess(&history)) == word(assessment) {
         return Ok(());
     }
-    // The remarks of a valid history name the durations that the model has assumed.
-    let assumed = assessment.remarks.iter().filter(|_| word(assessment) == "valid");
+    // The first remark on a valid history names the durations that the model has assumed.
+    let assumed = assessment.remarks.first().filter(|_| word(assessment) == "valid");
     let notes = assumed.map(|remark| format!("; {remark}"));
     Err(source::refuse(path, itertools::chain([ask_for_unit((guessed, other))], notes).collect::<String>()))
 }

@@ -22,10 +22,11 @@ pub(super) fn prove_or_load(
 ) -> Result<ControlFlow<Findings, Loaded<Txn>>, Refusal> {
     let path = source.path.clone();
     let (mut packed, mut excerpt) = (Packed::default(), Excerpt::<Txn>::small());
-    let (lines, torn, remarks) = read_lines::<Txn>(check.name(), args, source, |line| {
+    let (lines, reader, remarks) = read_lines::<Txn>(check.name(), args, source, &mut |line| {
         excerpt.push(&line);
         packed.push(line);
     })?;
+    let torn = reader.torn();
     let started = Instant::now();
     // A page shows every transaction.
     let proven = if args.html.is_some() { None } else { check.prove(&packed, budget) };

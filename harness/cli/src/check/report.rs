@@ -6,12 +6,15 @@ use std::path::PathBuf;
 use checker::{By, Verdict};
 use history::{Format, Reading};
 use serde_json::{Value, json};
-use terminal::flags::quote;
+use terminal::flags::{count, quote};
 use terminal::render::Lines;
 use terminal::source::RunRecord;
 use transactions::Level;
 
 use super::found::Findings;
+
+/// The engine that takes every history. Its name, and that no faster rule applies, mean nothing to a user.
+const SEARCH: &str = "frontier";
 
 /// The result for one file.
 pub(super) struct Checked {
@@ -85,7 +88,9 @@ pub(super) fn text(name: &str, checked: &Checked) -> String {
     let level = checked.level.map_or_else(String::new, |level| format!(" ({level})"));
     let Findings { verdict, ops, lines, took, lag, .. } = &checked.found;
     out.add(format_args!(
-        "{name}: {ops} ops in {lines} lines of {}{reading}{torn}, checked as {}{level} in {:.1} ms",
+        "{name}: {} in {} of {}{reading}{torn}, checked as {}{level} in {:.1} ms",
+        count(*ops as u64, "op"),
+        count(*lines, "line"),
         checked.format_name,
         checked.model,
         took.as_secs_f64() * 1e3
@@ -99,7 +104,11 @@ pub(super) fn text(name: &str, checked: &Checked) -> String {
     }
     for (By { engine, since }, keys) in engines(verdict) {
         let keys = if keys > 1 { format!(" ({keys} keys)") } else { String::new() };
-        out.add(format_args!("checked by {engine}{keys}, since {since}"));
+        if engine == SEARCH {
+            out.add(format_args!("checked by a search of all possible orders{keys}"));
+        } else {
+            out.add(format_args!("checked by {engine}{keys}, since {since}"));
+        }
     }
     out.add_evidence(verdict);
     for note in checked.notes() {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::BufRead;
 use std::path::Path;
 
-use history::{Answered, Attempt, Operation, Plain, Reader, TimeUnit, printable, switches};
+use history::{Answered, Attempt, FINAL_READ, Operation, Plain, Reader, TimeUnit, printable};
 
 use super::refuse;
 use crate::exit::Refusal;
@@ -22,12 +22,14 @@ pub struct Remarks {
     pub has_ambiguous_lines: bool,
     /// Whether any time was used.
     pub has_times: bool,
+    /// Whether only some lines have a time.
+    pub lacks_some_times: bool,
     /// Why the times do not say how much time has passed, if so.
     pub doubt: Option<&'static str>,
     /// The unit that was guessed and another plausible one, if there is one.
     pub units: Option<(TimeUnit, TimeUnit)>,
-    /// The switches that the model does not know, each with the index of the first op that has it.
-    pub unread_switches: Vec<(String, u64)>,
+    /// The modifiers that the model does not know, each with the index of the first op that has it.
+    pub unread_modifiers: Vec<(String, u64)>,
     /// The first read whose answer [no correct system gives](Reader::with_impossible_answers).
     pub impossible_answer: Option<Attempt<Plain, Answered>>,
 }
@@ -45,9 +47,10 @@ impl Remarks {
             self.notes.push(note.to_owned());
         }
         self.has_ambiguous_lines |= reader.has_ambiguous_lines();
-        self.unread_switches.extend(reader.unread_switches().map(|(name, index)| (name.to_owned(), index)));
+        self.unread_modifiers.extend(reader.unread_modifiers().map(|(name, index)| (name.to_owned(), index)));
         self.impossible_answer = self.impossible_answer.take().or(reader.impossible_answer().cloned());
         self.has_times |= reader.has_times();
+        self.lacks_some_times |= reader.lacks_some_times();
         self.doubt = self.doubt.or(reader.doubtful_times());
         self.units = self.units.or(reader.guessed_unit().zip(reader.other_unit()));
         Ok(())
@@ -73,9 +76,9 @@ pub fn remarks<R: BufRead, O: Operation>(path: &Path, reader: &Reader<R, O>) -> 
 pub fn notes<R: BufRead, O: Operation>(reader: &Reader<R, O>) -> Vec<String> {
     let mut notes = reader.remarks();
     // To a model that checks every read strictly, a final read is just a read.
-    let switches = reader.unread_switches().map(|(name, _)| name).filter(|name| *name != switches::FINAL);
+    let modifiers = reader.unread_modifiers().map(|(name, _)| name).filter(|name| *name != FINAL_READ);
     let unknown: Vec<Cow<'_, str>> =
-        reader.unknown_fields().chain(switches).take(MOST_NAMED).map(printable).collect();
+        reader.unknown_fields().chain(modifiers).take(MOST_NAMED).map(printable).collect();
     if !unknown.is_empty() {
         notes.push(format!("unknown fields were ignored: {}", unknown.join(", ")));
     }

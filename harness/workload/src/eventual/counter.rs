@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use checker::{Assessment, Budget, Caveat, Checker, Verdict, Witness};
-use history::{Answered, Asked, Attempt, History, Operation, Unreadable, switches};
+use history::{Answered, Asked, Attempt, FINAL_READ, History, Operation, Unreadable};
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 
@@ -65,8 +65,8 @@ impl Operation for Op {
         }
     }
 
-    fn switched(&self, name: &str) -> Option<Op> {
-        (name == switches::FINAL && self.is_read()).then_some(Op::Read { is_final: true })
+    fn modified(&self, name: &str) -> Option<Op> {
+        (name == FINAL_READ && self.is_read()).then_some(Op::Read { is_final: true })
     }
 
     fn answer(&self, ret: &i64) -> Answered {

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use checker::{Assessment, Budget, Checker, Fates, Verdict, Witness};
-use history::{Answered, Asked, Attempt, History, Operation, Unreadable, printable, switches};
+use history::{Answered, Asked, Attempt, FINAL_READ, History, Operation, Unreadable, printable};
 use rand_chacha::ChaCha8Rng;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
@@ -98,8 +98,8 @@ impl Operation for Op {
         }
     }
 
-    fn switched(&self, name: &str) -> Option<Op> {
-        (name == switches::FINAL && self.is_read()).then_some(Op::Read { is_final: true })
+    fn modified(&self, name: &str) -> Option<Op> {
+        (name == FINAL_READ && self.is_read()).then_some(Op::Read { is_final: true })
     }
 
     fn answer(&self, elements: &Ret) -> Answered {

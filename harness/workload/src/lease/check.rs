@@ -32,8 +32,18 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
     }
 
     fn check_with_remarks(&self, history: &History<Op, Ret>, budget: &Budget) -> (Verdict, Vec<String>) {
-        let assumed = format!("each lease is taken to last {} s (check --lease-time)", self.0.as_secs());
-        (self.check(history, budget), vec![assumed])
+        let mut remarks =
+            vec![format!("each lease is taken to last {} s (check --lease-time)", self.0.as_secs())];
+        let is_final =
+            |op: Op| matches!(op, Op::Acquire(number) if Claim::of(number).purpose == Purpose::TakeAtEnd);
+        if !history.attempts.iter().any(|attempt| is_final(attempt.op)) {
+            remarks.push(format!(
+                "not checked: that every lease ends; for that, add {} to the value of each `acquire` that is sent after \
+                 all faults are healed and all renewals have stopped",
+                Claim { hold: 0, purpose: Purpose::TakeAtEnd }.number()
+            ));
+        }
+        (self.check(history, budget), remarks)
     }
 
     fn time_use(&self, _: &Op) -> TimeUse {

@@ -29,6 +29,7 @@ const LONGEST_EXPIRY: u64 = EXPIRY_FACTOR as u64 * TTL;
 #[expect(clippy::cast_possible_truncation, reason = "a few seconds")]
 const LEASE_TIME: Flag =
     Flag::seconds("lease-time", "How long each lease in the history lasts", TTL_SECONDS as u32, 86_400)
+        .above_zero()
         .only_for_histories();
 
 /// How a lock is acquired and released.

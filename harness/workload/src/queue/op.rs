@@ -17,7 +17,7 @@ pub(crate) enum Op {
     Ack(Batch),
     /// Gives them back.
     Nack(Batch),
-    /// Ends the connection of this client, which gives back all that it has not acknowledged.
+    /// Ends the connection of this client, which gives back all that it has not acknowledged, in every queue.
     Close,
     /// Takes all messages. Jepsen's tests end with it.
     Drain,
@@ -32,7 +32,7 @@ pub(crate) enum Wanted {
     Announced(Message),
 }
 
-/// The messages of an ack or a nack.
+/// The messages of a delivery, an ack or a nack, written as one value or as a list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Batch {
     One(Message),
@@ -197,6 +197,10 @@ impl Operation for Op {
                 Ok(Ret::Delivered { batch: Batch::read(value), offset: None, redelivered: None })
             }
         }
+    }
+
+    fn is_about_all_keys(&self) -> bool {
+        *self == Op::Close
     }
 
     fn is_write(&self) -> bool {

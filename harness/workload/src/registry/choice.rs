@@ -61,8 +61,11 @@ impl Choice {
         }
     }
 
-    /// Refuses a flag of another workload.
+    /// Refuses a flag of another workload, and a time that would switch a check off.
     pub fn check(&self) -> Result<(), String> {
+        if let Some(flag) = self.flags.iter().find(|flag| flag.is_too_short()) {
+            return Err(format!("{flag}: must be at least 1 s"));
+        }
         let Some(flag) = self.flags.iter().find(|flag| !self.entry.takes(**flag)) else {
             return Ok(());
         };

@@ -9,6 +9,7 @@ pub struct Flag {
     help: &'static str,
     form: Form,
     is_for_runs: bool,
+    may_be_zero: bool,
 }
 
 /// How a flag is written.
@@ -30,7 +31,7 @@ pub enum Form {
 
 impl Flag {
     pub(crate) const fn new(name: &'static str, help: &'static str) -> Flag {
-        Flag { name, help, form: Form::Switch, is_for_runs: true }
+        Flag { name, help, form: Form::Switch, is_for_runs: true, may_be_zero: true }
     }
 
     pub(crate) const fn guarantee(name: &'static str, help: &'static str) -> Flag {
@@ -39,6 +40,14 @@ impl Flag {
 
     pub(crate) const fn seconds(name: &'static str, help: &'static str, default: u32, max: u32) -> Flag {
         Flag { form: Form::Seconds { value: default, max }, ..Flag::new(name, help) }
+    }
+
+    pub(crate) const fn above_zero(self) -> Flag {
+        Flag { may_be_zero: false, ..self }
+    }
+
+    pub(super) fn is_too_short(self) -> bool {
+        !self.may_be_zero && matches!(self.form, Form::Seconds { value: 0, .. })
     }
 
     pub(crate) const fn only_for_histories(self) -> Flag {

@@ -2,7 +2,7 @@
 //!
 //! An op of ours is about its key. One of Jepsen has no key, and a list of steps that name theirs.
 
-use history::{Answered, Asked, Key, Operation, Unreadable, switches};
+use history::{Answered, Asked, Key, Operation, SEEK_TO_BEGINNING, Unreadable};
 use serde_json::{Map, Value, json};
 
 use crate::messages::{Details, Message, Offset, bad, check_repeated, message_of};
@@ -121,10 +121,10 @@ impl Operation for Op {
         }
     }
 
-    fn switched(&self, name: &str) -> Option<Op> {
+    fn modified(&self, name: &str) -> Option<Op> {
         let Op::Select { keys, joins_group, .. } = self else { return None };
-        let switched = || Op::Select { keys: keys.clone(), joins_group: *joins_group, starts_again: true };
-        (name == switches::SEEK_TO_BEGINNING).then(switched)
+        let modified = || Op::Select { keys: keys.clone(), joins_group: *joins_group, starts_again: true };
+        (name == SEEK_TO_BEGINNING).then(modified)
     }
 
     fn answer(&self, ret: &Ret) -> Answered {
@@ -155,6 +155,24 @@ impl Operation for Op {
             }
             Op::Assign(_) | Op::Select { .. } | Op::Other(_) => Ok(Ret::Done),
         }
+    }
+
+    /// A poll is, if it has a null among its records and is readable otherwise.
+    fn is_impossible(&self, answered: &Answered) -> bool {
+        let mut value = answered.value.clone();
+        let lists: Vec<&mut Value> = match (self, &mut value) {
+            (Op::Poll, records) => vec![records],
+            (Op::Steps(_), Value::Array(steps)) => {
+                let polls = steps.iter_mut().filter_map(|step| step.get_mut(1)?.as_object_mut());
+                polls.flat_map(Map::values_mut).collect()
+            }
+            _ => return false,
+        };
+        for records in lists.into_iter().filter_map(Value::as_array_mut) {
+            records.retain(|record| !record.is_null());
+        }
+        value != answered.value
+            && self.read_answer(&Answered { value, result: answered.result.clone() }).is_ok()
     }
 
     fn is_write(&self) -> bool {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use crate::fields;
 use crate::formats::edn::Edn;
 use crate::formats::line::NotALine;
-use crate::switches;
+use crate::modifiers;
 
 /// The pairs of the map. A field that is taken must not occur twice.
 pub(crate) struct Fields(pub(crate) Vec<(Edn, Edn)>);
@@ -41,12 +41,12 @@ impl Fields {
         Ok(why.map(|why| why.name().map_or_else(|| why.to_string(), str::to_owned)))
     }
 
-    /// Removes the switches, and returns the names of those that are on.
-    pub(crate) fn take_switches(&mut self) -> Vec<String> {
+    /// Removes the modifiers, and returns the names of those that are on.
+    pub(crate) fn take_modifiers(&mut self) -> Vec<String> {
         let mut on = Vec::new();
-        self.0.retain(|(name, value)| match (name.name().and_then(switches::named), value) {
-            (Some(switch), Edn::Bool(true)) => {
-                on.push(switch.to_owned());
+        self.0.retain(|(name, value)| match (name.name().and_then(modifiers::named), value) {
+            (Some(modifier), Edn::Bool(true)) => {
+                on.push(modifier.to_owned());
                 false
             }
             (Some(_), Edn::Bool(false) | Edn::Nil) => false,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use terminal::source::{Model, workloads_without_model};
 use workload::registry::Entry;
 
-use super::{harness, words};
+use super::{harness, refused, words};
 
 /// A valid history of each model. An op is its process, its name, its key, its argument, and the fields of its answer.
 const SAMPLES: [(&str, &str); 21] = [
@@ -92,7 +92,7 @@ const SAMPLES: [(&str, &str); 21] = [
     ),
 ];
 
-/// The two lines of each op of a sample. The node is only in the answer, and a switch in both lines.
+/// The two lines of each op of a sample. The node is only in the answer, and a modifier in both lines.
 fn ops_of(sample: &str) -> Vec<[Value; 2]> {
     let ops: Vec<(u64, String, Value, Value, Value)> = serde_json::from_str(sample).unwrap();
     let lines = |(process, f, key, value, answer): (u64, String, Value, Value, Value)| {
@@ -223,4 +223,64 @@ fn conversion_keeps_the_verdict() {
         seen.extend(expected);
     }
     assert_eq!(seen.len(), 4, "{seen:?}");
+}
+
+/// A file with the ops of a sample, whose lines have these times.
+fn file_with_times(folder: &Path, sample: &str, time: impl Fn(usize) -> Value) -> String {
+    let lines = ops_of(sample).into_iter().flatten().enumerate().map(|(number, mut line)| {
+        line["time"] = time(number);
+        format!("{line}\n")
+    });
+    write(folder, "history".to_owned(), &lines.collect::<String>())
+}
+
+/// The verdicts on a file, on its copy in EDN, and on the copies of both in JSON.
+fn verdicts_of_copies(model: &str, file: String) -> Vec<String> {
+    let mut files = vec![file];
+    files.extend(converted(&files, "edn"));
+    files.extend(converted(&files, "jsonl"));
+    verdicts(model, &files)
+}
+
+#[test]
+fn copy_keeps_a_time_that_decreases() {
+    let folder = tempfile::tempdir().unwrap();
+    let time = |line: usize| json!([10, 20, 30, 40, 35, 45][line] * 1_000_000);
+    let register = r#"[[0,"write",null,1,{}],[0,"write",null,2,{}],[1,"read",null,null,{"value":1}]]"#;
+    let file = file_with_times(folder.path(), register, time);
+    refused(&["convert", &file, "--to", "porcupine-json"], &["the time at index 4"]);
+    assert_eq!(verdicts_of_copies("register", file), ["refused"; 4]);
+
+    let queue =
+        r#"[[0,"enqueue",null,1,{}],[0,"enqueue",null,2,{}],[1,"dequeue",null,null,{"value":[1,2]}]]"#;
+    assert_eq!(verdicts_of_copies("queue", file_with_times(folder.path(), queue, time)), ["valid"; 4]);
+}
+
+#[test]
+fn copy_keeps_that_the_first_lines_had_no_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let queue = r#"[[0,"enqueue",null,1,{}],[1,"dequeue",null,null,{}],[1,"dequeue",null,null,{}]]"#;
+    let time = |line: usize| if line < 4 { Value::Null } else { json!(line as u64 * 10_000_000_000) };
+    assert_eq!(verdicts_of_copies("queue", file_with_times(folder.path(), queue, time)), ["unknown"; 4]);
+}
+
+#[test]
+fn export_to_porcupine_drops_no_modifier_and_is_not_read_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let with = |fields: &str| {
+        file_with_times(folder.path(), &format!(r#"[[1,"read",null,null,{fields}]]"#), |_| Value::Null)
+    };
+    refused(&["convert", &with(r#"{"final?":true}"#), "--to", "porcupine-json"], &["`final?` at index 0"]);
+    refused(&["check", &converted(&[with("{}")], "porcupine-json")[0]], &["only exports"]);
+}
+
+#[test]
+fn edn_has_jepsens_keywords_and_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    let sample = r#"[[0,"send",null,[["send","2",7]],{}],[1,"poll",null,[["poll"]],{"value":[["poll",{"1":[],"2":[]}]]}],[1,"read",null,null,{"value":{"0":5}}]]"#;
+    let file = file_with_times(folder.path(), sample, |_| Value::Null);
+    let edn = words(&harness(&["convert", &file, "--to", "edn"]));
+    for value in [r#"[[:send "2" 7]]"#, "[[:poll]]", r#"[[:poll {1 [], "2" []}]]"#, "{0 5}"] {
+        assert!(edn.contains(value), "{value}: {edn}");
+    }
 }

@@ -46,7 +46,7 @@ fn final_reads_make_a_set_or_a_counter_eventual() {
 }
 
 #[test]
-fn contradiction_after_an_unknown_switch_is_not_invalid() {
+fn contradiction_after_an_unknown_modifier_is_not_invalid() {
     let with = |early: &str, late: &str| {
         edn(&[
             "0 write 1 -> 1",
@@ -159,4 +159,77 @@ fn json_has_the_order_that_explains_a_valid_history() {
         serde_json::json!([2, 0]),
         "{report}"
     );
+}
+
+#[test]
+fn missing_time_proves_no_duration() {
+    let empty = "1 dequeue nil -> nil";
+    let ops = ["0 enqueue 1 -> 1", empty, empty, empty, empty];
+    for (untimed, fraction) in [(0, ".5"), (1, ".5"), (3, "000000000")] {
+        let time = |line| if line == untimed { "nil".to_owned() } else { format!("{line}{fraction}") };
+        assert_checks(&timed(&ops, time), "", 2, "some of its lines have no time");
+    }
+}
+
+#[test]
+fn modifier_counts_on_the_end_of_an_op() {
+    let with_field = |history: Vec<u8>, line: &str, field: &str| {
+        String::from_utf8(history).unwrap().replace(line, &format!("{line} {field}")).into_bytes()
+    };
+    let counter = edn(&["0 add 3 -> 3", "1 read nil -> 0", "1 read nil -> 3"]);
+    assert_checks(
+        &with_field(counter, ":read :value 3", ":final? true"),
+        "",
+        0,
+        "checked as eventual-counter",
+    );
+
+    let poll = "1 poll [[:poll]] -> [[:poll {1 [[0 7]]}]]";
+    let log = edn(&["0 send [[:send 1 7]] -> [[:send 1 [0 7]]]", poll, "1 assign [1] -> [1]", poll]);
+    assert_checks(&with_field(log, ":ok :f :assign", ":seek-to-beginning? true"), "", 0, "verdict: valid");
+}
+
+#[test]
+fn null_in_a_list_or_among_records_is_a_finding() {
+    let list = edn(&["0 txn [[:append 1 1]] -> [[:append 1 1]]", "1 txn [[:r 1 nil]] -> [[:r 1 [1 nil]]]"]);
+    assert_checks(&list, "", 1, "null");
+    for ops in [
+        ["0 send 7 -> 7", "1 poll nil -> [[0 7] nil]"],
+        ["0 send [[:send 1 7]] -> [[:send 1 [0 7]]]", "1 poll [[:poll]] -> [[:poll {1 [nil]}]]"],
+    ] {
+        assert_checks(&edn(&ops), "", 1, "poll (index 3) contains null");
+    }
+}
+
+#[test]
+fn close_needs_no_key() {
+    let ops = [
+        "0 enqueue 1 -> 1 | :key 7",
+        "1 dequeue nil -> 1 | :key 7",
+        "1 close nil -> nil",
+        "2 dequeue nil -> 1 | :key 7",
+    ];
+    let history = timed(&ops, |line| format!("{line}000000000"));
+    for flags in ["--expect exactly-once", "--together"] {
+        assert_checks(&history, flags, 0, "repeated-after-return");
+    }
+}
+
+#[test]
+fn lease_says_what_it_needs() {
+    let with = |last: &str| timed(&["0 acquire 1 -> 1", last], |line| format!("{line}000000000"));
+    let history = with("1 acquire 2 -> 2");
+    assert_checks(&history, "--model lease", 0, "not checked: that every lease ends");
+    assert!(!check(&with("1 acquire 1000000002 -> 1000000002"), "--model lease").1.contains("not checked"));
+    assert_checks(&history, "--model lease --lease-time 1m", 1, "taken to last 60 s");
+    assert_checks(&history, "--model lease --lease-time 500ms", 254, "only whole seconds");
+    assert_checks(&history, "--model lease --lease-time 0", 254, "must be at least 1 s");
+    assert_checks(&history, "--lease-time 2", 254, "add --model lease");
+}
+
+#[test]
+fn unknown_verdict_says_what_was_not_counted() {
+    assert_checks(&edn(&["0 write 1 -> 1", "1 read nil -> nil"]), "", 2, "add --semantics literal");
+    let history = String::from_utf8(edn(&["0 write 1 -> 1", "1 read nil -> 1"])).unwrap();
+    assert_checks(history.replacen(":ok", ":info", 1).as_bytes(), "", 2, "the answers contradict nothing");
 }

@@ -92,7 +92,7 @@ fn transactions_are_checked_for_an_isolation_level() {
     fs::write(path, txn).unwrap();
     let (code, out, _) = output(&["check", path]);
     assert!(
-        code == 0 && out.contains("1 ops in 2 lines of edn, checked as transactions (serializable)"),
+        code == 0 && out.contains("1 op in 2 lines of edn, checked as transactions (serializable)"),
         "{out}"
     );
     let (code, _, err) = output(&["check", path, "--isolation", "serialisable"]);
