@@ -15,7 +15,7 @@
 //! * `clients` implement the interface for each protocol, and the [`registry`] finds them by name;
 //! * [`report`] makes a verdict of what the course has observed;
 //! * `systems` finds a system by its name, file or URL, and checks a plan against it;
-//! * [`execute`](mod@execute) joins these parts, and [`heal`] undoes what a killed run has left.
+//! * [`execute`](mod@execute) joins these parts, and [`heal()`] undoes what a killed run has left.
 //!
 //! Three kinds of error are kept apart. What a system does wrong is in the history, and the checkers find it.
 //! Wrong input of the user, and failures of the harness or the machine, are an [`Error`], which ends the run

@@ -4,7 +4,7 @@
 //! text ─ parse ─▶ Description ─ the addresses of a cluster ─▶ Placeholders ─▶ commands and configuration files
 //! ```
 //!
-//! [`parse`] refuses all that cannot work in any run, and names the line. The crate knows no client and no network: the
+//! [`parse()`] refuses all that cannot work in any run, and names the line. The crate knows no client and no network: the
 //! caller lists those that exist in a [`ParseContext`]. Beside the text, it reads only the templates that the file names,
 //! and what a URL in the file leads to.
 //!

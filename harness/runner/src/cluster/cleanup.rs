@@ -1,7 +1,7 @@
 //! What a run must undo outside its own processes: faults of the user, and its data in a system that already runs.
 //!
 //! Each item is written to `cleanup.json` in the run's folder before it exists, and is deleted there after it has been
-//! undone. The end of a run and [`heal`](crate::heal), which is for a run that was killed, work through the same list in the same way.
+//! undone. The end of a run and [`heal`](crate::heal()), which is for a run that was killed, work through the same list in the same way.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -164,7 +164,7 @@ struct State {
     items: Vec<Item>,
     /// Whether a fault of the user has ever begun.
     had_fault: bool,
-    /// Keeps [`heal`](crate::heal) away while the run goes on.
+    /// Keeps [`heal`](crate::heal()) away while the run goes on.
     lock: Option<File>,
     /// Each item that could not be undone, with the reason. None until that was tried.
     left: Option<Vec<String>>,

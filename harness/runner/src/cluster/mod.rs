@@ -13,7 +13,7 @@ pub(crate) mod interface;
 pub(crate) mod leaders;
 pub(crate) mod membership;
 mod mending;
-mod node_slots;
+pub(crate) mod node_slots;
 pub(crate) mod own_faults;
 pub(crate) mod places;
 pub mod probe;

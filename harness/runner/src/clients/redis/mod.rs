@@ -103,8 +103,15 @@ impl protocol::Client for Client {
 
 impl Client {
     fn new(address: SocketAddr, dialect: Dialect, reads: Reads) -> Client {
-        let (connections, kept, login) = Default::default();
-        Client { address, dialect, reads, connections, kept, login, prefix: None }
+        Client {
+            address,
+            dialect,
+            reads,
+            connections: BTreeMap::new(),
+            kept: Kept::default(),
+            login: Login::default(),
+            prefix: None,
+        }
     }
 
     fn on_own_keys(&self, command: Command) -> Command {

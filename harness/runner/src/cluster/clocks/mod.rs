@@ -2,7 +2,7 @@
 //!
 //! Each of our servers reads from a file how its clocks are wrong, and writes to another one how it used them
 //! ([`machine::clock`]). So the evidence comes from the node itself. For other programs,
-//! [`foreign_clock`](super::foreign_clock) does the same.
+//! [`foreign_clock`] does the same.
 
 pub(crate) mod faketime;
 pub(crate) mod foreign_clock;

@@ -180,3 +180,17 @@ impl Namespace {
         }))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn renewal_is_for_the_lease_that_was_granted() {
+        let namespace = Namespace { lease_offset: 1 << 24, ..Namespace::new(Login::default(), "run_") };
+        let own = Lease((1 << 24) + 7);
+        let grant = |lease| Call::Request(Request::Grant(lease, 5));
+        assert_eq!(namespace.confine(grant(Lease(7))), Some(grant(own)));
+        assert_eq!(namespace.confine(Call::Renew(Lease(7))), Some(Call::Renew(own)));
+    }
+}
