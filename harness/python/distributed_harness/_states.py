@@ -1,19 +1,23 @@
 """Keeps the states of a model as Python's objects. The harness gets only a name for each.
 
-A search ends in time only if equal states have one name, and is right only if states with one name behave alike. A step
-can look at the order of a dict, so that order is part of a state, unless the model says that it means nothing.
+A search ends in time only if equal states have one name, and is right only if states with one name behave alike. A
+step can look at the order of a dict, so at first that order is part of a state. But concurrent ops fill a dict in
+exponentially many orders. Once a search has met too many, dicts with the same items count as equal, as they do for
+`==`. From then on, each step is also tried on other orders, and a step that they change ends the search.
 """
 
 from __future__ import annotations
 
 import types
 from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterator
 from copy import deepcopy
 from typing import Any
 
 #: How many values all states may contain together. It bounds the memory at about a gigabyte.
 MAX_VALUES = 5_000_000
+#: How many states may differ from an earlier one only in the order of dicts, before such states are merged.
+MAX_REORDERINGS = 5_000
 #: The length of a name, apart from the number that makes it unique.
 NAME_LENGTH = 200
 
@@ -27,6 +31,8 @@ class Shape:
 
     def __init__(self, state: object, *, is_ordered: bool) -> None:
         self.size = 0
+        #: Its dicts with several items whose order is not in the key.
+        self.dicts: list[dict[Any, Any]] = []
         #: Its instances of plain `object`, which are compared by `is`, by their ids.
         self.sentinels: dict[int, Any] = {}
         self._is_ordered = is_ordered
@@ -76,6 +82,8 @@ class Shape:
         items = [(self._key_of(key), self._key_of(item)) for key, item in value.items()]
         if self._is_ordered or isinstance(value, OrderedDict):
             return tuple(items)
+        if len(items) > 1:
+            self.dicts.append(value)
         return frozenset(items)
 
     def _key_of_object(self, value: Any) -> Hashable:
@@ -92,29 +100,51 @@ class Shape:
 class States:
     """All states that a model has returned."""
 
-    def __init__(self, *, is_ordered: bool) -> None:
-        self._is_ordered = is_ordered
+    def __init__(self, *, may_merge: bool) -> None:
+        self._may_merge = may_merge
+        #: By the content of a state: with the order of its dicts, and without.
         self._names: dict[Hashable, str] = {}
+        self._names_in_any_order: dict[Hashable, str] = {}
         self._states: dict[str, tuple[Any, Shape]] = {}
         self._size = 0
 
+    @property
+    def merges(self) -> bool:
+        """Whether a name also stands for the same dicts in other orders."""
+        return self._may_merge and len(self._names) - len(self._names_in_any_order) >= MAX_REORDERINGS
+
     def name_of(self, state: object) -> str:
         """The report shows this name."""
-        shape = Shape.of(state, is_ordered=self._is_ordered)
+        shape = Shape.of(state, is_ordered=True)
         if shape.key in self._names:
             return self._names[shape.key]
+        content = Shape.of(state, is_ordered=False).key
+        if self.merges and content in self._names_in_any_order:
+            return self._names_in_any_order[content]
+
         self._size += shape.size
         if self._size > MAX_VALUES:
-            remedy = "check each key by itself"
-            if self._is_ordered:
-                remedy += ", or pass ignore_dict_order=True if no step looks at the order of a dict"
-            raise MemoryError(f"the states have more than {MAX_VALUES} values; {remedy}")
+            raise MemoryError(f"the states have more than {MAX_VALUES} values; check each key by itself")
         name = repr(state)[:NAME_LENGTH]
         if name in self._states:
             name = f"{name} #{len(self._states)}"
         self._names[shape.key] = name
+        self._names_in_any_order.setdefault(content, name)
         self._states[name] = state, shape
         return name
+
+    def other_orders(self, name: str) -> Iterator[Any]:
+        """Copies of a state that its name stands for, too: with all dicts reversed, and with their first items last."""
+        if not self.merges:
+            return
+        for moved in (slice(None, None, -1), slice(1)):
+            state = self.copy(name)
+            dicts = Shape.of(state, is_ordered=False).dicts
+            for mapping in dicts:
+                for key in list(mapping)[moved]:
+                    dict.__setitem__(mapping, key, dict.pop(mapping, key))
+            if dicts:
+                yield state
 
     def copy(self, name: str) -> Any:
         """A step may change its state, and the search comes back to the original."""

@@ -8,6 +8,7 @@ import sys
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import redirect_stdout
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import cache
 from typing import Any, NoReturn
@@ -97,34 +98,46 @@ def check_invariant(invariant: Callable[[list[Op]], object]) -> None:
 
 
 def serve_model(
-    first: Any, step: Callable[[Any, str, Any], tuple[Any, Any]], *, ignore_dict_order: bool = False
+    first: Any, step: Callable[[Any, str, Any], tuple[Any, Any]], *, keep_dict_order: bool = False
 ) -> None:
     """Serves a model. `step(state, f, value)` returns the next state and the result that the op must have.
 
     A state is any object that `copy.deepcopy` can copy, and `step` may change the one that it gets. The result `...`
     allows any answer. Other results must be JSON, where a tuple counts as a list.
 
-    Concurrent ops fill a dict in many orders, and the search tries each. `ignore_dict_order` makes them one state,
-    which is much faster. The verdict is then right only if no step looks at that order.
+    Concurrent ops fill a dict in many orders, and the search tries each. After 5,000 such states, it takes dicts with
+    the same items as one state, and gives up if it notices a step that looks at their order. `keep_dict_order`
+    prevents that, so the search may take exponential time.
     """
     # Clients do not need it, and are started again after each timeout.
-    from ._states import States
+    from ._states import Shape, States
 
-    states = States(is_ordered=not ignore_dict_order)
+    states = States(may_merge=not keep_dict_order)
 
-    def take_step(line: dict[str, Any]) -> dict[str, Any]:
-        state = states.copy(line["state"])
+    def follow(state: Any, line: dict[str, Any]) -> tuple[Any] | None:
+        """The next state, in a tuple since it may be None. None if the op or its result is impossible."""
         try:
-            state, result = step(state, line["f"], line["value"])
+            state, result = step(state, line["f"], deepcopy(line["value"]))
         except Impossible:
-            return {"impossible": True}
+            return None
         except Exception as error:  # noqa: BLE001 (any error of the user's code)
             _exit_with(error)
         if result is not ...:
             result = _as_json(result, line["f"])
             if "result" in line and not _is_same_json(line["result"], result):
-                return {"impossible": True}
-        return {"state": states.name_of(state)}
+                return None
+        return (state,)
+
+    def take_step(line: dict[str, Any]) -> dict[str, Any]:
+        following = follow(states.copy(line["state"]), line)
+        for reordered in states.other_orders(line["state"]):
+            one, other = (Shape.of(found, is_ordered=False) for found in (following, follow(reordered, line)))
+            if one.key != other.key:
+                sys.exit(
+                    f"`{line['f']}` depends on the order of a dict, and the search has met too many orders: check each "
+                    "key by itself, or pass keep_dict_order=True"
+                )
+        return {"state": states.name_of(following[0])} if following else {"impossible": True}
 
     _print({"state": states.name_of(first)})
     _answer_each_line(take_step)

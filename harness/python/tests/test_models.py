@@ -216,12 +216,17 @@ class ModelTest(unittest.TestCase):
         for report, words in zip(reports, expected):
             self.assertIn(words, report["reason"])
 
-    def test_orders_of_one_dict_are_merged_on_request(self):
+    def test_too_many_orders_of_one_dict_are_merged(self):
         """Twelve rounds of four concurrent bookings have 24^12 orders."""
         seats = [*range(48), 0]
         ops = [{"f": "put", "value": seat, "begin": n // 4, "end": n // 4 + 0.5} for n, seat in enumerate(seats)]
         ops = [{**op, "type": "ok", "result": None} for op in ops]
-        self.assertEqual(self.check("seats any-order", [lines_of(ops)]), ["invalid"])
+        self.assertEqual(self.check("seats", [lines_of(ops)]), ["invalid"])
+
+        # Two items cannot both be the first, but merged states cannot prove that.
+        ops[-1] = {**ops[-1], "f": "get", "value": 1, "result": True}
+        ops.append({**ops[-1], "begin": 13, "end": 13.5, "value": 2})
+        self.assertIn("depends on the order of a dict", self.reports("is-first", [lines_of(ops)])[0]["reason"])
 
     def test_answer_that_equals_its_argument_is_read_like_the_others(self):
         def adds(*pairs):
@@ -247,6 +252,6 @@ if sys.argv[1:] == ["broken"]:
     serve_model(0, broken)
 elif sys.argv[1:] and sys.argv[1] in MODELS:
     first, step = MODELS[sys.argv[1]]
-    serve_model(first(), step, ignore_dict_order="any-order" in sys.argv)
+    serve_model(first(), step)
 else:
     unittest.main()

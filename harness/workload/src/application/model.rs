@@ -25,8 +25,7 @@ const MAX_REMEMBERED: usize = 128 << 20;
 
 const NAME: &str = "user's model";
 
-const TOO_MANY_STATES: &str = "the search is faster if each key is checked by itself, and if states that behave alike are \
-    printed alike; with `serve_model`, pass ignore_dict_order=True if no step looks at the order of a dict";
+const TOO_MANY_STATES: &str = "the search is faster if each key is checked by itself, and if states that behave alike are printed alike";
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum State {
