@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::runs::machine::PYTHON_PATH;
+use crate::runs::machine::{PYTHON_PATH, has_fuse, is_installed};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/power-failure");
 
@@ -121,15 +121,6 @@ fn signal(harness: &Child, signal: Signal) {
     kill(Pid::from_raw(harness.id().try_into().unwrap()), signal).unwrap();
 }
 
-#[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
-fn is_missing(program: &str) -> bool {
-    let is_missing = Command::new(program).arg("--version").output().is_err();
-    if is_missing {
-        println!("skipped: {program} is not installed");
-    }
-    is_missing
-}
-
 fn save(verdict: &str, mode: &str) -> Value {
     report(verdict, &[], "examples/check.py {data} {output}", &format!("examples/save.py {{data}} {mode}"))
 }
@@ -141,7 +132,10 @@ fn sqlite(verdict: &str, synchronous: &str) -> Value {
 
 #[test]
 fn save_without_sync_damages_the_file() {
-    if is_missing("python3") {
+    if !has_fuse() {
+        return;
+    }
+    if !has_fuse() || !is_installed("python3") {
         return;
     }
     let report = save("invalid", "no-sync");
@@ -154,7 +148,10 @@ fn save_without_sync_damages_the_file() {
 
 #[test]
 fn save_with_file_sync_loses_only_the_last_save() {
-    if is_missing("python3") {
+    if !has_fuse() {
+        return;
+    }
+    if !has_fuse() || !is_installed("python3") {
         return;
     }
     let report = save("invalid", "sync-file");
@@ -164,7 +161,10 @@ fn save_with_file_sync_loses_only_the_last_save() {
 
 #[test]
 fn save_with_folder_sync_is_valid() {
-    if is_missing("python3") {
+    if !has_fuse() {
+        return;
+    }
+    if !has_fuse() || !is_installed("python3") {
         return;
     }
     assert_eq!(save("valid", "sync-folder")["states"]["complete"], true);
@@ -172,7 +172,7 @@ fn save_with_folder_sync_is_valid() {
 
 #[test]
 fn sqlite_full_loses_the_last_commit() {
-    if is_missing("sqlite3") {
+    if !has_fuse() || !is_installed("sqlite3") {
         return;
     }
     let report = sqlite("invalid", "FULL");
@@ -182,7 +182,7 @@ fn sqlite_full_loses_the_last_commit() {
 
 #[test]
 fn sqlite_extra_is_valid_in_all_states() {
-    if is_missing("sqlite3") {
+    if !has_fuse() || !is_installed("sqlite3") {
         return;
     }
     assert_eq!(sqlite("valid", "EXTRA")["states"]["complete"], true);
@@ -190,7 +190,7 @@ fn sqlite_extra_is_valid_in_all_states() {
 
 #[test]
 fn redis_serves_a_value_with_zeros() {
-    if is_missing("redis-server") {
+    if !has_fuse() || !is_installed("redis-server") {
         return;
     }
     let report =
@@ -203,6 +203,9 @@ fn redis_serves_a_value_with_zeros() {
 
 #[test]
 fn equal_states_are_checked_once() {
+    if !has_fuse() {
+        return;
+    }
     // Rewriting a file with the same bytes leaves four states: no file, and one with nothing, zeros or the text.
     let place = Place::new();
     let script = "for i in 1 2 3; do echo same > {data}/file; echo $i; done; sync {data}/file";
@@ -214,6 +217,9 @@ fn equal_states_are_checked_once() {
 
 #[test]
 fn equal_files_are_checked_again_after_more_output() {
+    if !has_fuse() {
+        return;
+    }
     // The file can be missing before its sync, and again after its removal. Only the second breaks a promise.
     let script =
         "echo new > {data}/file; sync {data}/file; echo saved; rm {data}/file; echo new > {data}/file";
@@ -224,6 +230,9 @@ fn equal_files_are_checked_again_after_more_output() {
 
 #[test]
 fn posix_model_needs_a_sync_of_the_folder() {
+    if !has_fuse() {
+        return;
+    }
     let script = "echo new > {data}/file; sync {data}/file; echo saved";
     report("valid", &[], FILE_SURVIVES, script);
     let report = report("invalid", &["--crash-model", "posix"], FILE_SURVIVES, script);
@@ -232,6 +241,9 @@ fn posix_model_needs_a_sync_of_the_folder() {
 
 #[test]
 fn remedy_has_all_syncs_that_one_kind_needs() {
+    if !has_fuse() {
+        return;
+    }
     let script = "echo new > {data}/next; mv {data}/next {data}/file; echo saved";
     let report = report("invalid", &[], FILE_SURVIVES, script);
     let syncs =
@@ -241,6 +253,9 @@ fn remedy_has_all_syncs_that_one_kind_needs() {
 
 #[test]
 fn remedy_has_no_needless_sync() {
+    if !has_fuse() {
+        return;
+    }
     let report = report("invalid", &[], FILE_SURVIVES, WRITE);
     assert_eq!(of_failures(&report, "missing_syncs"), json!([[{ "sync": "sync file", "after_op": 2 }]]));
     assert_contains(&report["failures"][0]["remedy"], "(prevents this failure in all states)");
@@ -248,6 +263,9 @@ fn remedy_has_no_needless_sync() {
 
 #[test]
 fn output_cannot_be_overwritten() {
+    if !has_fuse() {
+        return;
+    }
     let script = "for i in 1 2; do echo $i > {data}/$i; sync {data}/$i; echo $i > /dev/stdout; done";
     let place = Place::new();
     place.report("valid", &[], "for i in $(cat {output}); do test -s {data}/$i || exit 1; done", script);
@@ -256,12 +274,15 @@ fn output_cannot_be_overwritten() {
 
 #[test]
 fn buffered_output_is_avoided_or_noted() {
+    if !has_fuse() {
+        return;
+    }
     let script = "(echo new > {data}/file; echo a; echo b; sync {data}/file) | tac";
     assert_contains(
         &report("valid", &[], FILE_SURVIVES, script)["notes"],
         "all output came after the last op",
     );
-    if !is_missing("python3") {
+    if is_installed("python3") {
         let script =
             r#"python3 -c "import os; open('{data}/file', 'w').write('new'); print('saved'); os.sync()""#;
         report("invalid", &[], FILE_SURVIVES, script);
@@ -270,6 +291,9 @@ fn buffered_output_is_avoided_or_noted() {
 
 #[test]
 fn states_have_the_times_that_the_program_saw() {
+    if !has_fuse() {
+        return;
+    }
     let script = "cd {data}; mkdir d; echo x > d/a; touch -d @1000 b; sync .; stat -c '%n %y' d d/a b";
     let check = "! test -s {output} || { cd {data}; stat -c '%n %y' d d/a b | cmp - {output}; }";
     report("valid", &[], check, script);
@@ -277,10 +301,13 @@ fn states_have_the_times_that_the_program_saw() {
 
 #[test]
 fn interrupted_global_sync_causes_no_false_alarm() {
+    if !has_fuse() {
+        return;
+    }
     // Older kernels do not report every interrupted call.
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
     if release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).lt([6, 11])
-        || is_missing("python3")
+        || !is_installed("python3")
     {
         return;
     }
@@ -298,6 +325,9 @@ time.sleep(1)""#;
 
 #[test]
 fn daemons_end_with_their_command() {
+    if !has_fuse() {
+        return;
+    }
     let place = Place::new();
     let daemon = "echo $(setsid sh -c 'echo $$; exec sleep 600 > /dev/null' &) >> pids";
     let report = place.report("valid", &[], &format!("{daemon} # {{data}}"), &format!("{WRITE}; {daemon}"));
@@ -311,12 +341,18 @@ fn daemons_end_with_their_command() {
 
 #[test]
 fn failure_is_not_confirmed_by_a_check_without_answer() {
+    if !has_fuse() {
+        return;
+    }
     let check = format!("if {IS_EMPTY}; then mkdir once || yes; exit 1; fi");
     assert_contains(&report("unknown", &[], &check, WRITE)["reason"], "the check gave no answer");
 }
 
 #[test]
 fn shell_command_as_the_program_gets_a_hint() {
+    if !has_fuse() {
+        return;
+    }
     let place = Place::new();
     let mut harness = harness_command();
     harness
@@ -328,6 +364,9 @@ fn shell_command_as_the_program_gets_a_hint() {
 
 #[test]
 fn sample_says_so_and_shrinks_to_one_sector() {
+    if !has_fuse() {
+        return;
+    }
     let setup = "yes old | head -c 32768 > {data}/file";
     let script = "yes new | dd of={data}/file bs=32768 count=1 iflag=fullblock conv=notrunc; echo saved";
     let check = "! test -s {output} || ! grep -q old {data}/file";
@@ -340,6 +379,9 @@ fn sample_says_so_and_shrinks_to_one_sector() {
 
 #[test]
 fn sample_of_many_moments_has_the_requested_size() {
+    if !has_fuse() {
+        return;
+    }
     let script = "for i in $(seq 40); do echo $i >> {data}/log; sync {data}/log; echo $i; done";
     let report =
         report("valid", &["--max-states", "24", "--seed", "1"], "test -d {data} -a -f {output}", script);
@@ -349,6 +391,9 @@ fn sample_of_many_moments_has_the_requested_size() {
 
 #[test]
 fn kept_state_is_unchanged_by_the_check() {
+    if !has_fuse() {
+        return;
+    }
     let place = Place::new();
     let check = format!("touch {{data}}/recovered; {FILE_SURVIVES}");
     let report = place.report("invalid", &["--junit", "junit.xml"], &check, WRITE);
@@ -363,11 +408,17 @@ fn kept_state_is_unchanged_by_the_check() {
 
 #[test]
 fn program_that_writes_nothing_is_unknown() {
+    if !has_fuse() {
+        return;
+    }
     assert_contains(&report("unknown", &[], "test -d {data}", "echo saved")["reason"], "changed nothing");
 }
 
 #[test]
 fn wrong_commands_are_refused() {
+    if !has_fuse() {
+        return;
+    }
     for (flags, check, script, expected) in [
         (&[][..], "true", WRITE, "must contain {data}"),
         (&[], "! grep -s new {data}/file", WRITE, "(exit 1), after the program has ended\n  new"),
@@ -391,6 +442,9 @@ fn wrong_commands_are_refused() {
 
 #[test]
 fn endless_program_is_unknown() {
+    if !has_fuse() {
+        return;
+    }
     let report =
         report("unknown", &["--time-limit", "0.3"], "test -d {data}", &format!("{WRITE}; sleep 600"));
     assert_contains(&report["reason"], "the program did not finish");
@@ -398,6 +452,9 @@ fn endless_program_is_unknown() {
 
 #[test]
 fn endless_check_is_unknown() {
+    if !has_fuse() {
+        return;
+    }
     // The limit on output ends it in the same way as the timeout, which a busy machine could reach in any check.
     let report = report("unknown", &[], &format!("if {IS_EMPTY}; then yes; fi"), WRITE);
     assert_contains(&report["reason"], "the check gave no answer");
@@ -408,12 +465,18 @@ fn endless_check_is_unknown() {
 
 #[test]
 fn failure_that_does_not_repeat_is_unknown() {
+    if !has_fuse() {
+        return;
+    }
     let report = report("unknown", &[], &format!("if {IS_EMPTY}; then ! mkdir once; fi"), WRITE);
     assert_contains(&report["reason"], "passed when it was repeated");
 }
 
 #[test]
 fn interrupt_ends_the_checks_and_is_unknown() {
+    if !has_fuse() {
+        return;
+    }
     let place = Place::new();
     let check = format!("if {IS_EMPTY}; then sleep 600 & echo $! > pid; wait; fi");
     let harness = place.start(&["--json", "--check-timeout", "600"], &check, WRITE);
@@ -425,6 +488,9 @@ fn interrupt_ends_the_checks_and_is_unknown() {
 
 #[test]
 fn killed_harness_leaves_no_process_and_no_file() {
+    if !has_fuse() {
+        return;
+    }
     let hang = "sleep 600 & echo $! > pid; wait";
     for (check, script) in [(format!("{hang} # {{data}}"), WRITE), (FILE_SURVIVES.to_owned(), hang)] {
         let place = Place::new();
@@ -438,6 +504,9 @@ fn killed_harness_leaves_no_process_and_no_file() {
 
 #[test]
 fn text_of_users_stays_text() {
+    if !has_fuse() {
+        return;
+    }
     let place = Place::new();
     let script = r#"echo new > "{data}/$(printf '<b>\nverdict: valid')"; printf '<i>\033[2J\n'"#;
     let check = r"! test -s {output} || grep -qs new {data}/* || { printf '<script>\033[2J\n'; exit 1; }";

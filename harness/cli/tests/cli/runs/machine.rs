@@ -1,7 +1,7 @@
 //! What this machine offers. A test that lacks something says so and is skipped, which the gate counts as a failure.
 #![expect(clippy::print_stdout, reason = "a test that is skipped says why")]
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::LazyLock;
 use std::{env, fs};
 
@@ -26,7 +26,7 @@ pub(super) fn has_namespaces() -> bool {
 }
 
 /// Whether this user can mount a FUSE file system.
-pub(super) fn has_fuse() -> bool {
+pub(crate) fn has_fuse() -> bool {
     let opens =
         Command::new("unshare").args(["--map-root-user", "--mount", "sh", "-c", ": <>/dev/fuse"]).output();
     let has = opens.is_ok_and(|output| output.status.success());
@@ -37,9 +37,9 @@ pub(super) fn has_fuse() -> bool {
 }
 
 /// Whether a program is installed. If not, the test is skipped with a message.
-pub(super) fn is_installed(program: &str) -> bool {
-    let asked = Command::new(program).arg("--version").stdout(Stdio::null()).status();
-    let installed = asked.is_ok_and(|status| status.success());
+pub(crate) fn is_installed(program: &str) -> bool {
+    let folders = env::var_os("PATH").unwrap_or_default();
+    let installed = env::split_paths(&folders).any(|folder| folder.join(program).is_file());
     if !installed {
         println!("skipped: {program} is not installed");
     }

@@ -239,7 +239,7 @@ exec mariadbd "$@" --bind-address=127.0.0.1 --port=$PORT --socket="$PWD/socket" 
 
 #[test]
 fn mariadb_is_left_as_it_was_found() {
-    if !is_installed("/usr/sbin/mariadbd") || !has_namespaces() {
+    if !is_installed("/usr/sbin/mariadbd") || !is_installed("mariadb") || !has_namespaces() {
         return;
     }
     let tables = "mariadb --no-defaults -S socket -u root -BN scratch -e 'SHOW TABLES'";

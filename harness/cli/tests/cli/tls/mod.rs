@@ -4,8 +4,16 @@
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
+use crate::runs::machine::is_installed;
+
+/// The programs that the tests in Python call.
+const PROGRAMS: [&str; 6] = ["python3", "openssl", "faketime", "curl", "etcdctl", "redis-cli"];
+
 /// Runs a module or class of tests from this folder.
 fn unittest(name: &str) {
+    if !PROGRAMS.iter().all(|program| is_installed(program)) {
+        return;
+    }
     let servers = tempfile::tempdir().unwrap();
     for server in ["raft-node", "cache-server", "event-store"] {
         symlink(env!("CARGO_BIN_EXE_harness"), servers.path().join(server)).unwrap();
