@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{LONGEST, seconds};
+use frontend::render;
 use runner::redis::bench::{self, Bench, Failover, Invalidations, Memory};
 use serde::Serialize;
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{LONGEST, seconds};
-use terminal::render;
 
 use super::{progress, runtime, to_refusal};
 

@@ -19,11 +19,12 @@ use std::path::PathBuf;
 
 use checker::{Budget, Setup};
 use clap::Args;
+use engine::Verdict;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{LONGEST, seconds, unknown};
+use frontend::render;
 use runner::report::figures::median;
 use serde_json::json;
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{LONGEST, seconds, unknown};
-use terminal::render;
 
 use super::progress;
 use ablation::{Ablated, Cell, Table};
@@ -265,9 +266,9 @@ impl Bench {
                 let compared =
                     compared.inspect_err(|why| outcome.missing.push(format!("{}: {why}", known.file)));
                 let Ok(compared) = compared else { continue };
-                report.add(known.history.ops(), &compared.ours);
+                report.add(known.history.ops(), compared.ours.word());
                 note_difference(&mut report, &known.file, &compared);
-                if known.contradicts(&compared.ours) {
+                if known.contradicts(compared.ours) {
                     report.wrong.push(format!("{}: verdict {}", known.file, compared.ours));
                 }
                 all.push(compared);
@@ -282,9 +283,9 @@ impl Bench {
                 Err(why) => outcome.missing(row.name, row.description, &why),
                 Ok(compared) => {
                     let mut report = RowReport::new(row.name, row.description);
-                    report.add(history.ops(), &compared.ours);
+                    report.add(history.ops(), compared.ours.word());
                     note_difference(&mut report, "the history", &compared);
-                    if !checks.expected.allows(&compared.ours) {
+                    if !checks.expected.allows(compared.ours) {
                         report.wrong.push(format!("verdict {}", compared.ours));
                     }
                     figures(&mut report, &peer.name, &[compared]);
@@ -378,7 +379,7 @@ impl Outcome {
     /// One figure of a report.
     fn cell(&mut self, report: &RowReport, figure: &str) -> Option<Cell> {
         let found = report.value(figure).or_else(|| report.value("check, median seed"));
-        let known = report.found("valid") + report.found("invalid");
+        let known = report.found(Verdict::Valid) + report.found(Verdict::Invalid);
         let cell = found.map(|ms| Cell { ms, unknown: report.histories - known });
         self.wrong.extend(report.wrong.iter().map(|wrong| format!("WRONG: {}: {wrong}", report.name)));
         cell

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{LONGEST, seconds};
+use frontend::render;
 use runner::kurrent::bench::{Bench, bench};
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{LONGEST, seconds};
-use terminal::render;
 
 use super::{progress, runtime, to_refusal};
 

@@ -7,7 +7,7 @@ mod event_store;
 mod raft;
 
 use clap::{Args, Subcommand};
-use terminal::exit::{Exit, Refusal};
+use frontend::exit::{Exit, Refusal};
 
 /// Benchmark a system or the checker, optionally against another one.
 #[derive(Args, Debug)]

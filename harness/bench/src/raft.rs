@@ -6,10 +6,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{LONGEST, seconds};
+use frontend::render;
 use runner::bench::{Bench, Contender, Failover, Kind};
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{LONGEST, seconds};
-use terminal::render;
 
 use super::{progress, runtime, to_refusal};
 
@@ -28,7 +28,7 @@ use super::{progress, runtime, to_refusal};
 Example:   harness bench raft --against etcd --clients 1,64 --rounds 3
            harness bench raft --against etcd --failover 30")]
 pub(super) struct RaftArgs {
-    /// System to compare with, and optionally the path of its executable [see: harness list]
+    /// System to compare with, and optionally the path of its executable [see: harness list systems]
     #[arg(long, value_name = "SYSTEM[=BINARY]")]
     against: Option<Against>,
 

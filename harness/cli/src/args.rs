@@ -1,6 +1,7 @@
 //! The command line: all subcommands. Flags are in the modules of this one, in [`crate::common`] if `run` and
 //! `sim` share them, and otherwise beside their commands.
 
+mod help;
 mod histories;
 mod registered;
 mod run;
@@ -11,12 +12,12 @@ use std::ffi::OsString;
 #[cfg(feature = "full")]
 use bench::BenchArgs;
 use clap::error::{ContextKind, ContextValue};
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 #[cfg(feature = "full")]
 use crash::CrashArgs;
+use frontend::series::MergeArgs;
 #[cfg(feature = "full")]
 use maelstrom::{ChallengeArgs, CourseArgs, MaelstromArgs};
-use parts::MergeArgs;
 #[cfg(feature = "full")]
 use suite::SuiteArgs;
 
@@ -24,6 +25,7 @@ use suite::SuiteArgs;
 use crate::completions::CompletionsArgs;
 use crate::heal::HealArgs;
 use crate::init::InitArgs;
+use crate::list::ListArgs;
 use crate::script::ScriptArgs;
 use crate::toxiproxy::ToxiproxyArgs;
 
@@ -47,13 +49,19 @@ pub(crate) struct Harness {
 }
 
 impl Harness {
-    /// Parses the arguments, of which the first is the program's name.
-    pub(crate) fn parse_from_words(arguments: Vec<OsString>) -> Result<Harness, clap::Error> {
+    /// The whole command line, with its help and the other spellings of flags.
+    pub(crate) fn organized() -> clap::Command {
         let command = Harness::command();
         #[cfg(not(feature = "full"))]
         let command = command.subcommands(
             crate::partial_build::COMMANDS.map(|(name, about)| clap::Command::new(name).about(about)),
         );
+        help::organize(command)
+    }
+
+    /// Parses the arguments, of which the first is the program's name.
+    pub(crate) fn parse_from_words(arguments: Vec<OsString>) -> Result<Harness, clap::Error> {
+        let command = Harness::organized();
         let names: Vec<String> = command.get_subcommands().map(|one| one.get_name().to_owned()).collect();
         let matches = command.try_get_matches_from(arguments).map_err(|error| with_suggestion(error, &names));
         Harness::from_arg_matches(&matches?)
@@ -99,14 +107,4 @@ pub(crate) enum Command {
     Toxiproxy(ToxiproxyArgs),
     #[cfg(feature = "full")]
     Completions(CompletionsArgs),
-}
-
-/// List all systems, workloads, faults, models, bugs, examples and suites.
-#[derive(Args, Debug)]
-#[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 the harness itself failed.
-Example:   harness list --json")]
-pub(crate) struct ListArgs {
-    /// Print the result as one JSON object, with no other text on standard output
-    #[arg(long)]
-    pub(crate) json: bool,
 }

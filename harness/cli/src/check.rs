@@ -15,15 +15,15 @@ use checker::{
     Budget, Checker, Linearizable, Model as DataType, RetOf, bank, cached, counter, kv, log, mutex, register,
     set,
 };
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{LONGEST, quote, seconds, writable_file};
+use frontend::formats::TestCase;
+use frontend::render;
+use frontend::threads;
 use history::{Answered, Operation, Plain, Seen, printable, show_value, value_number};
 use serde_json::{Value, json};
-use terminal::build_server::{Case, Outcome};
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{LONGEST, quote, seconds, writable_file};
 use terminal::memory::Mark;
-use terminal::render;
 use terminal::source::{Model, RunRecord, Source};
-use terminal::threads;
 use transactions::{Check, Isolation};
 use workload::registry::{self, Choice, Definition, Entry, Flag, Visitor};
 use workload::{Workload, application};
@@ -40,7 +40,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
         0.0 => Duration::ZERO,
         limit => seconds("--time-limit", limit, LONGEST)?,
     };
-    args.build_server.check()?;
+    args.output.reports.check()?;
     args.html.as_deref().map(|page| writable_file("--html", page)).transpose()?;
     let budget = Budget { time, memory: args.max_memory.saturating_mul(1 << 20), ..Budget::default() };
     // The files of each history.
@@ -56,36 +56,37 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
     for files in histories {
         let name = itertools::join(files.iter().map(|path| path.display()), " ");
         let began = Instant::now();
-        let exit = match check_files(files, args, &budget) {
+        let (mut case, exit) = match check_files(files, args, &budget) {
             Ok(checked) => {
                 objects.push(report::object(&name, &checked));
-                if !args.json {
+                if !args.output.json {
                     render::text(&report::text(&name, &checked))?;
                 }
-                let outcome = Outcome::of(checked.word(), checked.reason().as_deref());
-                cases.push(Case {
-                    name: name.clone(),
-                    took: began.elapsed(),
-                    outcome,
-                    page: args.html.clone(),
-                });
-                Exit::of_verdict(checked.word())
+                let reason = checked.reason().filter(|_| checked.verdict() != engine::Verdict::Valid);
+                let mut case = TestCase::new(&name, checked.verdict(), &reason.unwrap_or_default());
+                case.page.clone_from(&args.html);
+                (case, checked.verdict().into())
             }
             Err(refusal) => {
-                let outcome = Outcome::Unknown(refusal.why().to_owned());
-                cases.push(Case { name: name.clone(), took: began.elapsed(), outcome, page: None });
                 objects.push(json!({ "file": name, "error": refusal.why() }));
-                refusal.tell()
+                (TestCase::of_error(&name, &refusal), refusal.tell())
             }
         };
+        case.took = began.elapsed();
+        cases.push(case);
         worst = worst.worse(exit);
     }
-    let written = args.build_server.write("harness check", &cases);
-    if args.json {
+    if args.output.json {
         let error = objects.iter().find_map(|file| file.get("error")).cloned();
-        render::json(&json!({ "verdict": worst.verdict(), "files": objects, "error": error }))?;
+        // A file that cannot be read leaves the whole command without a verdict.
+        let verdict = if error.is_some() {
+            Some(engine::Verdict::Unknown)
+        } else {
+            cases.iter().map(|case| case.verdict).max()
+        };
+        render::json(&json!({ "verdict": verdict, "files": objects, "error": error }))?;
     }
-    Ok(written.err().map_or(worst, |refusal| worst.worse(refusal.tell())))
+    args.output.report("harness check", cases, Ok(worst))
 }
 
 /// The data type decides how the ops of the file are parsed.

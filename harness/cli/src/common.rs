@@ -7,28 +7,29 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use frontend::Output;
+use frontend::bugs;
+use frontend::exit::Refusal;
+use frontend::flags::{count, in_seconds, seconds, unknown};
+pub(crate) use frontend::series::seeds;
 use nemesis::{Kinds, Roles, Schedule, Targets};
-pub(crate) use parts::{ENOUGH_RUNS, seeds};
-use terminal::bugs;
-use terminal::exit::Refusal;
-use terminal::flags::{count, in_seconds, seconds, unknown};
 use workload::registry::{self, Entry};
 
 /// The flags that `run` and `sim` share.
 #[derive(Args, Debug)]
 pub(crate) struct Common {
-    /// System to test, by name [see: harness list]; `run` also accepts the path of a system file, such as
+    /// System to test, by name [see: harness list systems]; `run` also accepts the path of a system file, such as
     /// ./system.toml, or the URL of a system that already runs, such as `postgres://USER@HOST/DATABASE`
     #[arg(long, value_name = "SYSTEM", default_value = "raft")]
     pub(crate) system: String,
 
-    /// What the clients do, and which guarantee is checked [see: harness list] [default: register;
+    /// What the clients do, and which guarantee is checked [see: harness list workloads] [default: register;
     /// event-store: events]
     #[arg(long, value_name = "WORKLOAD")]
     pub(crate) workload: Option<String>,
 
     /// Comma-separated faults to inject; `all` selects every fault that the system should tolerate and this
-    /// command supports [see: harness list]. In `run`, a fault can name a target, as in kill:etcd.majority or
+    /// command supports [see: harness list faults]. In `run`, a fault can name a target, as in kill:etcd.majority or
     /// 'partition:app->db'
     #[arg(long, value_name = "FAULTS", default_value = "none")]
     pub(crate) nemesis: String,
@@ -62,7 +63,7 @@ pub(crate) struct Common {
     #[arg(long, value_name = "FILE", conflicts_with = "nemesis")]
     pub(crate) schedule: Option<PathBuf>,
 
-    /// Enable a known bug of the system, by name or number; repeatable [see: harness list]
+    /// Enable a known bug of the system, by name or number; repeatable [see: harness list bugs]
     #[arg(long, value_name = "NAME")]
     bug: Vec<String>,
 
@@ -74,9 +75,8 @@ pub(crate) struct Common {
     #[arg(long)]
     pub(crate) strict: bool,
 
-    /// Print the result as one JSON object, with no other text on standard output
-    #[arg(long)]
-    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
 }
 
 /// The most nodes that a schedule can name.
@@ -99,7 +99,11 @@ impl Common {
 
     /// The same for the simulator, which has a closed list of workloads.
     pub(crate) fn workload(&self) -> Result<workload::Name, Refusal> {
-        let name = self.registered_workload()?.name();
+        // The simulator's locks are leases, and its released name for them is `lock`.
+        let name = match self.registered_workload()?.name() {
+            "lease" => "lock",
+            name => name,
+        };
         name.parse().map_err(|_| Refusal::wrong(format_args!("--workload: {name} cannot be simulated")))
     }
 

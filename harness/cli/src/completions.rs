@@ -1,9 +1,9 @@
 //! `harness completions`: a script with which a shell completes commands and flags.
 
-use clap::{Args, CommandFactory as _};
+use clap::Args;
 use clap_complete::Shell;
-use terminal::exit::{Exit, Refusal};
-use terminal::render;
+use frontend::exit::{Exit, Refusal};
+use frontend::render;
 
 use crate::args::Harness;
 
@@ -20,7 +20,7 @@ pub(crate) struct CompletionsArgs {
 /// Prints the script.
 pub(crate) fn completions(args: &CompletionsArgs) -> Result<Exit, Refusal> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Harness::command(), "harness", &mut script);
+    clap_complete::generate(args.shell, &mut Harness::organized(), "harness", &mut script);
     render::verbatim(&String::from_utf8_lossy(&script))?;
     Ok(Exit::Valid)
 }

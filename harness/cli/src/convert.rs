@@ -5,9 +5,9 @@
 
 use std::io::{self, BufWriter, Write};
 
+use frontend::exit::{Exit, Refusal};
+use frontend::overwrite;
 use history::{History, Pairing, Plain, Reader, WriteError, Writer, printable, write_porcupine};
-use terminal::exit::{Exit, Refusal};
-use terminal::overwrite;
 use terminal::source::{self, Source};
 
 use crate::args::{ConvertArgs, Target};

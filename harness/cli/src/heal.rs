@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use terminal::exit::{Exit, Refusal};
-use terminal::render;
+use frontend::exit::{Exit, Refusal};
+use frontend::render;
 
 use crate::run::{log_warnings, refusal};
 

@@ -9,11 +9,11 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{quote, unknown};
+use frontend::render;
 use runner::again::program;
 use runner::system::catalogue::{self, Entry};
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{quote, unknown};
-use terminal::render;
 
 use self::examples::{EXAMPLES, Example};
 

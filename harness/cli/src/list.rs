@@ -2,55 +2,75 @@
 
 use std::fmt::Write as _;
 
+use clap::{Args, ValueEnum};
+use frontend::bugs::{self, KnownBug};
+use frontend::exit::{Exit, Refusal};
+use frontend::render;
 use nemesis::Kind;
 use rayon::prelude::*;
 use runner::system::catalogue;
 use runner::{Plan, registry};
 use serde_json::{Map, Value, json};
-use terminal::bugs::{self, KnownBug};
-use terminal::exit::{Exit, Refusal};
-use terminal::render;
+use strum::IntoStaticStr;
 use terminal::source::{Model, workloads_without_model};
 
-use crate::args::ListArgs;
+/// The width of the overview.
+const WIDTH: usize = 80;
+
+/// List the systems, workloads, faults, models, bugs, examples and suites.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 the harness itself failed.
+Example:   harness list workloads")]
+pub(crate) struct ListArgs {
+    /// Describe each entry of this topic [default: only the names, of all topics]
+    #[arg(value_enum)]
+    topic: Option<Topic>,
+
+    /// Print the result as one JSON object, with no other text on standard output
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
+enum Topic {
+    Systems,
+    Options,
+    Workloads,
+    Protocols,
+    Networks,
+    Faults,
+    Models,
+    Bugs,
+    Examples,
+    Suites,
+}
 
 /// This fault consists of restarts, so it is no [`Kind`].
 const UPGRADE: &str = "run: restarts one node after the other with the program of --upgrade-to";
 
-/// A heading, and names with a description each.
-type Section = (&'static str, Vec<(String, String)>);
+/// A name and its description.
+type Row = (String, String);
 
-/// A system that needs no file of the user.
-struct ListedSystem {
-    name: String,
-    description: String,
-    /// Why it cannot run on this machine.
-    missing: Option<String>,
-    faults: Vec<Kind>,
+/// Why a system of the catalogue cannot run on this machine. Finding that out may start an interpreter.
+fn missing(name: &str) -> Option<String> {
+    let system = runner::system::find(name).expect("it is in the catalogue");
+    let workload = system.protocol().workloads().first().copied().unwrap_or(Plan::default().workload);
+    let plan = Plan { system: name.to_owned(), nodes: system.usual_nodes(), workload, ..Plan::default() };
+    let why = system.check(&plan).err()?.to_string();
+    Some(why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned())
 }
 
-impl ListedSystem {
-    fn named(name: String) -> ListedSystem {
+fn systems() -> Vec<Row> {
+    let row = |name: String| {
         let system = runner::system::find(&name).expect("it is in the catalogue");
-        let workload = system.protocol().workloads().first().copied().unwrap_or(Plan::default().workload);
-        let plan = Plan { system: name.clone(), nodes: system.usual_nodes(), workload, ..Plan::default() };
-        let missing = system.check(&plan).err().map(|error| error.to_string());
-        let missing = missing.map(|why| why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned());
-        ListedSystem {
-            name,
-            description: system.description().to_owned(),
-            missing,
-            faults: system.allowed_faults(),
-        }
-    }
-
-    fn row(&self) -> (String, String) {
-        (self.name.clone(), self.description.clone())
-    }
+        (name, system.description().to_owned())
+    };
+    catalogue::names().into_iter().map(row).collect()
 }
 
 /// The options of all systems, for `--set`.
-fn options() -> Vec<(String, String)> {
+fn options() -> Vec<Row> {
     let mut rows = Vec::new();
     for entry in catalogue::entries() {
         for (name, default, about) in entry.options() {
@@ -60,48 +80,67 @@ fn options() -> Vec<(String, String)> {
     rows
 }
 
-fn sections(systems: &[ListedSystem]) -> Vec<Section> {
-    let row = |name: &str, description: &str| (name.to_owned(), description.to_owned());
-    let workloads = registry::workloads().iter().map(|entry| row(entry.name(), entry.description()));
-    let protocols = registry::clients().iter().map(|entry| row(entry.name(), entry.description()));
-    let protocols = protocols.chain([
-        row("http", "a service, with the requests that its system file defines"),
-        row("command", "any other, through a client program"),
-    ]);
-    let networks = registry::places().iter().map(|entry| row(entry.name(), entry.description()));
-    let faults = Kind::ALL
-        .map(|kind| (kind.to_string(), format!("{}: {}", commands(kind, systems), kind.description())));
-    let models = Model::ALL.into_iter().map(|model| row(model.name(), model.description()));
-    let models = models.chain(workloads_without_model().map(|entry| row(entry.name(), entry.description())));
-    vec![
-        ("systems", systems.iter().map(ListedSystem::row).collect()),
-        ("options", options()),
-        ("workloads", workloads.collect()),
-        ("protocols", protocols.collect()),
-        ("networks", networks.collect()),
-        ("faults", faults.into_iter().chain([row("upgrade", UPGRADE)]).collect()),
-        ("models", models.collect()),
-        ("bugs", bugs()),
-        ("examples", crate::init::examples().map(|(name, about)| row(name, about)).collect()),
-        (
-            "suites",
-            bugs::suites().into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect(),
-        ),
-    ]
-}
+impl Topic {
+    fn name(self) -> &'static str {
+        self.into()
+    }
 
-/// The commands that can inject a fault.
-fn commands(kind: Kind, systems: &[ListedSystem]) -> &'static str {
-    let real = systems.iter().any(|system| system.faults.contains(&kind));
-    let simulated = Kind::SIMULATED.contains(&kind) || !kind.is_fair();
-    match (real, simulated) {
-        (true, true) => "run, sim",
-        (true, false) => "run",
-        (false, _) => "sim",
+    fn rows(self) -> Vec<Row> {
+        let row = |name: &str, description: &str| (name.to_owned(), description.to_owned());
+        match self {
+            Topic::Systems => systems(),
+            Topic::Options => options(),
+            Topic::Workloads => {
+                registry::workloads().iter().map(|one| row(one.name(), one.description())).collect()
+            }
+            Topic::Protocols => {
+                let built_in = registry::clients().iter().map(|one| row(one.name(), one.description()));
+                let http = row("http", "a service, with the requests that its system file defines");
+                built_in.chain([http, row("command", "any other, through a client program")]).collect()
+            }
+            Topic::Networks => {
+                registry::places().iter().map(|one| row(one.name(), one.description())).collect()
+            }
+            Topic::Faults => faults(),
+            Topic::Models => {
+                let models = Model::ALL.into_iter().map(|model| row(model.name(), model.description()));
+                models
+                    .chain(workloads_without_model().map(|one| row(one.name(), one.description())))
+                    .collect()
+            }
+            Topic::Bugs => bugs(),
+            Topic::Examples => crate::init::examples().map(|(name, about)| row(name, about)).collect(),
+            Topic::Suites => bugs::suites().into_iter().map(|(name, about)| row(name, about)).collect(),
+        }
+    }
+
+    /// For each system, why it cannot run on this machine. Other topics have no such column.
+    fn missing(self, rows: &[Row]) -> Vec<Option<String>> {
+        if self == Topic::Systems {
+            rows.par_iter().map(|(name, _)| missing(name)).collect()
+        } else {
+            Vec::new()
+        }
     }
 }
 
-fn bugs() -> Vec<(String, String)> {
+/// Each fault, with the commands that can inject it.
+fn faults() -> Vec<Row> {
+    let systems = catalogue::names().into_iter().filter_map(|name| runner::system::find(&name).ok());
+    let real: Vec<Kind> = systems.flat_map(|system| system.allowed_faults()).collect();
+    let row = |kind: Kind| {
+        let is_simulated = Kind::SIMULATED.contains(&kind) || !kind.is_fair();
+        let commands = match (real.contains(&kind), is_simulated) {
+            (true, true) => "run, sim",
+            (true, false) => "run",
+            (false, _) => "sim",
+        };
+        (kind.to_string(), format!("{commands}: {}", kind.description()))
+    };
+    Kind::ALL.into_iter().map(row).chain([("upgrade".to_owned(), UPGRADE.to_owned())]).collect()
+}
+
+fn bugs() -> Vec<Row> {
     let of = |system: &str| {
         let lines = bugs::of(system).into_iter().map(|KnownBug { name, number, description, .. }| {
             let number = number.map_or_else(String::new, |number| format!(" (also {number})"));
@@ -112,45 +151,75 @@ fn bugs() -> Vec<(String, String)> {
     bugs::SYSTEMS.into_iter().flat_map(of).collect()
 }
 
-/// Prints the catalogue.
+/// Runs `harness list`.
 pub(crate) fn list(args: &ListArgs) -> Result<Exit, Refusal> {
-    // Some checks start an interpreter.
-    let systems: Vec<ListedSystem> = catalogue::names().into_par_iter().map(ListedSystem::named).collect();
-    let sections = sections(&systems);
     if args.json {
-        let mut object: Map<String, Value> = sections
-            .into_iter()
-            .map(|(heading, rows)| {
-                let rows = rows
-                    .into_iter()
-                    .map(|(name, text)| json!({ "name": name, "description": text, "story": text }));
-                (heading.to_owned(), rows.collect())
-            })
-            .collect();
-        for (row, system) in object["systems"].as_array_mut().into_iter().flatten().zip(&systems) {
-            row["installed"] = json!(system.missing.is_none());
-            row["missing"] = json!(system.missing);
-        }
+        let topics = args.topic.as_ref().map_or(Topic::value_variants(), std::slice::from_ref);
+        let object: Map<String, Value> =
+            topics.iter().map(|topic| (topic.name().to_owned(), entries(*topic))).collect();
         render::json(&object)?;
-        return Ok(Exit::Valid);
+    } else {
+        render::text(&args.topic.map_or_else(overview, table))?;
     }
-    let mut text = String::new();
-    for (heading, rows) in sections {
-        text.push_str(heading);
-        text.push('\n');
-        let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
-        for (name, description) in &rows {
-            let system = systems.iter().find(|system| heading == "systems" && system.name == *name);
-            let _ = match system.map(|system| &system.missing) {
-                None => writeln!(text, "  {name:width$}  {description}"),
-                Some(None) => writeln!(text, "  {name:width$}  {description} [installed]"),
-                Some(Some(why)) => writeln!(text, "  {name:width$}  {description} [{why}]"),
-            };
-        }
-        if rows.is_empty() {
-            text.push_str("  none in this build\n");
-        }
-    }
-    render::text(&text)?;
     Ok(Exit::Valid)
+}
+
+/// The rows of a topic as JSON. `story` is the name that the first release gave the description.
+fn entries(topic: Topic) -> Value {
+    let rows = topic.rows();
+    let entry = |(name, text): &Row| json!({ "name": name, "description": text, "story": text });
+    let mut entries: Vec<Value> = rows.iter().map(entry).collect();
+    for (entry, missing) in entries.iter_mut().zip(topic.missing(&rows)) {
+        entry["installed"] = json!(missing.is_none());
+        entry["missing"] = json!(missing);
+    }
+    entries.into()
+}
+
+fn table(topic: Topic) -> String {
+    let rows = topic.rows();
+    let missing = topic.missing(&rows);
+    let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
+    let mut text = format!("{}\n", topic.name());
+    for (place, (name, description)) in rows.iter().enumerate() {
+        let state = missing.get(place).map(|why| format!(" [{}]", why.as_deref().unwrap_or("installed")));
+        let _ = writeln!(text, "  {name:width$}  {description}{}", state.unwrap_or_default());
+    }
+    if rows.is_empty() {
+        text.push_str("  none in this build\n");
+    }
+    text
+}
+
+/// The names of all topics, on one screen.
+fn overview() -> String {
+    let mut text = String::new();
+    for topic in Topic::value_variants() {
+        let rows = topic.rows();
+        let words = match topic {
+            Topic::Options => vec![format!("{} options of systems, for --set", rows.len())],
+            Topic::Bugs => vec![format!("{} known bugs of our servers, for --bug", rows.len())],
+            _ => rows.into_iter().map(|(name, _)| name).collect(),
+        };
+        let mut line = format!("{:10}", topic.name());
+        for word in words {
+            if line.len() + 1 + word.len() > WIDTH {
+                let _ = writeln!(text, "{line}");
+                line = " ".repeat(10);
+            }
+            let _ = write!(line, " {word}");
+        }
+        let _ = writeln!(text, "{line}");
+    }
+    text + "\n`harness list TOPIC` describes each entry, and says which systems are installed.\n"
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn overview_fits_on_a_screen() {
+        let overview = super::overview();
+        assert!(overview.lines().count() <= 24, "{overview}");
+        assert!(overview.lines().all(|line| line.len() <= super::WIDTH), "{overview}");
+    }
 }

@@ -6,7 +6,7 @@
 //!
 //! A panic is a failure of the harness, not a verdict, and has its own exit code.
 //!
-//! All `unsafe` code is in `allocator` and `name_service`.
+//! All `unsafe` code is in `abort`, `allocator` and `name_service`.
 #![deny(unsafe_code)]
 
 mod abort;
@@ -28,6 +28,7 @@ mod name_service;
 #[cfg(any(test, not(feature = "full")))]
 #[cfg_attr(feature = "full", expect(dead_code, reason = "only a partial build needs all of it"))]
 mod partial_build;
+mod passwords;
 mod run;
 mod script;
 #[cfg(feature = "full")]
@@ -38,8 +39,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
-use runner::Password;
-use terminal::exit::{self, Exit, Refusal};
+use frontend::exit::{self, Exit};
 
 use args::{Command, Harness};
 
@@ -69,7 +69,7 @@ fn main() -> ExitCode {
 
 fn harness(mut arguments: Vec<OsString>) -> Exit {
     let json = arguments.iter().take_while(|word| *word != "--").any(|word| word == "--json");
-    let password = match take_password(&mut arguments) {
+    let password = match passwords::take(&mut arguments) {
         Ok(password) => password,
         Err(refusal) => return refusal.tell_all(json),
     };
@@ -93,7 +93,7 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Ok(Harness { command: Command::Challenge(args) }) => maelstrom::challenge(&args, &words),
         #[cfg(feature = "full")]
         Ok(Harness { command: Command::Course(args) }) => maelstrom::course(&args, &words),
-        Ok(Harness { command: Command::Merge(args) }) => parts::merge(args),
+        Ok(Harness { command: Command::Merge(args) }) => frontend::series::merge(args),
         Ok(Harness { command: Command::Convert(args) }) => convert::convert(&args),
         #[cfg(feature = "full")]
         Ok(Harness { command: Command::Bench(args) }) => bench::bench(args),
@@ -117,30 +117,4 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Ok(Harness { command: Command::Completions(args) }) => completions::completions(&args),
     };
     result.unwrap_or_else(|refusal| refusal.tell_all(json))
-}
-
-/// Takes the password out of the URL of `--system`, before any message or record can repeat it.
-fn take_password(arguments: &mut [OsString]) -> Result<Option<Password>, Refusal> {
-    let is_run =
-        arguments.get(1).is_some_and(|command| command == "run" || command.to_string_lossy().contains("://"));
-    let (mut password, mut previous) = (None, String::new());
-    for argument in arguments.iter_mut().take_while(|argument| *argument != "--") {
-        let word = argument.to_string_lossy().into_owned();
-        // The error about a URL without its command or its flag repeats the URL, too.
-        let is_stray =
-            is_run && !["--set", "--toxiproxy"].contains(&previous.as_str()) && word.contains("://");
-        let system = match word.strip_prefix("--system=") {
-            Some(value) => Some(value),
-            None if previous == "--system" => Some(word.as_str()),
-            None => Some(word.as_str()).filter(|word| is_stray && !word.starts_with('-')),
-        };
-        if let Some(system) = system
-            && let (url, Some(found)) = runner::system::take_password(system).map_err(Refusal::wrong)?
-        {
-            *argument = word.replace(system, &url).into();
-            password = Some(found);
-        }
-        previous = word;
-    }
-    Ok(password)
 }

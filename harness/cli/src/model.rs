@@ -7,15 +7,15 @@ mod table;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use frontend::Board;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{LONGEST, count, did_you_mean, program, quote, seconds};
+use frontend::render;
+use frontend::signals::stop_on_signal;
+use frontend::threads;
 use model::{Figures, Limit, Limits, Unknown, Verdict};
 use serde_json::{Value, json};
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{LONGEST, count, did_you_mean, program, quote, seconds};
-use terminal::live::Board;
 use terminal::memory;
-use terminal::render;
-use terminal::signals::stop_on_signal;
-use terminal::threads;
 
 use crate::args::ModelArgs;
 
@@ -50,9 +50,9 @@ struct Searched {
     counterexample: Option<table::Counterexample>,
 }
 
-/// A verdict as a word, with its reason.
+/// A verdict with its reason.
 struct SearchResult {
-    verdict: &'static str,
+    verdict: engine::Verdict,
     /// Why a search that found nothing proves nothing.
     reason: Option<String>,
     /// Whether to skip the remaining profiles.
@@ -61,11 +61,16 @@ struct SearchResult {
 
 impl SearchResult {
     fn new<E, A, M>(verdict: &Verdict<E, A, M>, name: impl Fn(&M) -> &'static str) -> SearchResult {
-        let unknown =
-            |why: &str, is_last| SearchResult { verdict: "unknown", reason: Some(why.to_owned()), is_last };
+        let unknown = |why: &str, is_last| SearchResult {
+            verdict: engine::Verdict::Unknown,
+            reason: Some(why.to_owned()),
+            is_last,
+        };
         match verdict {
-            Verdict::Valid => SearchResult { verdict: "valid", reason: None, is_last: false },
-            Verdict::Invalid { .. } => SearchResult { verdict: "invalid", reason: None, is_last: true },
+            Verdict::Valid => SearchResult { verdict: engine::Verdict::Valid, reason: None, is_last: false },
+            Verdict::Invalid { .. } => {
+                SearchResult { verdict: engine::Verdict::Invalid, reason: None, is_last: true }
+            }
             Verdict::Unknown(Unknown::Stopped(Limit::Time)) => unknown("the time limit was reached", true),
             Verdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => unknown("it was interrupted", true),
             Verdict::Unknown(Unknown::Stopped(Limit::States)) => {
@@ -119,7 +124,7 @@ pub(crate) fn model(args: &ModelArgs) -> Result<Exit, Refusal> {
         let _ = write!(text, "repeat: {}\nverdict: {verdict}\n", search.command());
         render::text(&text)?;
     }
-    Ok(Exit::of_verdict(verdict))
+    Ok(verdict.into())
 }
 
 /// The requested searches.
@@ -179,15 +184,10 @@ impl Search<'_> {
     }
 
     /// The verdict on all requested profiles. One that was not searched is unknown.
-    fn verdict(&self, searched: &[Searched]) -> &'static str {
-        let is = |verdict| searched.iter().any(|row| row.result.verdict == verdict);
-        if is("invalid") {
-            "invalid"
-        } else if is("unknown") || searched.len() < self.core.profiles().len() {
-            "unknown"
-        } else {
-            "valid"
-        }
+    fn verdict(&self, searched: &[Searched]) -> engine::Verdict {
+        let is_complete = searched.len() == self.core.profiles().len();
+        let at_best = if is_complete { engine::Verdict::Valid } else { engine::Verdict::Unknown };
+        searched.iter().map(|row| row.result.verdict).fold(at_best, Ord::max)
     }
 
     /// The command that repeats the search.

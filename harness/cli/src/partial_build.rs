@@ -12,8 +12,8 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use frontend::exit::Refusal;
 use runner::Plan;
-use terminal::exit::Refusal;
 
 /// The missing commands whose flags are missing too, with their descriptions for `--help`.
 pub(crate) const COMMANDS: [(&str, &str); 7] = [

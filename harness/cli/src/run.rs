@@ -1,22 +1,22 @@
 //! `harness run`: runs clients against a real cluster, and prints the verdict.
 
 mod describe;
-mod part;
+mod series;
 mod settings;
 mod trial;
 
 use std::io::{IsTerminal as _, Write as _};
-use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use engine::Folder;
+use frontend::Output;
+use frontend::exit::{Exit, Refusal};
+use frontend::formats::TestCase;
+use frontend::render;
+use frontend::signals::on_signal;
 use runner::{Password, Plan, Results};
-use serde_json::json;
-use terminal::build_server::{BuildServer, Case, Outcome};
-use terminal::exit::{Exit, Refusal};
 use terminal::live::Screen;
-use terminal::render;
-use terminal::signals::on_signal;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
@@ -26,9 +26,8 @@ use crate::common::seeds;
 
 /// Runs `harness run`.
 pub(crate) fn run(args: RunArgs, argv: Vec<String>, password: Option<Password>) -> Result<Exit, Refusal> {
-    let json = args.common.json;
-    let build_server = args.build_server.clone();
-    build_server.check()?;
+    let output = args.common.output.clone();
+    output.reports.check()?;
     let seeds = args.seeds.as_deref().map(seeds).transpose()?;
     if seeds.is_none() && args.part.is_given() {
         return Err(Refusal::wrong("--part needs --seeds, such as 0..100"));
@@ -58,12 +57,11 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>, password: Option<Password>) 
     let cancel = CancellationToken::new();
     let stop = cancel.clone();
     runtime.spawn(on_signal(move || stop.cancel()));
-    let runs = Runs { runtime, cancel, json, build_server, settings };
-    match (seeds, part) {
-        (None, _) if check => runs.trial(&trial::plan(plan)),
-        (None, _) => runs.one(plan),
-        (Some(seeds), None) => runs.many(&plan, seeds),
-        (Some(seeds), Some(part)) => runs.part(&plan, &seeds, part),
+    let runs = Runs { runtime, cancel, output, settings };
+    match seeds {
+        Some(seeds) => series::run(&runs, &plan, seeds, part),
+        None if check => runs.trial(&trial::plan(plan)),
+        None => runs.one(plan),
     }
 }
 
@@ -71,40 +69,43 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>, password: Option<Password>) 
 struct Runs {
     runtime: Runtime,
     cancel: CancellationToken,
-    json: bool,
-    build_server: BuildServer,
+    output: Output,
     settings: Settings,
 }
 
+/// A run that has ended.
+struct Finished {
+    results: Results,
+    took: Duration,
+}
+
 impl Runs {
-    /// Prints a text, unless the output is JSON.
-    fn print(&self, text: &str) -> Result<(), Refusal> {
-        if self.json { Ok(()) } else { render::text(text) }
+    fn one(&self, plan: Plan) -> Result<Exit, Refusal> {
+        self.output.print(&describe::announce(&plan, &self.settings))?;
+        let title = describe::title(&plan, &self.settings);
+        let seed = plan.seed;
+        match self.run(plan) {
+            Ok(finished) => self.output.report(&title, vec![finished.case()], self.print(&finished.results)),
+            Err(error) => {
+                // The error of the run matters more than that of a file.
+                let _ = self.output.reports.write(&title, &[case_of_error(seed, &error)]);
+                Err(error)
+            }
+        }
     }
 
-    fn one(&self, plan: Plan) -> Result<Exit, Refusal> {
-        self.print(&describe::announce(&plan, &self.settings))?;
-        let suite = describe::title(&plan, &self.settings);
-        let (results, case) = self.run(plan);
-        let written = self.build_server.write(&suite, &[case]);
-        let results = results?;
-        if self.json {
-            render::json(&results)?;
+    fn print(&self, results: &Results) -> Result<Exit, Refusal> {
+        let Results { report, leader, writes, .. } = results;
+        if self.output.json {
+            render::json(results)?;
         } else {
-            render::text(&describe::report(
-                &results.report,
-                &results.fault_lines(),
-                results.leader,
-                &results.writes,
-            ))?;
+            render::text(&describe::report(report, &results.fault_lines(), *leader, writes))?;
         }
-        // The verdict was printed even if a file could not be written.
-        let refusals = written.err().into_iter().chain(left_by(&results).err());
-        Ok(refusals.map(Refusal::tell).fold(Exit::of_verdict(results.report.verdict), Exit::worse))
+        Ok(left_by(results).map_or_else(Refusal::tell, |()| report.typed_verdict().into()))
     }
 
     fn trial(&self, plan: &Plan) -> Result<Exit, Refusal> {
-        let results = self.run(plan.clone()).0?;
+        let results = self.run(plan.clone())?.results;
         left_by(&results)?;
         if self.cancel.is_cancelled() {
             return render::text("interrupted\n").map(|()| Exit::Unknown);
@@ -114,60 +115,31 @@ impl Runs {
         Ok(exit)
     }
 
-    /// One run for each seed. An error ends the series, since it would most likely repeat.
-    fn many(&self, plan: &Plan, seeds: Range<u64>) -> Result<Exit, Refusal> {
-        let (mut reports, mut cases) = (Vec::new(), Vec::new());
-        let wanted = usize::try_from(seeds.end - seeds.start).unwrap_or(usize::MAX);
-        let mut failure = None;
-        self.print(&describe::announce_many(plan, &self.settings, &seeds))?;
-        for seed in seeds {
-            let (results, case) = self.run(with_seed(plan, seed));
-            cases.push(case);
-            match results {
-                Ok(results) => {
-                    self.print(&describe::summary_line(&results.report))?;
-                    failure = left_by(&results).err();
-                    reports.push(results);
-                }
-                Err(refusal) => failure = Some(refusal),
-            }
-            if failure.is_some() || self.cancel.is_cancelled() {
-                break;
-            }
-        }
-        let written = self.build_server.write(&describe::title(plan, &self.settings), &cases);
-        let exits = reports.iter().map(|results| Exit::of_verdict(results.report.verdict));
-        let mut worst = exits.fold(Exit::Valid, Exit::worse);
-        if reports.len() < wanted {
-            worst = worst.worse(Exit::Unknown);
-        }
-        let verdict = worst.verdict();
-        if self.json {
-            let error = failure.as_ref().map(Refusal::why);
-            render::json(&json!({ "verdict": verdict, "runs": reports, "error": error }))?;
-        } else {
-            render::text(&describe::summary(&reports, wanted, verdict))?;
-        }
-        let refusals = written.err().into_iter().chain(failure);
-        Ok(refusals.map(Refusal::tell).fold(worst, Exit::worse))
-    }
-
-    /// Carries out one run. The build server gets a result in any case.
-    fn run(&self, plan: Plan) -> (Result<Results, Refusal>, Case) {
-        let (name, began) = (format!("seed {}", plan.seed), Instant::now());
+    /// Carries out one run.
+    fn run(&self, plan: Plan) -> Result<Finished, Refusal> {
+        let began = Instant::now();
         let screen = Arc::new(Screen::new(plan.time_limit));
         let run =
             runner::run_with(plan, self.settings.overrides.clone(), screen.clone(), self.cancel.clone());
         let result = self.runtime.block_on(run);
         screen.end();
-        let result = result.map_err(|error| refusal(&error));
-        let outcome = match &result {
-            Ok(Results { report, .. }) => Outcome::of(report.verdict, report.reason.as_deref()),
-            Err(refusal) => Outcome::Unknown(refusal.why().to_owned()),
-        };
-        let page = result.as_ref().ok().map(|results| results.report.folder.join("report.html"));
-        (result, Case { name, took: began.elapsed(), outcome, page })
+        Ok(Finished { results: result.map_err(|error| refusal(&error))?, took: began.elapsed() })
     }
+}
+
+impl Finished {
+    fn case(&self) -> TestCase {
+        let report = &self.results.report;
+        let reason = report.reason.as_deref().unwrap_or_default();
+        let mut case = TestCase::new(&format!("seed {}", report.seed), report.typed_verdict(), reason);
+        case.took = self.took;
+        case.page = Some(report.folder.join(Folder::PAGE));
+        case
+    }
+}
+
+fn case_of_error(seed: u64, error: &Refusal) -> TestCase {
+    TestCase::of_error(&format!("seed {seed}"), error)
 }
 
 /// What a run has left behind is the last thing that it says, and no other run may follow it.
@@ -177,20 +149,6 @@ fn left_by(results: &Results) -> Result<(), Refusal> {
 
 pub(crate) fn refusal(error: &runner::Error) -> Refusal {
     if error.is_users() { Refusal::wrong(error) } else { Refusal::broken(error) }
-}
-
-/// The plan for one seed of a series, with a command line that repeats this run.
-fn with_seed(plan: &Plan, seed: u64) -> Plan {
-    let mut argv = Vec::new();
-    let mut words = plan.argv.iter();
-    while let Some(word) = words.next() {
-        if word == "--seeds" || word == "--part" {
-            words.next();
-        } else if !word.starts_with("--seeds=") && !word.starts_with("--part=") {
-            argv.push(word.clone());
-        }
-    }
-    Plan { seed, argv, ..plan.clone() }
 }
 
 /// Prints warnings of the crates below on standard error.

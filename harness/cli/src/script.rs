@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use engine::Verdict;
+use frontend::exit::{Exit, Refusal};
+use frontend::render;
 use raft::script::play;
-use terminal::exit::{Exit, Refusal};
-use terminal::render;
 
 /// Run a test script against the Raft core, and print the output of each command.
 ///
@@ -34,12 +35,12 @@ pub(crate) fn script(args: &ScriptArgs) -> Result<Exit, Refusal> {
         history::read_text(&args.file).map_err(|error| Refusal::wrong(format_args!("{name}: {error}")))?;
     let played = play(&text).map_err(|error| Refusal::wrong(format_args!("{name}: {error}")))?;
     let verdict = match (&played.violation, &played.halted) {
-        (None, None) => "valid",
-        _ => "invalid",
+        (None, None) => Verdict::Valid,
+        _ => Verdict::Invalid,
     };
     let text = if args.brief { brief(&played.text) } else { played.text };
     render::text(&format!("{text}\nverdict: {verdict}\n"))?;
-    Ok(Exit::of_verdict(verdict))
+    Ok(verdict.into())
 }
 
 /// Keeps the comments, and what became of nodes, logs and requests.

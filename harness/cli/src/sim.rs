@@ -3,86 +3,97 @@
 mod arguments;
 mod describe;
 mod failure;
-mod part;
+mod page;
 mod replay;
 mod report;
+mod series;
 mod settings;
 
-use std::time::{Duration, Instant};
+use std::ops::ControlFlow;
+use std::time::Instant;
 
+use frontend::exit::{Exit, Refusal};
+use frontend::formats::TestCase;
+use frontend::series::Series;
+use frontend::{Output, render, threads};
 use serde_json::json;
 use sim::SweepResult;
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::count;
-use terminal::live::Board;
-use terminal::render;
-use terminal::signals::stop_on_signal;
-use terminal::threads;
 
+use self::arguments::Arguments;
+use self::failure::Failure;
 use crate::args::SimArgs;
-use arguments::Arguments;
+
+/// The title of the test cases, if there is no series.
+const TITLE: &str = "harness sim";
 
 /// Runs what the arguments ask for, and prints the results.
 pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
+    let output = &args.common.output;
     threads::use_threads(args.threads)?;
+    output.reports.check()?;
+    let mut cases = Vec::new();
     if let Some(path) = &args.replay {
-        return replay::replay(path, args.trace, args.common.json);
+        let result = replay::replay(path, args.trace, output.json, &mut cases);
+        return output.report(TITLE, cases, result);
     }
+
     let arguments = Arguments::from(args)?;
-    match args.part.part(&arguments.seeds)? {
-        Some(part) => part::run(&arguments, part, args.common.json),
-        None => run_sweep(&arguments, args.common.json),
+    let part = args.part.part(&arguments.seeds)?;
+    let mut series = Series::open(&arguments.out, series::definition(&arguments), part)?;
+    output.print(&(arguments.announce() + &series.announcement()))?;
+    if series.is_part() {
+        series.run(&arguments, &mut |_, _| Ok(ControlFlow::Continue(())))?;
+        series.reduce_failures(&arguments)?;
+        return series.conclude_part(output);
     }
+    let title = series.summary().title();
+    let result = sweep(series, &arguments, output, &mut cases);
+    output.report(&title, cases, result)
 }
 
-fn run_sweep(arguments: &Arguments, json: bool) -> Result<Exit, Refusal> {
-    if !json {
-        render::text(&arguments.announce())?;
-    }
+/// Runs the seeds up to the first failure, and minimizes that.
+fn sweep(
+    mut series: Series,
+    arguments: &Arguments,
+    output: &Output,
+    cases: &mut Vec<TestCase>,
+) -> Result<Exit, Refusal> {
     if arguments.trace {
-        print_trace(
-            arguments.plan.record(arguments.seeds.start, sim::RunOptions::traced()).result.trace.as_deref(),
-        );
+        let traced = arguments.plan.record(arguments.seeds.start, sim::RunOptions::traced());
+        print_trace(traced.result.trace.as_deref());
     }
-    let board = Board::new();
     let started = Instant::now();
-    let swept = sim::sweep(
-        &arguments.plan,
-        arguments.seeds.clone(),
-        &mut |swept| {
-            if !arguments.trace {
-                board.state(|| progress(arguments, swept, started.elapsed()));
-            }
-        },
-        stop_on_signal(),
-    );
-    let took = started.elapsed();
-    board.end();
-    let report = report::Report::of(arguments, &swept, took);
-    if !json {
-        render::text(&report.text())?;
+    let mut swept = SweepResult::default();
+    series.run(arguments, &mut |seed, run| Ok(swept.add(seed, run)))?;
+
+    // Minimizing takes a while, so the figures are printed first.
+    let report = report::Report::of(arguments, &swept, started.elapsed(), &series.summary());
+    output.print(&report.text())?;
+    let mut failure = None;
+    if let Some((seed, run)) = &swept.failed {
+        let found = failure.insert(failure::investigate(arguments, &arguments.out, *seed, run)?);
+        series.update_example(*seed, |example| found.describe_in(example));
     }
-    let failure = swept
-        .failed
-        .as_ref()
-        .map(|(seed, replay)| failure::investigate(arguments, &arguments.out, *seed, replay, &Board::new()))
-        .transpose()?;
-    let verdict = if failure.is_some() { "invalid" } else { report.verdict() };
+
+    let summary = series.saved_summary();
+    let verdict = summary.verdict();
     let mut object = report.object();
-    object["bad"] = json!(failure.as_ref().map(|failure| failure.object.clone()));
-    object["reason"] = json!(failure.as_ref().map(failure::Failure::reason));
+    object["bad"] = json!(failure.as_ref().map(|failure| &failure.object));
+    object["reason"] = json!(failure.as_ref().map(|failure| &failure.reason));
     object["repeat"] = json!(arguments.command());
+    object["series"] = summary.object();
     object["verdict"] = json!(verdict);
-    if let Some(failure) = &failure {
-        failure.save(&object)?;
-    }
-    if json {
+    failure.iter().try_for_each(|failure| failure.save(&object))?;
+    if output.json {
         render::json(&object)?;
     } else {
-        let text = failure.as_ref().map_or_else(|| not_found(arguments), |failure| failure.text.clone());
-        render::text(&format!("{text}repeat: {}\nverdict: {verdict}\n", arguments.repeat(&swept)))?;
+        let text = failure.map_or_else(|| not_found(arguments), |Failure { text, .. }| text);
+        let page = summary.page_line();
+        let repeat = arguments.repeat(&swept);
+        render::text(&format!("{text}{page}repeat: {repeat}\nverdict: {verdict}\n"))?;
     }
-    Ok(Exit::of_verdict(verdict))
+    *cases = summary.cases();
+    Ok(summary.exit())
 }
 
 /// A hint if known bugs were switched on, and no run has failed.
@@ -106,15 +117,4 @@ fn print_trace(trace: Option<&str>) {
     // It is not an error if the reader has closed its end.
     let _ =
         std::io::stderr().lock().write_all(render::without_controls(trace.unwrap_or_default()).as_bytes());
-}
-
-/// The progress of a sweep.
-fn progress(arguments: &Arguments, swept: &SweepResult, took: Duration) -> String {
-    let all = arguments.seeds.end - arguments.seeds.start;
-    format!(
-        "{}/{all} runs  {:.0} s of virtual time per second and core  {}",
-        swept.table.runs,
-        report::speed(swept, took),
-        count(swept.table.events, "event"),
-    )
 }

@@ -4,15 +4,15 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use terminal::exit::{Exit, Refusal};
-use terminal::signals::on_signal;
+use frontend::exit::{Exit, Refusal};
+use frontend::signals::on_signal;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use toxiproxy::Server;
 
 use crate::run::log_warnings;
 
-/// Run a Toxiproxy-compatible server, whose proxies delay, throttle and cut TCP connections.
+/// Run a Toxiproxy-compatible server, which delays, throttles and cuts connections.
 ///
 /// Use it in place of `toxiproxy-server` in the tests of any project, with any Toxiproxy client. It runs
 /// until you press Ctrl-C.

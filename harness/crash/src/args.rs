@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use clap::Args;
 use faulty_disk::model::Rules;
-use terminal::build_server::BuildServer;
-use terminal::crash_model::CrashModelArgs;
-use terminal::exit::Refusal;
-use terminal::flags::{LONGEST, in_seconds, program, quote, seconds, writable_folder};
-use terminal::threads::use_threads;
+use frontend::Output;
+use frontend::crash_model::CrashModelArgs;
+use frontend::exit::Refusal;
+use frontend::flags::{LONGEST, in_seconds, program, quote, seconds, writable_folder};
+use frontend::threads::use_threads;
 
 /// Stands for the data folder in all commands.
 pub(crate) const DATA: &str = "{data}";
@@ -68,12 +68,8 @@ pub struct CrashArgs {
     #[arg(long, value_name = "DIR", default_value = "histories/runs")]
     out: PathBuf,
 
-    /// Print the result as one JSON object, with no other text on standard output
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    build_server: BuildServer,
+    output: Output,
 
     /// The program and its arguments, in which {data} stands for the folder
     #[arg(value_name = "PROGRAM", last = true, required = true)]
@@ -92,8 +88,7 @@ pub(crate) struct Settings {
     pub(crate) time_limit: Duration,
     pub(crate) check_timeout: Duration,
     pub(crate) out: PathBuf,
-    pub(crate) json: bool,
-    pub(crate) build_server: BuildServer,
+    pub(crate) output: Output,
     /// The command that repeats this run.
     pub(crate) repeat: String,
 }
@@ -113,7 +108,7 @@ impl CrashArgs {
         }
         use_threads(self.threads)?;
         writable_folder("--out", &self.out)?;
-        self.build_server.check()?;
+        self.output.reports.check()?;
 
         // The seed comes first, since the last words belong to the program.
         let seed = self.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
@@ -133,8 +128,7 @@ impl CrashArgs {
             max_states: self.max_states,
             seed,
             out: self.out,
-            json: self.json,
-            build_server: self.build_server,
+            output: self.output,
             repeat: repeat.join(" "),
         })
     }

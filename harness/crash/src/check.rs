@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use faulty_disk::model::Image;
 use foldhash::quality::FixedState;
-use terminal::exit::Refusal;
+use frontend::exit::Refusal;
 
 use crate::args::{DATA, OUTPUT, Settings};
 use crate::commands::{Commands, Ending, cannot, tail};

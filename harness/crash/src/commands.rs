@@ -9,10 +9,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
+use frontend::exit::Refusal;
+use frontend::signals::stop_on_signal;
 use nemesis_net::process::describe;
 use nemesis_net::{Launch, Process, Supervisor};
-use terminal::exit::Refusal;
-use terminal::signals::stop_on_signal;
 
 use crate::orphans::Orphans;
 use crate::scratch::Scratch;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use faulty_disk::model::{LostData, Outcome};
+use frontend::Board;
+use frontend::exit::Refusal;
 use rayon::iter::{ParallelBridge as _, ParallelIterator as _};
-use terminal::exit::Refusal;
-use terminal::live::Board;
 
 use crate::check::{Answer, Checker, Complaint};
 use crate::recording::{Moment, Recording};

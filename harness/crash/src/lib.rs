@@ -27,11 +27,11 @@ mod states;
 
 use std::time::{Instant, SystemTime};
 
-use runner::folder::{Folder, stamp};
-use terminal::build_server::{Case, Outcome};
-use terminal::exit::{Exit, Refusal};
-use terminal::live::Board;
-use terminal::render;
+use engine::{Folder, stamp};
+use frontend::Board;
+use frontend::exit::{Exit, Refusal};
+use frontend::formats::TestCase;
+use frontend::render;
 
 pub use crate::args::CrashArgs;
 use crate::args::Settings;
@@ -49,31 +49,27 @@ const MAX_KINDS: usize = 8;
 pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let settings = args.into_settings(argv)?;
     faulty_disk::check_machine().map_err(Refusal::broken)?;
-    if !settings.json {
-        render::text(&report::announcement(&settings))?;
-    }
+    settings.output.print(&report::announcement(&settings))?;
 
     let began = Instant::now();
     let board = Board::new();
-    let report = examine(&settings, &board);
+    let examined = examine(&settings, &board);
     board.end();
 
-    // The build server gets a result in any case.
-    let outcome = match &report {
-        Ok(report) => Outcome::of(report.verdict, report.reason.as_deref()),
-        Err(refusal) => Outcome::Unknown(refusal.why().to_owned()),
-    };
-    let page = report.as_ref().ok().map(Report::page_path);
-    let case = Case { name: settings.program_line(), took: began.elapsed(), outcome, page };
-    let written = settings.build_server.write("power failures", &[case]);
-
-    let report = report?;
-    if settings.json {
-        render::json(&report)?;
-    } else {
-        render::text(&report.text())?;
-    }
-    Ok(written.err().map_or(Exit::of_verdict(report.verdict), Refusal::tell))
+    let mut cases = Vec::new();
+    let result = examined.and_then(|report| {
+        let reason = report.reason.as_deref().unwrap_or_default();
+        let case = cases.push_mut(TestCase::new(&settings.program_line(), report.verdict, reason));
+        case.took = began.elapsed();
+        case.page = Some(report.page_path());
+        if settings.output.json {
+            render::json(&report)?;
+        } else {
+            render::text(&report.text())?;
+        }
+        Ok(report.verdict.into())
+    });
+    settings.output.report("power failures", cases, result)
 }
 
 /// Records the program, checks its states, and writes the folder of the run.
@@ -93,7 +89,7 @@ fn examine(settings: &Settings, board: &Board) -> Result<Report, Refusal> {
     };
 
     let name = format!("{}-{}", stamp(started), settings.seed);
-    let folder = Folder::named(&settings.out, &settings.group(), &name).map_err(Refusal::wrong)?;
+    let folder = Folder::of_run(&settings.out, &settings.group(), &name)?;
     let report = Report::new(settings, &recorded, &findings, &checker, folder.path());
     report.save(&folder, &recorded, &findings)?;
     Ok(report)

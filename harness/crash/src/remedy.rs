@@ -6,7 +6,7 @@
 //! if the failure returns without it.
 
 use faulty_disk::model::{Inode, Op};
-use terminal::exit::Refusal;
+use frontend::exit::Refusal;
 
 use crate::explore::{Example, Explored, Explorer};
 use crate::recording::{Recording, Step, position};

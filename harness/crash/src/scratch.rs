@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::{env, fs, io};
 
-use terminal::flags::quote;
+use frontend::flags::quote;
 
 /// Waits until the harness has closed the pipe, and deletes the folder. The second attempt is for folders that a check
 /// has made read-only, and for checks that were still being killed.

@@ -1,21 +1,59 @@
 //! Reduces a failing state to the least loss that causes the same kind of failure.
 //!
-//! A greater pick never loses more. So picks are raised for as long as the check fails alike: first many at once, as in
+//! A greater pick never loses more. So picks are raised for as long as the check fails alike: first many at once, by
 //! delta debugging, and then each by bisection.
 
-use terminal::exit::Refusal;
+use std::sync::Arc;
 
-use crate::check::{Answer, Checker};
+use engine::{Reducer, Reducible};
+use frontend::exit::Refusal;
+
+use crate::check::{Answer, Checker, Complaint};
 use crate::explore::Example;
 use crate::recording::{Moment, Recording, position};
 
 /// How many states are tried for one example.
-const MAX_ATTEMPTS: usize = 200;
+const MAX_ATTEMPTS: u64 = 200;
 
-struct Shrinker<'a> {
-    best: Example,
+/// When the power fails, and what that leaves.
+#[derive(Clone)]
+struct State {
+    moment: Moment,
+    picks: Vec<usize>,
+}
+
+/// The failure that each smaller state must have.
+struct Goal<'a> {
     checker: &'a Checker<'a>,
-    attempts: usize,
+    complaint: &'a Complaint,
+}
+
+impl Reducible for Goal<'_> {
+    type Case = State;
+    /// None if the check has passed.
+    type Run = Option<Example>;
+    type Error = Refusal;
+
+    fn run(&self, state: &State) -> Result<Option<Example>, Refusal> {
+        let State { moment, picks } = state.clone();
+        let outcome = moment.files.crash().outcome(&picks);
+        Ok(match self.checker.check(&outcome.image, moment.printed)? {
+            Answer::Failed(complaint) => Some(Example { moment, picks, outcome, complaint }),
+            Answer::Passed | Answer::Skipped => None,
+        })
+    }
+
+    fn fails_alike(&self, example: &Option<Example>) -> bool {
+        example.as_ref().is_some_and(|example| example.complaint.kind == self.complaint.kind)
+    }
+
+    fn cost(&self, _: &Option<Example>) -> u64 {
+        1
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.checker.is_stopped()
+    }
 }
 
 pub(crate) fn shrink(
@@ -23,74 +61,45 @@ pub(crate) fn shrink(
     recording: &Recording,
     checker: &Checker<'_>,
 ) -> Result<Example, Refusal> {
+    let complaint = Arc::clone(&example.complaint);
+    let goal = Goal { checker, complaint: &complaint };
+    let state = State { moment: example.moment.clone(), picks: example.picks.clone() };
+    let mut progress = |_: &State, _| {};
+    let Some(mut reducer) = Reducer::start(&goal, state, 1, MAX_ATTEMPTS, &mut progress)? else {
+        return Ok(example);
+    };
+
+    // As few choices as possible lose anything.
     let greatest = example.moment.files.crash().greatest_picks();
-    let mut shrinker = Shrinker { best: example, checker, attempts: 0 };
-    shrinker.restore_groups(&greatest)?;
-    shrinker.restore_versions(&greatest)?;
+    let lossy_choices = |picks: &[usize]| -> Vec<usize> {
+        (0..greatest.len()).filter(|choice| picks[*choice] < greatest[*choice]).collect()
+    };
+    let lose_only = |state: &mut State, choices: &[usize]| {
+        state.picks.clone_from(&greatest);
+        for choice in choices {
+            state.picks[*choice] = example.picks[*choice];
+        }
+    };
+    // Items are dropped from the end, and a disk is likelier to keep what was written first.
+    let latest_first: Vec<usize> = lossy_choices(&example.picks).into_iter().rev().collect();
+    reducer.drop_items(&latest_first, |_| 1, lose_only);
+
+    // Each of them gets a version that is as late as possible.
+    for choice in lossy_choices(&reducer.case().picks) {
+        let failing = reducer.case().picks[choice] as u64;
+        reducer.bisect(failing, greatest[choice] as u64, 1, |state, pick| {
+            state.picks[choice] = usize::try_from(pick).expect("it lies between two picks");
+        });
+    }
 
     // The failure may need no loss at all, but only a program that stops before the first lost op.
-    if let Some(first) = shrinker.best.outcome.lost_ops.first() {
-        let earlier = recording.replay().until(position(*first));
-        let picks = earlier.files.crash().greatest_picks();
-        shrinker.attempt(earlier, picks)?;
+    if let Some(first) =
+        reducer.run().as_ref().and_then(|smallest| smallest.outcome.lost_ops.first().copied())
+    {
+        let moment = recording.replay().until(position(first));
+        let picks = moment.files.crash().greatest_picks();
+        reducer.attempt(1, |state| *state = State { moment, picks });
     }
-    Ok(shrinker.best)
-}
-
-impl Shrinker<'_> {
-    /// Lets ever smaller groups of choices lose nothing.
-    fn restore_groups(&mut self, greatest: &[usize]) -> Result<(), Refusal> {
-        let mut size = self.lossy_choices(greatest).len();
-        while size > 0 {
-            for group in self.lossy_choices(greatest).chunks(size) {
-                if self.is_exhausted() {
-                    return Ok(());
-                }
-                let mut picks = self.best.picks.clone();
-                for choice in group {
-                    picks[*choice] = greatest[*choice];
-                }
-                self.attempt(self.best.moment.clone(), picks)?;
-            }
-            size /= 2;
-        }
-        Ok(())
-    }
-
-    /// Gives each remaining choice a version that is as late as possible.
-    fn restore_versions(&mut self, greatest: &[usize]) -> Result<(), Refusal> {
-        for choice in self.lossy_choices(greatest) {
-            let mut passing = greatest[choice];
-            while self.best.picks[choice] + 1 < passing && !self.is_exhausted() {
-                let middle = self.best.picks[choice].midpoint(passing);
-                let mut picks = self.best.picks.clone();
-                picks[choice] = middle;
-                if !self.attempt(self.best.moment.clone(), picks)? {
-                    passing = middle;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn lossy_choices(&self, greatest: &[usize]) -> Vec<usize> {
-        (0..greatest.len()).filter(|choice| self.best.picks[*choice] < greatest[*choice]).collect()
-    }
-
-    fn is_exhausted(&self) -> bool {
-        self.attempts >= MAX_ATTEMPTS || self.checker.is_stopped()
-    }
-
-    /// Adopts this state if it fails alike, and returns whether it does.
-    fn attempt(&mut self, moment: Moment, picks: Vec<usize>) -> Result<bool, Refusal> {
-        self.attempts += 1;
-        let outcome = moment.files.crash().outcome(&picks);
-        match self.checker.check(&outcome.image, moment.printed)? {
-            Answer::Failed(complaint) if complaint.kind == self.best.complaint.kind => {
-                self.best = Example { moment, picks, outcome, complaint };
-                Ok(true)
-            }
-            _ => Ok(false),
-        }
-    }
+    let (_, smallest) = reducer.finish()?;
+    Ok(smallest.unwrap_or(example))
 }

@@ -9,9 +9,8 @@
 
 use std::io;
 
-use delta_debugging::minimise;
+use engine::{Reducer, Reducible};
 use maelstrom_core::{MILLISECOND, Observer as _, PlannedOp, SECOND};
-use rayon::prelude::*;
 
 use crate::case::{Case, Failure, Run, Subject};
 
@@ -45,24 +44,21 @@ pub fn shrink(
     failed: &Run,
     progress: &mut dyn FnMut(&Case),
 ) -> io::Result<Option<Shrunk>> {
+    let Some(failure) = failed.failure() else { return Ok(None) };
+    let case = Case { settings: case.settings.clone(), script: failed.record.script.clone() };
     // Without ops, none succeeds.
-    if failed.finding().is_none_or(|finding| finding.rule == "no-success") {
+    if failed.finding().is_some_and(|finding| finding.rule == "no-success") || case.size() == 0 {
         return Ok(None);
     }
 
-    let case = Case { settings: case.settings.clone(), script: failed.record.script.clone() };
-    if case.size() == 0 {
-        return Ok(None);
-    }
-    let run = case.run(subject)?;
-    let Some(failure) = failed.failure().filter(|failure| run.failure().as_ref() == Some(failure)) else {
-        return Ok(None);
-    };
-    let mut shrinker = Shrinker { subject, failure, case, run, seeds: 1, spent: 0, error: None, progress };
+    let goal = Goal { subject, failure };
+    let mut progress = |case: &Case, _| progress(case);
+    let Some(reducer) = Reducer::start(&goal, case, 1, BUDGET, &mut progress)? else { return Ok(None) };
+    let mut shrinker = Shrinker { reducer, seeds: 1 };
     shrinker.search();
-    let is_finished = !shrinker.is_done();
-    let Shrinker { case, run, error, .. } = shrinker;
-    error.map_or(Ok(Some(Shrunk { case, run, is_finished })), Err)
+    let is_finished = !shrinker.reducer.is_done();
+    let (case, run) = shrinker.reducer.finish()?;
+    Ok(Some(Shrunk { case, run, is_finished }))
 }
 
 impl Case {
@@ -113,29 +109,61 @@ impl Case {
     }
 }
 
-struct Shrinker<'a> {
+/// The failure that each smaller case must have.
+struct Goal<'a> {
     subject: Subject<'a>,
     failure: Failure,
-    /// The smallest case so far, and its run.
-    case: Case,
-    run: Run,
+}
+
+impl Reducible for Goal<'_> {
+    type Case = Case;
+    type Run = Run;
+    type Error = io::Error;
+
+    fn run(&self, case: &Case) -> io::Result<Run> {
+        case.run(self.subject)
+    }
+
+    fn fails_alike(&self, run: &Run) -> bool {
+        run.failure().as_ref() == Some(&self.failure)
+    }
+
+    fn cost(&self, run: &Run) -> u64 {
+        // The watchdog needs seconds to find a stuck node.
+        if run.was_stuck { BUDGET / 20 } else { run.cost }
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.subject.is_interrupted()
+    }
+
+    fn vary(&self, case: &mut Case, try_number: u64) {
+        case.settings.seed = case.settings.seed.wrapping_add(try_number);
+    }
+
+    fn threads(&self) -> usize {
+        rayon::current_num_threads()
+    }
+}
+
+/// Offers smaller cases.
+struct Shrinker<'a> {
+    reducer: Reducer<'a, Goal<'a>>,
+    /// How many seeds a candidate gets in this pass.
     seeds: u64,
-    spent: u64,
-    error: Option<io::Error>,
-    progress: &'a mut dyn FnMut(&Case),
 }
 
 impl Shrinker<'_> {
     fn search(&mut self) {
         // A program that is not finished often crashes by itself, in a timer.
-        if self.run.finding().is_some_and(|finding| finding.rule == "crash") {
-            self.attempt(1, |case| {
+        if self.reducer.run().finding().is_some_and(|finding| finding.rule == "crash") {
+            self.reducer.attempt(1, |case| {
                 case.ops_mut().clear();
                 case.script.faults.clear();
             });
         }
         for seeds in SEEDS_BY_ROUND {
-            let size_before = self.case.size();
+            let size_before = self.reducer.case().size();
             self.seeds = seeds;
             self.cut_tail();
             self.drop_faults();
@@ -144,113 +172,64 @@ impl Shrinker<'_> {
             self.cut_tail();
             self.drop_ops();
             self.close_gaps();
-            if self.case.size() <= SMALL_ENOUGH && (seeds > 1 || self.case.size() == size_before) {
+            if self.reducer.case().size() <= SMALL_ENOUGH
+                && (seeds > 1 || self.reducer.case().size() == size_before)
+            {
                 break;
             }
         }
         self.cut_tail();
     }
 
-    fn is_done(&self) -> bool {
-        self.spent > BUDGET || self.error.is_some() || self.subject.is_interrupted()
-    }
-
-    /// Tries a change of the smallest case with several seeds, and keeps it if one fails in the same way. Of several
-    /// that fail, the first counts, so the result does not depend on the number of threads.
-    fn attempt(&mut self, seeds: u64, change: impl FnOnce(&mut Case)) -> bool {
-        let mut changed = self.case.clone();
-        change(&mut changed);
-        let with_seed = |offset: u64| {
-            let mut case = changed.clone();
-            case.settings.seed = case.settings.seed.wrapping_add(offset);
-            case
-        };
-        let candidates: Vec<Case> = (0..seeds).map(with_seed).collect();
-
-        // If a candidate fails at all, it mostly does so with the first seed.
-        let (first, others) = candidates.split_at(1);
-        for batch in [first].into_iter().chain(others.chunks(rayon::current_num_threads())) {
-            if self.is_done() {
-                return false;
-            }
-            let subject = self.subject;
-            let runs: Vec<io::Result<Run>> = batch.par_iter().map(|case| case.run(subject)).collect();
-            if batch.iter().zip(runs).any(|(case, run)| self.accept(case, run)) {
-                return true;
-            }
-        }
-        false
-    }
-
-    fn accept(&mut self, case: &Case, run: io::Result<Run>) -> bool {
-        let Ok(run) = run.map_err(|error| self.error = Some(error)) else { return false };
-        // The watchdog needs seconds to find a stuck node.
-        self.spent += if run.was_stuck { BUDGET / 20 } else { run.cost };
-        if self.is_done() || run.failure().as_ref() != Some(&self.failure) {
-            return false;
-        }
-        (self.progress)(case);
-        self.case = case.clone();
-        self.run = run;
-        true
-    }
-
     /// Finds the earliest end with which the run still fails, by bisection.
     fn cut_tail(&mut self) {
         // After a first pass, the end is mostly right already.
-        let Some(earlier) = self.case.settings.time_limit.checked_sub(2 * PRECISION) else { return };
-        if !self.attempt(1, |case| case.end_at(earlier.max(1))) {
+        let Some(earlier) = self.reducer.case().settings.time_limit.checked_sub(2 * PRECISION) else {
+            return;
+        };
+        if !self.reducer.attempt(1, |case| case.end_at(earlier.max(1))) {
             return;
         }
-        let mut too_early = 0;
-        while self.case.settings.time_limit - too_early > PRECISION {
-            let middle = too_early.midpoint(self.case.settings.time_limit);
-            if !self.attempt(1, |case| case.end_at(middle)) {
-                too_early = middle;
-            }
-        }
+        self.reducer.bisect(self.reducer.case().settings.time_limit, 0, PRECISION, Case::end_at);
     }
 
     /// Keeps only the last seconds, after one in which the nodes get ready.
     fn cut_head(&mut self) {
-        let end = self.case.settings.time_limit;
+        let end = self.reducer.case().settings.time_limit;
         let lengths = std::iter::successors(Some(SECOND), |length| length.checked_mul(2));
         for length in lengths.take_while(|length| 2 * length + SECOND < end) {
-            if self.attempt(SEEDS_FOR_HEAD, |case| case.cut_out(SECOND, end - length)) {
+            if self.reducer.attempt(SEEDS_FOR_HEAD, |case| case.cut_out(SECOND, end - length)) {
                 return;
             }
         }
     }
 
     fn drop_faults(&mut self) {
-        let faults = self.case.script.faults.clone();
-        minimise(&faults, &mut |faults| {
-            self.attempt(self.seeds, |case| case.script.faults = faults.to_vec())
-        });
+        let faults = self.reducer.case().script.faults.clone();
+        self.reducer.drop_items(&faults, |_| self.seeds, |case, faults| case.script.faults = faults.to_vec());
     }
 
     fn drop_keys(&mut self) {
-        let mut keys: Vec<_> = self.case.ops().iter().map(|op| op.key.clone()).collect();
+        let mut keys: Vec<_> = self.reducer.case().ops().iter().map(|op| op.key.clone()).collect();
         keys.sort();
         keys.dedup();
         if keys.len() > 1 {
-            minimise(&keys, &mut |keys| {
-                self.attempt(self.seeds, |case| case.ops_mut().retain(|op| keys.contains(&op.key)))
-            });
+            let keep = |case: &mut Case, keys: &[_]| case.ops_mut().retain(|op| keys.contains(&op.key));
+            self.reducer.drop_items(&keys, |_| self.seeds, keep);
         }
     }
 
     fn drop_ops(&mut self) {
-        let ops = self.case.ops().to_vec();
-        minimise(&ops, &mut |ops| self.attempt(self.seeds, |case| case.script.ops = Some(ops.to_vec())));
+        let ops = self.reducer.case().ops().to_vec();
+        self.reducer.drop_items(&ops, |_| self.seeds, |case, ops| case.script.ops = Some(ops.to_vec()));
     }
 
     /// Shortens the stretches in which nothing happens, the last one first.
     fn close_gaps(&mut self) {
-        for pair in self.case.moments().windows(2).rev() {
+        for pair in self.reducer.case().moments().windows(2).rev() {
             let (start, end) = (pair[0], pair[1]);
             for kept in [PRECISION, SECOND].into_iter().filter(|kept| 2 * kept < end - start) {
-                if self.attempt(self.seeds, |case| case.cut_out(start + kept, end)) {
+                if self.reducer.attempt(self.seeds, |case| case.cut_out(start + kept, end)) {
                     break;
                 }
             }

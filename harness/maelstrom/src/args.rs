@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, value_parser};
+use frontend::exit::Refusal;
+use frontend::{Board, Output, flags};
 use history::NodeId;
 use itertools::Itertools as _;
 use maelstrom_core::{Distribution, FaultKind, MILLISECOND, SECOND, Settings, Topology, Workload};
 use strum::VariantNames;
-use terminal::exit::Refusal;
-use terminal::flags;
 use transactions::Level;
 
 use crate::course::ExampleArgs;
@@ -89,7 +89,8 @@ pub(crate) struct TestArgs {
     #[arg(long, value_name = "NAME", default_value = "constant", value_parser = named::<Distribution>())]
     latency_dist: Distribution,
 
-    /// Faults to inject: partition, isolate, loss, late, pause, or all of these; duplicates, kill [default: none]
+    /// Faults to inject: partition, isolate, loss, late, pause, or all of these; duplicates, kill. As in `run`, packets
+    /// is loss, late and duplicates [default: none]
     #[arg(long, value_name = "FAULTS", value_delimiter = ',')]
     nemesis: Vec<String>,
 
@@ -154,12 +155,11 @@ pub(crate) struct CommonArgs {
     pub(crate) seed: Option<u64>,
 
     /// The folder for the results
-    #[arg(long, value_name = "FOLDER", default_value = "store")]
+    #[arg(long, value_name = "DIR", default_value = "store")]
     out: PathBuf,
 
-    /// Print the result as one JSON object, with no other text on standard output
-    #[arg(long)]
-    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
 
     #[command(flatten)]
     logging: Logging,
@@ -173,10 +173,19 @@ impl TestArgs {
     pub(crate) fn into_test(self, argv: &[String]) -> Result<Test, Refusal> {
         let settings = self.settings()?;
         let seeds = self.common.seeds.check(&settings, self.common.seed, self.test_count)?;
-        let CommonArgs { bin, arguments, out, json, logging, .. } = self.common;
+        let CommonArgs { bin, arguments, out, output, logging, .. } = self.common;
         let bin = bin.ok_or_else(|| Refusal::wrong("--bin is missing: name the program that runs a node"))?;
         let program = Program::find(&bin, arguments)?;
         flags::writable_folder("--out", &out)?;
+        output.reports.check()?;
+        if let ([name], None) = (self.nodes.as_slice(), self.node_count)
+            && name.parse::<u16>().is_ok()
+        {
+            Board::new().line(&format!(
+                "warning: as in Maelstrom, --nodes {name} means one node named {name}; for a number of nodes, use \
+                 --node-count {name}"
+            ));
+        }
 
         let is_drop_in = argv.first().is_some_and(crate::is_drop_in);
         let (argv, count) = (argv.to_vec(), self.test_count);
@@ -184,7 +193,7 @@ impl TestArgs {
             settings,
             program,
             out,
-            json,
+            output,
             logging,
             count,
             argv,
@@ -282,8 +291,14 @@ fn fault_kinds(names: &[String]) -> Result<Vec<FaultKind>, Refusal> {
         match name {
             "none" => {}
             "all" => kinds.extend(FaultKind::ALL),
+            "packets" => kinds.extend([FaultKind::Loss, FaultKind::Late, FaultKind::Duplicates]),
             _ => kinds.push(name.parse::<FaultKind>().map_err(|_| {
-                flags::unknown("--nemesis", "fault", name, &[FaultKind::VARIANTS, &["all", "none"]].concat())
+                flags::unknown(
+                    "--nemesis",
+                    "fault",
+                    name,
+                    &[FaultKind::VARIANTS, &["packets", "all", "none"]].concat(),
+                )
             })?),
         }
     }

@@ -1,10 +1,10 @@
 //! `harness challenge`: the challenges of Gossip Glomers by name, with their flags and their targets.
 
 use clap::{Args, Parser};
+use frontend::exit::{Exit, Refusal};
+use frontend::{flags, render};
 use maelstrom_core::{Record, Results};
 use serde::Serialize;
-use terminal::exit::{Exit, Refusal};
-use terminal::{flags, render};
 
 use crate::args::{CommonArgs, TestArgs};
 use crate::test;
@@ -152,7 +152,7 @@ pub(crate) fn parse(flags: &str) -> TestArgs {
 
 /// Runs `harness challenge`. `argv` is the command line, for the command that repeats it.
 pub fn challenge(args: &ChallengeArgs, argv: &[String]) -> Result<Exit, Refusal> {
-    let Some(name) = &args.name else { return list(args.common.json) };
+    let Some(name) = &args.name else { return list(args.common.output.json) };
     let Some(challenge) = CHALLENGES.iter().find(|challenge| challenge.name.eq_ignore_ascii_case(name))
     else {
         return Err(flags::unknown("challenge", "name", name, &CHALLENGES.map(|challenge| challenge.name)));
@@ -162,7 +162,10 @@ pub fn challenge(args: &ChallengeArgs, argv: &[String]) -> Result<Exit, Refusal>
         let mut test_args = parse(flags);
         test_args.common = args.common.clone();
         let title = Some(format!("challenge {}: {} ({flags})", challenge.name, challenge.title));
-        tests.push(test::Test { title, targets: challenge.targets, ..test_args.into_test(argv)? });
+        let mut test = test::Test { title, targets: challenge.targets, ..test_args.into_test(argv)? };
+        // Some challenges are solved best without any message that a partition could cut.
+        test.seeds.iter_mut().for_each(|seeds| seeds.rule.requires_faults = false);
+        tests.push(test);
     }
     test::command(tests)
 }

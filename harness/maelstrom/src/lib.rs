@@ -22,7 +22,7 @@ mod test;
 use std::ffi::OsString;
 use std::path::Path;
 
-use terminal::exit::{Exit, Refusal};
+use frontend::exit::{Exit, Refusal};
 
 use crate::args::Command;
 pub use crate::args::MaelstromArgs;

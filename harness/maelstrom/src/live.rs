@@ -5,9 +5,9 @@ use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use frontend::Board;
 use history::NodeId;
 use maelstrom_core::{MILLISECOND, Notice, Observer};
-use terminal::live::Board;
 
 use crate::report::seconds;
 use crate::test::Logging;

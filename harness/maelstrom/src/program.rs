@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
+use frontend::exit::Refusal;
+use frontend::flags::quote;
 use nix::unistd::{AccessFlags, access};
-use terminal::exit::Refusal;
-use terminal::flags::quote;
 
 /// The interpreters of scripts, by the endings of their files.
 const INTERPRETERS: [(&str, &str); 3] = [("py", "python3"), ("rb", "ruby"), ("js", "node")];

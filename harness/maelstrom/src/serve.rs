@@ -10,15 +10,16 @@ use axum::Router;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse as _, Response};
 use clap::Args;
+use engine::{Folder, Verdict};
+use frontend::exit::{Exit, Refusal};
+use frontend::page::escape;
+use frontend::{render, signals};
 use itertools::Itertools as _;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
-use terminal::build_server::in_xml;
-use terminal::exit::{Exit, Refusal};
-use terminal::{render, signals};
 use tokio::net::TcpListener;
 
-use crate::report::{NODE_FILES, PAGE};
+use crate::report::NODE_FILES;
 
 const HEAD: &str = "<!doctype html><meta charset=utf-8><meta name=color-scheme content='light dark'><title>Runs</title>\
     <style>body{font:15px/1.5 sans-serif;margin:24px}td{padding:3px 18px 3px 0;vertical-align:top}\
@@ -81,14 +82,14 @@ fn content(store: &Path, path: &Path) -> io::Result<Response> {
     }
     if path.is_dir() {
         let rows = entries(path)?.iter().map(|file| link(store, file, &name(file))).join("<br>");
-        return Ok(Html(format!("{HEAD}<h1>{}</h1>{rows}", in_xml(&name(path)))).into_response());
+        return Ok(Html(format!("{HEAD}<h1>{}</h1>{rows}", escape(&name(path)))).into_response());
     }
     if !path.is_file() {
         return Err(io::ErrorKind::NotFound.into());
     }
     // What nodes have written stays text.
     let is_of_nodes = path.strip_prefix(store).unwrap_or(path).iter().any(|part| part == NODE_FILES);
-    let kind = if path.ends_with(PAGE) && !is_of_nodes { "text/html" } else { "text/plain" };
+    let kind = if path.ends_with(Folder::PAGE) && !is_of_nodes { "text/html" } else { "text/plain" };
     let headers = [
         (header::CONTENT_TYPE, format!("{kind}; charset=utf-8")),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff".into()),
@@ -104,16 +105,15 @@ fn runs(store: &Path) -> io::Result<String> {
     let runs = workloads.flatten().filter(|run| !run.is_symlink()).sorted_by_key(|run| name(run)).rev();
     let mut page = format!("{HEAD}<h1>Runs</h1><table>");
     for run in runs {
-        let results = fs::read(run.join("results.json"))
+        let results = fs::read(run.join(Folder::RESULTS))
             .ok()
             .and_then(|text| serde_json::from_slice::<Value>(&text).ok());
         let Some(results) = results else { continue };
-        let [verdict, reason] =
-            ["verdict", "reason"].map(|key| in_xml(results[key].as_str().unwrap_or_default()));
+        let verdict = Verdict::of_word(results["verdict"].as_str().unwrap_or_default());
+        let reason = escape(results["reason"].as_str().unwrap_or_default());
         let title = run.strip_prefix(store).unwrap_or(&run).to_string_lossy();
-        let (report, files) = (link(store, &run.join(PAGE), &title), link(store, &run, "files"));
-        let class = if ["valid", "invalid"].contains(&&*verdict) { &*verdict } else { "" };
-        let _ = writeln!(page, "<tr><td>{report}<td>{files}<td class=\"{class}\">{verdict}<td>{reason}");
+        let (report, files) = (link(store, &run.join(Folder::PAGE), &title), link(store, &run, "files"));
+        let _ = writeln!(page, "<tr><td>{report}<td>{files}<td class=\"{verdict}\">{verdict}<td>{reason}");
     }
     Ok(page + "</table>")
 }
@@ -129,5 +129,5 @@ fn name(path: &Path) -> String {
 fn link(store: &Path, path: &Path, text: &str) -> String {
     let parts = path.strip_prefix(store).unwrap_or(path).iter().map(|part| part.to_string_lossy());
     let url = parts.map(|part| utf8_percent_encode(&part, NON_ALPHANUMERIC).to_string()).join("/");
-    format!("<a href=\"/{url}\">{}</a>", in_xml(text))
+    format!("<a href=\"/{url}\">{}</a>", escape(text))
 }

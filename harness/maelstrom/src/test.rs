@@ -5,15 +5,16 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use checker::Budget;
 use clap::Args;
+use engine::run_log::{self, RunKind};
+use engine::{Folder, Verdict, stamp};
+use frontend::exit::{Exit, Refusal};
+use frontend::formats::TestCase;
+use frontend::{Output, render, signals};
 use maelstrom_core::{Record, Script, Settings};
-use runner::folder::{Folder, stamp};
-use runner::run_log::{self, RunKind};
-use terminal::exit::{Exit, Refusal};
-use terminal::{render, signals};
 
 use crate::challenges::Targets;
 use crate::course::Rule;
@@ -30,7 +31,7 @@ pub(crate) struct Test {
     pub(crate) program: Program,
     /// The folder of all runs.
     pub(crate) out: PathBuf,
-    pub(crate) json: bool,
+    pub(crate) output: Output,
     pub(crate) logging: Logging,
     /// How often it is repeated.
     pub(crate) count: u64,
@@ -69,7 +70,7 @@ impl Test {
     pub(crate) fn create_folder(&self) -> Result<Folder, Refusal> {
         let name = format!("{}-{}", stamp(SystemTime::now()), self.settings.seed);
         let folder =
-            Folder::named(&self.out, &self.settings.workload.to_string(), &name).map_err(Refusal::broken)?;
+            Folder::of_run(&self.out, &self.settings.workload.to_string(), &name).map_err(Refusal::broken)?;
 
         // These are for scripts that were written for Maelstrom. Another run may be making them, too.
         let _ = fs::remove_file(self.out.join("current"));
@@ -106,11 +107,20 @@ impl Test {
 /// Runs these tests, each as often as it asks for, until one is not valid.
 pub(crate) fn command(tests: impl AsRef<[Test]>) -> Result<Exit, Refusal> {
     let tests = tests.as_ref();
-    let has_seeds = tests.iter().any(|test| test.seeds.is_some());
-    let exit = if has_seeds { seeds::command(tests)? } else { in_real_time(tests)? };
+    let first = tests.first().expect("there is a test");
+    let exit = if first.seeds.as_ref().is_some_and(Seeds::is_part) {
+        seeds::part(tests)?
+    } else {
+        let mut cases = Vec::new();
+        let run = if first.seeds.is_some() { seeds::command } else { in_real_time };
+        let result = run(tests, &mut cases);
+        let title =
+            first.title.clone().unwrap_or_else(|| format!("harness maelstrom: {}", first.settings.workload));
+        first.output.report(&title, cases, result)?
+    };
 
     // The verdict follows Maelstrom, but a learner must not leave with the belief that the program is right.
-    let is_for_people = tests.iter().all(|test| !test.json && !test.is_drop_in);
+    let is_for_people = tests.iter().all(|test| !test.output.json && !test.is_drop_in);
     let is_wrong = tests.iter().any(|test| test.broke_stricter_rule.load(Ordering::Relaxed));
     if exit == Exit::Valid && is_wrong && is_for_people {
         render::text(
@@ -120,8 +130,8 @@ pub(crate) fn command(tests: impl AsRef<[Test]>) -> Result<Exit, Refusal> {
     Ok(exit)
 }
 
-fn in_real_time(tests: &[Test]) -> Result<Exit, Refusal> {
-    let json = tests.iter().any(|test| test.json);
+fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refusal> {
+    let json = tests.iter().any(|test| test.output.json);
     let repeated = tests.iter().flat_map(|test| {
         (0..test.count).map(move |repetition| test.with_seed(test.settings.seed.wrapping_add(repetition)))
     });
@@ -133,18 +143,20 @@ fn in_real_time(tests: &[Test]) -> Result<Exit, Refusal> {
             let seed = format!("seed {}", test.settings.seed);
             render::text(&format!("{gap}{}", report::announcement(&test, &seed)))?;
         }
+        let began = Instant::now();
         let folder = test.create_folder()?;
         test.log(RunKind::Real)?;
         let record = run(&test, &folder)?;
         let results = maelstrom_core::check(&test.settings, &record, &Budget::default());
         let report = last.insert(report::conclude(&test, &folder, &record, results)?);
+        cases.push_mut(report.case()).took = began.elapsed();
         if !json {
             render::text(&report.text())?;
             if !test.is_drop_in {
-                render::text(&format!("verdict: {}\n", report.exit().verdict()))?;
+                render::text(&format!("verdict: {}\n", report.verdict))?;
             }
         }
-        if report.exit() != Exit::Valid {
+        if report.verdict != Verdict::Valid {
             break;
         }
     }
@@ -153,7 +165,7 @@ fn in_real_time(tests: &[Test]) -> Result<Exit, Refusal> {
     if json {
         render::json(&report)?;
     }
-    Ok(report.exit())
+    Ok(report.verdict.into())
 }
 
 fn run(test: &Test, folder: &Folder) -> Result<Record, Refusal> {

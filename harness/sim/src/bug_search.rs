@@ -23,9 +23,11 @@
 //! of a leader without a quorum is too long. `reuse-read-round` needs two late replies between a read and the news of
 //! another leader.
 
+use std::ops::ControlFlow;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use engine::run_seeds;
 use nemesis::{Kind, Kinds};
 use raft::{Bug, Bugs};
 use workload::Name;
@@ -193,26 +195,26 @@ pub fn search(
 ) -> SearchResult {
     let plans = with_bugs(plans, bugs);
     let mut result = SearchResult::default();
-    for seed in 0.. {
-        if result.lasted >= budget.as_nanos() {
-            break;
-        }
-        let plan = plan_of(&plans, seed);
-        let options = RunOptions::none().until(stop);
-        let options = if visibility == Visibility::WhiteBox { options } else { options.black_box() };
-        let RunResult { outcome, lasted, .. } = plan.run_with(&plan.config(seed), options);
+    let options = RunOptions::none().until(stop);
+    let options = if visibility == Visibility::WhiteBox { options } else { options.black_box() };
+    let run = |seed| plan_of(&plans, seed).run_with(&plan_of(&plans, seed).config(seed), options);
+
+    // A suite searches for several bugs at a time, so each search has one thread.
+    let seeds = if budget.is_zero() { 0..0 } else { 0..u64::MAX };
+    let _ = run_seeds(seeds, 1, &run, &mut |seed, RunResult { outcome, lasted, .. }| {
         if outcome == RunOutcome::Stopped {
             result.stopped = true;
-            break;
+            return ControlFlow::Break(());
         }
         result.runs += 1;
         result.lasted += u128::from(lasted);
         if outcome.is_failure() {
-            result.found = Some(found(seed, plan, &outcome));
-            break;
+            result.found = Some(found(seed, plan_of(&plans, seed), &outcome));
+            return ControlFlow::Break(());
         }
         progress(&result);
-    }
+        if result.lasted < budget.as_nanos() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
     result
 }
 

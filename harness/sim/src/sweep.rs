@@ -3,11 +3,11 @@
 //! Runs share nothing, so the seeds are divided among threads. The result does not depend on their number: the failure
 //! that is reported has the smallest seed, and only runs up to it are counted.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use rayon::prelude::*;
+use engine::run_seeds;
 
 use crate::checks::coverage::CoverageTable;
 use crate::checks::outcome::{OutcomeKind, RunOutcome};
@@ -56,7 +56,7 @@ pub struct NoVerdict {
 /// The most reasons that are kept, and the most seeds of each.
 const NAMED: usize = 10;
 
-/// Runs these seeds up to the first failure. `progress` is called after each batch; `stop` ends the runs under way.
+/// Runs these seeds up to the first failure. `progress` is called after each run; `stop` ends the runs under way.
 pub fn sweep(
     plan: &Plan,
     seeds: Range<u64>,
@@ -74,36 +74,14 @@ pub(crate) fn sweep_by<'a>(
     progress: &mut dyn FnMut(&SweepResult),
     stop: &AtomicBool,
 ) -> SweepResult {
-    let threads = rayon::current_num_threads() as u64;
-    // Small batches first: early failures are reported early. Large ones later keep all cores busy.
-    let (mut batch, most) = (threads, 16 * threads);
     let mut swept = SweepResult::default();
-    let mut from = seeds.start;
-    loop {
-        let upto = seeds.end.min(from.saturating_add(batch));
-        let runs = in_parallel(from..upto, &|seed| plan_of(seed).run_until(seed, stop));
-        for (seed, result) in (from..upto).zip(runs) {
-            if result.outcome == RunOutcome::Stopped {
-                swept.stopped = true;
-                return swept;
-            }
-            swept.add(seed, result);
-            if swept.failed.is_some() || is_enough(&swept) {
-                return swept;
-            }
-        }
+    let run = |seed| plan_of(seed).run_until(seed, stop);
+    let _ = run_seeds(seeds, rayon::current_num_threads(), &run, &mut |seed, result| {
+        swept.add(seed, result)?;
         progress(&swept);
-        from = upto;
-        batch = most.min(2 * batch);
-        if from >= seeds.end {
-            return swept;
-        }
-    }
-}
-
-/// The results of these runs, in their order.
-pub(crate) fn in_parallel(seeds: Range<u64>, run: &(dyn Fn(u64) -> RunResult + Sync)) -> Vec<RunResult> {
-    seeds.into_par_iter().map(run).collect()
+        if is_enough(&swept) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+    swept
 }
 
 impl SweepResult {
@@ -112,7 +90,12 @@ impl SweepResult {
         Duration::from_nanos_u128(self.lasted)
     }
 
-    fn add(&mut self, seed: u64, result: RunResult) {
+    /// Adds the run of the next seed. Breaks if it has failed or was stopped.
+    pub fn add(&mut self, seed: u64, result: RunResult) -> ControlFlow<()> {
+        if result.outcome == RunOutcome::Stopped {
+            self.stopped = true;
+            return ControlFlow::Break(());
+        }
         self.table.add(&result.coverage);
         self.counts.ok += result.counts.ok;
         self.counts.fail += result.counts.fail;
@@ -133,6 +116,7 @@ impl SweepResult {
             outcome if outcome.kind() != OutcomeKind::Passed => self.failed = Some((seed, result)),
             _ => {}
         }
+        if self.failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
     fn add_no_verdict(&mut self, seed: u64, why: &str) {

@@ -6,7 +6,6 @@
 //! for the event store and the cache, in the simulator.
 #![forbid(unsafe_code)]
 
-mod junit;
 mod model_checker;
 mod page;
 mod real;
@@ -21,18 +20,21 @@ use std::time::Duration;
 use strum::IntoStaticStr;
 
 use clap::{Args, ValueEnum};
+use engine::Verdict;
+use frontend::Output;
+use frontend::bugs;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{seconds, writable_folder};
+use frontend::formats::TestCase;
+use frontend::render;
+use frontend::threads;
 use raft::Bug;
 use serde_json::Value;
 use sim::bug_search::{self, Visibility};
-use terminal::bugs;
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{seconds, writable_file, writable_folder};
-use terminal::render;
-use terminal::threads;
 
 use simulator::{Mutant, Search};
 
-pub use terminal::bugs::SUITES;
+pub use frontend::bugs::SUITES;
 pub use terminal::simulated;
 
 /// Search for known bugs, and print a table of the results.
@@ -52,7 +54,7 @@ Example:   harness suite bugs-raft --method simulator --only forget-vote
            harness suite bugs-raft --method model-checker,simulator --table docs/learning/bugs-raft.md
            harness suite bugs-event-store --only seal-drops-last")]
 pub struct SuiteArgs {
-    /// Suite to run [see: harness list]
+    /// Suite to run [see: harness list suites]
     #[arg(value_name = "NAME")]
     name: String,
 
@@ -72,7 +74,7 @@ pub struct SuiteArgs {
     #[arg(long, value_name = "TIMES")]
     control: Option<u32>,
 
-    /// Search only for this bug, by name or number; repeatable [see: harness list]
+    /// Search only for this bug, by name or number; repeatable [see: harness list bugs]
     #[arg(long, value_name = "BUG", conflicts_with = "control_only")]
     only: Vec<String>,
 
@@ -88,10 +90,6 @@ pub struct SuiteArgs {
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 
-    /// Also write the results to this file as JUnit XML
-    #[arg(long, value_name = "FILE")]
-    junit: Option<PathBuf>,
-
     /// Update the table in this Markdown file, and save the results in a folder next to it. Without --method,
     /// no search is run and the table is built from earlier results
     #[arg(long, value_name = "FILE", conflicts_with = "control_only")]
@@ -101,9 +99,8 @@ pub struct SuiteArgs {
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
 
-    /// Print the result as one JSON object, with no other text on standard output
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    output: Output,
 }
 
 /// A method to find bugs.
@@ -170,7 +167,9 @@ pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
     let budget = args.budget.map(|budget| seconds("--budget", budget, LONGEST)).transpose()?;
     if let Some(search) = servers::search(args, budget)? {
         prepare(args)?;
-        return Ok(in_simulator(search, args)?.0);
+        let findings = in_simulator(search, args);
+        let result = findings.print(&args.output);
+        return args.output.report(&args.name, findings.cases, result);
     }
     let only = bugs::of_raft("--only", &args.only)?;
     prepare(args)?;
@@ -181,32 +180,92 @@ pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
     if methods.is_empty() && page.is_none() {
         methods.push(Method::Simulator);
     }
-    if args.json && methods.len() != 1 {
+    if args.output.json && methods.len() != 1 {
         return Err(Refusal::wrong("--json needs a single --method"));
     }
     if args.shrink && methods != [Method::Simulator] {
         return Err(Refusal::wrong("--shrink needs --method simulator"));
     }
-    if args.junit.is_some() && methods != [Method::Simulator] {
-        return Err(Refusal::wrong("--junit needs --method simulator"));
+    let mut cases = Vec::new();
+    let result = search_raft(&methods, &only, budget, page, args, &mut cases);
+    args.output.report(&args.name, cases, result)
+}
+
+/// What one method has found.
+struct Findings {
+    verdict: Verdict,
+    text: String,
+    object: Value,
+    /// One for each bug, which fails if the bug was not found, and one for the code without a bug.
+    cases: Vec<TestCase>,
+}
+
+impl Findings {
+    fn print(&self, output: &Output) -> Result<Exit, Refusal> {
+        if output.json {
+            render::json(&self.object)?;
+        } else {
+            render::text(&self.text)?;
+        }
+        Ok(self.verdict.into())
     }
+}
+
+/// The verdict on a suite: its control must not fail, and a bug that was not found is a doubt.
+fn verdict_of(has_false_alarm: bool, has_doubts: bool) -> Verdict {
+    match (has_false_alarm, has_doubts) {
+        (true, _) => Verdict::Invalid,
+        (false, true) => Verdict::Unknown,
+        (false, false) => Verdict::Valid,
+    }
+}
+
+/// The test case of a search for a bug.
+fn case_of_bug(name: &str, is_found: bool, result: &str, took: Duration) -> TestCase {
+    let mut case = TestCase::new(name, if is_found { Verdict::Valid } else { Verdict::Invalid }, result);
+    case.took = took;
+    case
+}
+
+/// The test case of the control.
+fn case_of_control(false_alarm: Option<&str>, took: Duration) -> TestCase {
+    case_of_bug("without a bug", false_alarm.is_none(), false_alarm.unwrap_or_default(), took)
+}
+
+/// Searches for the bugs of raft with each method, and updates the table.
+fn search_raft(
+    methods: &[Method],
+    only: &[Bug],
+    budget: Option<Duration>,
+    page: Option<page::Page>,
+    args: &SuiteArgs,
+    cases: &mut Vec<TestCase>,
+) -> Result<Exit, Refusal> {
+    let has_control = args.control != Some(0);
     let mut exit = Exit::Valid;
-    for method in methods {
+    for &method in methods {
         let bugs = match (args.control_only, only.is_empty()) {
             (true, _) => Vec::new(),
             (_, true) => method.detectable(),
-            (_, false) => select(method, &only)?,
+            (_, false) => select(method, only)?,
         };
-        let (ended, found) = match method {
-            Method::ModelChecker => with_model_checker(&bugs, args)?,
-            Method::Simulator => in_simulator(of_raft(&bugs, Visibility::WhiteBox, budget, args), args)?,
-            Method::BlackBox => in_simulator(of_raft(&bugs, Visibility::BlackBox, budget, args), args)?,
+        let mut findings = match method {
+            Method::ModelChecker => model_checker::bugs_raft(&bugs, has_control).findings(),
+            Method::Simulator => in_simulator(of_raft(&bugs, Visibility::WhiteBox, budget, args), args),
+            Method::BlackBox => in_simulator(of_raft(&bugs, Visibility::BlackBox, budget, args), args),
             Method::Processes => with_processes(&bugs, budget, args)?,
         };
-        exit = exit.worse(ended);
+        exit = exit.worse(findings.print(&args.output)?);
         if let Some(page) = &page {
-            page.keep(method.file_name(), &found, args.control != Some(0))?;
+            page.keep(method.file_name(), &findings.object, has_control)?;
         }
+        if methods.len() > 1 {
+            findings
+                .cases
+                .iter_mut()
+                .for_each(|case| case.name = format!("{}: {}", method.name(), case.name));
+        }
+        cases.append(&mut findings.cases);
     }
     page.map_or(Ok(()), |page| page.write())?;
     Ok(exit)
@@ -214,7 +273,7 @@ pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
 
 /// Checks that all output files can be written, and sets the number of threads.
 fn prepare(args: &SuiteArgs) -> Result<(), Refusal> {
-    args.junit.as_deref().map(|path| writable_file("--junit", path)).transpose()?;
+    args.output.reports.check()?;
     args.out.as_deref().map(|path| writable_folder("--out", path)).transpose()?;
     threads::use_threads(args.threads)
 }
@@ -228,17 +287,6 @@ fn select(method: Method, only: &[Bug]) -> Result<Vec<Bug>, Refusal> {
         ))),
         None => Ok(only.to_vec()),
     }
-}
-
-fn with_model_checker(bugs: &[Bug], args: &SuiteArgs) -> Result<(Exit, Value), Refusal> {
-    let outcome = model_checker::bugs_raft(bugs, args.control != Some(0));
-    let object = outcome.object();
-    if args.json {
-        render::json(&object)?;
-    } else {
-        render::text(&outcome.text())?;
-    }
-    Ok((outcome.exit(), object))
 }
 
 /// The search for bugs of raft in the simulator.
@@ -262,28 +310,19 @@ fn of_raft(bugs: &[Bug], visibility: Visibility, budget: Option<Duration>, args:
     }
 }
 
-fn in_simulator(search: Search, args: &SuiteArgs) -> Result<(Exit, Value), Refusal> {
+fn in_simulator(search: Search, args: &SuiteArgs) -> Findings {
     let outcome = simulator::run(search, args);
-    if let Some(path) = &args.junit {
-        let written = std::fs::write(path, junit::report(&outcome));
-        written.map_err(|error| Refusal::wrong(format_args!("--junit {}: {error}", path.display())))?;
+    Findings {
+        verdict: outcome.verdict(),
+        text: report::text(&outcome),
+        object: report::object(&outcome),
+        cases: outcome.cases(),
     }
-    let object = report::object(&outcome);
-    if args.json {
-        render::json(&object)?;
-    } else {
-        render::text(&report::text(&outcome))?;
-    }
-    Ok((outcome.exit(), object))
 }
 
-fn with_processes(
-    bugs: &[Bug],
-    budget: Option<Duration>,
-    args: &SuiteArgs,
-) -> Result<(Exit, Value), Refusal> {
+fn with_processes(bugs: &[Bug], budget: Option<Duration>, args: &SuiteArgs) -> Result<Findings, Refusal> {
     let out = args.out.clone().unwrap_or_else(|| PathBuf::from("histories/runs"));
     let (budget, rounds) = (budget.unwrap_or(real::BUDGET), args.control.unwrap_or(real::ROUNDS));
     let all = args.only.is_empty() && !args.control_only;
-    real::suite(&real::Search { bugs, budget, rounds, out: &out, all }, args.json)
+    real::suite(&real::Search { bugs, budget, rounds, out: &out, all })
 }

@@ -6,16 +6,16 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use frontend::Board;
+use frontend::flags::count;
+use frontend::signals::stop_on_signal;
+use frontend::threads;
 use model::{CI, End, Limits, Row, Verdict, check};
 use raft::{Bug, Bugs};
 use serde_json::{Value, json};
-use terminal::exit::Exit;
-use terminal::flags::count;
-use terminal::live::Board;
-use terminal::signals::stop_on_signal;
-use terminal::threads;
 
 use super::report::shortened;
+use super::{Findings, case_of_bug, case_of_control, verdict_of};
 
 /// The results.
 pub(super) struct Outcome {
@@ -78,25 +78,23 @@ impl Outcome {
         self.rows.iter().filter(|row| row.found.is_none()).map(|row| row.bug.name()).collect()
     }
 
-    pub(super) fn exit(&self) -> Exit {
-        if self.stopped || !self.missed().is_empty() && self.control.0.is_empty() {
-            Exit::Unknown
-        } else if self.control.0.is_empty() {
-            Exit::Valid
-        } else {
-            Exit::Invalid
-        }
+    fn verdict(&self) -> engine::Verdict {
+        // A control that was interrupted has not failed.
+        verdict_of(!self.stopped && !self.control.0.is_empty(), self.stopped || !self.missed().is_empty())
     }
 
-    fn verdict(&self) -> &'static str {
-        match self.exit() {
-            Exit::Valid => "valid",
-            Exit::Invalid => "invalid",
-            _ => "unknown",
+    pub(super) fn findings(&self) -> Findings {
+        let mut cases = Vec::new();
+        for row in &self.rows {
+            let result = if row.found.is_some() { "" } else { "not found" };
+            cases.push(case_of_bug(row.bug.name(), row.found.is_some(), result, Duration::ZERO));
         }
+        let failed = self.control.0.join(", ");
+        cases.push(case_of_control(Some(failed.as_str()).filter(|failed| !failed.is_empty()), self.took));
+        Findings { verdict: self.verdict(), text: self.text(), object: self.object(), cases }
     }
 
-    pub(super) fn text(&self) -> String {
+    fn text(&self) -> String {
         let mut out = String::new();
         for row in &self.rows {
             let number = row.bug.number().unwrap_or("");
@@ -145,7 +143,7 @@ impl Outcome {
         out
     }
 
-    pub(super) fn object(&self) -> Value {
+    fn object(&self) -> Value {
         let bugs: Vec<Value> = self.rows.iter().map(object).collect();
         let undetectable: Vec<Value> = undetectable()
             .map(|(bug, why)| json!({ "number": bug.number(), "bug": bug.name(), "why": why }))

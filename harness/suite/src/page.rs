@@ -11,10 +11,10 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use frontend::exit::Refusal;
+use frontend::flags::count;
 use raft::Bug;
 use serde_json::Value;
-use terminal::exit::Refusal;
-use terminal::flags::count;
 
 /// Where the repository has the scripts that demonstrate bugs.
 const SCRIPTS: &str = "systems/raft/tests/scripts";

@@ -12,25 +12,29 @@
 //! The control runs the same plans without a bug. If it fails, the detections mean nothing.
 
 use std::fmt::Write as _;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strum::IntoStaticStr;
 
+use engine::{Verdict, run_seeds};
+use frontend::Board;
+use frontend::exit::Refusal;
+use frontend::flags::count;
+use frontend::formats::TestCase;
+use frontend::signals::on_signal;
 use nemesis::{Kind, Kinds, RandomFaults, Schedule, Span, Wait};
 use raft::Bug;
 use rayon::prelude::*;
 use runner::{Disk, Error, Plan, Report, Silent};
 use serde_json::{Value, json};
-use terminal::flags::count;
-use terminal::live::Board;
-use terminal::signals::on_signal;
 use tokio_util::sync::CancellationToken;
 use workload::Name;
 
 use super::report::shortened;
-use super::{Exit, Refusal};
+use super::{Findings, case_of_bug, case_of_control, verdict_of};
 
 /// Bugs that clients of real processes cannot show, and why.
 pub(super) const UNDETECTABLE: [(Bug, &str); 11] = [
@@ -351,8 +355,8 @@ fn plan_of(out: &Path, bug: Option<Bug>, seed: u64) -> Plan {
     }
 }
 
-/// Searches for the bugs, and prints the results.
-pub(super) fn suite(search: &Search<'_>, as_json: bool) -> Result<(Exit, Value), Refusal> {
+/// Searches for the bugs, and then runs the control.
+pub(super) fn suite(search: &Search<'_>) -> Result<Findings, Refusal> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -365,17 +369,17 @@ pub(super) fn suite(search: &Search<'_>, as_json: bool) -> Result<(Exit, Value),
     let run_plans = |bug: Option<Bug>, enough: &(dyn Fn(&Row) -> bool + Sync)| {
         let began = Instant::now();
         let mut row = Row { bug, runs: 0, took: Duration::ZERO, found: None, inconclusive: Vec::new() };
-        while row.found.is_none() && !enough(&row) && !stop.is_cancelled() {
-            let plan = plan_of(search.out, bug, row.runs);
-            let seed = plan.seed;
-            row.runs += 1;
-            match evaluate(runtime.block_on(runner::run(plan, Arc::new(Silent), stop.clone())), seed) {
-                Ok(Shown::Detection(find)) => row.found = Some(find),
-                Ok(Shown::Nothing) => {}
-                Ok(Shown::Inconclusive(why)) => row.inconclusive.push(format!("seed {seed}: {why}")),
-                Err(error) => row.inconclusive.push(format!("seed {seed}: no verdict: {error}")),
-            }
-            row.took = began.elapsed();
+        if !enough(&row) && !stop.is_cancelled() {
+            let run = |seed| {
+                let plan = plan_of(search.out, bug, seed);
+                evaluate(runtime.block_on(runner::run(plan, Arc::new(Silent), stop.clone())), seed)
+            };
+            let _ = run_seeds(0..u64::MAX, 1, &run, &mut |seed, shown| {
+                row.add(seed, shown);
+                row.took = began.elapsed();
+                let is_over = row.found.is_some() || enough(&row) || stop.is_cancelled();
+                if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
         }
         board.line(&line(&row));
         row
@@ -387,13 +391,24 @@ pub(super) fn suite(search: &Search<'_>, as_json: bool) -> Result<(Exit, Value),
     let control = run_plans(None, &|row: &Row| row.runs >= length);
     board.end();
     let outcome = Outcome { rows, control, all: search.all, stopped: stop.is_cancelled() };
-    let object = outcome.object();
-    if as_json {
-        terminal::render::json(&object)?;
-    } else {
-        terminal::render::text(&outcome.text())?;
+    Ok(Findings {
+        verdict: outcome.verdict(),
+        text: outcome.text(),
+        object: outcome.object(),
+        cases: outcome.cases(),
+    })
+}
+
+impl Row {
+    fn add(&mut self, seed: u64, shown: Result<Shown, Error>) {
+        self.runs += 1;
+        match shown {
+            Ok(Shown::Detection(detection)) => self.found = Some(detection),
+            Ok(Shown::Nothing) => {}
+            Ok(Shown::Inconclusive(why)) => self.inconclusive.push(format!("seed {seed}: {why}")),
+            Err(error) => self.inconclusive.push(format!("seed {seed}: no verdict: {error}")),
+        }
     }
-    Ok((outcome.exit(), object))
 }
 
 /// What a run shows.
@@ -414,9 +429,11 @@ fn evaluate(ended: Result<Report, Error>, seed: u64) -> Result<Shown, Error> {
     };
     let failings = &report.failings;
     let reason = report.reason.clone().unwrap_or_default();
-    let found = match (report.verdict, &failings.disagreement) {
-        ("invalid", Some(difference)) if *difference == reason => Some((Symptom::Stores, reason.clone())),
-        ("invalid", _) => Some((Symptom::History, reason.clone())),
+    let found = match (report.typed_verdict(), &failings.disagreement) {
+        (Verdict::Invalid, Some(difference)) if *difference == reason => {
+            Some((Symptom::Stores, reason.clone()))
+        }
+        (Verdict::Invalid, _) => Some((Symptom::History, reason.clone())),
         _ => {
             let ended = failings.ended.first().map(|words| (Symptom::Ended, words.clone()));
             ended.or_else(|| failings.stuck.first().map(|words| (Symptom::Stuck, words.clone())))
@@ -462,20 +479,19 @@ impl Outcome {
         missed.into_iter().chain(stopped).chain(inconclusive).collect()
     }
 
-    fn exit(&self) -> Exit {
-        match (&self.control.found, self.doubts().is_empty()) {
-            (Some(_), _) => Exit::Invalid,
-            (None, false) => Exit::Unknown,
-            (None, true) => Exit::Valid,
-        }
+    fn verdict(&self) -> Verdict {
+        verdict_of(self.control.found.is_some(), !self.doubts().is_empty())
     }
 
-    fn verdict(&self) -> &'static str {
-        match self.exit() {
-            Exit::Valid => "valid",
-            Exit::Invalid => "invalid",
-            _ => "unknown",
+    fn cases(&self) -> Vec<TestCase> {
+        let mut cases = Vec::new();
+        for row in &self.rows {
+            let result = row.found.as_ref().map_or("not found", |detection| &detection.sentence);
+            cases.push(case_of_bug(name(row).unwrap_or_default(), row.found.is_some(), result, row.took));
         }
+        let false_alarm = self.control.found.as_ref().map(|detection| detection.sentence.as_str());
+        cases.push(case_of_control(false_alarm, self.control.took));
+        cases
     }
 
     fn text(&self) -> String {

@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use frontend::flags::{count, program};
 use runner::report::figures::median;
 use serde_json::{Value, json};
 use sim::NotShrunk;
 use sim::bug_search::{Found, SearchResult, Visibility};
-use terminal::flags::{count, program};
 
 use super::shrunk::{self, ShrunkCase};
 use super::simulated;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use sim::System;
-use sim::bug_search::{self, Visibility};
-use terminal::bugs::{
+use frontend::bugs::{
     self, CACHE_SUITE as CACHE, EVENT_STORE_SUITE as EVENT_STORE, KnownBug, STORE_SUITE as STORE,
 };
-use terminal::exit::Refusal;
+use frontend::exit::Refusal;
+use sim::System;
+use sim::bug_search::{self, Visibility};
 
 use super::simulator::{Mutant, Search};
 use super::{Method, SuiteArgs};

@@ -5,10 +5,10 @@
 
 use std::sync::atomic::AtomicBool;
 
+use frontend::Board;
+use frontend::flags::count;
 use sim::bug_search::Found;
 use sim::{NotShrunk, ReplayFile, RunOptions};
-use terminal::flags::count;
-use terminal::live::Board;
 
 use super::simulator::Row;
 

@@ -3,18 +3,19 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use engine::Verdict;
+use frontend::Board;
+use frontend::flags::quote;
+use frontend::formats::TestCase;
+use frontend::signals::stop_on_signal;
 use raft::Bugs;
 use rayon::prelude::*;
 use sim::bug_search::{self, Found, SearchResult, Visibility};
 use sim::{NotShrunk, Plan, SweepResult};
-use terminal::exit::Exit;
-use terminal::flags::quote;
-use terminal::live::Board;
-use terminal::signals::stop_on_signal;
 
 use super::shrunk::{self, ShrunkCase};
 use super::simulated::{no_verdicts, seeds_run};
-use super::{Method, SuiteArgs, report};
+use super::{Method, SuiteArgs, case_of_bug, case_of_control, report, verdict_of};
 
 /// A bug that a suite searches for.
 #[derive(Clone, Copy)]
@@ -143,19 +144,20 @@ impl Outcome {
         unknown_reasons
     }
 
-    pub(super) fn exit(&self) -> Exit {
-        match (&self.control.false_alarm, self.unknown_reasons().is_empty()) {
-            (Some(_), _) => Exit::Invalid,
-            (None, false) => Exit::Unknown,
-            (None, true) => Exit::Valid,
-        }
+    pub(super) fn verdict(&self) -> Verdict {
+        verdict_of(self.control.false_alarm.is_some(), !self.unknown_reasons().is_empty())
     }
 
-    pub(super) fn verdict(&self) -> &'static str {
-        match self.exit() {
-            Exit::Valid => "valid",
-            Exit::Invalid => "invalid",
-            _ => "unknown",
+    pub(super) fn cases(&self) -> Vec<TestCase> {
+        let mut cases = Vec::new();
+        for Row { bug, result, took, .. } in &self.rows {
+            let sentence = result.found.as_ref().map(|found| format!(": {}", found.sentence));
+            let said = report::describe_result(result) + &sentence.unwrap_or_default();
+            cases.push(case_of_bug(bug.name, result.found.is_some(), &said, *took));
         }
+        let false_alarm = self.control.false_alarm.as_ref();
+        let false_alarm = false_alarm.map(|found| format!("seed {}: {}", found.seed, found.sentence));
+        cases.push(case_of_control(false_alarm.as_deref(), self.control.took));
+        cases
     }
 }

@@ -1,18 +1,15 @@
-//! What the subcommands of `harness` share, such as exit codes, output and checks of flags; what only one of them needs
-//! is in its own crate or module.
+//! What only some subcommands of `harness` share: reading a history by its flags, the progress of a real run, and the
+//! words for a simulated one. What all engines share is in the crate `frontend`.
 #![forbid(unsafe_code)]
 
-pub mod bugs;
-pub mod crash_model;
-pub mod exit;
-pub mod flags;
+pub mod live;
 pub mod memory;
-mod output;
 mod released;
-pub mod signals;
 #[cfg(feature = "simulated")]
 pub mod simulated;
 pub mod source;
-pub mod threads;
 
-pub use output::{build_server, live, overwrite, render};
+#[doc(hidden)]
+pub use frontend::{bugs, crash_model, exit, flags, overwrite, render, signals, threads};
+#[doc(hidden)]
+pub use released::build_server;

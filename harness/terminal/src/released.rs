@@ -21,6 +21,101 @@ impl From<Model> for Ops {
     }
 }
 
+/// Results for build servers, with a field for each format.
+pub mod build_server {
+    use std::path::PathBuf;
+    use std::time::Duration;
+
+    use engine::Verdict;
+    use frontend::exit::Refusal;
+    use frontend::formats::{Reports, TestCase};
+    pub use frontend::page::escape as in_xml;
+
+    /// Where to write the results.
+    #[derive(clap::Args, Clone, Debug)]
+    pub struct BuildServer {
+        /// Write the verdicts to this file as JUnit XML
+        #[arg(long, value_name = "FILE")]
+        pub junit: Option<PathBuf>,
+
+        /// Append a Markdown table of the verdicts to this file
+        #[arg(long, value_name = "FILE")]
+        pub summary: Option<PathBuf>,
+    }
+
+    /// One verdict.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    pub struct Case {
+        /// The seed of the run, or the file.
+        pub name: String,
+        /// How long it took.
+        pub took: Duration,
+        /// The verdict.
+        pub outcome: Outcome,
+        /// The page with the evidence, in the folder of the run.
+        pub page: Option<PathBuf>,
+    }
+
+    /// The verdict, with the reason if it is not valid.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    pub enum Outcome {
+        /// Every guarantee held.
+        Valid,
+        /// A guarantee was violated.
+        Invalid(String),
+        /// No verdict, or an error.
+        Unknown(String),
+    }
+
+    impl Outcome {
+        /// Parses a verdict.
+        pub fn of(verdict: &str, reason: Option<&str>) -> Outcome {
+            let reason = reason.unwrap_or("no reason given").to_owned();
+            match Verdict::of_word(verdict) {
+                Verdict::Valid => Outcome::Valid,
+                Verdict::Invalid => Outcome::Invalid(reason),
+                Verdict::Unknown => Outcome::Unknown(reason),
+            }
+        }
+    }
+
+    impl BuildServer {
+        /// Checks that the files can be written.
+        pub fn check(&self) -> Result<(), Refusal> {
+            Reports::from(self).check()
+        }
+
+        /// Writes the requested files.
+        pub fn write(&self, suite: &str, cases: &[Case]) -> Result<(), Refusal> {
+            let cases: Vec<TestCase> = cases.iter().map(test_case).collect();
+            Reports::from(self).write(suite, &cases)
+        }
+    }
+
+    impl From<&BuildServer> for Reports {
+        fn from(BuildServer { junit, summary }: &BuildServer) -> Reports {
+            let mut reports = Reports::default();
+            for (flag, file) in [("junit", junit), ("summary", summary)] {
+                if let Some(file) = file {
+                    reports.request(flag, file.clone());
+                }
+            }
+            reports
+        }
+    }
+
+    fn test_case(Case { name, took, outcome, page }: &Case) -> TestCase {
+        let mut case = match outcome {
+            Outcome::Valid => TestCase::new(name, Verdict::Valid, ""),
+            Outcome::Invalid(reason) => TestCase::new(name, Verdict::Invalid, reason),
+            Outcome::Unknown(reason) => TestCase::new(name, Verdict::Unknown, reason),
+        };
+        case.took = *took;
+        case.page.clone_from(page);
+        case
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;

@@ -7,7 +7,7 @@ use std::path::Path;
 use nemesis::{Kind, Kinds};
 use sim::{NoVerdict, Plan, SweepResult};
 
-use crate::flags::{program, quote};
+use frontend::flags::{program, quote};
 
 /// How many seeds without a verdict are named for each reason.
 const SHOWN: usize = 3;

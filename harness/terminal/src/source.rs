@@ -12,15 +12,16 @@ use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use checker::draw::html::RunSummary;
+use engine::Verdict;
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use serde::Deserialize as _;
 use serde_json::Value;
 use workload::registry::{self, Choice, Entry};
 use workload::{Isolation, Name};
 
-use crate::exit::Refusal;
 #[doc(hidden)]
 pub use crate::released::Ops;
+use frontend::exit::Refusal;
 use infer::Inference;
 pub use options::{FormatArg, Model, SemanticsArg, UnitArg};
 pub use remarks::{Remarks, notes, remarks};
@@ -118,7 +119,8 @@ impl RunRecord {
 
     /// The verdict of the run, if it is not valid for another reason than the history.
     pub fn own_verdict(&self) -> Option<&str> {
-        (self.beyond_history && self.verdict != "valid").then_some(self.verdict.as_str())
+        (self.beyond_history && Verdict::of_word(&self.verdict) != Verdict::Valid)
+            .then_some(self.verdict.as_str())
     }
 }
 
@@ -305,7 +307,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     }
     let Some(results) = results else {
         return Ok(names_folder.then(|| RunRecord {
-            verdict: "unknown".to_owned(),
+            verdict: Verdict::Unknown.to_string(),
             reason: Some("it was interrupted: there is no results.json".to_owned()),
             beyond_history: true,
             workload,
@@ -332,9 +334,9 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         verdict: verdict.to_owned(),
         reason,
         // A simulated run can fail for reasons that clients do not see.
-        beyond_history: checks
-            .all(|check| check["verdict"] != "invalid" || check["name"] == runner::Check::DURABILITY)
-            && bad["sort"] != "history"
+        beyond_history: checks.all(|check| {
+            check["verdict"] != Verdict::Invalid.word() || check["name"] == runner::Check::DURABILITY
+        }) && bad["sort"] != "history"
             && !gave_up,
         workload,
         workload_flags,

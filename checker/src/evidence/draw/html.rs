@@ -22,6 +22,7 @@ use crate::verdict::Verdict;
 
 pub use crate::evidence::draw::run::{Commands, Leader, Program, RunFault, RunSummary, Sent, Untested};
 
+const BEGINNING: &str = include_str!("assets/beginning.html");
 const TEMPLATE: &str = include_str!("assets/page.html");
 const STYLE: &str = include_str!("assets/page.css");
 
@@ -88,10 +89,6 @@ pub fn run_page_with_fates<O: Operation>(
         format!("<p class=\"sentence\">{reason}</p>")
     };
     let parts = [
-        ("{{title}}", escaped(title)),
-        ("{{style}}", STYLE.to_owned()),
-        ("{{word}}", escaped(word)),
-        ("{{headline}}", escaped(&answers.headline(cycle.as_ref()))),
         ("{{reason}}", reason),
         ("{{answers}}", answers.html()),
         ("{{remarks}}", remarks(verdict, run, &answers.loss)),
@@ -103,7 +100,19 @@ pub fn run_page_with_fates<O: Operation>(
         ("{{scene}}", scene),
         ("{{scripts}}", SCRIPTS.join("\n")),
     ];
-    filled(TEMPLATE, &parts)
+    beginning(title, word, &answers.headline(cycle.as_ref()), "") + &filled(TEMPLATE, &parts)
+}
+
+/// How every page of the harness begins: its style, the verdict, and the headline inside an open `<main>`.
+#[doc(hidden)]
+pub fn beginning(title: &str, verdict: &str, headline: &str, more_style: &str) -> String {
+    let parts = [
+        ("{{title}}", escaped(title)),
+        ("{{style}}", format!("{STYLE}{more_style}")),
+        ("{{word}}", escaped(verdict)),
+        ("{{headline}}", escaped(headline)),
+    ];
+    filled(BEGINNING, &parts)
 }
 
 /// The reason of the run's verdict; without one, that of the verdict on the history.

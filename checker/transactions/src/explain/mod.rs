@@ -9,6 +9,8 @@ use crate::Transaction;
 use crate::anomaly::{Anomaly, Evidence, Kind, Step};
 use crate::graph::{Node, Why};
 
+const ENGINE: &str = "the dependencies of transactions";
+
 /// A sentence names at most so many steps of a cycle.
 const MAX_STEPS: usize = 12;
 
@@ -31,6 +33,13 @@ pub(crate) fn witness(anomaly: &Anomaly, keys: &[&Key], transactions: &[&Transac
         }
     };
     witness_of(format!("{}: {sentence}", anomaly.kind.name()), &names)
+}
+
+/// The name of the anomaly that a witness of this crate shows, such as `G1c`. A [`Witness`] is released without a field
+/// for it, so it is the label before the sentence.
+pub fn anomaly_name(witness: &Witness) -> Option<&str> {
+    let (name, _) = witness.sentence.split_once(": ").filter(|_| witness.by.engine == ENGINE)?;
+    Some(name)
 }
 
 /// The evidence for the first of so many lost commits.
@@ -63,10 +72,7 @@ fn witness_of(sentence: String, names: &Names<'_>) -> Witness {
     Witness {
         sentence,
         key: None,
-        by: By {
-            engine: "the dependencies of transactions".into(),
-            since: "reads show which writes came before them".into(),
-        },
+        by: By { engine: ENGINE.into(), since: "reads show which writes came before them".into() },
         prefix_ends,
         shortest: false,
         others: before.saturating_sub(ops.len()),

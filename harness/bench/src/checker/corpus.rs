@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use engine::Verdict;
+use frontend::exit::Refusal;
 use runner::report::figures::{count, median};
-use terminal::exit::Refusal;
 use terminal::source;
 
 use super::measure::{Options, TimedCheck, add_engines, float};
@@ -31,13 +32,13 @@ pub(super) struct Known {
     /// The path below the index.
     pub file: String,
     pub history: TypedHistory,
-    pub expected: Option<&'static str>,
+    pub expected: Option<Verdict>,
 }
 
 impl Known {
     /// Whether a verdict contradicts the expected one.
-    pub(super) fn contradicts(&self, word: &str) -> bool {
-        self.expected.is_some_and(|expected| word != "unknown" && word != expected)
+    pub(super) fn contradicts(&self, verdict: Verdict) -> bool {
+        self.expected.is_some_and(|expected| verdict != Verdict::Unknown && verdict != expected)
     }
 }
 
@@ -63,8 +64,8 @@ pub(super) fn read(root: &Path) -> Result<Vec<Folder>, Refusal> {
             continue;
         };
         let expected = match verdict {
-            "linearizable" => Some("valid"),
-            "not-linearizable" => Some("invalid"),
+            "linearizable" => Some(Verdict::Valid),
+            "not-linearizable" => Some(Verdict::Invalid),
             _ => None,
         };
         folder.files.push(Known { file: file.to_owned(), history, expected });
@@ -91,12 +92,12 @@ pub(super) fn measure(folder: &Folder, options: &Options) -> RowReport {
     let (mut times, mut with_evidence, mut agree) = (Vec::new(), 0.0, 0_usize);
     for known in &folder.files {
         let checked = TimedCheck::of(&known.history, &options.bare());
-        let word = checked.verdict.word();
+        let verdict = Verdict::from(&checked.verdict);
         report.add(known.history.ops(), &checked.words());
         add_engines(&checked.verdict, &mut report.by);
-        agree += usize::from(known.expected == Some(word));
-        if known.contradicts(word) {
-            report.wrong.push(format!("{}: verdict {word}", known.file));
+        agree += usize::from(known.expected == Some(verdict));
+        if known.contradicts(verdict) {
+            report.wrong.push(format!("{}: verdict {verdict}", known.file));
         }
         times.push(checked.ms);
         if !options.brief {

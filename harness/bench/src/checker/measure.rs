@@ -112,7 +112,7 @@ fn measure(checks: &Checks, options: &Options, report: &mut RowReport) {
         let check = TimedCheck::of(&history, &options.bare());
         report.add(history.ops(), &check.words());
         add_engines(&check.verdict, &mut report.by);
-        if !checks.expected.allows(check.verdict.word()) {
+        if !checks.expected.allows((&check.verdict).into()) {
             report.wrong.push(format!("seed {seed}: verdict {}", check.verdict.word()));
         }
         times.push(check.ms);
@@ -194,7 +194,7 @@ fn evidence(histories: u64, ops: usize, options: &Options, report: &mut RowRepor
             sizes.push(float(needed as u64));
         }
     }
-    let broken = report.found("invalid");
+    let broken = report.found(engine::Verdict::Invalid);
     report.notes.push(format!(
         "{broken} of {histories} are invalid; in the others, the changed answer is right by chance"
     ));

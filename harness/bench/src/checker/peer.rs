@@ -25,9 +25,10 @@ use std::str::FromStr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use engine::Verdict;
+use frontend::exit::Refusal;
 use runner::report::figures::median;
 use serde::Deserialize;
-use terminal::exit::Refusal;
 
 use super::measure::{Options, TimedCheck};
 use super::typed_history::TypedHistory;
@@ -55,15 +56,15 @@ impl FromStr for Peer {
 /// Its answer for one history.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 struct Answer {
-    verdict: String,
+    verdict: Verdict,
     ms: f64,
 }
 
 /// One history, checked by both.
 #[derive(Clone, Debug)]
 pub(super) struct Compared {
-    pub ours: String,
-    pub theirs: String,
+    pub ours: Verdict,
+    pub theirs: Verdict,
     pub our_ms: f64,
     pub peer_ms: f64,
     /// The peer's time divided by ours.
@@ -121,7 +122,7 @@ impl Peer {
                 theirs.push(self.ask(history, files, options.budget.time)?);
                 ours.push(TimedCheck::of(history, &one));
             }
-            if theirs.last().is_some_and(|answer| answer.verdict == "unknown") {
+            if theirs.last().is_some_and(|answer| answer.verdict == Verdict::Unknown) {
                 break;
             }
         }
@@ -133,7 +134,7 @@ impl Peer {
             our_ms: of(&|our, _| our.ms),
             peer_ms: of(&|_, their| their.ms),
             ratio: of(&|our, their| their.ms / our.ms),
-            ours: ours.last().expect("there was a turn").verdict.word().to_owned(),
+            ours: Verdict::from(&ours.last().expect("there was a turn").verdict),
             theirs: theirs.pop().expect("there was a turn").verdict,
         })
     }
@@ -163,7 +164,7 @@ impl Peer {
             if started.elapsed() > timeout {
                 child.kill().and_then(|()| child.wait()).map_err(said)?;
                 return Ok(Answer {
-                    verdict: "unknown".to_owned(),
+                    verdict: Verdict::Unknown,
                     ms: super::measure::milliseconds(started.elapsed()),
                 });
             }
@@ -178,10 +179,9 @@ impl Peer {
     }
 
     fn parse(&self, text: &str) -> Result<Answer, String> {
-        let known = |answer: &Answer| matches!(answer.verdict.as_str(), "valid" | "invalid" | "unknown");
         let sane = |answer: &Answer| answer.ms.is_finite() && answer.ms >= 0.0;
         let answer = serde_json::from_str(text).ok();
-        answer.filter(|answer| known(answer) && sane(answer)).ok_or_else(|| {
+        answer.filter(sane).ok_or_else(|| {
             let begins: String = text.trim().chars().take(80).collect();
             format!(
                 "{} printed `{begins}`, which is not a result such as {{\"verdict\": \"valid\", \"ms\": 1.25}}",
@@ -205,7 +205,7 @@ mod tests {
     fn answer_has_a_verdict_and_a_time() {
         let peer: Peer = "other=/bin/other".parse().expect("a valid peer");
         let good = peer.parse("{\"verdict\": \"invalid\", \"ms\": 2, \"more\": true}\n");
-        assert_eq!(good, Ok(Answer { verdict: "invalid".to_owned(), ms: 2.0 }));
+        assert_eq!(good, Ok(Answer { verdict: Verdict::Invalid, ms: 2.0 }));
         for wrong in [
             "",
             "yes",

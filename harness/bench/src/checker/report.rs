@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use checker::By;
+use engine::Verdict;
 use serde::{Deserialize, Serialize};
 
 /// The results of one row.
@@ -50,8 +51,8 @@ impl RowReport {
     }
 
     /// The number of histories with this verdict.
-    pub(super) fn found(&self, word: &str) -> usize {
-        self.verdicts.get(word).copied().unwrap_or(0)
+    pub(super) fn found(&self, verdict: Verdict) -> usize {
+        self.verdicts.get(verdict.word()).copied().unwrap_or(0)
     }
 
     pub(super) fn figure(&mut self, name: &str, value: f64, unit: &str, target: Option<f64>) {

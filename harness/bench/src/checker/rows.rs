@@ -2,6 +2,7 @@
 
 use checker::Why;
 use checker::generate::{Plan, Planted, Values, WrongValue};
+use engine::Verdict;
 
 use super::typed_history::DataType;
 
@@ -44,10 +45,10 @@ pub(super) enum Expected {
 
 impl Expected {
     /// Whether a verdict may be right. `unknown` is never wrong.
-    pub(super) fn allows(self, word: &str) -> bool {
+    pub(super) fn allows(self, verdict: Verdict) -> bool {
         match self {
-            Expected::Valid => word != "invalid",
-            Expected::Invalid => word != "valid",
+            Expected::Valid => verdict != Verdict::Invalid,
+            Expected::Invalid => verdict != Verdict::Valid,
             Expected::Either => true,
         }
     }
@@ -220,8 +221,8 @@ mod tests {
 
     #[test]
     fn only_the_opposite_verdict_is_wrong() {
-        assert!(Expected::Valid.allows("valid") && Expected::Valid.allows("unknown"));
-        assert!(!Expected::Valid.allows("invalid") && !Expected::Invalid.allows("valid"));
-        assert!(Expected::Either.allows("valid") && Expected::Either.allows("invalid"));
+        assert!(Expected::Valid.allows(Verdict::Valid) && Expected::Valid.allows(Verdict::Unknown));
+        assert!(!Expected::Valid.allows(Verdict::Invalid) && !Expected::Invalid.allows(Verdict::Valid));
+        assert!(Expected::Either.allows(Verdict::Valid) && Expected::Either.allows(Verdict::Invalid));
     }
 }

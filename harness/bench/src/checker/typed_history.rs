@@ -5,8 +5,8 @@ use std::path::Path;
 
 use checker::generate::Plan;
 use checker::{Budget, Checker, Setup, Verdict, kv, log, mutex, register};
+use frontend::exit::Refusal;
 use history::{History, MutexDone, MutexOp, Operation, Process, WriteError, Writer, write_porcupine};
-use terminal::exit::Refusal;
 use terminal::source::{FormatArg, Model, SemanticsArg, Source};
 
 /// The data type of a generated history.

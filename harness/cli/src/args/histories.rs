@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use terminal::build_server::BuildServer;
-use terminal::flags::in_seconds;
+use frontend::Output;
+use frontend::flags::in_seconds;
 use terminal::source::{FormatArg, Model, SemanticsArg, UnitArg};
 use transactions::Level;
 use workload::registry::Flag;
@@ -28,7 +28,7 @@ pub(crate) struct CheckArgs {
     #[arg(value_name = "FILE", required = true)]
     pub(crate) files: Vec<PathBuf>,
 
-    /// Data type to check against [see: harness list]
+    /// Data type to check against [see: harness list models]
     #[arg(long = "model", value_name = "MODEL", value_parser = super::registered::models(), default_value = "auto")]
     pub(crate) model_name: String,
 
@@ -88,15 +88,11 @@ pub(crate) struct CheckArgs {
     pub(crate) threads: Option<usize>,
 
     /// Write an HTML report for a single history. An existing file is overwritten only if harness wrote it
-    #[arg(long, value_name = "PAGE")]
+    #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
 
     #[command(flatten)]
-    pub(crate) build_server: BuildServer,
-
-    /// Print the result as one JSON object, with no other text on standard output
-    #[arg(long)]
-    pub(crate) json: bool,
+    pub(crate) output: Output,
 }
 
 impl CheckArgs {

@@ -2,9 +2,9 @@
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum as _};
+use frontend::flags::in_seconds;
 use itertools::Itertools as _;
 use runner::{NetworkKind, registry};
-use terminal::flags::in_seconds;
 use terminal::source::{Model, workloads_without_model};
 use transactions::Isolation;
 use workload::registry::{Flag, Form, flags};

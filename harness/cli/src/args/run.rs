@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use parts::PartArgs;
+use frontend::crash_model::CrashModelArgs;
+use frontend::flags::in_seconds;
+use frontend::formats;
+use frontend::series::PartArgs;
 use runner::{Keep, NetworkKind, Reads};
-use terminal::build_server::BuildServer;
-use terminal::crash_model::CrashModelArgs;
-use terminal::flags::in_seconds;
 use transactions::Isolation;
 
 use super::registered::{Expected, WorkloadFlags, network};
@@ -28,7 +28,7 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "N", conflicts_with = "part", value_parser = seed, allow_negative_numbers = true)]
     pub(crate) seed: Option<u64>,
 
-    /// Run once for each seed from A (inclusive) to B (exclusive), and return the worst verdict
+    /// Run once for each seed from A (inclusive) to B (exclusive); valid only if every run is
     #[arg(long, value_name = "A..B", conflicts_with = "seed", allow_hyphen_values = true)]
     pub(crate) seeds: Option<String>,
 
@@ -37,15 +37,12 @@ pub(crate) struct RunArgs {
 
     /// Smoke-test a new system file or client program: start the nodes, run ops for a few seconds without
     /// faults, and report which kinds of op work
-    #[arg(long, conflicts_with_all = ["seeds", "part", "junit", "summary", "json"])]
+    #[arg(long, conflicts_with_all = ["seeds", "part", "json"], conflicts_with_all = formats::flags())]
     pub(crate) check: bool,
 
-    #[command(flatten)]
-    pub(crate) build_server: BuildServer,
-
-    /// Duration of each fault, and of the fault-free period after it, in seconds. With this flag, faults do
+    /// Duration of each fault, and of the fault-free period after it, in seconds; one number sets both. With this flag, faults do
     /// not wait for a failover [default: 5,5]
-    #[arg(long, value_name = "ON,OFF")]
+    #[arg(long, value_name = "ON[,OFF]")]
     pub(crate) interval: Option<String>,
 
     /// What happens to unsynced writes when a node is killed
@@ -106,7 +103,7 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "URL")]
     pub(crate) toxiproxy: Option<String>,
 
-    /// Set an option of the system, such as sync=on [see: harness list], or pass a flag to its nodes, such as
+    /// Set an option of the system, such as sync=on [see: harness list options], or pass a flag to its nodes, such as
     /// election-timeout=300. A prefix selects a role or a node, as in n1:sync-delay=80; repeatable
     #[arg(long = "set", value_name = "FLAG=VALUE", value_parser = setting)]
     pub(crate) settings: Vec<(String, String)>,

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use parts::PartArgs;
-use terminal::flags::in_seconds;
+use frontend::flags::in_seconds;
+use frontend::series::PartArgs;
 
 use crate::common::Common;
 
@@ -16,7 +16,6 @@ use crate::common::Common;
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
-           A sweep of 100 runs or more is also unknown if a requested fault never had an effect.
 Example:   harness sim --workload cas-register --nemesis all --seeds 0..1000"
 )]
 pub(crate) struct SimArgs {
@@ -37,6 +36,10 @@ pub(crate) struct SimArgs {
     ])]
     pub(crate) replay: Option<PathBuf>,
 
+    /// Report a failure as it is, without minimizing it
+    #[arg(long)]
+    pub(crate) no_shrink: bool,
+
     /// Print the trace of the run to standard error; needs a single seed or --replay
     #[arg(long, conflicts_with = "part")]
     pub(crate) trace: bool,
@@ -49,7 +52,7 @@ pub(crate) struct SimArgs {
 #[cfg(not(feature = "full"))]
 impl SimArgs {
     /// Refuses what is certainly wrong, before the rest of the program is built.
-    pub(crate) fn check(&self) -> Result<(), terminal::exit::Refusal> {
+    pub(crate) fn check(&self) -> Result<(), frontend::exit::Refusal> {
         crate::common::seeds(&self.seeds)?;
         self.common.workload()?;
         self.common.schedule()?;
@@ -82,7 +85,7 @@ pub(crate) struct ModelArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) profile: Vec<String>,
 
-    /// Enable a known bug in the nodes, by name or number; repeatable [see: harness list]
+    /// Enable a known bug in the nodes, by name or number; repeatable [see: harness list bugs]
     #[arg(long, value_name = "NAME")]
     pub(crate) bug: Vec<String>,
 

@@ -8,10 +8,10 @@ use checker::draw::html;
 use checker::draw::html::RunSummary;
 use checker::proof::unproven;
 use checker::{Assessment, Budget, By, Caveat, Checker, Fates, TimeUse, Verdict, Witness};
+use frontend::exit::Refusal;
+use frontend::flags::quote;
 use history::{Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn};
 use serde_json::Value;
-use terminal::exit::Refusal;
-use terminal::flags::quote;
 use terminal::source::{self, Remarks, RunRecord, Source};
 use terminal::{overwrite, threads};
 
@@ -38,9 +38,9 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// The verdict as a word.
-    pub(super) fn word(&self) -> &'static str {
-        if self.unproven.is_some() { "unknown" } else { self.verdict.word() }
+    /// The verdict, which is unknown if the history proves nothing.
+    pub(super) fn earned(&self) -> engine::Verdict {
+        if self.unproven.is_some() { engine::Verdict::Unknown } else { (&self.verdict).into() }
     }
 
     /// For a history that was checked as a whole.
@@ -253,8 +253,8 @@ fn write_page<O: Operation>(
 ) -> Result<(), Refusal> {
     let (verdict, reason) = report::summary(found, run);
     let said = run.map(|run| run.summary.clone()).unwrap_or_default();
-    let (verdict, reason) = (verdict.to_owned(), reason.map(str::to_owned));
-    let summary = RunSummary { verdict, reason, remarks, ..said };
+    let reason = reason.map(str::to_owned);
+    let summary = RunSummary { verdict: verdict.to_string(), reason, remarks, ..said };
     let text =
         html::run_page_with_fates(&path.display().to_string(), history, &found.verdict, &summary, fates);
     let text = text + overwrite::PAGE;

@@ -5,8 +5,8 @@
 use std::path::Path;
 
 use checker::{Assessment, TimeUse, Verdict};
+use frontend::exit::Refusal;
 use history::{FINAL_READ, History, Operation, TimeUnit, printable};
-use terminal::exit::Refusal;
 use terminal::source::{self, Model, Remarks};
 
 use super::found::the_model;
@@ -56,9 +56,9 @@ pub(super) fn require_times(
 }
 
 /// The verdict as the user will see it.
-fn word(assessment: &Assessment) -> &'static str {
+fn earned(assessment: &Assessment) -> engine::Verdict {
     let is_unchecked = matches!(assessment.verdict, Verdict::Valid { .. }) && assessment.caveat.is_some();
-    if is_unchecked { "unknown" } else { assessment.verdict.word() }
+    if is_unchecked { engine::Verdict::Unknown } else { (&assessment.verdict).into() }
 }
 
 /// A copy of the history in which every time is changed.
@@ -88,11 +88,11 @@ pub(super) fn require_same_verdict<O: Operation>(
             u128::from(time) * u128::from(other.nanoseconds()) / u128::from(guessed.nanoseconds());
         u64::try_from(converted).unwrap_or(u64::MAX)
     });
-    if word(&assess(&history)) == word(assessment) {
+    if earned(&assess(&history)) == earned(assessment) {
         return Ok(());
     }
     // The first remark on a valid history names the durations that the model has assumed.
-    let assumed = assessment.remarks.first().filter(|_| word(assessment) == "valid");
+    let assumed = assessment.remarks.first().filter(|_| earned(assessment) == engine::Verdict::Valid);
     let notes = assumed.map(|remark| format!("; {remark}"));
     Err(source::refuse(path, itertools::chain([ask_for_unit((guessed, other))], notes).collect::<String>()))
 }

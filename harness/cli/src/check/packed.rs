@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use checker::proof::{Excerpt, unproven};
 use checker::{Budget, Checker as _};
+use frontend::exit::Refusal;
 use history::{History, Txn};
-use terminal::exit::Refusal;
 use terminal::source::Source;
 use transactions::{Check, Packed};
 

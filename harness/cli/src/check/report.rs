@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use checker::{By, Verdict};
+use frontend::flags::{count, quote};
+use frontend::render::Lines;
 use history::{Format, Reading};
 use serde_json::{Value, json};
-use terminal::flags::{count, quote};
-use terminal::render::Lines;
 use terminal::source::RunRecord;
 use transactions::Level;
 
@@ -33,7 +33,7 @@ pub(super) struct Checked {
 
 impl Checked {
     /// The verdict. For the folder of a run, the findings of the run count as well.
-    pub(super) fn word(&self) -> &str {
+    pub(super) fn verdict(&self) -> engine::Verdict {
         summary(&self.found, self.run.as_ref()).0
     }
 
@@ -50,28 +50,31 @@ impl Checked {
 
     /// Remarks that belong to the verdict.
     fn notes(&self) -> Vec<String> {
-        let run = self.run.as_ref().and_then(|run| run_note(run, self.found.word()));
+        let run = self.run.as_ref().and_then(|run| run_note(run, self.found.earned()));
         self.found.notes.iter().chain(&self.found.unproven).cloned().chain(run).collect()
     }
 }
 
-/// The verdict as a word, and its reason if it is not the evidence in the history.
-pub(super) fn summary<'a>(found: &'a Findings, run: Option<&'a RunRecord>) -> (&'a str, Option<&'a str>) {
-    let history = found.word();
-    let own = run.filter(|run| run.names_folder && history != "invalid");
-    match own.and_then(|run| Some((run.own_verdict()?, run.reason.as_deref()))) {
+/// The verdict, and its reason if it is not the evidence in the history.
+pub(super) fn summary<'a>(
+    found: &'a Findings,
+    run: Option<&'a RunRecord>,
+) -> (engine::Verdict, Option<&'a str>) {
+    let history = found.earned();
+    let own = run.filter(|run| run.names_folder && history != engine::Verdict::Invalid);
+    match own.and_then(|run| Some((engine::Verdict::of_word(run.own_verdict()?), run.reason.as_deref()))) {
         Some(own) => own,
         None => (history, found.unproven.as_deref()),
     }
 }
 
 /// A remark if the run that recorded the history has another verdict than the history alone.
-fn run_note(run: &RunRecord, history: &str) -> Option<String> {
-    let RunRecord { verdict, reason, .. } = run;
+fn run_note(run: &RunRecord, history: engine::Verdict) -> Option<String> {
+    let verdict = engine::Verdict::of_word(&run.verdict);
     if run.own_verdict().is_none() && verdict == history {
         return None;
     }
-    let why = reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
+    let why = run.reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
     Some(format!("the run itself was {verdict}{why}; its history alone is {history}"))
 }
 
@@ -117,7 +120,7 @@ pub(super) fn text(name: &str, checked: &Checked) -> String {
     if let Some(page) = &checked.page {
         out.add(format_args!("page: {}", quote(&page.to_string_lossy())));
     }
-    out.add(format_args!("verdict: {}", checked.word()));
+    out.add(format_args!("verdict: {}", checked.verdict()));
     out.to_string()
 }
 
@@ -171,12 +174,12 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
     {
         object.extend(verdict);
         if let Some(reason) = &checked.found.unproven {
-            object.insert("verdict".to_owned(), checked.found.word().into());
+            object.insert("verdict".to_owned(), checked.found.earned().word().into());
             object.insert("reason".to_owned(), reason.as_str().into());
         }
         if let Some(run) = &checked.run {
-            object.insert("verdict".to_owned(), checked.word().into());
-            object.insert("history".to_owned(), checked.found.word().into());
+            object.insert("verdict".to_owned(), checked.verdict().word().into());
+            object.insert("history".to_owned(), checked.found.earned().word().into());
             object.insert("run".to_owned(), json!({ "verdict": run.verdict, "reason": run.reason }));
         }
     }

@@ -1,11 +1,11 @@
 //! The core of the cache, for `harness model`.
 
+use frontend::bugs;
+use frontend::exit::Refusal;
+use frontend::flags::unknown;
 use itertools::Itertools as _;
 use model::cache_model::{self, Ask, CI, CacheModel, DEEP, Profile};
 use model::{Figures, Limits, Step, Verdict};
-use terminal::bugs;
-use terminal::exit::Refusal;
-use terminal::flags::unknown;
 
 use super::{Core, SearchResult, Searched, table};
 use crate::args::ModelArgs;

@@ -2,11 +2,11 @@
 
 use std::net::{SocketAddr, TcpListener};
 
+use frontend::bugs;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::unknown;
+use frontend::render;
 use model::{Bounds, Explorer, Figures, Limits, Profile, RaftModel, Verdict};
-use terminal::bugs;
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::unknown;
-use terminal::render;
 
 use super::{Core, SearchResult, Searched, table};
 use crate::args::ModelArgs;

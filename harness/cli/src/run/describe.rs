@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use checker::{Verdict, Writes};
+use frontend::flags::{count, quote};
+use frontend::render::Lines;
 use runner::recorder::Counts;
 use runner::report::Sent;
 use runner::system::LeaderSource;
-use runner::{Disk, Plan, Reads, Report, Results};
-use terminal::flags::{count, quote};
-use terminal::render::Lines;
+use runner::{Disk, Plan, Reads, Report};
 use transactions::Isolation;
 use workload::registry::Form;
 
@@ -55,19 +55,6 @@ pub(super) fn summary_line(report: &Report) -> String {
         out.add_whole(format_args!("  again: {repeat}"));
     }
     out.to_string()
-}
-
-/// The last lines of a series.
-pub(super) fn summary(reports: &[Results], wanted: usize, verdict: &str) -> String {
-    let of = |word: &str| reports.iter().filter(|results| results.report.verdict == word).count();
-    let words = ["valid", "invalid", "unknown"].map(|word| format!("{} {word}", of(word)));
-    let runs = count(reports.len() as u64, "run");
-    let of = if reports.len() < wanted {
-        format!(" of {wanted} (the others were skipped)")
-    } else {
-        String::new()
-    };
-    format!("{runs}{of}: {}\nverdict: {verdict}\n", words.join(", "))
 }
 
 fn conditions(plan: &Plan, settings: &Settings) -> String {

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use frontend::exit::Refusal;
+use frontend::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use itertools::Itertools as _;
 use nemesis::{Kind, Kinds, Rhythm, Targets, UnknownFault};
 use runner::plan::{MOST_CLIENTS, MOST_NODES};
 use runner::system::{Layout, System, catalogue};
 use runner::{Disk, Overrides, Plan};
-use terminal::exit::Refusal;
-use terminal::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use transactions::Isolation;
 use workload::registry::{Choice, Flag};
 
@@ -247,8 +247,8 @@ fn faults(text: &str, system: &dyn System, layout: &Layout) -> Result<(Kinds, Ki
 fn rhythm(text: &str) -> Result<Rhythm, Refusal> {
     let parse =
         |part: &str| in_seconds(part).ok().and_then(|value| seconds("--interval", value, LONGEST).ok());
-    let both = text.split_once(',').and_then(|(on, off)| Some((parse(on)?, parse(off)?)));
-    match both {
+    let (on, off) = text.split_once(',').unwrap_or((text, text));
+    match parse(on).zip(parse(off)) {
         Some((on, off)) => Ok(Rhythm { on, off, ..Rhythm::default() }),
         None => Err(Refusal::wrong(format_args!(
             "--interval {text}: expected the seconds with and without a fault, such as 5,5"
@@ -265,7 +265,7 @@ mod tests {
 
     use super::*;
     use crate::args::Command as Asked;
-    use crate::run::with_seed;
+    use crate::run::series::with_seed;
 
     fn planned(words: &[String]) -> Plan {
         match Harness::try_parse_from(words).unwrap().command {

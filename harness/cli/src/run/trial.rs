@@ -10,12 +10,12 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::time::Duration;
 
+use frontend::exit::Exit;
+use frontend::flags::count;
 use history::printable;
 use nemesis::Kinds;
 use runner::{Keep, Plan, Results};
 use serde_json::Value;
-use terminal::exit::Exit;
-use terminal::flags::count;
 use workload::application::{Finding, Ruling};
 use workload::registry::Choice;
 

@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use frontend::exit::Refusal;
+use frontend::flags::{count, of, quote, writable_folder};
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
 use sim::{Plan, SweepResult, System};
 use suite::simulated::{command, only};
-use terminal::exit::Refusal;
-use terminal::flags::{count, of, quote, writable_folder};
 
 use crate::args::SimArgs;
 use crate::common::{Common, left_out_of_all, seeds};
@@ -34,6 +34,7 @@ pub(super) struct Arguments {
     pub(super) schedule: Option<PathBuf>,
     pub(super) out: PathBuf,
     pub(super) trace: bool,
+    pub(super) shrinks: bool,
     /// Whether a fault without effect makes the verdict unknown, however few runs there are.
     pub(super) strict: bool,
 }
@@ -98,6 +99,7 @@ impl Arguments {
             schedule: common.schedule.clone(),
             out: common.out.clone(),
             trace: args.trace,
+            shrinks: !args.no_shrink,
             strict: common.strict,
         })
     }

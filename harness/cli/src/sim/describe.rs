@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use checker::Verdict;
+use frontend::render::Lines;
 use sim::{ReplayFile, RunOutcome, RunResult};
-use terminal::render::Lines;
 
 /// The most lines of a trace that are printed.
 const LINES: usize = 60;

@@ -4,26 +4,34 @@ use std::fmt::Write as _;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
+use engine::{Example, Folder, FolderError};
+use frontend::Board;
+use frontend::exit::Refusal;
+use frontend::flags::{count, program, quote};
+use frontend::render::Lines;
+use frontend::signals::stop_on_signal;
 use history::printable;
 use nemesis::{Schedule, Step};
-use parts::Case;
-use runner::folder::Folder;
 use serde_json::{Value, json};
-use sim::{RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
+use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
 use suite::simulated::{faults_flag, only};
-use terminal::exit::Refusal;
-use terminal::flags::{count, program, quote};
-use terminal::live::Board;
-use terminal::render::Lines;
-use terminal::signals::stop_on_signal;
 
 use super::arguments::Arguments;
+use super::page::{Context, page};
 use super::{describe, settings};
+
+/// The minimized run in the folder of a failure, and the name that earlier releases gave it.
+const REPLAY_FILE: &str = "replay.json";
+const OLD_REPLAY_FILE: &str = "life.json";
+const TRACE_FILE: &str = "trace.txt";
+const SMALL_TRACE_FILE: &str = "small-trace.txt";
 
 /// What is known of the failure.
 pub(super) struct Failure {
-    pub(super) folder: Folder,
-    pub(super) minimized: Option<Case>,
+    folder: Folder,
+    shrunk: Option<Shrunk>,
+    /// Why the verdict is invalid, in one sentence.
+    pub(super) reason: String,
     pub(super) text: String,
     pub(super) object: Value,
 }
@@ -34,113 +42,127 @@ pub(super) fn investigate(
     out: &Path,
     seed: u64,
     result: &RunResult,
-    board: &Board,
 ) -> Result<Failure, Refusal> {
-    let repeat = arguments.command_for(only(seed));
-    // The run is saved first: minimizing may be interrupted.
-    board.phase(&format!("seed {seed} failed ({}); repeating it with a trace", result.outcome.kind()));
+    let outcome = &result.outcome;
+    let kind = outcome.kind();
+    let board = Board::new();
+
+    // The run is saved first, since minimizing may be interrupted.
+    board.phase(&format!("seed {seed} failed ({kind}); repeating it with a trace"));
     let recorded = arguments.plan.record(seed, RunOptions::traced().until(stop_on_signal()));
     let folder = save(arguments, out, seed, &recorded)?;
-    let (kind, kept) = (result.outcome.kind(), folder.path().display());
-    board.phase(&format!("seed {seed} failed ({kind}); saved in {kept}, minimizing it"));
-    let mut seen = |ops, faults, out_of_budget| {
-        let left = format!("{} and {} left", count(ops as u64, "op"), count(faults as u64, "fault"));
-        board.state(|| format!("{left}, after {}", count(out_of_budget, "event")));
-    };
-    let shrunk = arguments.plan.shrink(seed, &mut seen, stop_on_signal());
-    if let Ok(shrunk) = &shrunk {
-        save_shrunk(&folder, shrunk)?;
-        board.phase(&format!("seed {seed}: minimized case saved in {kept}; exporting it as a script"));
-    }
-    let script = shrunk.as_ref().ok().map(|shrunk| shrunk.script(stop_on_signal()));
-    if let Some(Ok(script)) = &script {
-        folder.write("script.txt", script).map_err(|error| refusal(&error))?;
-    }
-    board.end();
-    let path = |name: &str| folder.file(name).to_string_lossy().into_owned();
-    let replay_file = quote(&path(REPLAY_FILE));
-    let again = format!("{} sim --replay {replay_file}", program());
-
-    let outcome = &result.outcome;
-    let mut headline = Lines::default();
-    headline.add(format_args!("seed {seed} failed ({}): {outcome}", outcome.kind()));
-    let mut text = format!("\n{headline}");
-    let original = (result.counts.all(), result.faults.len());
-    let details = match &shrunk {
-        Ok(Shrunk { ops, faults, stopped: true, .. }) if (*ops as u64, *faults) == original => format!(
-            "\nnot minimized: stopped before anything could be removed\n{}",
-            describe_events(&recorded.result, &path("trace.txt"))
-        ),
-        Ok(Shrunk { file, recorded, ops, faults, stopped, out_of_budget, .. }) => {
-            let (ops, faults) = (count(*ops as u64, "op"), count(*faults as u64, "fault"));
-            let (ops_text, faults_text) = (describe::ops(file), describe::faults(&recorded.result));
-            let settings_text = settings::describe(&file.settings);
-            let stopped = match (stopped, out_of_budget) {
-                (true, _) => " (stopped early, so it may not be minimal)",
-                (_, true) => " (the search ended at its limit, so it may not be minimal)",
-                _ => "",
-            };
-            let other = explain_seed(seed, file.seed);
-            let left = ops_text + &faults_text + &settings_text;
-            let colon = if left.is_empty() { "" } else { ":" };
-            format!(
-                "\nminimized to {ops} and {faults}{stopped}{colon}\n{left}{other}{}",
-                describe_events(&recorded.result, &path("small-trace.txt"))
-            )
-        }
-        Err(why) => {
-            format!("\nnot minimized: {why}\n{}", describe_events(&recorded.result, &path("trace.txt")))
-        }
-    };
-    text.push_str(&details);
-    let _ = writeln!(text, "\nfolder: {}", printable(&folder.path().to_string_lossy()));
-    if shrunk.is_ok() {
-        let _ = writeln!(text, "repeat the minimized run: {again}");
-    }
-    match &script {
-        Some(Ok(script)) => {
-            let _ = writeln!(text, "as a Raft script: {} script {}", program(), quote(&path("script.txt")));
-            if let Ok(shrunk) = &shrunk
-                && !script.contains(&shrunk.recorded.result.outcome.to_string())
-            {
-                let _ = writeln!(text, "the script violates the same property in another way");
-            }
+    let attempt = if arguments.shrinks { Some(shrink(arguments, seed, &folder, &board)?) } else { None };
+    let (shrunk, details) = match attempt {
+        Some(Ok(shrunk)) => {
+            let details = describe_shrunk(&shrunk, seed, &recorded.result, &folder);
+            (Some(shrunk), details)
         }
         Some(Err(why)) => {
-            let _ = writeln!(text, "no script: {why}");
+            (None, format!("not minimized: {why}\n{}", describe_events(&recorded.result, &folder)))
         }
-        None => {}
+        None => (None, describe_events(&recorded.result, &folder)),
+    };
+    let script_lines = shrunk.as_ref().map(|shrunk| export_script(shrunk, &folder, &board)).transpose()?;
+    board.end();
+
+    // The page shows the smallest run that is known.
+    let repeat = arguments.command_for(only(seed));
+    let replay = format!("{} sim --replay {}", program(), quoted_path(&folder, REPLAY_FILE));
+    let context = Context {
+        title: format!("{}, {}, seed {seed}, simulated", arguments.plan.system(), arguments.plan.workload),
+        cause: &shrunk.as_ref().map_or_else(|| describe::faults(result), cause),
+        is_minimized: shrunk.is_some(),
+        trace_file: if shrunk.is_some() { SMALL_TRACE_FILE } else { TRACE_FILE },
+        repeat: if shrunk.is_some() { &replay } else { &repeat },
+    };
+    let shown = shrunk.as_ref().map_or(&recorded, |shrunk| &shrunk.recorded);
+    folder.write(Folder::PAGE, page(shown, &context).map_err(Refusal::broken)?)?;
+
+    let reason = format!("seed {seed} failed ({kind}): {outcome}");
+    let mut headline = Lines::default();
+    headline.add(&reason);
+    let mut text = format!("\n{headline}\n{details}");
+    let _ = writeln!(text, "\nfolder: {}", printable(&folder.path().to_string_lossy()));
+    let _ = writeln!(text, "page: {}", quoted_path(&folder, Folder::PAGE));
+    if let Some(script_lines) = script_lines {
+        let _ = write!(text, "repeat the minimized run: {replay}\n{script_lines}");
     }
-    let minimized = shrunk.as_ref().ok().map(|shrunk| case_of(shrunk, seed, &repeat));
-    let shrunk = shrunk.as_ref().ok().map(|shrunk| object_of(shrunk, &folder, &again));
     let object = json!({
         "seed": seed,
-        "kind": outcome.kind().to_string(),
-        "sort": outcome.kind().to_string(),
+        "kind": kind.to_string(),
+        "sort": kind.to_string(),
         "sentence": outcome.to_string(),
         "witness": witness(result),
         "ops": result.counts.all(),
         "faults": result.faults.len(),
         "folder": folder.path(),
         "repeat": repeat,
-        "shrunk": shrunk,
+        "shrunk": shrunk.as_ref().map(|shrunk| object_of(shrunk, &folder, &replay)),
     });
-    Ok(Failure { folder, minimized, text, object })
+    Ok(Failure { folder, shrunk, reason, text, object })
 }
 
-fn case_of(Shrunk { file, recorded, ops, faults, .. }: &Shrunk, seed: u64, repeat: &str) -> Case {
-    Case {
-        seed,
-        sentence: recorded.result.outcome.to_string(),
-        ops: *ops as u64,
-        faults: *faults as u64,
-        minimized: true,
-        evidence: describe::ops(file)
-            + &describe::faults(&recorded.result)
-            + &settings::describe(&file.settings),
-        repeat: repeat.to_owned(),
-        folder: None,
+/// Minimizes the run of a seed, and saves the result.
+fn shrink(
+    arguments: &Arguments,
+    seed: u64,
+    folder: &Folder,
+    board: &Board,
+) -> Result<Result<Shrunk, NotShrunk>, Refusal> {
+    board.phase(&format!("seed {seed}: saved in {}, minimizing it", folder.path().display()));
+    let mut progress = |ops, faults, events| {
+        let left = format!("{} and {} left", count(ops as u64, "op"), count(faults as u64, "fault"));
+        board.state(|| format!("{left}, after {}", count(events, "event")));
+    };
+    let shrunk = arguments.plan.shrink(seed, &mut progress, stop_on_signal());
+    shrunk.iter().try_for_each(|shrunk| save_shrunk(folder, shrunk))?;
+    Ok(shrunk)
+}
+
+/// Saves a minimized run as a Raft script if it can be one, and returns the lines that say so.
+fn export_script(shrunk: &Shrunk, folder: &Folder, board: &Board) -> Result<String, Refusal> {
+    board.phase(&format!("minimized case saved in {}; exporting it as a script", folder.path().display()));
+    let script = match shrunk.script(stop_on_signal()) {
+        Ok(script) => script,
+        Err(why) => return Ok(format!("no script: {why}\n")),
+    };
+    folder.write("script.txt", &script)?;
+    let mut lines = format!("as a Raft script: {} script {}\n", program(), quoted_path(folder, "script.txt"));
+    if !script.contains(&shrunk.recorded.result.outcome.to_string()) {
+        lines.push_str("the script violates the same property in another way\n");
     }
+    Ok(lines)
+}
+
+fn describe_shrunk(shrunk: &Shrunk, seed: u64, original: &RunResult, folder: &Folder) -> String {
+    let Shrunk { file, recorded, ops, faults, stopped, out_of_budget, .. } = shrunk;
+    if *stopped && *ops as u64 == original.counts.all() && *faults == original.faults.len() {
+        let events = describe_events(original, folder);
+        return format!("not minimized: stopped before anything could be removed\n{events}");
+    }
+    let limit = match (stopped, out_of_budget) {
+        (true, _) => " (stopped early, so it may not be minimal)",
+        (_, true) => " (the search ended at its limit, so it may not be minimal)",
+        _ => "",
+    };
+    let cause = cause(shrunk);
+    let colon = if cause.is_empty() { "" } else { ":" };
+    format!(
+        "minimized to {} and {}{limit}{colon}\n{cause}{}{}",
+        count(*ops as u64, "op"),
+        count(*faults as u64, "fault"),
+        explain_seed(seed, file.seed),
+        describe_trace(&recorded.result, &folder.file(SMALL_TRACE_FILE))
+    )
+}
+
+/// The ops, faults and unusual settings that are left.
+fn cause(Shrunk { file, recorded, .. }: &Shrunk) -> String {
+    describe::ops(file) + &describe::faults(&recorded.result) + &settings::describe(&file.settings)
+}
+
+fn quoted_path(folder: &Folder, name: &str) -> String {
+    quote(&folder.file(name).to_string_lossy())
 }
 
 fn object_of(Shrunk { file, recorded, ops, faults, .. }: &Shrunk, folder: &Folder, again: &str) -> Value {
@@ -172,15 +194,21 @@ fn explain_seed(seed: u64, shrunk: u64) -> String {
 }
 
 impl Failure {
-    /// Why the verdict is invalid, in one sentence.
-    pub(super) fn reason(&self) -> String {
-        let said = |field: &str| self.object[field].as_str().unwrap_or_default().to_owned();
-        format!("seed {} failed ({}): {}", self.object["seed"], said("sort"), said("sentence"))
+    /// Gives the example of this failure its folder, and the minimized run.
+    pub(super) fn describe_in(&self, example: &mut Example) {
+        example.folder = Some(self.folder.path().to_owned());
+        if let Some(shrunk) = &self.shrunk {
+            example.sentence = shrunk.recorded.result.outcome.to_string();
+            example.ops = shrunk.ops as u64;
+            example.faults = shrunk.faults as u64;
+            example.minimized = true;
+            example.evidence = cause(shrunk);
+        }
     }
 
     /// Saves the results of the whole sweep in the folder of the failure.
     pub(super) fn save(&self, results: &Value) -> Result<(), Refusal> {
-        self.folder.write_json("results.json", results).map_err(Refusal::broken)
+        Ok(self.folder.write_json(Folder::RESULTS, results)?)
     }
 }
 
@@ -191,48 +219,40 @@ fn witness(result: &RunResult) -> Value {
     }
 }
 
-fn describe_events(result: &RunResult, original: &str) -> String {
-    let trace = describe::trace(result.trace.as_deref().unwrap_or_default(), original);
+/// The end of a run that was not minimized.
+fn describe_events(result: &RunResult, folder: &Folder) -> String {
+    describe_trace(result, &folder.file(TRACE_FILE))
+}
+
+fn describe_trace(result: &RunResult, file: &Path) -> String {
+    let trace = describe::trace(result.trace.as_deref().unwrap_or_default(), &file.to_string_lossy());
     format!("what happened:\n{trace}\n{}", describe::outcome(&result.outcome))
 }
 
-fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) -> Result<Folder, Refusal> {
+fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) -> Result<Folder, FolderError> {
     let faults = match &arguments.schedule {
         Some(_) => "schedule".to_owned(),
         None => faults_flag(&arguments.kinds).replace(',', "+"),
     };
     let group = format!("sim-{}-{}-{faults}", arguments.plan.system(), arguments.plan.workload);
-    let write = || {
-        let folder = Folder::named(out, &group, &seed.to_string())?;
-        folder.write("history.jsonl", &recorded.history)?;
-        let steps: Vec<Step> = recorded.result.faults.iter().cloned().map(Step::from).collect();
-        let schedule = Schedule::from(steps).to_toml().replacen("harness run", "harness sim", 1);
-        folder.write("schedule.toml", schedule)?;
-        folder.write("trace.txt", recorded.result.trace.as_deref().unwrap_or_default())?;
-        Ok(folder)
-    };
-    write().map_err(|error| refusal(&error))
+    let folder = Folder::of_run(out, &group, &seed.to_string())?;
+    folder.write("history.jsonl", &recorded.history)?;
+    let steps: Vec<Step> = recorded.result.faults.iter().cloned().map(Step::from).collect();
+    folder.write("schedule.toml", for_simulator(&Schedule::from(steps).to_toml()))?;
+    folder.write(TRACE_FILE, recorded.result.trace.as_deref().unwrap_or_default())?;
+    Ok(folder)
 }
-
-/// The minimized run in the folder of a failure, and the name that earlier releases gave it.
-const REPLAY_FILE: &str = "replay.json";
-const OLD_REPLAY_FILE: &str = "life.json";
 
 /// Saves the minimized run beside the original one.
 fn save_shrunk(folder: &Folder, shrunk: &Shrunk) -> Result<(), Refusal> {
-    let write = || {
-        folder.write("small-trace.txt", shrunk.recorded.result.trace.as_deref().unwrap_or_default())?;
-        folder.write(
-            "small-schedule.toml",
-            shrunk.file.schedule.join("\n").replacen("harness run", "harness sim", 1) + "\n",
-        )?;
-        folder.write(REPLAY_FILE, shrunk.file.to_json())?;
-        folder.write("small-history.jsonl", &shrunk.recorded.history)
-    };
-    write().map_err(|error| refusal(&error))?;
+    folder.write(SMALL_TRACE_FILE, shrunk.recorded.result.trace.as_deref().unwrap_or_default())?;
+    folder.write("small-schedule.toml", for_simulator(&shrunk.file.schedule.join("\n")) + "\n")?;
+    folder.write(REPLAY_FILE, shrunk.file.to_json())?;
+    folder.write("small-history.jsonl", &shrunk.recorded.history)?;
     symlink(REPLAY_FILE, folder.file(OLD_REPLAY_FILE)).map_err(Refusal::broken)
 }
 
-fn refusal(error: &runner::Error) -> Refusal {
-    if error.is_users() { Refusal::wrong(error) } else { Refusal::broken(error) }
+/// The first comment of a schedule names the command that takes it.
+fn for_simulator(schedule: &str) -> String {
+    schedule.replacen("harness run", "harness sim", 1)
 }

@@ -4,17 +4,24 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use engine::{Finding, Verdict};
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{count, program, quote};
+use frontend::formats::TestCase;
+use frontend::render;
+use frontend::signals::stop_on_signal;
 use serde_json::{Value, json};
 use sim::{OutcomeKind, ReplayError, ReplayFile, RunOptions, RunOutcome};
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{count, program, quote};
-use terminal::render;
-use terminal::signals::stop_on_signal;
 
-use super::{describe, print_trace, settings};
+use super::{describe, print_trace, series, settings};
 
-/// Repeats the run, and prints its outcome.
-pub(super) fn replay(path: &Path, trace: bool, as_json: bool) -> Result<Exit, Refusal> {
+/// Repeats the run, prints its outcome, and adds its test case.
+pub(super) fn replay(
+    path: &Path,
+    trace: bool,
+    as_json: bool,
+    cases: &mut Vec<TestCase>,
+) -> Result<Exit, Refusal> {
     let name = path.display().to_string();
     let wrong = |why: &ReplayError| {
         // Errors in single fields need no hint: the file is of the right kind.
@@ -34,12 +41,9 @@ pub(super) fn replay(path: &Path, trace: bool, as_json: bool) -> Result<Exit, Re
     }
     let kind = result.outcome.kind();
     let unproven = result.unproven.as_ref().filter(|_| kind == OutcomeKind::Passed);
-    let verdict = match kind {
-        OutcomeKind::Passed if unproven.is_some() => "unknown",
-        OutcomeKind::Passed => "valid",
-        OutcomeKind::Unknown => "unknown",
-        OutcomeKind::Broken | OutcomeKind::Panicked | OutcomeKind::Invalid | OutcomeKind::Stuck => "invalid",
-    };
+    let finding = series::finding(&result);
+    let verdict = finding.as_ref().map_or(Verdict::Valid, Finding::verdict);
+    cases.push(TestCase::new(&name, verdict, &finding.map(|finding| finding.sentence).unwrap_or_default()));
     let repeat = format!("{} sim --replay {}", program(), quote(&name));
     if as_json {
         let witness =
@@ -69,7 +73,7 @@ pub(super) fn replay(path: &Path, trace: bool, as_json: bool) -> Result<Exit, Re
         let text = describe(&file, &result, unproven.is_some());
         render::text(&format!("{text}repeat: {repeat}\n{reason}verdict: {verdict}\n"))?;
     }
-    Ok(Exit::of_verdict(verdict))
+    Ok(verdict.into())
 }
 
 fn describe(file: &ReplayFile, result: &sim::RunResult, is_inconclusive: bool) -> String {

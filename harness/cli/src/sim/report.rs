@@ -1,15 +1,13 @@
 //! The report of a sweep, as text and as JSON.
 
 use std::fmt::Write as _;
-use std::ops::Range;
 use std::time::Duration;
 
+use frontend::series::Summary;
 use serde_json::{Value, json};
 use sim::{NoVerdict, SweepResult};
-use suite::simulated::{no_verdicts, seeds_run};
 
 use super::arguments::Arguments;
-use crate::common::ENOUGH_RUNS;
 
 /// The result of a sweep, and how long it took.
 pub(super) struct Report<'a> {
@@ -25,7 +23,7 @@ pub(super) struct Report<'a> {
 }
 
 /// Virtual seconds per second and core.
-pub(super) fn speed(swept: &SweepResult, took: Duration) -> f64 {
+fn speed(swept: &SweepResult, took: Duration) -> f64 {
     swept.virtual_time().as_secs_f64() / core_seconds(took)
 }
 
@@ -48,7 +46,12 @@ pub(super) fn applies_to(arguments: &Arguments, situation: &str) -> bool {
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn of(arguments: &'a Arguments, swept: &'a SweepResult, took: Duration) -> Report<'a> {
+    pub(super) fn of(
+        arguments: &'a Arguments,
+        swept: &'a SweepResult,
+        took: Duration,
+        summary: &Summary,
+    ) -> Report<'a> {
         let table = &swept.table;
         let without_effect = arguments.kinds.as_slice().iter();
         let without_effect =
@@ -56,13 +59,8 @@ impl<'a> Report<'a> {
         let without_effect: Vec<String> = without_effect.map(ToString::to_string).collect();
         let mut never_met = table.never_met(&[]);
         never_met.retain(|situation| applies_to(arguments, situation));
-        let unknown_reasons = unknown_reasons(arguments, swept, &without_effect);
+        let unknown_reasons = summary.reasons_for_unknown();
         Report { arguments, swept, took, without_effect, never_met, unknown_reasons }
-    }
-
-    /// The verdict if no run failed.
-    pub(super) fn verdict(&self) -> &'static str {
-        if self.unknown_reasons.is_empty() { "valid" } else { "unknown" }
     }
 
     fn micros_per_event(&self) -> f64 {
@@ -193,28 +191,4 @@ impl<'a> Report<'a> {
             "digest": format!("{:016x}", swept.digest),
         })
     }
-}
-
-fn unknown_reasons(arguments: &Arguments, swept: &SweepResult, without_effect: &[String]) -> Vec<String> {
-    let mut unknown_reasons = Vec::new();
-    if swept.stopped {
-        let Range { start, end } = arguments.seeds;
-        let runs = swept.table.runs;
-        let left = end - start - runs;
-        unknown_reasons.push(format!(
-            "stopped early: {} finished; {left} of {} did not",
-            seeds_run(start, runs),
-            end - start
-        ));
-    }
-    unknown_reasons.extend(no_verdicts(swept));
-    if arguments.strict || swept.table.runs >= ENOUGH_RUNS {
-        unknown_reasons
-            .extend(without_effect.iter().map(|kind| format!("not tested: {kind} had no effect in any run")));
-    }
-    if swept.conclusive == 0 && swept.failed.is_none() {
-        unknown_reasons
-            .extend(swept.unproven.iter().map(|why| format!("no run could have shown a violation: {why}")));
-    }
-    unknown_reasons
 }

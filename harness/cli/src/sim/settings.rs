@@ -5,9 +5,9 @@
 
 use std::fmt::Write as _;
 
+use frontend::flags::count;
 use nemesis::Span;
 use sim::{LinkDelay, OperatorRequest, Settings};
-use terminal::flags::count;
 
 /// One line with all settings that are not plain; empty if there are none.
 pub(super) fn describe(settings: &Settings) -> String {

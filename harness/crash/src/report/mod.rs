@@ -8,11 +8,11 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use runner::folder::Folder;
+use engine::{Folder, Verdict};
+use frontend::exit::Refusal;
+use frontend::flags::quote;
+use frontend::render::without_controls;
 use serde::Serialize;
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::quote;
-use terminal::render::without_controls;
 
 pub(crate) use self::text::announcement;
 use self::trace::Row;
@@ -43,7 +43,7 @@ pub(crate) struct Finding {
 
 #[derive(Serialize)]
 pub(crate) struct Report {
-    pub(crate) verdict: &'static str,
+    pub(crate) verdict: Verdict,
     pub(crate) reason: Option<String>,
     seed: u64,
     program: String,
@@ -121,7 +121,7 @@ impl Report {
             Failure::new(finding, settings, recorded, folder.join(format!("failure-{number}")))
         };
         Report {
-            verdict: verdict.verdict(),
+            verdict,
             reason,
             seed: settings.seed,
             program: settings.program_line(),
@@ -144,7 +144,7 @@ impl Report {
     }
 
     pub(crate) fn page_path(&self) -> PathBuf {
-        self.folder.join("report.html")
+        self.folder.join(Folder::PAGE)
     }
 
     /// Writes the files of the run, and the state of each failure as it was before the check.
@@ -172,12 +172,12 @@ impl Report {
             ("ops.txt", ops.as_bytes()),
             ("stdout", &recorded.output),
             ("stderr", recorded.errors.as_bytes()),
-            ("report.html", page.as_bytes()),
+            (Folder::PAGE, page.as_bytes()),
         ];
         for (name, content) in files {
-            folder.write(name, content).map_err(Refusal::broken)?;
+            folder.write(name, content)?;
         }
-        folder.write_json("results.json", self).map_err(Refusal::broken)
+        Ok(folder.write_json(Folder::RESULTS, self)?)
     }
 
     /// Such as `all 12 states`.
@@ -232,7 +232,7 @@ impl Failure {
 }
 
 /// A failure is a violation whatever else went wrong. Without one, all doubts count.
-fn verdict(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> (Exit, Option<String>) {
+fn verdict(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> (Verdict, Option<String>) {
     let explored = &findings.explored;
     if let Some(finding) = findings.kinds.iter().find(|finding| finding.is_certain) {
         let complaint = &finding.example.complaint;
@@ -241,7 +241,7 @@ fn verdict(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> (
         let states = count(explored.checked, "state");
         let for_example = if explored.groups.len() > 1 { ", for example" } else { "" };
         return (
-            Exit::Invalid,
+            Verdict::Invalid,
             Some(format!("the check fails in {} of {states}{for_example}: {said}", explored.failed)),
         );
     }
@@ -263,9 +263,9 @@ fn verdict(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> (
     } else if !recorded.has_states() {
         format!("the program changed nothing in {DATA}; pass that folder among its arguments")
     } else {
-        return (Exit::Valid, None);
+        return (Verdict::Valid, None);
     };
-    (Exit::Unknown, Some(doubt))
+    (Verdict::Unknown, Some(doubt))
 }
 
 /// What the verdict does not cover.
@@ -349,5 +349,5 @@ fn describe_remedy(remedy: &Remedy) -> Option<String> {
 }
 
 fn count(number: usize, what: &str) -> String {
-    terminal::flags::count(number as u64, what)
+    frontend::flags::count(number as u64, what)
 }

@@ -2,8 +2,9 @@
 
 use std::fmt::Write as _;
 
-use terminal::build_server::in_xml;
-use terminal::render::abridged;
+use engine::Verdict;
+use frontend::page::{escape, frame};
+use frontend::render::abridged;
 
 use super::trace::Row;
 use super::{Failure, Report, count};
@@ -13,27 +14,15 @@ pub(super) const MAX_OPS: usize = 60;
 /// How many lost names and files are listed for a failure.
 const MAX_LOST: usize = 20;
 
-/// The style of the page of `harness run`, and the additions.
-const STYLE: &str =
-    concat!(include_str!("../../../../checker/src/evidence/draw/assets/page.css"), include_str!("page.css"));
-
 impl Report {
     pub(super) fn page(&self) -> String {
-        let (title, verdict) = (escaped(&self.program), self.verdict);
-        let headline = match verdict {
-            "valid" if self.states.complete => "The check passes after every power failure",
-            "valid" => "The check passes after each power failure of a sample",
-            "invalid" => "A power failure can leave files that fail the check",
-            _ => "There is no verdict",
+        let headline = match self.verdict {
+            Verdict::Valid if self.states.complete => "The check passes after every power failure",
+            Verdict::Valid => "The check passes after each power failure of a sample",
+            Verdict::Invalid => "A power failure can leave files that fail the check",
+            Verdict::Unknown => "There is no verdict",
         };
-        let mut out = format!(
-            "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
-             <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-             <meta name=\"color-scheme\" content=\"light dark\">\n\
-             <title>Power failures: {title}</title>\n<style>\n{STYLE}</style>\n<main>\n\
-             <header><span class=\"badge {verdict}\">{verdict}</span><span>{title}</span></header>\n\
-             <h1>{headline}</h1>\n"
-        );
+        let mut out = String::new();
         if let Some(reason) = &self.reason {
             let _ = writeln!(out, "<p class=\"sentence\">{}</p>", escaped(&capitalized(reason)));
         }
@@ -57,18 +46,19 @@ impl Report {
         let _ = writeln!(
             out,
             "<h2>Commands</h2>\n<dl class=\"commands\"><dt>Repeat the run</dt><dd><code>{}</code></dd></dl>\n\
-             <p class=\"foot\">All ops are listed in ops.txt, next to this page.</p>\n</main>",
-            in_xml(&self.commands.repeat)
+             <p class=\"foot\">All ops are listed in ops.txt, next to this page.</p>",
+            escape(&self.commands.repeat)
         );
-        out
+        let title = format!("Power failures: {}", abridged(&self.program));
+        frame(&title, self.verdict, headline, include_str!("page.css"), &out)
     }
 
     /// The figures at the top.
     fn answers(&self) -> String {
         let (mood, failed) = match (self.verdict, self.states.failed) {
-            ("valid", _) => ("good", "None".to_owned()),
+            (Verdict::Valid, _) => ("good", "None".to_owned()),
             (_, 0) => ("", "None".to_owned()),
-            ("invalid", failed) => ("bad", failed.to_string()),
+            (Verdict::Invalid, failed) => ("bad", failed.to_string()),
             (_, failed) => ("warning", failed.to_string()),
         };
         let answers = [
@@ -116,7 +106,7 @@ fn failure_section(number: usize, failure: &Failure) -> String {
     let _ = writeln!(
         out,
         "<h3>Check this state again</h3><dl class=\"commands\"><dd><code>{}</code></dd></dl>\n</div>\n</div>",
-        failure.check_again.lines().map(in_xml).collect::<Vec<_>>().join("<br>")
+        failure.check_again.lines().map(escape).collect::<Vec<_>>().join("<br>")
     );
     out
 }
@@ -142,7 +132,7 @@ fn table(rows: &[Row]) -> String {
 }
 
 fn escaped(text: &str) -> String {
-    in_xml(&abridged(text))
+    escape(&abridged(text))
 }
 
 fn capitalized(text: &str) -> String {

@@ -1,7 +1,7 @@
 //! The text for a terminal. Its last lines are the reason and the verdict.
 
-use terminal::flags::quote;
-use terminal::render::Lines;
+use frontend::flags::quote;
+use frontend::render::Lines;
 
 use super::trace::Row;
 use super::{Failure, Report, count};

@@ -9,9 +9,9 @@ mod rules;
 use std::path::PathBuf;
 
 use clap::Args;
+use frontend::exit::{Exit, Refusal};
+use frontend::{bugs, flags, render};
 use serde_json::json;
-use terminal::exit::{Exit, Refusal};
-use terminal::{bugs, flags, render};
 
 pub(crate) use self::rules::Rule;
 use crate::args::CommonArgs;
@@ -39,7 +39,7 @@ pub struct CourseArgs {
 #[command(after_help = "Exit code: 0 the input has ended, 254 wrong arguments, 255 a message cannot be read.
 Example:   harness maelstrom test --bin harness --seeds 0..20 --nemesis all -- maelstrom example-node")]
 pub(crate) struct ExampleArgs {
-    /// Known bugs of Raft to enable; `harness list` shows them [default: none]
+    /// Known bugs of Raft to enable; `harness list bugs` shows them [default: none]
     #[arg(long, value_name = "BUGS", value_delimiter = ',')]
     bug: Vec<String>,
 }
@@ -126,7 +126,7 @@ const STEPS: [Step; 9] = [
 
 /// Runs `harness course`. `argv` is the command line, for the command that repeats it.
 pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
-    let Some(name) = &args.step else { return list(args.common.json) };
+    let Some(name) = &args.step else { return list(args.common.output.json) };
     let mut numbered = (1_u32..).zip(&STEPS);
     let Some((number, step)) =
         numbered.find(|(number, step)| step.name == name || number.to_string() == *name)

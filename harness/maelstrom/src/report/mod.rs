@@ -16,18 +16,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use checker::Witness;
+use engine::Folder;
+use frontend::exit::Refusal;
+use frontend::formats::TestCase;
 use history::{Plain, Writer};
-use maelstrom_core::{Counts, Ending, Finding, PlainHistory, Record, Results, SetFigures, Traffic, Verdict};
-use runner::folder::Folder;
+use maelstrom_core::{
+    Counts, Ending, FaultKind, Finding, PlainHistory, Record, Results, SetFigures, Traffic, Verdict,
+};
 use serde::Serialize;
-use terminal::exit::{Exit, Refusal};
 
 pub(crate) use self::text::{announcement, last_words};
 use crate::challenges::Grade;
 use crate::test::Test;
-
-/// The name of the page in the folder of a run.
-pub(crate) const PAGE: &str = "report.html";
 
 /// The name of the working folder of the nodes in the folder of a run.
 pub(crate) const NODE_FILES: &str = "node-files";
@@ -38,7 +38,7 @@ const PERCENTILES: [usize; 5] = [0, 50, 95, 99, 100];
 /// The content of `results.json`, and of `--json`.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
-    verdict: &'static str,
+    pub(crate) verdict: engine::Verdict,
     reason: Option<String>,
     /// The name of the rule that was broken.
     rule: Option<&'static str>,
@@ -116,6 +116,14 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
         );
         results.verdict = Verdict::Invalid(Finding::new("target", sentence));
     }
+
+    let cuts_links = |kind: &FaultKind| matches!(kind, FaultKind::Partition | FaultKind::Isolate);
+    if test.settings.nodes.len() == 1
+        && test.settings.nemesis.iter().any(cuts_links)
+        && results.verdict == Verdict::Valid
+    {
+        results.verdict = Verdict::Unknown("a partition needs at least 2 nodes; set --node-count".to_owned());
+    }
     targets
 }
 
@@ -140,8 +148,10 @@ pub(crate) fn conclude(
     })?;
     let edn = edn::results(&test.settings, record, &results);
     folder.write("results.edn", &edn).map_err(Refusal::broken)?;
-    folder.write(PAGE, page::page(test, record, history, &results, &report)).map_err(Refusal::broken)?;
-    folder.write_json("results.json", &report).map_err(Refusal::broken)?;
+    folder
+        .write(Folder::PAGE, page::page(test, record, history, &results, &report))
+        .map_err(Refusal::broken)?;
+    folder.write_json(Folder::RESULTS, &report).map_err(Refusal::broken)?;
     report.edn = test.is_drop_in.then_some(edn);
     Ok(report)
 }
@@ -178,7 +188,7 @@ impl Report {
         }
 
         Report {
-            verdict: results.verdict.word(),
+            verdict: typed(&results.verdict),
             reason: results.verdict.reason().map(str::to_owned),
             rule: finding.map(|finding| finding.rule),
             witness: finding.and_then(|finding| finding.witness.clone()),
@@ -209,15 +219,31 @@ impl Report {
         }
     }
 
-    pub(crate) fn exit(&self) -> Exit {
-        Exit::of_verdict(self.verdict)
+    pub(crate) fn case(&self) -> TestCase {
+        let reason = self.reason.as_deref().unwrap_or_default();
+        let mut case = TestCase::new(&format!("seed {}", self.seed), self.verdict, reason);
+        case.page = Some(self.folder.join(Folder::PAGE));
+        case
+    }
+}
+
+/// A verdict without its reason.
+fn typed(verdict: &Verdict) -> engine::Verdict {
+    match verdict {
+        Verdict::Valid => engine::Verdict::Valid,
+        Verdict::Invalid(_) => engine::Verdict::Invalid,
+        _ => engine::Verdict::Unknown,
     }
 }
 
 /// The remark on a run whose faults had no effect.
 fn idle_faults(test: &Test, Record { journal, script, .. }: &Record) -> Option<&'static str> {
     let affects_node = script.faults.iter().any(|planned| ["pause", "kill"].contains(&planned.fault.name()));
-    if test.settings.nemesis.is_empty() || journal.disturbed > 0 || affects_node {
+    if test.settings.nemesis.is_empty()
+        || test.settings.nodes.len() == 1
+        || journal.disturbed > 0
+        || affects_node
+    {
         return None;
     }
     let nodes: Vec<String> = test.settings.nodes.iter().map(ToString::to_string).collect();

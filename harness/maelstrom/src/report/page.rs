@@ -38,7 +38,7 @@ pub(super) fn page(
         ));
     }
     let summary = RunSummary {
-        verdict: report.verdict.to_owned(),
+        verdict: report.verdict.to_string(),
         reason: report.reason.clone(),
         program: Program { system: test.program.path.display().to_string(), ..Program::default() },
         faults: report.faults.iter().map(|fault| RunFault { text: fault.text.clone() }).collect(),

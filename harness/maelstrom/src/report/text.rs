@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use engine::{Folder, Verdict};
+use frontend::flags::count as counted;
+use frontend::render::Lines;
 use itertools::Itertools as _;
 use maelstrom_core::Counts;
-use terminal::flags::count as counted;
-use terminal::render::Lines;
 
-use super::{PAGE, Report, seconds};
+use super::{Report, seconds};
 use crate::challenges::Grade;
 use crate::test::Test;
 
@@ -29,11 +30,11 @@ pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
 }
 
 /// The last line that Maelstrom prints.
-pub(crate) fn last_words(verdict: &str) -> &'static str {
+pub(crate) fn last_words(verdict: Verdict) -> &'static str {
     match verdict {
-        "valid" => "Everything looks good!\n",
-        "invalid" => "Analysis invalid!\n",
-        _ => "Errors occurred during analysis, but no anomalies found.\n",
+        Verdict::Valid => "Everything looks good!\n",
+        Verdict::Invalid => "Analysis invalid!\n",
+        Verdict::Unknown => "Errors occurred during analysis, but no anomalies found.\n",
     }
 }
 
@@ -56,7 +57,7 @@ impl Report {
         let here = std::env::current_dir().unwrap_or_default();
         let folder: &Path = self.folder.strip_prefix(here).unwrap_or(&self.folder);
         lines.add("");
-        lines.add_whole(format_args!("page:   {}", folder.join(PAGE).display()));
+        lines.add_whole(format_args!("page:   {}", folder.join(Folder::PAGE).display()));
         lines.add_whole(format_args!("logs:   {}", folder.join("node-logs").display()));
         lines.add_whole(format_args!("repeat: {}", self.commands.repeat));
 

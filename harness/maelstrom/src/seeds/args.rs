@@ -4,13 +4,15 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use engine::Rule;
+use frontend::exit::Refusal;
+use frontend::flags::quote;
+use frontend::formats;
+use frontend::series::{self, Part, PartArgs};
+use frontend::threads;
 use maelstrom_core::{Script, Settings};
 use maelstrom_search::Case;
-use parts::{Part, PartArgs};
 use serde::{Deserialize, Serialize};
-use terminal::exit::Refusal;
-use terminal::flags::quote;
-use terminal::threads;
 
 /// The flags that select runs, and do not decide what the run of a seed is.
 const SELECTING: [&str; 5] = ["--seed", "--seeds", "--part", "--threads", "--test-count"];
@@ -46,6 +48,7 @@ pub(crate) struct SeedArgs {
 pub(crate) struct Seeds {
     pub(super) range: Range<u64>,
     pub(super) part: Option<Part>,
+    pub(crate) rule: Rule,
     pub(super) replay: Option<CaseFile>,
     pub(super) shrinks: bool,
     pub(super) threads: Option<usize>,
@@ -79,7 +82,7 @@ impl SeedArgs {
             (Some(_), ..) if count > 1 => {
                 return Err(Refusal::wrong("--seeds takes the place of --test-count"));
             }
-            (Some(text), ..) => parts::seeds(text)?,
+            (Some(text), ..) => series::seeds(text)?,
             (None, ..) if self.part.is_given() => return Err(Refusal::wrong("--part needs --seeds")),
             (None, _, Some(file)) => from_seed(seed.unwrap_or(file.seed), 1)?,
             (None, Some(seed), None) if !self.real_time => from_seed(seed, count)?,
@@ -87,7 +90,10 @@ impl SeedArgs {
         };
         let part = if self.seeds.is_some() { self.part.part(&range)? } else { None };
         let shrinks = !self.no_shrink && replay.is_none();
-        Ok(Some(Seeds { range, part, replay, shrinks, threads: self.threads }))
+        // Without --seeds, a test stays Maelstrom's, which does not ask whether its faults took effect.
+        let mut rule = Rule::default();
+        rule.requires_faults = self.seeds.is_some();
+        Ok(Some(Seeds { range, part, rule, replay, shrinks, threads: self.threads }))
     }
 }
 
@@ -98,6 +104,10 @@ fn from_seed(seed: u64, count: u64) -> Result<Range<u64>, Refusal> {
 }
 
 impl Seeds {
+    pub(crate) fn is_part(&self) -> bool {
+        self.part.is_some()
+    }
+
     /// Sets the number of threads, which a process can do only once.
     pub(super) fn use_threads(&self) -> Result<(), Refusal> {
         static IS_SET: std::sync::Once = std::sync::Once::new();
@@ -138,15 +148,16 @@ impl CaseFile {
     }
 }
 
-/// A command line without the flags that select runs and without `others`: the words before `--`, and those from it on.
-/// All of these flags take a value.
+/// A command line without the flags that select runs or name reports, and without `others`: the words before `--`, and
+/// those from it on. All of these flags take a value.
 pub(crate) fn without_flags(argv: &[String], others: &[&str]) -> (Vec<String>, Vec<String>) {
     let (flags, rest) = argv.split_at(argv.iter().position(|word| word == "--").unwrap_or(argv.len()));
     let (mut words, mut kept) = (flags.iter(), Vec::new());
     while let Some(word) = words.next() {
         let (flag, value) =
             word.split_once('=').map_or((word.as_str(), None), |(flag, value)| (flag, Some(value)));
-        if !SELECTING.contains(&flag) && !others.contains(&flag) {
+        let is_report = formats::flags().any(|name| flag.strip_prefix("--") == Some(name));
+        if !SELECTING.contains(&flag) && !others.contains(&flag) && !is_report {
             kept.push(quote(word));
         } else if value.is_none() {
             words.next();

@@ -1,174 +1,165 @@
 //! `--seeds` and `--seed`: runs in virtual time, which repeat exactly. The runs themselves are in `maelstrom-search`.
 //!
-//! - `args`: the flags. `trials` runs seeds on all cores, and runs each invalid one again.
+//! - `args`: the flags. `trials` is the engine: it runs a seed, and runs an invalid one again.
 //! - `save` minimizes an invalid run, and writes its folder.
-//! - This file searches up to the first invalid seed. `part` runs all seeds of one `--part`.
 
 mod args;
-mod part;
 mod save;
 mod trials;
 
+use std::fs;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
+use engine::Totals;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::count;
+use frontend::formats::TestCase;
+use frontend::render::{self, Lines};
+use frontend::series::{Definition, Series, Summary};
 use itertools::Itertools as _;
 use maelstrom_core::Verdict;
 use serde_json::{Value, json};
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::count;
-use terminal::render::{self, Lines};
 
 pub(crate) use self::args::{SeedArgs, Seeds, without_flags};
-use self::trials::{Trial, Trials, is_interrupted};
+use self::trials::{Trial, Trials};
 use crate::report;
 use crate::test::Test;
 
-/// How many seeds are named for a reason.
-const SEEDS_SHOWN: usize = 10;
+/// Runs all seeds of one `--part`, and then minimizes the smallest failure of each rule.
+pub(crate) fn part(tests: &[Test]) -> Result<Exit, Refusal> {
+    let [test] = tests else {
+        return Err(Refusal::wrong("--part needs a single test, and this challenge has several"));
+    };
+    let trials = Trials::new(test)?;
+    let mut series = open(&trials)?;
+    series.run(&trials, &mut |_, _| trials.log().map(ControlFlow::Continue))?;
+    series.reduce_failures(&trials)?;
+    series.conclude_part(&test.output)
+}
 
 /// Runs these tests, each with its seeds, until one is not valid.
-pub(crate) fn command(tests: &[Test]) -> Result<Exit, Refusal> {
+pub(crate) fn command(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refusal> {
     let mut last = (Exit::Valid, Value::Null);
     for test in tests {
-        let seeds = test.seeds.as_ref().expect("all tests of a command have the same flags");
-        if seeds.part.is_some() && tests.len() > 1 {
-            return Err(Refusal::wrong("--part needs a single test, and this challenge has several"));
-        }
-        let trials = Trials::new(test, seeds)?;
-        print(test, &trials.announcement())?;
-        if let Some(part) = seeds.part {
-            return part::run(&trials, part);
-        }
-        last = search(&trials)?;
+        last = search(&Trials::new(test)?, cases)?;
         if last.0 != Exit::Valid {
             break;
         }
     }
-    if tests.iter().any(|test| test.json) {
-        render::json(&last.1)?;
+    let (exit, object) = last;
+    if tests.iter().any(|test| test.output.json) {
+        render::json(&object)?;
     }
-    Ok(last.0)
+    Ok(exit)
 }
 
-/// Prints text for people.
-fn print(test: &Test, text: &str) -> Result<(), Refusal> {
-    if test.json { Ok(()) } else { render::text(text) }
+/// Begins the series of a test, and says so.
+fn open(trials: &Trials<'_>) -> Result<Series, Refusal> {
+    let Trials { test, seeds, .. } = trials;
+    let (flags, rest) = without_flags(&test.argv, &["--out"]);
+    let command = flags.into_iter().skip(1).filter(|word| word != "--json").chain(rest).join(" ");
+    // A program need not be readable.
+    let files = fs::read(&test.program.path).map_or(0, |program| crc32c::crc32c(&program));
+    let definition = Definition::new(command, files, seeds.range.clone(), seeds.rule);
+    let series = Series::open(&test.out, definition, seeds.part)?;
+    test.output.print(&(trials.announcement() + &series.announcement()))?;
+    Ok(series)
 }
 
-/// What the runs of a search add up to.
+/// What the runs of a search have cost.
 #[derive(Default)]
-struct Totals {
-    results: parts::Results,
+struct Effort {
+    real_time: Duration,
     virtual_time: Duration,
     calls: u64,
 }
 
 /// Runs the seeds up to the first that is invalid or stuck. Returns the verdict, and the object for `--json`.
-fn search(trials: &Trials<'_>) -> Result<(Exit, Value), Refusal> {
+fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value), Refusal> {
     let Trials { test, seeds, .. } = *trials;
-    let all = seeds.range.end - seeds.range.start;
-    let (mut totals, started) = (Totals::default(), Instant::now());
+    let is_single = seeds.range.end - seeds.range.start == 1;
+    let mut series = open(trials)?;
+    let mut effort = Effort::default();
     let mut shown: Option<Trial> = None;
-    trials.run(seeds.range.clone(), |mut trial| {
-        if all == 1 && trial.is_overwhelmed() && trial.run.results.verdict == Verdict::Valid {
-            trial.run.results.verdict = Verdict::Unknown(parts::OVERWHELMED.to_owned());
-        }
-        totals.results.add(trial.results(test));
-        totals.virtual_time += trial.duration();
-        totals.calls += trial.run.calls;
+    let started = Instant::now();
+    series.run(trials, &mut |_, trial| {
+        trials.log()?;
+        let Some(trial) = trial else { return Ok(ControlFlow::Break(())) };
+        effort.virtual_time += trial.duration();
+        effort.calls += trial.run.calls;
 
         // A node that gets stuck would mostly do so again, at seconds for each seed.
-        let is_last = all == 1 || trial.run.finding().is_some() || trial.run.was_stuck;
-        if !is_last {
+        if !(is_single || trial.run.finding().is_some() || trial.run.was_stuck) {
             return Ok(ControlFlow::Continue(()));
         }
         shown = Some(trial);
         Ok(ControlFlow::Break(()))
     })?;
-    let took = started.elapsed();
-    print(test, &totals.text(trials, took))?;
+    effort.real_time = started.elapsed();
+    test.output.print(&describe(trials, &series.summary(), &effort))?;
 
+    // The last run gets a report of its own if it is the only one, or has ended the search.
     let mut object = json!({});
     let has_report = shown.is_some();
-    let exit = if let Some(trial) = shown {
-        let saved = save::save(trials, &test.out, trial)?;
-        print(test, &saved.text)?;
-        object = saved.object;
-        saved.exit
-    } else {
-        let parts::Results { runs, unknown, .. } = &totals.results;
-        if *runs == all && unknown.is_empty() && !totals.results.is_mostly_overwhelmed() {
-            Exit::Valid
-        } else {
-            Exit::Unknown
+    if let Some(mut trial) = shown {
+        let doubts = series.summary().doubts();
+        if trial.run.results.verdict == Verdict::Valid && !doubts.is_empty() {
+            trial.run.results.verdict = Verdict::Unknown(doubts.join("; "));
         }
-    };
-    object["verdict"] = json!(exit.verdict());
+        let seed = trial.seed;
+        let saved = save::save(trials, &test.out, trial)?;
+        series.update_example(seed, |example| saved.describe_in(example));
+        test.output.print(&saved.text)?;
+        object = saved.object;
+    }
+
+    let summary = if is_single { series.summary() } else { series.saved_summary() };
+    let verdict = summary.verdict();
+    object["verdict"] = json!(verdict);
+    object["series"] = summary.object();
     object["search"] = json!({
         "seeds": seeds.range,
         "virtual_time": trials.is_virtual,
-        "results": totals.results,
-        "overwhelmed": totals.results.overwhelmed(),
-        "seconds": took.as_secs_f64(),
-        "seconds_of_runs": totals.virtual_time.as_secs_f64(),
-        "traced_calls": totals.calls,
+        "results": summary.totals(),
+        "overwhelmed": summary.totals().inconclusive_runs(),
+        "seconds": effort.real_time.as_secs_f64(),
+        "seconds_of_runs": effort.virtual_time.as_secs_f64(),
+        "traced_calls": effort.calls,
     });
     if !test.is_drop_in {
-        print(test, &format!("verdict: {}\n", exit.verdict()))?;
+        test.output.print(&format!("{}verdict: {verdict}\n", summary.page_line()))?;
     } else if !has_report {
-        print(test, report::last_words(exit.verdict()))?;
+        test.output.print(&(summary.page_line() + report::last_words(verdict)))?;
     }
-    Ok((exit, object))
+    cases.extend(summary.cases());
+    Ok((summary.exit(), object))
 }
 
-impl Totals {
-    fn text(&self, trials: &Trials<'_>, took: Duration) -> String {
-        let parts::Results { runs, ops, checksum, faults, situations, unknown, .. } = &self.results;
-        let invalid = self.results.invalid();
-        let undecided: u64 = unknown.values().map(|finding| finding.seeds.len() as u64).sum();
-        let valid = runs - invalid - undecided - self.results.overwhelmed();
-        let overwhelmed = match self.results.overwhelmed() {
-            0 => String::new(),
-            runs => format!(", {runs} overwhelmed by their faults"),
-        };
-        let (seconds, simulated) = (took.as_secs_f64(), self.virtual_time.as_secs_f64());
-
-        let mut lines = Lines::default();
+fn describe(trials: &Trials<'_>, summary: &Summary, effort: &Effort) -> String {
+    let Totals { runs, ops, checksum, faults, situations, .. } = summary.totals();
+    let mut lines = Lines::default();
+    lines.add(summary.counts());
+    if trials.is_virtual {
         lines.add(format_args!(
-            "{}: {valid} valid, {invalid} invalid, {undecided} unknown{overwhelmed}",
-            count(*runs, "run")
+            "{} and {:.0} s of virtual time in {:.1} s; checksum {checksum:08x}",
+            count(*ops, "op"),
+            effort.virtual_time.as_secs_f64(),
+            effort.real_time.as_secs_f64()
         ));
-        if trials.is_virtual {
-            let ops = count(*ops, "op");
-            lines.add(format_args!(
-                "{ops} and {simulated:.0} s of virtual time in {seconds:.1} s; checksum {checksum:08x}"
-            ));
-        }
-        if trials.seeds.range.start + runs < trials.seeds.range.end && is_interrupted() {
-            lines.add("the search was interrupted");
-        }
-        if self.results.is_mostly_overwhelmed() && invalid == 0 {
-            lines.add(
-                "no verdict, since most runs were overwhelmed: name fewer faults, or raise --time-limit",
-            );
-        }
-        for finding in unknown.values() {
-            let seeds = finding.seeds.iter().take(SEEDS_SHOWN).join(", ");
-            let runs = count(finding.seeds.len() as u64, "run");
-            lines.add(format_args!("no verdict on {runs} (seeds {seeds}): {}", finding.smallest.sentence));
-        }
-        let idle = faults.iter().filter(|(_, tally)| tally.runs == 0).map(|(kind, _)| kind).join(", ");
-        if !idle.is_empty() && invalid == 0 && *runs > 1 {
-            lines.add(format_args!("note: these faults had no effect in any run: {idle}"));
-        }
-        for (situation, tally) in situations {
-            lines.add(format_args!(
-                "note: {situation}: {} in {}",
-                count(tally.times, "time"),
-                count(tally.runs, "run")
-            ));
-        }
-        lines.to_string()
     }
+    summary.reasons_for_unknown().iter().for_each(|reason| lines.add(reason));
+
+    let idle = faults.iter().filter(|(_, tally)| tally.runs == 0).map(|(kind, _)| kind).join(", ");
+    if !idle.is_empty() && summary.verdict() == engine::Verdict::Valid && *runs > 1 {
+        lines.add(format_args!("note: these faults had no effect in any run: {idle}"));
+    }
+    for (situation, tally) in situations {
+        lines.add(format_args!(
+            "note: {situation}: {} in {}",
+            count(tally.times, "time"),
+            count(tally.runs, "run")
+        ));
+    }
+    lines.to_string()
 }

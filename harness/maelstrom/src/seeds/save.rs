@@ -3,15 +3,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use engine::{Example, Folder};
+use frontend::Board;
+use frontend::exit::Refusal;
+use frontend::flags::{count, quote};
+use frontend::render::Lines;
+use frontend::signals::stop_on_signal;
 use maelstrom_core::{Entry, Fate, Notice, Observer as _, Record};
 use maelstrom_search::{Case, Run, Shrunk};
-use runner::folder::Folder;
 use serde_json::{Value, json};
-use terminal::exit::{Exit, Refusal};
-use terminal::flags::{count, quote};
-use terminal::live::Board;
-use terminal::render::Lines;
-use terminal::signals::stop_on_signal;
 
 use super::args::CaseFile;
 use super::trials::{Repetition, Trial, Trials};
@@ -25,12 +25,25 @@ const MAX_LISTED: usize = 30;
 
 /// A run whose folder has been written.
 pub(super) struct Saved {
-    pub(super) exit: Exit,
-    pub(super) folder: PathBuf,
+    folder: PathBuf,
     pub(super) text: String,
     pub(super) object: Value,
     /// The smaller case, and why it is invalid.
-    pub(super) minimized: Option<(Case, String)>,
+    minimized: Option<(Case, String)>,
+}
+
+impl Saved {
+    /// Gives the example of this run its folder, and the minimized case.
+    pub(super) fn describe_in(&self, example: &mut Example) {
+        example.folder = Some(self.folder.clone());
+        if let Some((case, sentence)) = &self.minimized {
+            example.ops = case.ops().len() as u64;
+            example.faults = case.script.faults.len() as u64;
+            example.evidence = timeline(case).join("\n");
+            example.sentence.clone_from(sentence);
+            example.minimized = true;
+        }
+    }
 }
 
 pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Saved, Refusal> {
@@ -41,7 +54,7 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
         let sentence = format!("seed {} is invalid, and {}", trial.seed, repetition.text());
         // Minimizing takes a while, so this is said first. The page has it only if it is a warning.
         if trials.seeds.part.is_none() {
-            super::print(&test, &format!("{sentence}\n"))?;
+            test.output.print(&format!("{sentence}\n"))?;
         }
         if repetition != Repetition::Exact {
             remarks.push(sentence);
@@ -73,7 +86,7 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
     object["repetition"] = json!(trial.repetition);
     object["minimized"] = json!(minimized.as_ref().map(|(case, _)| CaseFile::of(case)));
     let text = format!("{lines}{}", report.text());
-    Ok(Saved { exit: report.exit(), folder: folder.path().to_owned(), text, object, minimized })
+    Ok(Saved { folder: folder.path().to_owned(), text, object, minimized })
 }
 
 /// What else may explain a node that crashed or stayed silent.
@@ -154,7 +167,7 @@ fn size(Record { script, .. }: &Record) -> String {
 }
 
 /// The ops and faults of a case in the order of their times, a line for each.
-pub(super) fn timeline(case: &Case) -> Vec<String> {
+fn timeline(case: &Case) -> Vec<String> {
     let nodes = &case.settings.nodes;
     let mut events = Vec::new();
     for planned in &case.script.faults {

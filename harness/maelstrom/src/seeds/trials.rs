@@ -1,29 +1,28 @@
-//! Runs seeds on all cores, and hands over their results in the order of the seeds.
+//! Node programs as an engine.
 
 use std::collections::BTreeMap;
-use std::ops::{ControlFlow, Range};
-use std::sync::atomic::Ordering;
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::ops::Range;
+use std::path::Path;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{fs, io};
 
 use checker::Budget;
-use maelstrom_core::{Entry, Fate, FaultKind, Record, Results, Settings, Verdict};
+use engine::run_log::RunKind;
+use engine::{Example, Finding, Kind, Outcome};
+use frontend::Board;
+use frontend::exit::Refusal;
+use frontend::series::Engine;
+use frontend::signals::{is_interrupted, stop_on_signal};
+use maelstrom_core::{Ending, Entry, Fate, FaultKind, Record, Results, Settings, Verdict};
 use maelstrom_search::{Case, Program, Run, Subject};
-use parts::Tally;
-use runner::run_log::RunKind;
-use terminal::exit::Refusal;
-use terminal::live::Board;
-use terminal::signals::stop_on_signal;
-use terminal::threads;
 
-use super::Seeds;
+use super::{Seeds, save};
 use crate::pipes::Pipes;
 use crate::report;
 use crate::test::Test;
 
-/// The width of the progress bar.
-const BAR: u64 = 24;
+/// The situation of a run that broke no rule, but proves little.
+const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
 
 /// What the runs of one test share.
 pub(super) struct Trials<'a> {
@@ -62,9 +61,10 @@ impl Repetition {
 }
 
 impl<'a> Trials<'a> {
-    pub(super) fn new(test: &'a Test, seeds: &'a Seeds) -> Result<Trials<'a>, Refusal> {
+    pub(super) fn new(test: &'a Test) -> Result<Trials<'a>, Refusal> {
+        let seeds = test.seeds.as_ref().expect("all tests of a command have the same flags");
         seeds.use_threads()?;
-        fs::create_dir_all(&test.out).map_err(terminal::flags::of("--out"))?;
+        fs::create_dir_all(&test.out).map_err(frontend::flags::of("--out"))?;
         let tracing = maelstrom_search::check_machine();
         if let Err(why) = &tracing {
             Board::new().line(&format!("note: runs are in real time, and do not repeat exactly: {why}"));
@@ -123,8 +123,18 @@ impl<'a> Trials<'a> {
         Ok(!lacks_success(&self.run_case(&calm)?))
     }
 
-    /// Runs a seed, and once more if it is invalid. None if that was interrupted.
-    pub(super) fn trial(&self, seed: u64) -> Result<Option<Trial>, Refusal> {
+    /// Records a run when its result is taken: how far the threads are ahead when a search ends depends on the load.
+    pub(super) fn log(&self) -> Result<(), Refusal> {
+        self.test.log(if self.is_virtual { RunKind::Virtual } else { RunKind::Real })
+    }
+}
+
+impl Engine for Trials<'_> {
+    /// None if it was interrupted.
+    type Run = Option<Trial>;
+
+    /// Runs a seed, and once more if it is invalid.
+    fn run(&self, seed: u64, _: &Path) -> Result<Option<Trial>, Refusal> {
         let mut case = self.seeds.case(&self.test.settings, seed);
         let mut run = self.run_case(&case)?;
         if self.is_overwhelmed(&case, &run)? {
@@ -143,113 +153,75 @@ impl<'a> Trials<'a> {
         Ok((!is_interrupted()).then_some(Trial { seed, case, run, repetition }))
     }
 
-    /// Runs these seeds until `take` has had enough. What it gets does not depend on the number of threads.
-    pub(super) fn run(
-        &self,
-        seeds: Range<u64>,
-        mut take: impl FnMut(Trial) -> Result<ControlFlow<()>, Refusal>,
-    ) -> Result<(), Refusal> {
-        let board = Board::new();
-        let unstarted = Mutex::new(seeds.clone());
-        let result = thread::scope(|scope| {
-            // Each seed gets a channel for its result. The queue of those keeps the order, and limits how far threads get
-            // ahead of a slow seed.
-            let (queue, pending) = mpsc::sync_channel(2 * threads::count());
-            for _ in 0..threads::count() {
-                let (queue, unstarted) = (queue.clone(), &unstarted);
-                scope.spawn(move || {
-                    loop {
-                        let (sender, receiver) = mpsc::channel();
-                        let mut unstarted = unstarted.lock().unwrap_or_else(PoisonError::into_inner);
-                        let Some(seed) = unstarted.next().filter(|_| queue.send(receiver).is_ok()) else {
-                            return;
-                        };
-                        drop(unstarted);
-                        // The search may have ended meanwhile.
-                        let _ = sender.send(self.trial(seed));
-                    }
-                });
-            }
-            drop(queue);
-
-            for (done, receiver) in (0..).zip(pending) {
-                board.state(|| progress(done, seeds.end - seeds.start));
-                // Logged here, since it depends on the load how far the threads are ahead when a search ends.
-                self.test.log(if self.is_virtual { RunKind::Virtual } else { RunKind::Real })?;
-                let Some(trial) = receiver.recv().map_err(Refusal::broken)?? else { break };
-                if take(trial)?.is_break() {
-                    break;
-                }
-            }
-            Ok(())
-        });
-        board.end();
-        result
+    fn outcome(&self, seed: u64, trial: &Option<Trial>) -> Option<Outcome> {
+        let trial = trial.as_ref()?;
+        let Run { record, results, leaks, .. } = &trial.run;
+        let mut outcome = Outcome::default();
+        outcome.seed = seed;
+        outcome.ops = results.ops.count;
+        outcome.faults = record.script.faults.len() as u64;
+        outcome.checksum = checksum(record);
+        outcome.repeat = self.test.with_seed(seed).repeat();
+        outcome.finding = trial.finding();
+        for kind in &self.test.settings.nemesis {
+            outcome.effects.insert(kind.to_string(), effects(record, *kind));
+        }
+        for (name, times) in leaks {
+            outcome.situations.insert(format!("not repeatable: {name}"), *times);
+        }
+        if outcome.finding.as_ref().is_some_and(|finding| finding.kind == Kind::Inconclusive) {
+            outcome.situations.insert(OVERWHELMED.to_owned(), 1);
+        }
+        Some(outcome)
     }
-}
 
-pub(super) fn is_interrupted() -> bool {
-    stop_on_signal().load(Ordering::Relaxed)
-}
-
-fn progress(done: u64, all: u64) -> String {
-    let filled = u128::from(done) * u128::from(BAR) / u128::from(all);
-    let bar: String = (0..BAR).map(|cell| if u128::from(cell) < filled { '█' } else { '░' }).collect();
-    format!("{bar} {done}/{all} runs")
+    fn reduce(&self, example: &mut Example, out: &Path) -> Result<(), Refusal> {
+        if let Some(trial) = self.run(example.seed, out)?.filter(|trial| trial.run.finding().is_some()) {
+            save::save(self, out, trial)?.describe_in(example);
+        }
+        Ok(())
+    }
 }
 
 impl Trial {
-    /// Whether its faults let some kind of op never succeed. Such a run proves little.
-    pub(super) fn is_overwhelmed(&self) -> bool {
-        !self.case.settings.needs_successes
-    }
-
     /// The time up to the last message.
     pub(super) fn duration(&self) -> Duration {
         Duration::from_nanos(self.run.record.journal.entries.last().map_or(0, Entry::time))
     }
 
-    /// What the run adds to the results of a search.
-    pub(super) fn results(&self, test: &Test) -> parts::Results {
-        let Run { record, results, leaks, .. } = &self.run;
-        let faults = test
-            .settings
-            .nemesis
-            .iter()
-            .map(|kind| (kind.to_string(), Tally::of_run(effects(record, *kind))));
-        let leaks =
-            leaks.iter().map(|(name, times)| (format!("not repeatable: {name}"), Tally::of_run(*times)));
-        let mut sums = parts::Results {
-            runs: 1,
-            conclusive: (!self.is_overwhelmed() && !matches!(results.verdict, Verdict::Unknown(_))).into(),
-            ops: results.ops.count,
-            checksum: checksum(record),
-            faults: faults.collect(),
-            situations: leaks.collect(),
-            ..parts::Results::default()
-        };
-        if self.is_overwhelmed() && results.verdict == Verdict::Valid {
-            sums.situations.insert(parts::OVERWHELMED.to_owned(), Tally::of_run(1));
+    /// Why the run is not valid.
+    fn finding(&self) -> Option<Finding> {
+        let Run { record, results, was_stuck, .. } = &self.run;
+        if let Some(broken) = self.run.finding() {
+            let repetition = self.repetition.expect("an invalid run is repeated").text();
+            let sentence = format!("{}; {repetition}", broken.sentence);
+            return Some(Finding::new(kind_of(broken.rule), broken.rule, sentence));
         }
-        let case = |sentence| parts::Case {
-            seed: self.seed,
-            sentence,
-            ops: results.ops.count,
-            faults: record.script.faults.len() as u64,
-            repeat: test.with_seed(self.seed).repeat(),
-            ..parts::Case::default()
-        };
-        match (&results.verdict, self.repetition) {
-            (Verdict::Invalid(finding), Some(repetition)) => {
-                sums.failed(
-                    finding.rule.to_owned(),
-                    case(format!("{}; {}", finding.sentence, repetition.text())),
-                );
-            }
-            (Verdict::Unknown(why), _) => sums.undecided(case(why.clone())),
-            _ => {}
+        if let Verdict::Unknown(why) = &results.verdict {
+            let signature = match record.ending {
+                _ if *was_stuck => "virtual time cannot follow a node",
+                Ending::Complete => "the check did not decide",
+                _ => "the run reached a limit",
+            };
+            return Some(Finding::new(Kind::Undecided, signature, why));
         }
-        sums
+        if self.case.settings.needs_successes {
+            return None;
+        }
+        let sentence = format!("{OVERWHELMED}; name fewer faults, or raise --time-limit");
+        Some(Finding::new(Kind::Inconclusive, OVERWHELMED, sentence))
+    }
+}
+
+/// The kind of a finding, by the name of the rule that was broken.
+fn kind_of(rule: &str) -> Kind {
+    match rule {
+        "crash" => Kind::Crash,
+        "setup" | "no-success" | "unanswered" | "availability" | "target" | "no-leader" | "no-commit" => {
+            Kind::Liveness
+        }
+        "two-leaders" | "not-elected" | "no-term" | "read-in-log" | "read-elsewhere" => Kind::Invariant,
+        _ => Kind::History,
     }
 }
 

@@ -21,10 +21,11 @@ pub(crate) mod recorded_ops;
 pub(crate) mod replay_file;
 pub(crate) mod script;
 
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use delta_debugging::minimise;
+use engine::{Reducer, Reducible};
 use nemesis::{AppliedFault, Schedule, Step, Time, cluster};
 use workload::Name;
 
@@ -34,7 +35,6 @@ use crate::run::plan::Plan;
 use crate::run::settings::Settings;
 use crate::run::{ObservedRun, RunConfig, RunResult, nanoseconds};
 use crate::shrink::recorded_ops::ReplayOp;
-use crate::sweep::in_parallel;
 use crate::system::{OpSource, System, simulate};
 
 /// The most events in all runs together.
@@ -120,73 +120,65 @@ pub(crate) fn shrink(
     progress: &mut dyn FnMut(usize, usize, u64),
     stop: &AtomicBool,
 ) -> Result<(Case, bool), NotShrunk> {
-    let mut shrinker = Shrinker { reason, spent: 0, best: None, progress, stop };
-    if shrinker.attempt(failed, FIRST_SEEDS) {
-        shrinker.run();
-    }
-    let none = if stop.load(Ordering::Relaxed) { NotShrunk::Stopped } else { NotShrunk::NotReproducible };
-    let spent = shrinker.spent > BUDGET;
-    shrinker.best.map(|(case, _)| (case, spent)).ok_or(none)
+    let failure = Failure { reason, stop };
+    let mut progress = |case: &Case, spent| progress(case.ops.len(), case.faults.len(), spent);
+    let Ok(started) = Reducer::start(&failure, failed.clone(), FIRST_SEEDS, BUDGET, &mut progress);
+    let Some(reducer) = started else {
+        return Err(if failure.is_stopped() { NotShrunk::Stopped } else { NotShrunk::NotReproducible });
+    };
+    let mut shrinker = Shrinker { reducer };
+    shrinker.run();
+    Ok((shrinker.case(), shrinker.reducer.spent() > BUDGET))
 }
 
-struct Shrinker<'a> {
+/// The failure that each smaller case must have.
+struct Failure<'a> {
     reason: Reason,
-    spent: u64,
-    best: Option<(Case, RunResult)>,
-    /// Called with the numbers of ops and faults that are left, and the events so far.
-    progress: &'a mut dyn FnMut(usize, usize, u64),
     stop: &'a AtomicBool,
+}
+
+impl Reducible for Failure<'_> {
+    type Case = Case;
+    type Run = RunResult;
+    type Error = Infallible;
+
+    fn run(&self, case: &Case) -> Result<RunResult, Infallible> {
+        Ok(case.run(RunOptions::none().until(self.stop)).result)
+    }
+
+    fn fails_alike(&self, result: &RunResult) -> bool {
+        result.outcome != RunOutcome::Stopped && result.outcome.reason() == self.reason
+    }
+
+    fn cost(&self, result: &RunResult) -> u64 {
+        cost(result)
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
+    }
+
+    fn vary(&self, case: &mut Case, try_number: u64) {
+        case.config.seed = case.config.seed.wrapping_add(try_number);
+    }
+
+    fn threads(&self) -> usize {
+        rayon::current_num_threads()
+    }
+}
+
+/// Offers smaller cases.
+struct Shrinker<'a> {
+    reducer: Reducer<'a, Failure<'a>>,
 }
 
 impl Shrinker<'_> {
     fn case(&self) -> Case {
-        self.best().0.clone()
-    }
-
-    fn best(&self) -> &(Case, RunResult) {
-        self.best.as_ref().expect("it failed once")
-    }
-
-    /// Runs a candidate with several seeds, on all threads. If it fails for the same reason, it becomes the best case.
-    /// Of several seeds that fail, the first one counts, whichever thread is fastest.
-    fn attempt(&mut self, case: &Case, seeds: u64) -> bool {
-        let with_seed = |other: u64| {
-            let mut case = case.clone();
-            case.config.seed = case.config.seed.wrapping_add(other);
-            case
-        };
-        let options = RunOptions::none().until(self.stop);
-        // If a candidate fails at all, it mostly does so with the first seed.
-        let (mut from, mut batch) = (0, 1);
-        while from < seeds {
-            let upto = seeds.min(from + batch);
-            let runs = in_parallel(from..upto, &|other| with_seed(other).run(options).result);
-            for (other, result) in (from..upto).zip(runs) {
-                if self.is_done() {
-                    return false;
-                }
-                self.spent += cost(&result);
-                if result.outcome != RunOutcome::Stopped && result.outcome.reason() == self.reason {
-                    (self.progress)(case.ops.len(), case.faults.len(), self.spent);
-                    self.best = Some((with_seed(other), result));
-                    return true;
-                }
-            }
-            (from, batch) = (upto, rayon::current_num_threads() as u64);
-        }
-        false
-    }
-
-    /// Whether the budget is spent or the search is to be stopped.
-    fn is_done(&self) -> bool {
-        self.spent > BUDGET || self.stop.load(Ordering::Relaxed)
+        self.reducer.case().clone()
     }
 
     fn attempt_with(&mut self, change: impl FnOnce(&mut Case)) -> bool {
-        let mut case = self.case();
-        change(&mut case);
-        let seeds = (CANDIDATE_BUDGET / cost(&self.best().1)).clamp(SEEDS, MOST_SEEDS);
-        self.attempt(&case, seeds)
+        self.reducer.attempt(seeds_after(self.reducer.run()), change)
     }
 
     fn run(&mut self) {
@@ -204,21 +196,21 @@ impl Shrinker<'_> {
             self.snapshot_sooner();
             self.compress_time();
             self.close_gaps();
-            if self.size() == before || self.is_done() {
+            if self.size() == before || self.reducer.is_done() {
                 return;
             }
         }
     }
 
     fn size(&self) -> (usize, usize, u16, Duration) {
-        let (case, _) = self.best();
+        let case = self.reducer.case();
         let config = &case.config;
         (case.ops.len(), case.faults.len(), config.nodes, config.time_limit)
     }
 
     /// Leaves out what came after the failure.
     fn cut_tail(&mut self) {
-        let result = &self.best().1;
+        let result = self.reducer.run();
         let failed = match &result.outcome {
             RunOutcome::Broken(_) | RunOutcome::Panicked(_) => result.lasted.saturating_sub(result.began),
             _ => {
@@ -245,10 +237,10 @@ impl Shrinker<'_> {
         let end = nanoseconds(case.config.time_limit);
         let moments = std::iter::successors(Some(250_000_000), |moments: &u64| moments.checked_mul(2));
         for moments in moments.take_while(|moments| *moments < end) {
-            let enough = self.spent + BUDGET.saturating_sub(self.spent) / SHARE;
+            let enough = self.reducer.spent() + BUDGET.saturating_sub(self.reducer.spent()) / SHARE;
             let mut last = case.from(end - moments);
-            while self.spent < enough && !self.is_done() {
-                if self.attempt(&last, SEEDS) {
+            while self.reducer.spent() < enough && !self.reducer.is_done() {
+                if self.reducer.attempt(SEEDS, |case| case.clone_from(&last)) {
                     return;
                 }
                 last.config.seed = last.config.seed.wrapping_add(SEEDS);
@@ -258,19 +250,20 @@ impl Shrinker<'_> {
 
     fn drop_faults(&mut self) {
         let faults = self.case().faults;
-        minimise(&faults, &mut |faults| self.attempt_with(|case| case.faults = faults.to_vec()));
+        self.reducer.drop_items(&faults, seeds_after, |case, faults| case.faults = faults.to_vec());
     }
 
     fn drop_keys(&mut self) {
         let mut keys: Vec<_> = self.case().ops.iter().map(|op| op.key.clone()).collect();
         keys.sort();
         keys.dedup();
-        minimise(&keys, &mut |keys| self.attempt_with(|case| case.ops.retain(|op| keys.contains(&op.key))));
+        self.reducer
+            .drop_items(&keys, seeds_after, |case, keys| case.ops.retain(|op| keys.contains(&op.key)));
     }
 
     fn drop_ops(&mut self) {
         let ops = self.case().ops;
-        minimise(&ops, &mut |ops| self.attempt_with(|case| case.ops = ops.to_vec()));
+        self.reducer.drop_items(&ops, seeds_after, |case, ops| case.ops = ops.to_vec());
     }
 
     /// Reduces the cluster to three nodes, or four.
@@ -399,7 +392,7 @@ impl Shrinker<'_> {
             simplify(&mut case.config.settings, &plain);
             if case.config.settings != self.case().config.settings {
                 let seeds = if case.config.settings == plain { FIRST_SEEDS } else { SEEDS };
-                self.attempt(&case, seeds);
+                self.reducer.attempt(seeds, |smallest| *smallest = case);
             }
         }
     }
@@ -407,4 +400,9 @@ impl Shrinker<'_> {
 
 fn cost(result: &RunResult) -> u64 {
     RUN_COST + result.coverage.events
+}
+
+/// How many seeds a candidate gets, if this is the run of the smallest case so far.
+fn seeds_after(result: &RunResult) -> u64 {
+    (CANDIDATE_BUDGET / cost(result)).clamp(SEEDS, MOST_SEEDS)
 }

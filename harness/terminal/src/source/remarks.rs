@@ -7,7 +7,7 @@ use std::path::Path;
 use history::{Answered, Attempt, FINAL_READ, Operation, Plain, Reader, TimeUnit, printable};
 
 use super::refuse;
-use crate::exit::Refusal;
+use frontend::exit::Refusal;
 
 /// How many unknown fields are named.
 const MOST_NAMED: usize = 8;

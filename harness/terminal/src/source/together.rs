@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use history::{Kind, Line, Plain, Process, TimeUnit, Writer, printable};
 
 use super::{FormatArg, Remarks, SemanticsArg, Source, refuse, unreadable};
-use crate::exit::Refusal;
+use frontend::exit::Refusal;
 
 /// A client, by the number of its file and its own.
 type Client = (usize, Process);

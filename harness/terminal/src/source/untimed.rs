@@ -3,7 +3,7 @@
 use history::{History, Txn, TxnRead, Untimed};
 
 use super::{Remarks, Source, refuse, unreadable};
-use crate::exit::Refusal;
+use frontend::exit::Refusal;
 
 /// The name of the format with a line for each step.
 const STEPS: &str = "polysi-text";

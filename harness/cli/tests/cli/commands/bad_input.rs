@@ -24,7 +24,7 @@ fn invalid_numbers_are_refused() {
     refused(&["run", "--nodes", "0"], &["--nodes 0"]);
     refused(&["run", "--concurrency", "many"], &["--concurrency", "2n"]);
     refused(&["run", "--time-limit", "-1"], &["-1"]);
-    refused(&["run", "--interval", "5"], &["--interval"]);
+    refused(&["run", "--interval", "5,"], &["--interval"]);
     refused(&["run", "--rate=-3"], &["--rate"]);
 }
 
@@ -195,7 +195,6 @@ fn impossible_simulation_is_refused_with_a_suggestion() {
     refused(&["suite", "bugs-raft", "--only", "heisenbug"], &["--only", "heisenbug", "skip-read-quorum"]);
     refused(&["suite", "bugs-raft", "--budget", "0"], &["--budget"]);
     refused(&["suite", "bugs-raft", "--world", "moon"], &["moon", "simulator", "processes"]);
-    refused(&["suite", "bugs-raft", "--world", "real", "--junit", "x.xml"], &["--junit"]);
     refused(&["suite", "bugs-raft", "--world", "outside", "--shrink"], &["--shrink", "--method simulator"]);
     let events = |rest: &[&str], words| refused(&[&["suite", "bugs-event-store"][..], rest].concat(), words);
     events(&["--world", "real"], &["--method", "bugs-event-store", "simulator"]);

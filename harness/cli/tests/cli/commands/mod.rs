@@ -26,9 +26,10 @@ const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpu
 const BAD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpus/bad/stale-read.jsonl");
 const GOOD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpus/good/two-keys.jsonl");
 
-/// Runs the program.
+/// Runs the program. A series leaves its page below the working directory.
 fn harness(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_harness")).args(arguments).stdin(Stdio::null()).output().unwrap()
+    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    harness.args(arguments).current_dir(env!("CARGO_TARGET_TMPDIR")).stdin(Stdio::null()).output().unwrap()
 }
 
 /// Runs the program, and expects a refusal that contains all of `words`.

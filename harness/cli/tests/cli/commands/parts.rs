@@ -79,6 +79,39 @@ fn failure_in_one_part_decides_the_merge() {
 }
 
 #[test]
+fn simulator_has_one_verdict_alone_and_in_parts() {
+    // A bit is flipped while a node is down, and these runs are too short for that.
+    for (faults, verdict) in [("bit-flip", "unknown"), ("none", "valid")] {
+        let flags = format!("--time-limit 0.1 --rate 300 --nemesis {faults}");
+        let folder = tempdir().unwrap();
+        let run = |more: &str| json(folder.path(), &format!("sim --seeds 0..6 {flags} {more}"));
+        let alone = run("--junit junit.xml --summary summary.md");
+        let one = run("--part 1/1 --out one");
+        for part in 1..=3 {
+            run(&format!("--part {part}/3 --out three"));
+        }
+        assert_eq!(alone["verdict"], verdict);
+        assert_same_runs(&alone["series"], &one);
+        assert_same_runs(&one, &json(folder.path(), "merge three"));
+        for file in ["junit.xml", "summary.md", alone["series"]["page"].as_str().unwrap()] {
+            let text = fs::read_to_string(folder.path().join(file)).unwrap();
+            assert_eq!(text.contains("bit-flip had no effect"), verdict == "unknown", "{text}");
+        }
+    }
+}
+
+#[test]
+fn simulated_failure_has_a_page_also_if_it_is_not_minimized() {
+    let folder = tempdir().unwrap();
+    let found = json(folder.path(), "sim --time-limit 1 --bug ack-before-quorum --seeds 0..4 --no-shrink");
+    assert!(found["bad"]["shrunk"].is_null(), "{found:#}");
+    let page = fs::read_to_string(folder.path().join("histories/runs/latest/report.html")).unwrap();
+    assert!(page.contains("badge invalid") && page.contains("What happened"), "{page}");
+    let series = fs::read_to_string(found["series"]["page"].as_str().unwrap()).unwrap();
+    assert!(series.contains("<a href=\"../../sim-raft-register-none/"), "{series}");
+}
+
+#[test]
 fn killed_part_continues_with_its_unfinished_seeds() {
     let folder = tempdir().unwrap();
     let (folder, line) = (folder.path(), format!("{VALID} --seeds 0..400 --part 1/1 --out"));
@@ -105,7 +138,10 @@ fn killed_part_continues_with_its_unfinished_seeds() {
         format!("part 1/1 has not finished: seeds {}..400 are left", killed["runs"])
     );
     let again = words(&command(folder, &format!("{line} .")).output().unwrap());
-    assert!(again.contains(&format!("; {} runs finished earlier", killed["runs"])), "{again}");
+    assert!(
+        again.contains(&format!("; {} run", killed["runs"])) && again.contains(" finished earlier"),
+        "{again}"
+    );
     assert_same_runs(&json(folder, "merge ."), &json(folder, &format!("{line} whole")));
 }
 

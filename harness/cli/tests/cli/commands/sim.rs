@@ -146,13 +146,12 @@ fn trace_is_printed_line_by_line() {
 #[test]
 fn verdict_is_unknown_without_effect() {
     // A bit is flipped while a node is down, and these runs are too short for that.
-    let hasty = ["sim", "--nemesis", "bit-flip", "--time-limit", "0.1", "--rate", "300", "--seeds"];
-    let few = harness(&[&hasty[..], &["0..99"]].concat());
-    assert_eq!(few.status.code(), Some(0), "{}", words(&few));
-    assert!(words(&few).contains("not injected in any run: bit-flip\ndid not occur: "), "{}", words(&few));
-    let many = harness(&[&hasty[..], &["0..100"]].concat());
-    assert_eq!(many.status.code(), Some(2), "{}", words(&many));
-    assert!(words(&many).contains("not tested: bit-flip had no effect in any run"));
+    let flags = "sim --nemesis bit-flip --time-limit 0.1 --rate 300 --seeds 0..20";
+    let output = harness(&flags.split(' ').collect::<Vec<_>>());
+    let text = words(&output);
+    assert_eq!(output.status.code(), Some(2), "{text}");
+    assert!(text.contains("not injected in any run: bit-flip\ndid not occur: "), "{text}");
+    assert!(text.contains("not tested: bit-flip had no effect in any run"), "{text}");
 }
 
 #[test]
@@ -222,6 +221,7 @@ fn interrupt_ends_a_long_run_with_a_report() {
     let day = ["sim", "--seeds", "4..9", "--time-limit", "86400", "--rate", "10", "--nemesis", "all"];
     let mut child = Command::new(env!("CARGO_BIN_EXE_harness"))
         .args(day)
+        .current_dir(env!("CARGO_TARGET_TMPDIR"))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -232,7 +232,7 @@ fn interrupt_ends_a_long_run_with_a_report() {
     let output = child.wait_with_output().unwrap();
     let text = words(&output);
     assert_eq!(output.status.code(), Some(2), "{text}");
-    assert!(text.contains("\nstopped early: none finished; 5 of 5 did not\n"), "{text}");
+    assert!(text.contains("\nstopped early: 5 of 5 seeds did not run, from seed 4\n"), "{text}");
     assert!(text.ends_with("verdict: unknown\n"), "{text}");
 }
 

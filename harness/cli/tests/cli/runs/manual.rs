@@ -15,7 +15,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::machine::PYTHON_PATH;
+use super::machine::{PYTHON_PATH, has_fuse};
 use super::{Run, decide, is_installed};
 
 /// A command in the manual and its expected output.
@@ -140,6 +140,9 @@ fn run_example(example: &Example) -> Result<(), String> {
     if needs_python && !is_installed("python3") {
         return Ok(());
     }
+    if example.command.starts_with("cargo harness crash ") && !has_fuse() {
+        return Ok(());
+    }
     let Some(arguments) = example.command.strip_prefix("cargo harness ") else {
         return Err(format!("`{}` is not a command of ours", example.command));
     };
@@ -254,11 +257,11 @@ fn night_has_every_demonstration() {
 
 #[test]
 fn wrong_example_is_detected() {
-    let page = "```console\n$ cargo harness list\n…\n  register  …\n```";
+    let page = "```console\n$ cargo harness list workloads\n…\n  register  …\n```";
     let examples = in_page(Path::new("page"), page);
     assert_eq!(run_example(&examples[0]), Ok(()));
     for wrong in ["  no-such-workload  …", "verdict: invalid"] {
-        let page = format!("```console\n$ cargo harness list\n{wrong}\n```");
+        let page = format!("```console\n$ cargo harness list workloads\n{wrong}\n```");
         assert!(run_example(&in_page(Path::new("page"), &page)[0]).is_err(), "{wrong}");
     }
     assert!(fits("a … c", "a b c") && !fits("a … c", "a b d") && !fits("a", "a b"));

@@ -245,8 +245,48 @@ for count, line in enumerate(sys.stdin):
             Command::new(HARNESS).args(words.split(' ')).env("PATH", &*PYTHON_PATH).current_dir(&folder),
         );
         run.assert_verdict("unknown");
-        assert!(run.report["doubts"].to_string().contains("most runs were overwhelmed"), "{run}");
+        assert!(run.report["doubts"].to_string().contains("name fewer faults"), "{run}");
     }
+}
+
+#[test]
+fn series_whose_fault_never_took_effect_is_unknown() {
+    if is_skipped() {
+        return;
+    }
+    // The node sends no message that could be lost.
+    let (folder, mut harness) =
+        echo(":", "--nemesis loss --seeds 0..2 --junit junit.xml --summary summary.md");
+    let alone = Run::of(&mut harness);
+    alone.assert_verdict("unknown");
+    assert_eq!(alone.report["series"]["doubts"][0], "not tested: loss had no effect in any run");
+    let page = alone.report["series"]["page"].as_str().unwrap();
+    for file in ["junit.xml", "summary.md", page] {
+        assert!(
+            fs::read_to_string(folder.path().join(file)).unwrap().contains("loss had no effect"),
+            "{file}"
+        );
+    }
+    Run::of(harness.args(["--part", "1/1"])).assert_verdict("unknown");
+
+    // A single test stays Maelstrom's.
+    let (_folder, mut single) = echo(":", "--nemesis loss --seed 0");
+    Run::of(&mut single).assert_verdict("valid");
+}
+
+#[test]
+fn number_as_the_name_of_a_node_gets_a_warning() {
+    if is_skipped() {
+        return;
+    }
+    let (folder, _) = echo(":", "");
+    let node = folder.path().join("node.sh");
+    fs::write(&node, fs::read_to_string(&node).unwrap().replace("n0", "3")).unwrap();
+    let words =
+        "maelstrom test --json -w echo --nodes 3 --time-limit 1 --bin node.sh --nemesis partition --seed 0";
+    let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&folder));
+    run.assert_verdict("unknown");
+    assert!(run.stderr.contains("use --node-count 3") && run.reason().contains("at least 2 nodes"), "{run}");
 }
 
 #[test]

@@ -1,0 +1,211 @@
+//! What `--help` and `-h` show, and the other spellings of flags.
+//!
+//! One thing has one flag in all commands. So these tables name flags, and apply to every command that has them.
+
+use std::fmt::Write as _;
+
+use clap::{Arg, Command};
+use frontend::formats;
+
+/// The commands, by what a user wants.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Test a system", &["run", "init", "crash", "heal"]),
+    ("Check what you have recorded", &["check", "convert", "merge"]),
+    ("Learn by writing a node", &["course", "challenge", "maelstrom"]),
+    ("Test our own servers", &["sim", "model", "script", "suite", "bench"]),
+    ("More", &["list", "toxiproxy", "completions"]),
+];
+
+const WORKLOAD: &str = "Workload and checks";
+const OUTPUT: &str = "Output";
+
+/// The headings of flags, in their order on the screen. Other flags are listed under "Options".
+const HEADINGS: &[(&str, &str)] = &[
+    ("System", "system nodes node-count bin set bug check"),
+    (
+        WORKLOAD,
+        "workload model model-program concurrency rate time-limit reads isolation consistency-models expect initial \
+         availability strict stay-open topology key-count max-txn-length max-writes-per-key max-messages max-memory \
+         online fail-fast",
+    ),
+    ("Input", "format semantics time-unit together"),
+    ("Faults", "nemesis schedule interval nemesis-interval upgrade-to"),
+    ("Disks", "disk crash-model sector sync-delay disk-size"),
+    ("Network", "network link-delay latency latency-dist capture toxiproxy"),
+    ("Timeouts", "start-timeout setup-timeout op-timeout failover-timeout"),
+    ("Seeds and series", "seed seeds test-count part threads real-time replay no-shrink"),
+    (OUTPUT, "out keep html json trace log-stderr log-net-send log-net-recv"),
+];
+
+/// The flags of a first run: `-h` of these commands shows no others.
+const FIRST_FLAGS: &[(&str, &str)] = &[
+    ("run", "system nodes workload time-limit nemesis seed json"),
+    ("sim", "system nodes workload nemesis bug seeds replay json"),
+    ("check", "model model-program isolation time-unit html json"),
+    ("crash", "check setup max-states json"),
+    ("test", "bin node-count workload rate time-limit nemesis seed seeds json"),
+    ("challenge", "bin strict seed seeds json"),
+    ("course", "bin seed seeds replay json"),
+    ("suite", "method only budget json"),
+];
+
+/// The spellings of one flag. The first is its name; some released commands, and Maelstrom, have another.
+const SPELLINGS: &[&[&str]] = &[
+    &["concurrency", "clients"],
+    &["link-delay", "latency"],
+    &["interval", "nemesis-interval"],
+    &["isolation", "consistency-models"],
+    // In `maelstrom test`, `--nodes` has Maelstrom's meaning, and takes names.
+    &["nodes", "node-count"],
+];
+
+/// Applies the tables to the whole command line.
+pub(super) fn organize(harness: Command) -> Command {
+    let template =
+        format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{}{{after-help}}", overview(&harness));
+    harness.help_template(template).mut_subcommands(|command| organize_command(command, "harness"))
+}
+
+/// The list of commands.
+fn overview(harness: &Command) -> String {
+    let mut text = String::new();
+    for (heading, names) in GROUPS {
+        let _ = writeln!(text, "\n{heading}:");
+        for command in names.iter().filter_map(|name| harness.find_subcommand(name)) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let _ = writeln!(text, "  {:12} {about}", command.get_name());
+        }
+    }
+    text + "\n`harness COMMAND -h` shows the flags of a first run, and `--help` all of them.\n`harness --version` prints the version."
+}
+
+fn organize_command(command: Command, parent: &str) -> Command {
+    let path = format!("{parent} {}", command.get_name());
+    let taken: Vec<String> = command.get_arguments().filter_map(Arg::get_long).map(str::to_owned).collect();
+    let mut command = command.mut_args(|arg| with_spellings(arg, &taken));
+
+    // A few flags need no structure.
+    if let Some((_, first_flags)) = FIRST_FLAGS.iter().find(|(name, _)| *name == command.get_name()) {
+        command = with_headings(command).mut_args(|arg| {
+            let is_hidden = arg.get_long().is_some_and(|flag| !names(first_flags, flag));
+            arg.hide_short_help(is_hidden)
+        });
+        let ending = command.get_after_help().cloned().unwrap_or_default();
+        command = command.after_help(format!("All flags: {path} --help\n{ending}")).after_long_help(ending);
+    }
+    command.mut_subcommands(|inner| organize_command(inner, &path))
+}
+
+fn with_headings(mut command: Command) -> Command {
+    // clap lists headings in the order of their first flags, and moves a flag that is changed to the end.
+    for (heading, _) in HEADINGS {
+        let is_below = |arg: &&Arg| heading_of(command.get_name(), arg) == Some(heading);
+        let ids: Vec<_> = command.get_arguments().filter(is_below).map(|arg| arg.get_id().clone()).collect();
+        for id in ids {
+            command = command.mut_arg(id, |arg| arg.help_heading(heading));
+        }
+    }
+    command
+}
+
+fn heading_of(command: &str, arg: &Arg) -> Option<&'static str> {
+    let flag = arg.get_long()?;
+    // In `crash`, these name the user's check and limit the user's program.
+    if command == "crash" && names("check time-limit", flag) {
+        return None;
+    }
+    if formats::flags().any(|name| name == flag) {
+        return Some(OUTPUT);
+    }
+    if workload::registry::flags().iter().any(|registered| registered.name() == flag) {
+        return Some(WORKLOAD);
+    }
+    HEADINGS.iter().find(|(_, flags)| names(flags, flag)).map(|(heading, _)| *heading)
+}
+
+/// Adds the other spellings of a flag that this command does not use otherwise.
+fn with_spellings(mut arg: Arg, taken: &[String]) -> Arg {
+    let spellings = SPELLINGS.iter().find(|all| arg.get_long().is_some_and(|flag| all.contains(&flag)));
+    for (place, other) in spellings.copied().unwrap_or_default().iter().enumerate() {
+        if !taken.iter().any(|flag| flag == other) {
+            arg = if place == 0 { arg.visible_alias(other) } else { arg.alias(other) };
+        }
+    }
+    arg
+}
+
+/// Whether a list of flags has this one.
+fn names(flags: &str, flag: &str) -> bool {
+    flags.split_whitespace().any(|name| name == flag)
+}
+
+#[cfg(all(test, feature = "full"))]
+mod tests {
+    use super::*;
+    use crate::args::Harness;
+
+    fn all_commands() -> Vec<Command> {
+        let mut harness = Harness::organized().term_width(80);
+        harness.build();
+        let mut commands = vec![harness];
+        let mut next = 0;
+        while let Some(command) = commands.get(next) {
+            let inner: Vec<Command> = command.get_subcommands().cloned().collect();
+            commands.extend(inner.into_iter().filter(|inner| inner.get_name() != "help"));
+            next += 1;
+        }
+        commands
+    }
+
+    #[test]
+    fn short_help_fits_on_50_lines() {
+        for mut command in all_commands() {
+            let help = command.render_help().to_string();
+            assert!(help.lines().count() <= 50, "{help}");
+        }
+    }
+
+    #[test]
+    fn overview_has_every_command() {
+        let grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let harness = Harness::organized();
+        let commands: Vec<&str> = harness.get_subcommands().map(Command::get_name).collect();
+        assert_eq!(
+            itertools::sorted(grouped).collect::<Vec<_>>(),
+            itertools::sorted(commands).collect::<Vec<_>>()
+        );
+    }
+
+    #[test]
+    fn tables_name_only_flags_that_exist() {
+        let commands = all_commands();
+        let has = |command: &Command, flag| command.get_arguments().any(|arg| arg.get_long() == Some(flag));
+        for flag in HEADINGS.iter().flat_map(|(_, flags)| flags.split_whitespace()) {
+            assert!(commands.iter().any(|command| has(command, flag)), "--{flag}");
+        }
+        for (name, flags) in FIRST_FLAGS {
+            let command = commands.iter().find(|command| command.get_name() == *name).unwrap();
+            assert!(flags.split_whitespace().all(|flag| has(command, flag)), "{name}");
+        }
+    }
+
+    #[test]
+    fn every_flag_of_run_has_a_heading() {
+        let harness = Harness::organized();
+        for arg in harness.find_subcommand("run").unwrap().get_arguments() {
+            assert!(arg.get_help_heading().is_some(), "{}", arg.get_id());
+        }
+    }
+
+    #[test]
+    fn each_spelling_is_accepted_in_every_command() {
+        for line in [
+            "run --node-count 5 --clients 4 --latency 10 --nemesis-interval 2 --consistency-models serializable",
+            "maelstrom test --node-count 5 --clients 4 --link-delay 10 --interval 2 --isolation serializable",
+            "bench raft --concurrency 1,4",
+        ] {
+            let words = format!("harness {line}").split(' ').map(Into::into).collect();
+            assert!(Harness::parse_from_words(words).is_ok(), "{line}");
+        }
+    }
+}

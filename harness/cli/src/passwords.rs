@@ -1,0 +1,63 @@
+//! Takes passwords out of the command line, before any message or record can repeat them.
+
+use std::ffi::OsString;
+
+use frontend::exit::Refusal;
+use runner::Password;
+
+/// These commands pass words on to the user's programs, which need them unchanged.
+const PASSING_ON: [&str; 5] = ["crash", "maelstrom", "challenge", "course", "bench"];
+/// The values of these flags are for programs and nodes, too.
+const FLAGS_PASSING_ON: [&str; 4] = ["--set", "--toxiproxy", "--model-program", "--bin"];
+
+/// Removes the password from the URL of `--system`, and returns it. A URL that stands elsewhere by mistake loses its
+/// password, too, since the error about it repeats it.
+pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refusal> {
+    let is_drop_in = arguments.first().is_some_and(|name| name.to_string_lossy().ends_with("maelstrom"));
+    let command = arguments.get(1).map(|command| command.to_string_lossy());
+    let passes_on = is_drop_in || command.is_some_and(|command| PASSING_ON.contains(&&*command));
+
+    let mut password = None;
+    let mut previous = String::new();
+    for argument in arguments.iter_mut().take_while(|argument| !passes_on || *argument != "--") {
+        let word = argument.to_string_lossy().into_owned();
+        let is_value = passes_on || FLAGS_PASSING_ON.contains(&previous.as_str());
+        let is_stray = !is_value && !word.starts_with('-') && word.contains("://");
+        let system = match word.strip_prefix("--system=") {
+            Some(value) => Some(value),
+            None if previous == "--system" || is_stray => Some(word.as_str()),
+            None => None,
+        };
+        if let Some(system) = system
+            && let (url, Some(found)) = runner::system::take_password(system).map_err(Refusal::wrong)?
+        {
+            *argument = word.replace(system, &url).into();
+            password = Some(found);
+        }
+        previous = word;
+    }
+    Ok(password)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn keeps_password(line: &str) -> bool {
+        let line = line.replace("URL", "postgres://ann:secret@db/shop");
+        let mut arguments: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+        take(&mut arguments).unwrap();
+        format!("{arguments:?}").contains("secret")
+    }
+
+    #[test]
+    fn only_words_for_programs_keep_their_password() {
+        for line in ["run --system URL", "run --system=URL", "run -- URL", "URL", "heal URL", "check URL"] {
+            assert!(!keeps_password(&format!("harness {line}")), "{line}");
+        }
+        for line in ["harness crash -- load URL", "harness run --set db=URL", "maelstrom test --bin node URL"]
+        {
+            assert!(keeps_password(line), "{line}");
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! `harness run --seeds`: real processes as an engine.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::{ControlFlow, Range};
+use std::path::{Path, PathBuf};
+
+use engine::{Finding, Kind, Outcome, Rule, Verdict};
+use frontend::exit::{Exit, Refusal};
+use frontend::render::{self, Lines};
+use frontend::series::{Definition, Engine, Part, Series, Summary};
+use nemesis::Schedule;
+use runner::{Plan, Report, Results};
+use serde_json::json;
+
+use super::{Finished, Runs, Settings, case_of_error, describe, left_by};
+
+struct Processes<'a> {
+    runs: &'a Runs,
+    plan: &'a Plan,
+}
+
+/// Makes one run for each seed. An error ends the series, since it would most likely repeat.
+pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part>) -> Result<Exit, Refusal> {
+    let Runs { output, settings, cancel, .. } = runs;
+    let mut series = Series::open(&plan.out, definition(plan, settings, seeds.clone()), part)?;
+    output.print(&(describe::announce_many(plan, settings, &seeds) + &series.announcement()))?;
+
+    let mut finished = Vec::new();
+    let ended = series.run(&Processes { runs, plan }, &mut |_, run| {
+        output.print(&describe::summary_line(&run.results.report))?;
+        let left = left_by(&run.results);
+        if part.is_none() {
+            finished.push(run);
+        }
+        left.map(|()| if cancel.is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    });
+    if series.is_part() {
+        return ended.and_then(|()| series.conclude_part(output));
+    }
+
+    // The runs before an error are reported.
+    let error = ended.err();
+    let summary = series.saved_summary();
+    let mut cases: Vec<_> = finished.iter().map(Finished::case).collect();
+    if let Some(error) = &error {
+        cases.push(case_of_error(series.unfinished().start, error));
+    } else if !summary.doubts().is_empty() {
+        cases.push(summary.case_of_series());
+    }
+    if output.json {
+        render::json(&json!({
+            "verdict": summary.verdict(),
+            "runs": finished.iter().map(|run| &run.results).collect::<Vec<_>>(),
+            "error": error.as_ref().map(Refusal::why),
+            "series": summary.object(),
+        }))?;
+    } else {
+        render::text(&last_lines(&summary))?;
+    }
+    let exit = output.report(&describe::title(plan, settings), cases, Ok(summary.exit()))?;
+    Ok(error.map_or(exit, |error| error.tell().worse(exit)))
+}
+
+fn last_lines(summary: &Summary) -> String {
+    let mut out = Lines::default();
+    summary.doubts().iter().for_each(|doubt| out.add(doubt));
+    out.add(summary.counts());
+    out.add(format_args!("verdict: {}", summary.verdict()));
+    format!("{}{out}", summary.page_line())
+}
+
+impl Engine for Processes<'_> {
+    type Run = Finished;
+
+    const IS_PARALLEL: bool = false;
+
+    fn run(&self, seed: u64, out: &Path) -> Result<Finished, Refusal> {
+        self.runs.run(Plan { out: out.to_owned(), ..with_seed(self.plan, seed) })
+    }
+
+    fn outcome(&self, seed: u64, Finished { results, .. }: &Finished) -> Option<Outcome> {
+        let report = &results.report;
+        // An interrupted run counts only if it has found something.
+        if self.runs.cancel.is_cancelled() && report.typed_verdict() != Verdict::Invalid {
+            return None;
+        }
+        let ops = report.figures.ops;
+        let mut outcome = Outcome::default();
+        outcome.seed = seed;
+        outcome.finding = finding(report);
+        outcome.ops = ops.ok + ops.fail + ops.info;
+        outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
+        outcome.effects = self.effects(results);
+        outcome.situations.insert("leader change".to_owned(), report.figures.leader_changes);
+        outcome.repeat.clone_from(&report.commands.repeat);
+        outcome.folder = Some(report.folder.clone());
+        Some(outcome)
+    }
+}
+
+impl Processes<'_> {
+    /// How often each requested kind of fault took effect.
+    fn effects(&self, results: &Results) -> BTreeMap<String, u64> {
+        let (built_in, own) = self.runs.settings.overrides.targets.split(&self.plan.faults());
+        let mut effects = BTreeMap::new();
+        for kind in built_in.as_slice() {
+            let faults = results.report.faults.iter();
+            let effective = faults.filter(|fault| fault.took_effect && fault.fault.kind() == *kind);
+            effects.insert(kind.to_string(), effective.count() as u64);
+        }
+        for name in own {
+            let effective =
+                results.own_faults.iter().filter(|fault| fault.took_effect && fault.fault == name);
+            effects.insert(name.to_owned(), effective.count() as u64);
+        }
+        effects
+    }
+}
+
+fn finding(report: &Report) -> Option<Finding> {
+    let (kind, signature) = match report.typed_verdict() {
+        Verdict::Valid => return None,
+        Verdict::Invalid => classify_failure(report),
+        Verdict::Unknown => classify_doubt(report),
+    };
+    let mut finding = Finding::new(kind, signature, report.reason.clone().unwrap_or_default());
+    finding.evidence = report.checks.iter().map(|check| render::evidence(&check.verdict)).collect();
+    Some(finding)
+}
+
+fn classify_failure(report: &Report) -> (Kind, String) {
+    if !report.violations.is_empty() {
+        return (Kind::History, "invalid response".to_owned());
+    }
+    for check in &report.checks {
+        if let checker::Verdict::Invalid { witness } = &check.verdict {
+            let name = transactions::anomaly_name(witness).unwrap_or(check.name);
+            return (Kind::History, format!("history: {name}"));
+        }
+    }
+    (Kind::Invariant, "nodes differ".to_owned())
+}
+
+fn classify_doubt(report: &Report) -> (Kind, String) {
+    let has_passed_checks = report.checks.iter().all(|check| Verdict::from(&check.verdict) == Verdict::Valid);
+    let (kind, signature) = if !report.failings.ended.is_empty() {
+        (Kind::Undecided, "a node ended by itself")
+    } else if !report.failings.stuck.is_empty() {
+        (Kind::Undecided, "the cluster did not recover")
+    } else if !has_passed_checks {
+        (Kind::Undecided, "the check did not decide")
+    } else if !report.untested.is_empty() {
+        (Kind::Inconclusive, "a requested fault was not tested")
+    } else {
+        (Kind::Inconclusive, "the run proves too little")
+    };
+    (kind, signature.to_owned())
+}
+
+/// The plan for one seed of a series, with a command line that repeats this run.
+pub(super) fn with_seed(plan: &Plan, seed: u64) -> Plan {
+    let mut argv = Vec::new();
+    let mut words = plan.argv.iter();
+    while let Some(word) = words.next() {
+        if word == "--seeds" || word == "--part" {
+            words.next();
+        } else if !word.starts_with("--seeds=") && !word.starts_with("--part=") {
+            argv.push(word.clone());
+        }
+    }
+    Plan { seed, argv, ..plan.clone() }
+}
+
+/// Paths may differ between machines, so files count by their content.
+fn definition(plan: &Plan, settings: &Settings, seeds: Range<u64>) -> Definition {
+    let system = runner::system::find(&plan.system)
+        .map_or_else(|_| plan.system.clone(), |found| found.name().to_owned());
+    let same = Plan { system, bin: None, toxiproxy: None, seed: 0, out: Plan::default().out, ..plan.clone() };
+    let mut overrides = settings.overrides.clone();
+    let role_programs = std::mem::take(&mut overrides.role_programs);
+    let flags = runner::again::flags_with(&same, &overrides, &settings.layout).replacen(" --seed 0", "", 1);
+    let faults = match plan.schedule {
+        Some(_) => "--schedule …".to_owned(),
+        None => format!(
+            "--nemesis {} --interval {},{}",
+            overrides.faults_of(plan),
+            plan.rhythm.on.as_secs_f64(),
+            plan.rhythm.off.as_secs_f64()
+        ),
+    };
+    let paths =
+        [runner::system::is_file(&plan.system).then_some(Path::new(&plan.system)), plan.bin.as_deref()];
+    let contents = paths
+        .into_iter()
+        .flatten()
+        .chain(role_programs.values().map(PathBuf::as_path))
+        .map(|path| fs::read(path).unwrap_or_else(|_| path.as_os_str().as_encoded_bytes().into()));
+    let contents = contents.chain(plan.schedule.as_ref().map(Schedule::to_toml).map(String::into_bytes));
+    let contents = contents.chain([overrides.targets.to_string().into_bytes()]);
+    let files = contents.fold(0, |sum, content| crc32c::crc32c_append(sum, &content));
+
+    // Real runs are few, and each is reported by itself. So none may prove nothing.
+    let mut rule = Rule::default();
+    rule.requires_every_run = true;
+    Definition::new(format!("run {flags} {faults}"), files, seeds, rule)
+}

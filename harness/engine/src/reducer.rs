@@ -1,0 +1,247 @@
+//! Makes a failed case smaller: tries a smaller one, and keeps it if it fails in the same way.
+//!
+//! An engine knows what can be left out of its cases, and offers candidates. The reducer runs them, keeps the smallest
+//! case so far, and counts the budget. Leaving something out changes later random choices, and real runs never repeat.
+//! So a candidate can get several tries. The first try that fails counts, whichever thread is fastest.
+
+use std::ops::ControlFlow;
+
+use delta_debugging::minimise;
+
+use crate::seeds::run_seeds;
+
+/// An engine with one failure that is to be kept.
+pub trait Reducible: Sync {
+    /// All that determines a run.
+    type Case: Clone + Send + Sync;
+    /// What a run has shown.
+    type Run: Send;
+    /// A failure of the harness or the machine. It ends the search.
+    type Error: Send;
+
+    /// Runs a case.
+    fn run(&self, case: &Self::Case) -> Result<Self::Run, Self::Error>;
+
+    /// Whether this run has the failure.
+    fn fails_alike(&self, run: &Self::Run) -> bool;
+
+    /// What this run takes from the budget. A count of work, unlike a time, gives the same result on any machine.
+    fn cost(&self, run: &Self::Run) -> u64;
+
+    /// Whether the search was interrupted.
+    fn is_stopped(&self) -> bool;
+
+    /// Prepares a case for the try with this number, from 0. An engine whose runs repeat exactly adds it to the seed.
+    fn vary(&self, _case: &mut Self::Case, _try_number: u64) {}
+
+    /// How many tries may run at a time.
+    fn threads(&self) -> usize {
+        1
+    }
+}
+
+/// The state of the search for a smaller case.
+pub struct Reducer<'a, E: Reducible> {
+    engine: &'a E,
+    /// The smallest case so far.
+    case: E::Case,
+    /// Its run, once it has failed.
+    run: Option<E::Run>,
+    budget: u64,
+    spent: u64,
+    error: Option<E::Error>,
+    progress: &'a mut dyn FnMut(&E::Case, u64),
+}
+
+impl<'a, E: Reducible> Reducer<'a, E> {
+    /// Repeats a failed case. None if it does not fail again in so many tries. `progress` is called with each case that
+    /// fails, and with the work so far.
+    pub fn start(
+        engine: &'a E,
+        case: E::Case,
+        tries: u64,
+        budget: u64,
+        progress: &'a mut dyn FnMut(&E::Case, u64),
+    ) -> Result<Option<Reducer<'a, E>>, E::Error> {
+        let mut reducer = Reducer { engine, case, run: None, budget, spent: 0, error: None, progress };
+        let has_failed = reducer.attempt(tries, |_| {});
+        reducer.error.take().map_or(Ok(has_failed.then_some(reducer)), Err)
+    }
+
+    /// The smallest case so far.
+    pub fn case(&self) -> &E::Case {
+        &self.case
+    }
+
+    /// The run of that case.
+    pub fn run(&self) -> &E::Run {
+        self.run.as_ref().expect("`start` has seen it fail")
+    }
+
+    /// The work so far.
+    pub fn spent(&self) -> u64 {
+        self.spent
+    }
+
+    /// Whether no more candidates are tried: the budget is spent, the search was interrupted, or the engine has failed.
+    pub fn is_done(&self) -> bool {
+        self.spent > self.budget || self.error.is_some() || self.engine.is_stopped()
+    }
+
+    /// The smallest case and its run.
+    pub fn finish(self) -> Result<(E::Case, E::Run), E::Error> {
+        let run = self.run.expect("`start` has seen it fail");
+        self.error.map_or(Ok((self.case, run)), Err)
+    }
+
+    /// Tries a change of the smallest case. Keeps it, and returns true, if one of the tries fails alike.
+    pub fn attempt(&mut self, tries: u64, change: impl FnOnce(&mut E::Case)) -> bool {
+        let mut candidate = self.case.clone();
+        change(&mut candidate);
+        let engine = self.engine;
+        let run = |try_number| {
+            let mut case = candidate.clone();
+            engine.vary(&mut case, try_number);
+            let run = engine.run(&case);
+            (case, run)
+        };
+
+        // If a candidate fails at all, it mostly does so at once. So the first try runs alone.
+        for batch in [0..1, 1..tries] {
+            if self.is_done() {
+                break;
+            }
+            let flow = run_seeds(batch, engine.threads(), &run, &mut |_, (case, run)| self.take(case, run));
+            if let ControlFlow::Break(is_kept) = flow {
+                return is_kept;
+            }
+        }
+        false
+    }
+
+    /// Breaks with true if the case is kept, and with false if the search is over.
+    fn take(&mut self, case: E::Case, run: Result<E::Run, E::Error>) -> ControlFlow<bool> {
+        let run = match run {
+            Ok(_) if self.is_done() => return ControlFlow::Break(false),
+            Ok(run) => run,
+            Err(error) => {
+                self.error = Some(error);
+                return ControlFlow::Break(false);
+            }
+        };
+        self.spent += self.engine.cost(&run);
+        if !self.engine.fails_alike(&run) {
+            return ControlFlow::Continue(());
+        }
+        (self.progress)(&case, self.spent);
+        self.case = case;
+        self.run = Some(run);
+        ControlFlow::Break(true)
+    }
+
+    /// Leaves out as many of these items as the failure allows, by delta debugging. `keep` limits a case to some of
+    /// them. `tries` may depend on the smallest run so far.
+    pub fn drop_items<T: Clone>(
+        &mut self,
+        items: &[T],
+        tries: impl Fn(&E::Run) -> u64,
+        keep: impl Fn(&mut E::Case, &[T]),
+    ) {
+        minimise(items, &mut |kept| self.attempt(tries(self.run()), |case| keep(case, kept)));
+    }
+
+    /// Moves a number from `failing`, which the smallest case has, towards `passing`, until the two are at most
+    /// `precision` apart. Each value gets one try.
+    pub fn bisect(
+        &mut self,
+        mut failing: u64,
+        mut passing: u64,
+        precision: u64,
+        set: impl Fn(&mut E::Case, u64),
+    ) {
+        while failing.abs_diff(passing) > precision.max(1) && !self.is_done() {
+            let middle = failing.midpoint(passing);
+            if self.attempt(1, |case| set(case, middle)) {
+                failing = middle;
+            } else {
+                passing = middle;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A case is a seed and some numbers. It fails if it has 3 and a number from 50 on, and a seed that 3 divides.
+    /// Without any number, the engine has an error if it is brittle.
+    struct Numbers {
+        threads: usize,
+        is_brittle: bool,
+    }
+
+    type Case = (u64, Vec<u64>);
+
+    impl Reducible for Numbers {
+        type Case = Case;
+        type Run = bool;
+        type Error = &'static str;
+
+        fn run(&self, (seed, numbers): &Case) -> Result<bool, &'static str> {
+            if self.is_brittle && numbers.is_empty() {
+                return Err("broken");
+            }
+            Ok(seed % 3 == 0 && numbers.contains(&3) && numbers.iter().any(|number| *number >= 50))
+        }
+
+        fn fails_alike(&self, has_failed: &bool) -> bool {
+            *has_failed
+        }
+
+        fn cost(&self, _: &bool) -> u64 {
+            1
+        }
+
+        fn is_stopped(&self) -> bool {
+            false
+        }
+
+        fn vary(&self, (seed, _): &mut Case, try_number: u64) {
+            *seed += try_number;
+        }
+
+        fn threads(&self) -> usize {
+            self.threads
+        }
+    }
+
+    fn reduce(engine: &Numbers, tries: u64, budget: u64) -> Result<Option<(Case, u64)>, &'static str> {
+        let numbers = vec![1, 2, 3, 4, 5, 90];
+        let mut progress = |_: &Case, _| {};
+        let Some(mut reducer) = Reducer::start(engine, (1, numbers.clone()), tries, budget, &mut progress)?
+        else {
+            return Ok(None);
+        };
+        reducer.drop_items(&numbers, |_| tries, |case, kept| case.1 = kept.to_vec());
+        reducer.bisect(90, 0, 1, |case, value| *case.1.last_mut().unwrap() = value);
+        let spent = reducer.spent();
+        Ok(Some((reducer.finish()?.0, spent)))
+    }
+
+    #[test]
+    fn smallest_case_does_not_depend_on_the_threads() {
+        let [alone, parallel] =
+            [1, 4].map(|threads| reduce(&Numbers { threads, is_brittle: false }, 9, 1000));
+        assert_eq!(alone, parallel);
+        assert_eq!(alone.unwrap().unwrap().0, (3, vec![3, 50]));
+    }
+
+    #[test]
+    fn search_ends_without_a_failure_a_budget_or_an_engine() {
+        let engine = Numbers { threads: 1, is_brittle: false };
+        assert_eq!(reduce(&engine, 2, 1000), Ok(None), "only the third try fails");
+        assert_eq!(reduce(&engine, 9, 4), Ok(Some(((3, vec![1, 2, 3, 4, 5, 90]), 5))));
+        assert_eq!(reduce(&Numbers { is_brittle: true, ..engine }, 9, 1000), Err("broken"));
+    }
+}

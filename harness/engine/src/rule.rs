@@ -1,0 +1,219 @@
+//! The only rule by which many runs make one verdict.
+//!
+//! One invalid run makes a series *invalid*. Otherwise *valid* must be earned, and the series is *unknown* if
+//!
+//! - a run is undecided, since it may hide a violation;
+//! - most runs are inconclusive;
+//! - no requested fault ever took effect, or after enough runs, one requested kind never did;
+//! - some of its seeds have not run.
+//!
+//! The rule reads only [`Totals`], so a series has the same verdict however its seeds were divided.
+
+use std::fmt;
+
+use crate::finding::{Kind, Outcome};
+use crate::totals::{Example, Group, Tally, Totals};
+use crate::verdict::Verdict;
+
+/// By default, each requested kind of fault must have taken effect after this many runs.
+pub const ENOUGH_RUNS: u64 = 100;
+
+/// The parameters of the rule.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Rule {
+    /// Whether the requested faults must take effect at all.
+    pub requires_faults: bool,
+    /// From this many runs on, each requested kind must have taken effect, and not just one of them.
+    pub enough_runs: u64,
+    /// Whether a single inconclusive run makes the series unknown.
+    pub requires_every_run: bool,
+}
+
+impl Default for Rule {
+    fn default() -> Rule {
+        Rule { requires_faults: true, enough_runs: ENOUGH_RUNS, requires_every_run: false }
+    }
+}
+
+/// Why a series is not valid although each of its runs may be.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Doubt {
+    /// This kind of fault was requested, and never took effect.
+    NoEffect(String),
+    /// Most runs prove nothing.
+    Inconclusive {
+        /// How many prove nothing.
+        runs: u64,
+        /// The number of all runs.
+        of: u64,
+        /// The reason of the first one.
+        why: Option<String>,
+    },
+    /// Some seeds have not run, or their results cannot be used, as this sentence says.
+    Incomplete(String),
+}
+
+impl Rule {
+    /// What one run adds to the totals of its series.
+    pub fn count(&self, outcome: Outcome) -> Totals {
+        let Outcome { seed, finding, ops, faults, effects, situations, checksum, repeat, folder } = outcome;
+        let tally = |(name, times)| (name, Tally::of_run(times));
+        let mut totals = Totals {
+            runs: 1,
+            conclusive: finding.as_ref().is_none_or(|finding| finding.verdict() == Verdict::Invalid).into(),
+            ops,
+            checksum,
+            faults: effects.into_iter().map(tally).collect(),
+            situations: situations.into_iter().map(tally).collect(),
+            ..Totals::default()
+        };
+        let Some(finding) = finding else { return totals };
+        if finding.kind == Kind::Inconclusive && !self.requires_every_run {
+            totals.first_inconclusive = Some((seed, finding.sentence));
+            return totals;
+        }
+
+        let is_invalid = finding.verdict() == Verdict::Invalid;
+        let groups = if is_invalid { &mut totals.failures } else { &mut totals.unknown };
+        let smallest = Example {
+            seed,
+            kind: Some(finding.kind),
+            sentence: finding.sentence,
+            ops,
+            faults,
+            minimized: false,
+            evidence: finding.evidence,
+            repeat,
+            folder,
+        };
+        groups.insert(finding.signature, Group { seeds: [seed].into(), smallest });
+        totals
+    }
+
+    /// What these runs lack. Faults count only for a whole series: what one part has not tested, another may have.
+    pub fn doubts(&self, totals: &Totals, is_whole: bool) -> Vec<Doubt> {
+        let mut doubts = Vec::new();
+        // A series may end at its first failure, so much is missing then, and none of it matters.
+        if totals.runs == 0 || !totals.failures.is_empty() {
+            return doubts;
+        }
+
+        let has_any_effect = totals.faults.values().any(|tally| tally.runs > 0);
+        if is_whole && self.requires_faults && (!has_any_effect || totals.runs >= self.enough_runs) {
+            let without_effect = totals.faults.iter().filter(|(_, tally)| tally.runs == 0);
+            doubts.extend(without_effect.map(|(kind, _)| Doubt::NoEffect(kind.clone())));
+        }
+
+        let runs = totals.inconclusive_runs();
+        if runs > totals.runs / 2 {
+            let why = totals.first_inconclusive.clone().map(|(_, why)| why);
+            doubts.push(Doubt::Inconclusive { runs, of: totals.runs, why });
+        }
+        doubts
+    }
+
+    /// The verdict on these runs, given their [doubts](Rule::doubts) and what is known about missing seeds.
+    pub fn verdict(totals: &Totals, doubts: &[Doubt]) -> Verdict {
+        if !totals.failures.is_empty() {
+            Verdict::Invalid
+        } else if totals.unknown.is_empty() && doubts.is_empty() {
+            Verdict::Valid
+        } else {
+            Verdict::Unknown
+        }
+    }
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Doubt::NoEffect(kind) => write!(f, "not tested: {kind} had no effect in any run"),
+            Doubt::Inconclusive { runs, of, why } => {
+                if runs == of {
+                    f.write_str("no run could have shown a violation")?;
+                } else {
+                    write!(f, "{runs} of {of} runs could not have shown a violation")?;
+                }
+                why.iter().try_for_each(|why| write!(f, ": {why}"))
+            }
+            Doubt::Incomplete(sentence) => f.write_str(sentence),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::finding::Finding;
+
+    /// One letter for each run, with the faults `kill` and `pause`: valid with an effect of `b`oth, of `k`ill or of
+    /// `n`either; `i`nconclusive, `u`ndecided, or `f`ailed.
+    fn totals_of(rule: Rule, runs: &str) -> Totals {
+        let mut totals = Totals::default();
+        for (seed, letter) in (0..).zip(runs.chars()) {
+            let kind = match letter {
+                'i' => Some(Kind::Inconclusive),
+                'u' => Some(Kind::Undecided),
+                'f' => Some(Kind::History),
+                _ => None,
+            };
+            let effects = [("kill", letter != 'n'), ("pause", !"nk".contains(letter))];
+            let outcome = Outcome {
+                seed,
+                ops: 100 - seed % 3,
+                finding: kind.map(|kind| Finding::new(kind, letter, format!("seed {seed}"))),
+                effects: effects.map(|(kind, has_effect)| (kind.to_owned(), has_effect.into())).into(),
+                ..Outcome::default()
+            };
+            totals.add(rule.count(outcome));
+        }
+        totals
+    }
+
+    fn verdict_on(rule: Rule, runs: &str) -> Verdict {
+        let totals = totals_of(rule, runs);
+        Rule::verdict(&totals, &rule.doubts(&totals, true))
+    }
+
+    #[test]
+    fn valid_must_be_earned() {
+        let rule = Rule { enough_runs: 4, ..Rule::default() };
+        for (expected, series) in [
+            (Verdict::Valid, &["b", "nnk", "kkkb", "bi", "bbbii"][..]),
+            (Verdict::Unknown, &["n", "nnn", "kkkk", "i", "bii", "bbbu"]),
+            (Verdict::Invalid, &["f", "nnnf", "uiif"]),
+        ] {
+            for runs in series {
+                assert_eq!(verdict_on(rule, runs), expected, "{runs}");
+            }
+        }
+    }
+
+    #[test]
+    fn parameters_make_the_rule_stricter_or_milder() {
+        assert_eq!(
+            verdict_on(Rule { requires_every_run: true, ..Rule::default() }, "bbbi"),
+            Verdict::Unknown
+        );
+        assert_eq!(verdict_on(Rule { requires_faults: false, ..Rule::default() }, "nnn"), Verdict::Valid);
+    }
+
+    #[test]
+    fn one_part_need_not_test_every_fault() {
+        let rule = Rule::default();
+        assert_eq!(rule.doubts(&totals_of(rule, "nn"), false), []);
+    }
+
+    #[test]
+    fn totals_have_each_kind_of_run_and_the_smallest_example() {
+        let totals = totals_of(Rule::default(), "fffiubif");
+        let runs =
+            [totals.valid_runs(), totals.invalid_runs(), totals.unknown_runs(), totals.inconclusive_runs()];
+        assert_eq!(runs, [1, 4, 1, 2]);
+        assert_eq!(totals.failures["f"].seeds, [0, 1, 2, 7].into());
+        assert_eq!(totals.failures["f"].smallest.seed, 2);
+        assert_eq!(totals.first_inconclusive, Some((3, "seed 3".to_owned())));
+    }
+}

@@ -1,0 +1,39 @@
+//! A log of the runs that begin, which the project's gate compares with its budget.
+//!
+//! If the variable `HARNESS_RUN_LOG` names a file, each run appends one line of JSON to it. The line is written where
+//! the run begins, so it does not matter whether a test, a script or another language has asked for the run.
+
+use std::env;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::time::Duration;
+
+use serde::Serialize;
+use serde_json::json;
+
+const VARIABLE: &str = "HARNESS_RUN_LOG";
+
+/// What has begun.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum RunKind {
+    /// A run in real time that starts nodes.
+    Real,
+    /// A run against a system that already runs.
+    Attached,
+    /// A run of node programs in virtual time.
+    Virtual,
+    /// A cluster without a run, such as a benchmark's.
+    Cluster,
+}
+
+/// Appends a line to the log, if there is one. `command` must not contain a password.
+pub fn record(kind: RunKind, time_limit: Duration, command: &[String]) -> io::Result<()> {
+    let Some(path) = env::var_os(VARIABLE) else { return Ok(()) };
+    let line = json!({ "kind": kind, "time_limit_s": time_limit.as_secs_f64(), "command": command });
+    // One write for the whole line, since several processes append at once.
+    let appended = File::options().append(true).create(true).open(&path);
+    let appended = appended.and_then(|mut log| log.write_all(format!("{line}\n").as_bytes()));
+    appended.map_err(|error| io::Error::new(error.kind(), format!("{VARIABLE}={}: {error}", path.display())))
+}

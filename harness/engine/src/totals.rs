@@ -1,0 +1,153 @@
+//! The sum of any number of outcomes.
+//!
+//! Sums can be added in any order and grouping, so they do not depend on how seeds were divided among threads and
+//! machines. Valid runs only add to counts. The fields are those of `part.json`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use itertools::Itertools as _;
+use serde::{Deserialize, Serialize};
+
+use crate::finding::Kind;
+
+/// What some runs add up to. [`Rule::count`](crate::Rule::count) makes the totals of one run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Totals {
+    /// The number of runs.
+    pub runs: u64,
+    /// How many of them could have shown a violation.
+    pub conclusive: u64,
+    /// The ops of their clients.
+    pub ops: u64,
+    /// The sum of the checksums of the runs.
+    pub checksum: u32,
+    /// The faults that took effect, by kind. Requested kinds are listed even if they had none.
+    pub faults: BTreeMap<String, Tally>,
+    /// The situations that occurred, or could have.
+    pub situations: BTreeMap<String, Tally>,
+    /// The invalid runs, by the signature of their finding.
+    pub failures: BTreeMap<String, Group>,
+    /// The runs that make their series unknown, by the signature of their finding.
+    pub unknown: BTreeMap<String, Group>,
+    /// The first seed of those that prove nothing but are tolerated, and why it proves nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_inconclusive: Option<(u64, String)>,
+}
+
+/// How often something happened.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Tally {
+    /// In how many runs.
+    pub runs: u64,
+    /// How often in all.
+    pub times: u64,
+}
+
+/// The runs whose findings have the same signature.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Group {
+    /// Their seeds.
+    pub seeds: BTreeSet<u64>,
+    /// The run with the fewest ops and faults.
+    pub smallest: Example,
+}
+
+/// A run that stands for its group.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Example {
+    /// Its seed.
+    pub seed: u64,
+    /// The kind of its finding. Files of earlier releases have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<Kind>,
+    /// What went wrong.
+    pub sentence: String,
+    /// Its number of ops.
+    pub ops: u64,
+    /// Its number of faults.
+    pub faults: u64,
+    /// Whether it was reduced to what the failure needs.
+    pub minimized: bool,
+    /// The ops and faults that show it, as text.
+    pub evidence: String,
+    /// The command that repeats it.
+    pub repeat: String,
+    /// The folder with its files.
+    pub folder: Option<PathBuf>,
+}
+
+impl Tally {
+    /// The tally of one run in which something happened so many times.
+    pub fn of_run(times: u64) -> Tally {
+        Tally { runs: (times > 0).into(), times }
+    }
+}
+
+impl Totals {
+    /// Adds the totals of other runs.
+    pub fn add(&mut self, other: Totals) {
+        self.runs += other.runs;
+        self.conclusive += other.conclusive;
+        self.ops += other.ops;
+        self.checksum = self.checksum.wrapping_add(other.checksum);
+        add_tallies(&mut self.faults, other.faults);
+        add_tallies(&mut self.situations, other.situations);
+        add_groups(&mut self.failures, other.failures);
+        add_groups(&mut self.unknown, other.unknown);
+        let candidates = [self.first_inconclusive.take(), other.first_inconclusive];
+        self.first_inconclusive = candidates.into_iter().flatten().min();
+    }
+
+    /// The number of invalid runs.
+    pub fn invalid_runs(&self) -> u64 {
+        count_seeds(&self.failures)
+    }
+
+    /// The number of runs that make their series unknown.
+    pub fn unknown_runs(&self) -> u64 {
+        count_seeds(&self.unknown)
+    }
+
+    /// The number of runs that prove nothing, but are tolerated while they are few.
+    pub fn inconclusive_runs(&self) -> u64 {
+        self.runs.saturating_sub(self.conclusive).saturating_sub(self.unknown_runs())
+    }
+
+    /// The number of valid runs.
+    pub fn valid_runs(&self) -> u64 {
+        self.runs.saturating_sub(self.invalid_runs() + self.unknown_runs() + self.inconclusive_runs())
+    }
+}
+
+/// Real runs differ, so two copies of a part can have one seed in two groups.
+fn count_seeds(groups: &BTreeMap<String, Group>) -> u64 {
+    groups.values().flat_map(|group| &group.seeds).unique().count() as u64
+}
+
+fn add_tallies(sums: &mut BTreeMap<String, Tally>, more: BTreeMap<String, Tally>) {
+    for (name, tally) in more {
+        let sum = sums.entry(name).or_default();
+        sum.runs += tally.runs;
+        sum.times += tally.times;
+    }
+}
+
+fn add_groups(groups: &mut BTreeMap<String, Group>, more: BTreeMap<String, Group>) {
+    // On a tie the smaller seed wins, so that the order of the runs does not matter.
+    let size = |example: &Example| (example.ops + example.faults, example.seed);
+    for (signature, group) in more {
+        let Some(known) = groups.get_mut(&signature) else {
+            groups.insert(signature, group);
+            continue;
+        };
+        known.seeds.extend(group.seeds);
+        if size(&group.smallest) < size(&known.smallest) {
+            known.smallest = group.smallest;
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Exit codes, and errors that end the program.
+//!
+//! | Code | Meaning |
+//! |---|---|
+//! | 0 | valid, or done |
+//! | 1 | invalid: a guarantee was violated, and the evidence is printed |
+//! | 2 | unknown: a limit was reached, or no requested fault had an effect |
+//! | 254 | wrong arguments or input |
+//! | 255 | the harness or the machine failed |
+
+use std::fmt::Display;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use engine::{FolderError, Verdict};
+
+use crate::render;
+
+/// The exit code if the harness or the machine failed.
+pub const BROKEN: u8 = 255;
+
+/// The exit codes by meaning.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(clippy::exhaustive_enums, reason = "it is released")]
+pub enum Exit {
+    /// Valid, or done.
+    Valid,
+    /// A guarantee was violated.
+    Invalid,
+    /// There is no verdict.
+    Unknown,
+    /// Wrong arguments or input.
+    Wrong,
+    /// The harness or the machine failed.
+    Broken,
+}
+
+impl Exit {
+    /// The worse of the two. An error outweighs any verdict.
+    #[must_use]
+    pub fn worse(self, other: Exit) -> Exit {
+        let weight = |exit| match exit {
+            Exit::Valid => 0,
+            Exit::Unknown => 1,
+            Exit::Invalid => 2,
+            Exit::Wrong => 3,
+            Exit::Broken => 4,
+        };
+        if weight(other) > weight(self) { other } else { self }
+    }
+}
+
+impl From<Verdict> for Exit {
+    fn from(verdict: Verdict) -> Exit {
+        match verdict {
+            Verdict::Valid => Exit::Valid,
+            Verdict::Invalid => Exit::Invalid,
+            Verdict::Unknown => Exit::Unknown,
+        }
+    }
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> ExitCode {
+        ExitCode::from(match exit {
+            Exit::Valid => 0,
+            Exit::Invalid => 1,
+            Exit::Unknown => 2,
+            Exit::Wrong => 254,
+            Exit::Broken => BROKEN,
+        })
+    }
+}
+
+/// An error that ends the program, or the work on one file.
+#[derive(Debug)]
+pub struct Refusal {
+    exit: Exit,
+    why: String,
+}
+
+impl Refusal {
+    /// Wrong arguments or input.
+    pub fn wrong(why: impl Display) -> Refusal {
+        Refusal { exit: Exit::Wrong, why: why.to_string() }
+    }
+
+    /// The harness or the machine failed.
+    pub fn broken(why: impl Display) -> Refusal {
+        Refusal { exit: Exit::Broken, why: why.to_string() }
+    }
+
+    /// The message.
+    pub fn why(&self) -> &str {
+        &self.why
+    }
+
+    /// Prints the message to standard error, and returns the exit code.
+    pub fn tell(self) -> Exit {
+        // Further lines, such as the output of a node, are indented, so that none can pass for a line of ours.
+        let why = render::without_controls(&self.why).replace('\n', "\n  ");
+        // If standard error is closed, the exit code must be enough.
+        let _ = writeln!(io::stderr(), "harness: {why}");
+        self.exit
+    }
+
+    /// Prints the message to standard error, and with `json` also as an object to standard output.
+    pub fn tell_all(self, json: bool) -> Exit {
+        if json {
+            print_error(&self.why);
+        }
+        self.tell()
+    }
+}
+
+impl From<FolderError> for Refusal {
+    fn from(error: FolderError) -> Refusal {
+        if error.is_users { Refusal::wrong(error) } else { Refusal::broken(error) }
+    }
+}
+
+/// The object that `--json` promises, in case of an error.
+fn print_error(why: &str) {
+    // If standard output is closed, the exit code and standard error say the same.
+    let _ = render::json(&serde_json::json!({ "error": why }));
+}
+
+/// Prints help or an error of the argument parser, and returns the exit code.
+pub fn of_clap(error: &clap::Error, json: bool) -> Exit {
+    // If printing fails, there is nowhere to report it.
+    let _ = error.print();
+    if !error.use_stderr() {
+        return Exit::Valid;
+    }
+    if json {
+        let text = error.render().to_string();
+        let why: Vec<&str> = text.lines().take_while(|line| !line.starts_with("Usage:")).collect();
+        print_error(why.join("\n").trim().trim_start_matches("error: "));
+    }
+    Exit::Wrong
+}

@@ -1,0 +1,172 @@
+//! Parses and checks the values of flags, and words messages. Each error names the flag.
+
+use std::fmt::Display;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+pub use engine::words::{count, program, quote};
+
+use crate::exit::Refusal;
+use crate::overwrite::may_replace;
+
+/// The longest time limit: 30 days.
+pub const LONGEST: Duration = Duration::from_hours(30 * 24);
+
+/// The error for an unknown name: with the nearest known one, and all of them.
+pub fn unknown(flag: &str, what: &str, name: &str, known: &[impl AsRef<str>]) -> Refusal {
+    let near = match did_you_mean(name, known) {
+        near if near.is_empty() => ";".to_owned(),
+        near => near,
+    };
+    let known = known.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
+    Refusal::wrong(format_args!("{flag}: unknown {what} `{name}`{near} known: {known}"))
+}
+
+/// `; did you mean …?`, if a known name is similar: it shares at least 60 % of the letter pairs.
+pub fn did_you_mean(name: &str, known: &[impl AsRef<str>]) -> String {
+    let pairs = |text: &str| -> Vec<[u8; 2]> {
+        text.to_lowercase().as_bytes().windows(2).map(|pair| [pair[0], pair[1]]).collect()
+    };
+    let asked = pairs(name);
+    let similarity = |other: &str| {
+        let mut rest = pairs(other);
+        let all = asked.len() + rest.len();
+        let shared = asked.iter().filter(|pair| {
+            let place = rest.iter().position(|other| other == *pair);
+            place.map(|place| rest.swap_remove(place)).is_some()
+        });
+        (200 * shared.count()).checked_div(all).unwrap_or(0)
+    };
+    let nearest = known.iter().map(|other| (similarity(other.as_ref()), other.as_ref()));
+    let nearest =
+        nearest.max_by_key(|(similarity, _)| *similarity).filter(|(similarity, _)| *similarity >= 60);
+    nearest.map_or_else(String::new, |(_, name)| format!("; did you mean `{name}`?"))
+}
+
+/// Turns an error into one that names the flag.
+pub fn of<E: Display>(flag: &str) -> impl Fn(E) -> Refusal {
+    move |error| Refusal::wrong(format_args!("{flag}: {error}"))
+}
+
+/// Parses a duration into seconds: `10`, or with a unit as in schedules, `10s`, `500ms`, `5m`, `1h`.
+pub fn in_seconds(text: &str) -> Result<f64, String> {
+    let text = text.trim();
+    let units = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
+    let with_unit = units.iter().find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, *seconds)));
+    let (number, unit) = with_unit.unwrap_or((text, 1.0));
+    let number: Result<f64, _> = number.trim_end().parse();
+    number.map(|number| number * unit).map_err(|_| {
+        "expected a number of seconds such as 10, or a duration such as 10s, 500ms, 5m or 1h".to_owned()
+    })
+}
+
+/// Checks a duration in seconds: more than 0, at most `most`.
+pub fn seconds(flag: &str, value: f64, most: Duration) -> Result<Duration, Refusal> {
+    if value > most.as_secs_f64() {
+        let most = most.as_secs();
+        return Err(Refusal::wrong(format_args!("{flag} {value:?}: must be at most {most} s")));
+    }
+    match Duration::try_from_secs_f64(value) {
+        Ok(duration) if !duration.is_zero() => Ok(duration),
+        _ => Err(Refusal::wrong(format_args!("{flag} {value:?}: expected more than 0 seconds"))),
+    }
+}
+
+/// Checks that a folder exists or can be created, and that it is writable, before a long run starts.
+pub fn writable_folder(flag: &str, folder: &Path) -> Result<(), Refusal> {
+    let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{flag} {}: {why}", folder.display()));
+    let absolute = std::path::absolute(folder).map_err(|error| wrong(&error))?;
+    let there = absolute.ancestors().find(|part| part.exists()).unwrap_or(&absolute);
+    if !there.is_dir() {
+        return Err(wrong(&format_args!("{} is not a folder", there.display())));
+    }
+    // An unnamed file, which disappears when it is closed.
+    match tempfile::tempfile_in(there) {
+        Ok(_) => Ok(()),
+        Err(error) => Err(wrong(&format_args!("cannot write to {}: {error}", there.display()))),
+    }
+}
+
+/// Checks that a file can be created or replaced.
+pub fn writable_file(flag: &str, file: &Path) -> Result<(), Refusal> {
+    let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{flag} {}: {why}", file.display()));
+    if file.exists() {
+        // Opening it does not change the file.
+        fs::OpenOptions::new().append(true).open(file).map_err(|error| wrong(&error))?;
+        return match may_replace(file) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(wrong(&"this file exists and was not written by harness; choose another name")),
+            Err(error) => Err(wrong(&error)),
+        };
+    }
+    let absolute = std::path::absolute(file).map_err(|error| wrong(&error))?;
+    match absolute.parent() {
+        Some(folder) if folder.is_dir() => writable_folder(flag, folder),
+        Some(folder) => Err(wrong(&format_args!("the folder {} does not exist", folder.display()))),
+        None => Err(wrong(&"not a file")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_name_is_reported_with_the_nearest() {
+        let known = ["vote-twice", "skip-read-quorum", "skip-sync"];
+        for (name, near) in [
+            ("vote-twise", "; did you mean `vote-twice`?"),
+            ("skipreadquorum", "; did you mean `skip-read-quorum`?"),
+            ("Skip-Sync", "; did you mean `skip-sync`?"),
+            ("heisenbug", ""),
+            ("R37", ""),
+            ("", ""),
+        ] {
+            assert_eq!(did_you_mean(name, &known), near, "{name}");
+        }
+        let why = unknown("--bug", "bug", "skip-synk", &known).why().to_owned();
+        let all = "known: vote-twice, skip-read-quorum, skip-sync";
+        assert_eq!(why, format!("--bug: unknown bug `skip-synk`; did you mean `skip-sync`? {all}"));
+    }
+
+    #[test]
+    fn time_flag_takes_a_number_or_a_unit() {
+        for (text, seconds) in [("10", 10.0), ("10s", 10.0), ("500ms", 0.5), ("1.5m", 90.0), ("2 h", 7200.0)]
+        {
+            assert_eq!(in_seconds(text), Ok(seconds), "{text}");
+        }
+        assert!(["", "s", "ten", "10 days"].iter().all(|text| in_seconds(text).is_err()));
+    }
+
+    #[test]
+    fn seconds_must_be_positive_and_within_the_limit() {
+        let of = |value| seconds("--budget", value, Duration::from_hours(1));
+        assert_eq!(of(3600.0).ok(), Some(Duration::from_hours(1)));
+        for (value, said) in [
+            (0.0, "--budget 0.0: expected more than 0 seconds"),
+            (-1.0, "--budget -1.0: expected more than 0 seconds"),
+            (f64::NAN, "--budget NaN: expected more than 0 seconds"),
+            (1e99, "--budget 1e99: must be at most 3600 s"),
+            (f64::INFINITY, "--budget inf: must be at most 3600 s"),
+        ] {
+            assert_eq!(of(value).err().map(|refusal| refusal.why().to_owned()).as_deref(), Some(said));
+        }
+    }
+
+    #[test]
+    fn write_checks_find_problems_and_leave_no_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        assert!(writable_folder("--out", &path("a/b/c")).is_ok());
+        assert!(writable_file("--junit", &path("junit.xml")).is_ok());
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        fs::write(path("file"), "kept").unwrap();
+        assert!(writable_file("--junit", &path("file")).is_err());
+        assert_eq!(fs::read_to_string(path("file")).unwrap(), "kept");
+        assert!(writable_file("--junit", folder.path()).is_err());
+        assert!(writable_file("--junit", &path("no/such.xml")).is_err());
+        assert!(writable_folder("--out", &path("file/x")).is_err());
+        assert!(writable_folder("--out", Path::new("/proc/x")).is_err());
+    }
+}

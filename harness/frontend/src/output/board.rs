@@ -1,0 +1,90 @@
+//! Progress of a long command, on standard error.
+//!
+//! On a terminal, one line is updated in place, with the events above it. Elsewhere, plain lines are printed,
+//! few enough for a log. Standard output is for results.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::Mutex;
+use std::sync::PoisonError;
+use std::time::{Duration, Instant};
+
+use history::printable;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+/// The interval of status lines in a log.
+const LOG_EVERY: Duration = Duration::from_secs(5);
+
+/// A status line on standard error: updated in place on a terminal, printed now and then elsewhere.
+pub struct Board {
+    bar: ProgressBar,
+    terminal: bool,
+    started: Instant,
+    /// When the last status line was printed.
+    logged: Mutex<Duration>,
+}
+
+impl Default for Board {
+    fn default() -> Board {
+        Board::new()
+    }
+}
+
+impl Board {
+    /// A board without a line.
+    pub fn new() -> Board {
+        let terminal = io::stderr().is_terminal();
+        let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
+        let style = ProgressStyle::with_template("{spinner} {msg}");
+        bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+        Board { bar, terminal, started: Instant::now(), logged: Mutex::new(Duration::ZERO) }
+    }
+
+    /// Removes the status line.
+    pub fn end(&self) {
+        self.bar.finish_and_clear();
+    }
+
+    /// Prints a line that stays.
+    pub fn line(&self, line: &str) {
+        let line = printable(line);
+        if self.terminal {
+            self.bar.println(line);
+        } else {
+            // If standard error is closed, the run goes on: the verdict is printed elsewhere.
+            let _ = writeln!(io::stderr(), "{line}");
+        }
+    }
+
+    /// Shows the current phase.
+    pub fn phase(&self, line: &str) {
+        if self.terminal {
+            self.now(line);
+        } else {
+            self.line(line);
+        }
+    }
+
+    /// Updates the status line.
+    pub fn state(&self, line: impl FnOnce() -> String) {
+        self.state_at(self.started.elapsed(), line);
+    }
+
+    /// Updates the status line; `time` is the time since the start of the run.
+    pub fn state_at(&self, time: Duration, line: impl FnOnce() -> String) {
+        if self.terminal {
+            self.now(&line());
+            return;
+        }
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        if time >= *logged + LOG_EVERY {
+            *logged = time;
+            self.line(&line());
+        }
+    }
+
+    /// Replaces the status line of a terminal.
+    fn now(&self, line: &str) {
+        self.bar.set_message(printable(line).into_owned());
+        self.bar.tick();
+    }
+}

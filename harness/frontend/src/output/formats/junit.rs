@@ -1,0 +1,57 @@
+//! `JUnit` XML, which most build servers display. An invalid case is a failure, and an unknown one an error.
+
+use std::fmt::Write as _;
+
+use engine::Verdict;
+
+use super::{Format, TestCase, Writing};
+use crate::page::escape;
+use crate::render::abridged;
+
+pub(super) const FORMAT: Format = Format {
+    flag: "junit",
+    help: "Write the verdicts to this file as JUnit XML",
+    writing: Writing::Replace(is_ours),
+    render,
+};
+
+const BEGINNING: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=";
+
+fn is_ours(beginning: &str) -> bool {
+    let is_of_old_suite = beginning.starts_with("<?xml ") && beginning.contains("<testsuite name=\"bugs-");
+    is_of_old_suite || beginning.starts_with(BEGINNING) && beginning.contains("\">\n  <testcase classname=")
+}
+
+pub(super) fn render(title: &str, cases: &[TestCase]) -> String {
+    let title = escape(title);
+    let count = |verdict| cases.iter().filter(|case| case.verdict == verdict).count();
+    let mut out = format!(
+        "{BEGINNING}\"{title}\" tests=\"{}\" failures=\"{}\" errors=\"{}\">\n",
+        cases.len(),
+        count(Verdict::Invalid),
+        count(Verdict::Unknown)
+    );
+    for case in cases {
+        let name = escape(&case.name);
+        let seconds = case.took.as_secs_f64();
+        let _ = write!(out, "  <testcase classname=\"{title}\" name=\"{name}\" time=\"{seconds:.3}\"");
+        let _ = match content(case) {
+            Some(content) => writeln!(out, ">\n    {content}\n  </testcase>"),
+            None => writeln!(out, "/>"),
+        };
+    }
+    out + "</testsuite>\n"
+}
+
+/// The element inside a test case, if it has one.
+fn content(case: &TestCase) -> Option<String> {
+    let reason = escape(&abridged(&case.reason));
+    let element = match case.verdict {
+        Verdict::Valid if reason.is_empty() => return None,
+        Verdict::Valid => return Some(format!("<system-out>{reason}</system-out>")),
+        Verdict::Invalid => "failure",
+        Verdict::Unknown => "error",
+    };
+    let page = case.page.as_ref().map(|page| escape(&format!("page: {}", page.display())));
+    Some(format!("<{element} message=\"{reason}\">{}</{element}>", page.unwrap_or_default()))
+}

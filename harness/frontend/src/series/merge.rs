@@ -1,0 +1,190 @@
+//! `harness merge`: joins the results of parts, and names those that are missing or do not belong.
+
+use std::cmp::Reverse;
+use std::fs;
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use engine::Folder;
+use itertools::Itertools as _;
+
+use super::page::page;
+use super::record::{Definition, FILE, Record, version};
+use super::summary::Summary;
+use crate::Output;
+use crate::exit::{Exit, Refusal};
+use crate::flags::{count, writable_file};
+
+/// How many levels of folders are searched for parts.
+const DEEPEST: usize = 4;
+
+/// Merge the parts of a series into one verdict, one page and one JUnit file.
+///
+/// Parts are produced by the flag --part of `run`, `sim` and `maelstrom test`, and may still be running. By default,
+/// report.html and junit.xml are written to the first folder.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
+           If no run failed, the verdict is unknown when a part is missing, unfinished, duplicated,
+           or from a different search.
+Example:   harness merge results/"
+)]
+pub struct MergeArgs {
+    /// Folders with the results: the --out folders of the parts, or copies of them
+    #[arg(value_name = "FOLDER", required = true)]
+    folders: Vec<PathBuf>,
+
+    /// Write the HTML report to this file
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Runs `harness merge`.
+pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
+    let MergeArgs { mut folders, html, mut output } = args;
+    // `results/*` also names the files of an earlier merge.
+    if folders.iter().any(|folder| folder.is_dir()) {
+        folders.retain(|folder| !folder.is_file());
+    }
+    let mut summary = summarize(&folders)?;
+    html.iter().try_for_each(|html| writable_file("--html", html))?;
+    output.reports.check()?;
+
+    let html = html.or_else(|| default_file("--html", folders[0].join(Folder::PAGE)));
+    if output.reports.file("junit").is_none()
+        && let Some(junit) = default_file("--junit", folders[0].join("junit.xml"))
+    {
+        output.reports.request("junit", junit);
+    }
+    if let Some(html) = html {
+        let written = fs::write(&html, page(&summary, &html));
+        let written =
+            written.map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", html.display())));
+        summary.note_written("page", &html, written);
+    }
+    summary.conclude(&output)
+}
+
+/// The verdict on all parts in these folders.
+pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, Refusal> {
+    let mut summary = Summary::default();
+    let mut records = Vec::new();
+    for folder in folders {
+        fs::read_dir(folder)
+            .map_err(|error| Refusal::wrong(format_args!("{}: {error}", folder.display())))?;
+        find(folder, DEEPEST, &mut records, &mut summary);
+    }
+    if records.is_empty() {
+        let folders = folders.iter().map(|folder| folder.display()).join(", ");
+        summary.add_gap(format!("no results of any part were found in {folders}"));
+    } else {
+        let records = of_one_series(records, &mut summary);
+        add_each_once(records, &mut summary);
+    }
+    summary.apply_rule(true);
+    Ok(summary)
+}
+
+/// The file for a flag that was not given, if it can be written. Results that are only readable have a verdict, too.
+fn default_file(flag: &str, file: PathBuf) -> Option<PathBuf> {
+    if writable_file(flag, &file).is_ok() {
+        return Some(file);
+    }
+    let file = file.display();
+    let _ = writeln!(io::stderr(), "note: {file} cannot be written; use {flag} to choose another file");
+    None
+}
+
+/// Reads the parts in a folder. It does not look into the folder of a part, which may have one for each seed.
+fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summary: &mut Summary) {
+    match Record::read(folder) {
+        Ok(record) => records.push((record, folder.to_owned())),
+        // Such as `lost+found` on a volume. If it is a part, that is reported as missing.
+        Err(_) if fs::read_dir(folder).is_err() => {}
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            summary.add_gap(format!("{} cannot be read: {error}", folder.join(FILE).display()));
+        }
+        Err(_) => {
+            let entries = fs::read_dir(folder).into_iter().flatten().filter_map(io::Result::ok);
+            for inner in entries.map(|entry| entry.path()).filter(|path| depth > 0 && path.is_dir()).sorted()
+            {
+                find(&inner, depth - 1, records, summary);
+            }
+        }
+    }
+}
+
+/// Keeps the series and the version that most parts have. On a tie, prefers the version of this program. A failure
+/// that another version has found in the same series counts all the same.
+fn of_one_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> Vec<(Record, PathBuf)> {
+    fn identity(record: &Record) -> (&str, &Definition, u32) {
+        (&record.version, &record.definition, record.part.count)
+    }
+    let counts = records.iter().counts_by(|(record, _)| identity(record));
+    let own = version();
+    let usual = records
+        .iter()
+        .position_min_by_key(|(record, _)| (Reverse(counts[&identity(record)]), record.version != own));
+    let mut kept = vec![records.remove(usual.expect("there is a record"))];
+    let mut numbers = vec![kept[0].0.part.number];
+    for (record, folder) in records {
+        // A part that is named here is not named as missing, too.
+        if record.part.count == kept[0].0.part.count {
+            numbers.push(record.part.number);
+        }
+        if let Some(other) = record.mismatch(&kept[0].0) {
+            let runs = count(record.totals.runs, "run");
+            let invalid = record.totals.invalid_runs();
+            summary.add_gap(format!(
+                "part {} in {} belongs to {other}, with {runs}, {invalid} invalid",
+                record.part,
+                folder.display()
+            ));
+            if record.definition == kept[0].0.definition {
+                summary.add_failures(record, &folder);
+            }
+        } else {
+            kept.push((record, folder));
+        }
+    }
+    if let Some(sentence) = missing(numbers, kept[0].0.part.count) {
+        summary.add_gap(sentence);
+    }
+    kept
+}
+
+/// Names the parts that are not among these.
+fn missing(numbers: Vec<u32>, count: u32) -> Option<String> {
+    let bounds = numbers.into_iter().map(u64::from).chain([0, u64::from(count) + 1]).sorted().tuple_windows();
+    let gaps: Vec<(u64, u64)> =
+        bounds.map(|(before, after)| (before + 1, after - 1)).filter(|(first, last)| first <= last).collect();
+    let range = |(first, last): &(u64, u64)| {
+        if first == last { first.to_string() } else { format!("{first}-{last}") }
+    };
+    match gaps[..] {
+        [] => None,
+        [(first, last)] if first == last => Some(format!("part {first}/{count} has no results")),
+        _ => Some(format!("parts {} of {count} have no results", gaps.iter().map(range).join(","))),
+    }
+}
+
+/// Of several copies of a part, the one with the most runs counts. Real runs differ, so the failures of all count.
+fn add_each_once(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) {
+    records.sort_by_key(|(record, _)| (record.part.number, Reverse(record.totals.runs)));
+    for (part, mut copies) in &records.into_iter().chunk_by(|(record, _)| record.part) {
+        let (record, counted) = copies.next().expect("a chunk is not empty");
+        summary.add_part(record, &counted);
+        for (copy, folder) in copies {
+            summary.add_gap(format!(
+                "part {part} is given twice, in {} and in {}",
+                counted.display(),
+                folder.display()
+            ));
+            summary.add_failures(copy, &folder);
+        }
+    }
+}

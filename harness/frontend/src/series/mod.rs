@@ -1,0 +1,248 @@
+//! A series: the runs of an [`Engine`] for many seeds, alone or divided into parts.
+//!
+//! A series without `--part` is part 1/1 that keeps no file and may end early. It is counted and judged by the same code
+//! as the parts and as `harness merge`, so they cannot disagree. Parts never talk to each other: the seeds of a [`Part`]
+//! follow from its number.
+
+mod merge;
+mod page;
+mod part;
+mod part_folder;
+mod record;
+mod seeds;
+mod summary;
+#[cfg(test)]
+mod tests;
+
+use std::ops::{ControlFlow, Range};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime};
+
+use engine::{Example, Folder, Outcome, Totals, run_seeds, stamp};
+
+pub use self::merge::{MergeArgs, merge};
+use self::part::length;
+pub use self::part::{Part, PartArgs};
+use self::part_folder::PartFolder;
+pub use self::record::Definition;
+use self::record::Record;
+pub use self::seeds::seeds;
+pub use self::summary::Summary;
+use crate::exit::{Exit, Refusal};
+use crate::flags::count;
+use crate::signals::is_interrupted;
+use crate::{Board, Output, threads};
+
+/// A part saves its totals at most this often. If it is killed, the runs since then are repeated.
+const SAVE_INTERVAL: Duration = Duration::from_millis(100);
+/// The width of the progress bar.
+const BAR: u64 = 24;
+
+/// A way to run the case of a seed.
+pub trait Engine: Sync {
+    /// All that a run has shown.
+    type Run: Send;
+
+    /// Whether several runs can share the machine. Otherwise they take turns, and show their own progress.
+    const IS_PARALLEL: bool = true;
+
+    /// Draws the case of a seed, and runs it. A folder of the run belongs into `out`. An error ends the series.
+    fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal>;
+
+    /// What a run adds to its series. None if it was interrupted: that ends the series, and the seed stays unfinished.
+    fn outcome(&self, seed: u64, run: &Self::Run) -> Option<Outcome>;
+
+    /// Repeats a failed run that has no folder, reduces it, saves it in `out`, and updates the example.
+    fn reduce(&self, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
+/// A series at work.
+pub struct Series {
+    record: Record,
+    /// Where its runs have their folders.
+    out: PathBuf,
+    /// None without `--part`.
+    part_folder: Option<PartFolder>,
+    /// Up to when the record counts the time.
+    saved: Instant,
+}
+
+impl Series {
+    /// Begins a series. A part goes on from the totals that an earlier process has left in `out`.
+    pub fn open(out: &Path, definition: Definition, part: Option<Part>) -> Result<Series, Refusal> {
+        let record = Record::new(definition, part.unwrap_or(Part::WHOLE));
+        let mut series = Series { record, out: out.to_owned(), part_folder: None, saved: Instant::now() };
+        if let Some(part) = part {
+            let folder = PartFolder::open(out, part)?;
+            series.record = folder.resume(series.record)?;
+            series.out.clone_from(&folder.path);
+            series.part_folder = Some(folder);
+            series.save()?;
+        }
+        Ok(series)
+    }
+
+    /// Whether `--part` has chosen it. A part goes on after a failure, and ends with [`Series::conclude_part`].
+    pub fn is_part(&self) -> bool {
+        self.part_folder.is_some()
+    }
+
+    /// Where its runs have their folders.
+    pub fn out(&self) -> &Path {
+        &self.out
+    }
+
+    /// The seeds that are left.
+    pub fn unfinished(&self) -> Range<u64> {
+        self.record.unfinished()
+    }
+
+    /// The totals so far.
+    pub fn totals(&self) -> &Totals {
+        &self.record.totals
+    }
+
+    /// For a part, a line that says what there is to do.
+    pub fn announcement(&self) -> String {
+        if !self.is_part() {
+            return String::new();
+        }
+        let earlier = match self.totals().runs {
+            0 => String::new(),
+            runs => format!("; {} finished earlier, in {}", count(runs, "run"), self.out.display()),
+        };
+        format!("part {}: seeds {:?}{earlier}\n", self.record.part, self.record.seeds())
+    }
+
+    /// Runs the seeds that are left. `take` gets each run in the order of the seeds, and can end the series.
+    pub fn run<E: Engine>(
+        &mut self,
+        engine: &E,
+        take: &mut dyn FnMut(u64, E::Run) -> Result<ControlFlow<()>, Refusal>,
+    ) -> Result<(), Refusal> {
+        let board = Board::new();
+        let threads = if E::IS_PARALLEL { threads::count() } else { 1 };
+        let out = self.out.clone();
+        let seeds = self.unfinished();
+        let mut step = |seed, run: E::Run| {
+            let Some(outcome) = engine.outcome(seed, &run) else {
+                return take(seed, run).map(|_| ControlFlow::Break(()));
+            };
+            self.count(outcome)?;
+            if E::IS_PARALLEL {
+                board.state(|| self.progress());
+            }
+            take(seed, run)
+        };
+        let flow = run_seeds(seeds, threads, &|seed| engine.run(seed, &out), &mut |seed, run| match run
+            .and_then(|run| step(seed, run))
+        {
+            Ok(flow) => flow.map_break(Ok),
+            Err(error) => ControlFlow::Break(Err(error)),
+        });
+        board.end();
+
+        // The runs before an error count.
+        let saved = self.save();
+        flow.break_value().unwrap_or(Ok(())).and(saved)
+    }
+
+    fn count(&mut self, mut outcome: Outcome) -> Result<(), Refusal> {
+        outcome.folder = outcome.folder.take().map(|folder| self.recorded_path(&folder));
+        let totals = self.record.definition.rule().count(outcome);
+        self.record.totals.add(totals);
+        if self.saved.elapsed() >= SAVE_INTERVAL { self.save() } else { Ok(()) }
+    }
+
+    fn progress(&self) -> String {
+        let done = self.totals().runs;
+        let all = length(&self.record.seeds());
+        let filled = u128::from(done) * u128::from(BAR) / u128::from(all);
+        let bar: String = (0..BAR).map(|cell| if u128::from(cell) < filled { '█' } else { '░' }).collect();
+        match self.totals().invalid_runs() {
+            0 => format!("{bar} {done}/{all} runs"),
+            invalid => format!("{bar} {done}/{all} runs, {invalid} invalid"),
+        }
+    }
+
+    /// A part may be copied to another machine, so the paths in its record are relative to its folder.
+    pub fn recorded_path(&self, folder: &Path) -> PathBuf {
+        let relative = folder.strip_prefix(&self.out).ok().filter(|_| self.is_part());
+        relative.unwrap_or(folder).to_owned()
+    }
+
+    /// Changes the totals, and saves them.
+    pub fn update(&mut self, change: impl FnOnce(&mut Totals)) -> Result<(), Refusal> {
+        change(&mut self.record.totals);
+        self.save()
+    }
+
+    /// Changes the example of the finding of this seed, after its run was saved or reduced.
+    pub fn update_example(&mut self, seed: u64, change: impl FnOnce(&mut Example)) {
+        let Totals { failures, unknown, .. } = &mut self.record.totals;
+        let mut examples = failures.values_mut().chain(unknown.values_mut()).map(|group| &mut group.smallest);
+        if let Some(example) = examples.find(|example| example.seed == seed) {
+            change(example);
+        }
+    }
+
+    fn save(&mut self) -> Result<(), Refusal> {
+        // Only whole milliseconds are counted now, and the rest next time.
+        let millis = u64::try_from(self.saved.elapsed().as_millis()).unwrap_or_default();
+        self.saved += Duration::from_millis(millis);
+        self.record.millis += millis;
+        self.part_folder.as_ref().map_or(Ok(()), |folder| folder.save(&self.record))
+    }
+
+    /// Reduces the smallest failure of each group. What is interrupted is not saved, so the next start does it again.
+    pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), Refusal> {
+        let groups = self.totals().failures.values();
+        let examples: Vec<Example> = groups.map(|group| group.smallest.clone()).collect();
+        for mut example in examples.into_iter().filter(|example| example.folder.is_none()) {
+            if !is_interrupted() {
+                engine.reduce(&mut example, &self.out)?;
+            }
+            if is_interrupted() {
+                break;
+            }
+            example.folder = example.folder.take().map(|folder| self.recorded_path(&folder));
+            self.update_example(example.seed, |old| *old = example);
+            self.save()?;
+        }
+        Ok(())
+    }
+
+    /// The verdict on the runs so far.
+    pub fn summary(&self) -> Summary {
+        let mut summary = Summary::default();
+        if self.is_part() {
+            summary.add_part(self.record.clone(), &self.out);
+        } else {
+            summary.add_undivided(self.record.clone());
+        }
+        summary.apply_rule(self.record.part.count == 1);
+        summary
+    }
+
+    /// The same, after it was saved as a page and as JSON: in the folder of the part, or in a new one in `OUT/series`.
+    pub fn saved_summary(&self) -> Summary {
+        let folder = if self.is_part() {
+            Folder::open(&self.out)
+        } else {
+            let Range { start, end } = self.record.seeds();
+            Folder::create(&self.out.join("series"), &format!("{}-{start}-{end}", stamp(SystemTime::now())))
+        };
+        let mut summary = self.summary();
+        summary.save(folder);
+        summary
+    }
+
+    /// Prints the results of a part, writes the files for build servers, and returns its verdict.
+    pub fn conclude_part(self, output: &Output) -> Result<Exit, Refusal> {
+        let mut summary = self.saved_summary();
+        summary.name_file("results", &self.out);
+        summary.conclude(output)
+    }
+}

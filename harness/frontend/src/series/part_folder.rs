@@ -1,0 +1,71 @@
+//! The folder of a part, `OUT/part-N-of-COUNT`.
+//!
+//! Its record has the totals of the finished seeds and their number, and is replaced as a whole. So whenever a part is
+//! killed, each seed is either counted once, or run again.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use super::part::Part;
+use super::record::{FILE, Record};
+use crate::exit::Refusal;
+
+/// Only one process at a time has it open.
+pub(super) struct PartFolder {
+    pub(super) path: PathBuf,
+    _lock: File,
+}
+
+impl PartFolder {
+    pub(super) fn open(out: &Path, part: Part) -> Result<PartFolder, Refusal> {
+        refuse_other_division(out, part)?;
+        let path = out.join(format!("part-{}-of-{}", part.number, part.count));
+        let failed = |error: io::Error| Refusal::wrong(format_args!("--out: {}: {error}", path.display()));
+        let path = fs::create_dir_all(&path).and_then(|()| path.canonicalize()).map_err(failed)?;
+        let lock = File::create(path.join("lock")).map_err(failed)?;
+
+        // Some shared file systems have no locks. There it is up to the scheduler.
+        if let Err(TryLockError::WouldBlock) = lock.try_lock() {
+            let path = path.display();
+            return Err(Refusal::broken(format_args!(
+                "another process is already running part {part} in {path}"
+            )));
+        }
+        Ok(PartFolder { path, _lock: lock })
+    }
+
+    /// The record that an earlier process has left for the same work, or else the new one.
+    pub(super) fn resume(&self, new: Record) -> Result<Record, Refusal> {
+        let why = match Record::read(&self.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(new),
+            Err(error) => format!("has a {FILE} that cannot be read ({error})"),
+            Ok(old) if old.part != new.part => format!("has the results of part {}", old.part),
+            Ok(old) => match old.mismatch(&new) {
+                Some(other) => format!("has the results of {other}"),
+                None => return Ok(old),
+            },
+        };
+        Err(Refusal::wrong(format_args!("{} {why}: delete it, or choose another --out", self.path.display())))
+    }
+
+    pub(super) fn save(&self, record: &Record) -> Result<(), Refusal> {
+        let failed = |error| Refusal::broken(format_args!("{}: {error}", self.path.join(FILE).display()));
+        record.write(&self.path).map_err(failed)
+    }
+}
+
+/// An array that repeats some tasks is smaller than the first one, and would divide the seeds anew.
+fn refuse_other_division(out: &Path, part: Part) -> Result<(), Refusal> {
+    let count = |entry: io::Result<fs::DirEntry>| {
+        entry.ok()?.file_name().to_str()?.strip_prefix("part-")?.split_once("-of-")?.1.parse::<u32>().ok()
+    };
+    let other = fs::read_dir(out).into_iter().flatten().filter_map(count).find(|count| *count != part.count);
+    other.map_or(Ok(()), |count| {
+        Err(Refusal::wrong(format_args!(
+            "this is part {part}, but {} has parts of {count}: continue them with --part N/{count} or \
+             HARNESS_PARTS={count}, or choose another --out",
+            out.display()
+        )))
+    })
+}

@@ -1,0 +1,147 @@
+//! The file of a part: `part.json`.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::ops::Range;
+use std::path::Path;
+
+use engine::{Rule, Totals};
+use itertools::Itertools as _;
+use serde::{Deserialize, Serialize};
+
+use super::part::{Part, length};
+
+pub(crate) const FILE: &str = "part.json";
+const FORMAT: u32 = 1;
+
+/// What all parts of a series have in common.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Definition {
+    pub(crate) command: String,
+    files: u32,
+    pub(crate) seeds: Range<u64>,
+    // The parameters of the rule. Earlier releases wrote only the first.
+    enough_runs: u64,
+    #[serde(default)]
+    faults_are_optional: bool,
+    #[serde(default)]
+    requires_every_run: bool,
+}
+
+impl Definition {
+    /// `command` has the subcommand and all flags that decide what the run of a seed is. `files` is a checksum of the
+    /// files that decide it, too.
+    pub fn new(command: String, files: u32, seeds: Range<u64>, rule: Rule) -> Definition {
+        let Rule { enough_runs, requires_faults, requires_every_run, .. } = rule;
+        Definition {
+            command,
+            files,
+            seeds,
+            enough_runs,
+            faults_are_optional: !requires_faults,
+            requires_every_run,
+        }
+    }
+
+    pub(crate) fn rule(&self) -> Rule {
+        let mut rule = Rule::default();
+        rule.enough_runs = self.enough_runs;
+        rule.requires_faults = !self.faults_are_optional;
+        rule.requires_every_run = self.requires_every_run;
+        rule
+    }
+}
+
+/// The content of the file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Record {
+    format: u32,
+    pub(crate) version: String,
+    #[serde(rename = "search")]
+    pub(crate) definition: Definition,
+    pub(crate) part: Part,
+    /// How long the part has worked.
+    pub(crate) millis: u64,
+    /// The totals of the part's first seeds.
+    #[serde(rename = "results")]
+    pub(crate) totals: Totals,
+}
+
+impl Record {
+    pub(crate) fn new(definition: Definition, part: Part) -> Record {
+        Record { format: FORMAT, version: version(), definition, part, millis: 0, totals: Totals::default() }
+    }
+
+    pub(crate) fn read(folder: &Path) -> io::Result<Record> {
+        #[derive(Deserialize)]
+        struct Header {
+            format: u32,
+            version: String,
+        }
+        let json = fs::read(folder.join(FILE))?;
+        let Header { format, version } = serde_json::from_slice(&json)?;
+        if format != FORMAT {
+            return Err(io::Error::other(format!(
+                "it was written by version {version} in a different format"
+            )));
+        }
+        let record: Record = serde_json::from_slice(&json)?;
+        if record.totals.runs > length(&record.seeds()) {
+            return Err(io::Error::other("it counts more runs than the part has seeds"));
+        }
+        Ok(record)
+    }
+
+    /// Replaces the file. After a kill or a power failure, it has the old content or the new one.
+    pub(crate) fn write(&self, folder: &Path) -> io::Result<()> {
+        let next = folder.join(FILE).with_added_extension("new");
+        let mut file = File::create(&next)?;
+        file.write_all(&serde_json::to_vec(self)?)?;
+        file.sync_data()?;
+        fs::rename(next, folder.join(FILE))
+    }
+
+    pub(crate) fn seeds(&self) -> Range<u64> {
+        self.part.seeds(&self.definition.seeds)
+    }
+
+    pub(crate) fn unfinished(&self) -> Range<u64> {
+        let seeds = self.seeds();
+        seeds.start + self.totals.runs..seeds.end
+    }
+
+    /// Why its results cannot be added to those of the other one, such as `another version (2, not 1)`.
+    pub(crate) fn mismatch(&self, other: &Record) -> Option<String> {
+        let flags = |record: &Record| {
+            let Definition { command, seeds, .. } = &record.definition;
+            let all = format!("{command} --seeds {seeds:?} --part N/{}", record.part.count);
+            all.replace(" --", "\n--").lines().map(str::to_owned).collect::<Vec<_>>()
+        };
+        let own = flags(self);
+        let others = flags(other);
+        let only = |these: &[String], those: &[String], word: &str| {
+            let flags = these.iter().filter(|flag| !those.contains(flag)).join(" ");
+            (!flags.is_empty()).then(|| format!("{word} `{flags}`"))
+        };
+        if self.version != other.version {
+            Some(format!("another version ({}, not {})", self.version, other.version))
+        } else if own != others {
+            let both = [only(&own, &others, "with"), only(&others, &own, "without")];
+            Some(format!("another search ({})", both.iter().flatten().join(", ")))
+        } else {
+            (self.definition != other.definition)
+                .then(|| "another search (its schedule, system file or program differs)".to_owned())
+        }
+    }
+}
+
+/// The version of this program, with the id that the linker gave it: any change of the code may change what a seed does.
+pub(crate) fn version() -> String {
+    const NOTE: &[u8] = b"\x03\0\0\0GNU\0";
+    let mut start = [0; 4096];
+    let read = File::open("/proc/self/exe").and_then(|mut program| program.read_exact(&mut start));
+    let id =
+        read.ok().and_then(|()| start.windows(NOTE.len() + 4).find_map(|bytes| bytes.strip_prefix(NOTE)));
+    let id = id.map(|id| format!("+{:02x}", id.iter().format(""))).unwrap_or_default();
+    format!("{}{id}", env!("CARGO_PKG_VERSION"))
+}

@@ -1,0 +1,334 @@
+//! The verdict on a series, a part or many parts: as text, as JSON and as test cases.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use engine::{Doubt, Example, Folder, FolderError, Group, Rule, Tally, Totals, Verdict};
+use itertools::Itertools as _;
+use serde_json::{Value, json};
+
+use super::page::page;
+use super::part::length;
+use super::record::{Definition, Record};
+use crate::Output;
+use crate::exit::{Exit, Refusal};
+use crate::flags::{count, program, quote};
+use crate::formats::TestCase;
+use crate::render::{self, Lines};
+
+/// How many seeds of a group are shown to people.
+const SEEDS_SHOWN: usize = 10;
+
+/// The results of a series, or of some of its parts.
+#[derive(Default)]
+pub struct Summary {
+    /// The series and the version of the harness, once there is a part.
+    origin: Option<(Definition, String)>,
+    /// How long each part has worked.
+    durations: Vec<Duration>,
+    totals: Totals,
+    doubts: Vec<Doubt>,
+    /// Whether a failure has made the remaining seeds needless.
+    ended_at_failure: bool,
+    /// The files and folders that have the results, by their name in the output.
+    files: Vec<(&'static str, PathBuf)>,
+    /// Why a file could not be written. That does not keep the verdict from being printed.
+    error: Option<Refusal>,
+}
+
+impl Summary {
+    /// Adds a part whose files are in this folder.
+    pub(super) fn add_part(&mut self, mut record: Record, folder: &Path) {
+        let left = record.unfinished();
+        if !left.is_empty() {
+            self.add_gap(format!("part {} has not finished: seeds {left:?} are left", record.part));
+        }
+        relocate(&mut record.totals, folder);
+        self.add(record);
+    }
+
+    /// Adds a series without parts. It may end at its first failure.
+    pub(super) fn add_undivided(&mut self, record: Record) {
+        let left = record.unfinished();
+        self.ended_at_failure = !left.is_empty() && !record.totals.failures.is_empty();
+        if !left.is_empty() && !self.ended_at_failure {
+            let all = length(&record.seeds());
+            self.add_gap(format!(
+                "stopped early: {} of {all} seeds did not run, from seed {}",
+                length(&left),
+                left.start
+            ));
+        }
+        self.add(record);
+    }
+
+    fn add(&mut self, record: Record) {
+        self.durations.push(Duration::from_millis(record.millis));
+        self.origin = Some((record.definition, record.version));
+        self.totals.add(record.totals);
+    }
+
+    /// Adds only the failures of a part.
+    pub(super) fn add_failures(&mut self, record: Record, folder: &Path) {
+        let mut totals = Totals::default();
+        totals.failures = record.totals.failures;
+        relocate(&mut totals, folder);
+        self.totals.add(totals);
+    }
+
+    /// Notes that some results are missing, or cannot be used.
+    pub(super) fn add_gap(&mut self, sentence: String) {
+        self.doubts.push(Doubt::Incomplete(sentence));
+    }
+
+    /// Adds the doubts of the rule, after all parts were added.
+    pub(super) fn apply_rule(&mut self, is_whole: bool) {
+        if let Some((definition, _)) = &self.origin {
+            self.doubts.extend(definition.rule().doubts(&self.totals, is_whole));
+        }
+    }
+
+    pub(super) fn name_file(&mut self, name: &'static str, path: &Path) {
+        self.files.push((name, path.to_owned()));
+    }
+
+    /// Names a file that was written, or keeps the error.
+    pub(super) fn note_written(&mut self, name: &'static str, path: &Path, written: Result<(), Refusal>) {
+        match written {
+            Ok(()) => self.name_file(name, path),
+            Err(error) => self.error = self.error.take().or(Some(error)),
+        }
+    }
+
+    /// Writes the page and the results into a folder.
+    pub(super) fn save(&mut self, folder: Result<Folder, FolderError>) {
+        let saved = folder.and_then(|folder| {
+            let path = folder.file(Folder::PAGE);
+            folder.write(Folder::PAGE, page(self, &path))?;
+            self.name_file("page", &path);
+            folder.write_json(Folder::RESULTS, &self.object())
+        });
+        self.error = saved.err().map(Refusal::from);
+    }
+
+    /// Writes the files for build servers, prints the whole summary, and returns the verdict.
+    pub(super) fn conclude(mut self, output: &Output) -> Result<Exit, Refusal> {
+        let written = output.reports.write(&self.title(), &self.cases());
+        match output.reports.file("junit") {
+            Some(path) => self.note_written("junit", path, written),
+            None => self.error = self.error.take().or(written.err()),
+        }
+        if output.json {
+            render::json(&self.object())?;
+        } else {
+            render::text(&self.text())?;
+        }
+        Ok(self.exit())
+    }
+
+    /// The verdict.
+    pub fn verdict(&self) -> Verdict {
+        Rule::verdict(&self.totals, &self.doubts)
+    }
+
+    /// The exit code. If a file could not be written, that is reported now.
+    pub fn exit(self) -> Exit {
+        let exit = Exit::from(self.verdict());
+        self.error.map_or(exit, Refusal::tell)
+    }
+
+    /// What the runs add up to.
+    pub fn totals(&self) -> &Totals {
+        &self.totals
+    }
+
+    /// Why the series is not valid, beside the findings of its runs.
+    pub fn doubts(&self) -> Vec<String> {
+        self.doubts.iter().map(ToString::to_string).collect()
+    }
+
+    /// A line for each group of unknown runs, and for each doubt.
+    pub fn reasons_for_unknown(&self) -> Vec<String> {
+        let groups = self.totals.unknown.values();
+        let lines =
+            groups.map(|group| format!("no verdict on {}: {}", runs_of(group), group.smallest.sentence));
+        lines.chain(self.doubts()).collect()
+    }
+
+    /// The verdict and the signature of each group, the failures first.
+    pub(super) fn groups(&self) -> impl Iterator<Item = (Verdict, &str, &Group)> {
+        let both = [(Verdict::Invalid, &self.totals.failures), (Verdict::Unknown, &self.totals.unknown)];
+        both.into_iter().flat_map(|(verdict, groups)| {
+            groups.iter().map(move |(signature, group)| (verdict, signature.as_str(), group))
+        })
+    }
+
+    /// The command of the series.
+    pub fn title(&self) -> String {
+        match &self.origin {
+            Some((Definition { command, seeds, .. }, _)) => format!("harness {command} --seeds {seeds:?}"),
+            None => "no results".to_owned(),
+        }
+    }
+
+    /// Such as `10 runs: 9 valid, 1 invalid, 0 unknown`.
+    pub fn counts(&self) -> String {
+        let totals = &self.totals;
+        let inconclusive = match totals.inconclusive_runs() {
+            0 => String::new(),
+            runs => format!(", {runs} inconclusive"),
+        };
+        format!(
+            "{}: {} valid, {} invalid, {} unknown{inconclusive}",
+            count(totals.runs, "run"),
+            totals.valid_runs(),
+            totals.invalid_runs(),
+            totals.unknown_runs()
+        )
+    }
+
+    /// The line that names the page; empty if it has none.
+    pub fn page_line(&self) -> String {
+        let mut out = Lines::default();
+        if let Some(path) = self.page_path() {
+            out.add_whole(format_args!("page of all runs: {}", quote(&path.to_string_lossy())));
+        }
+        out.to_string()
+    }
+
+    fn page_path(&self) -> Option<&PathBuf> {
+        self.files.iter().find(|(name, _)| *name == "page").map(|(_, path)| path)
+    }
+
+    pub(super) fn facts(&self) -> String {
+        let parts = count(self.durations.len() as u64, "part");
+        let Some((_, version)) = &self.origin else { return parts };
+        let ends = [self.durations.iter().min(), self.durations.iter().max()].into_iter().flatten();
+        let seconds = ends.map(|took| format!("{:.1}", took.as_secs_f64())).dedup().join(" to ");
+        let Totals { ops, checksum, .. } = self.totals;
+        let checksum = if checksum == 0 { String::new() } else { format!("; checksum {checksum:08x}") };
+        format!("{parts} took {seconds} s; {}; version {version}{checksum}", count(ops, "op"))
+    }
+
+    /// The tables of faults and of situations, each with its heading as the first row.
+    pub(super) fn coverage(&self) -> Vec<Vec<[String; 3]>> {
+        let Totals { runs, faults, situations, .. } = &self.totals;
+        let tables = [(["fault", "runs", "effective"], faults), (["situation", "runs", "times"], situations)];
+        let filled = tables.into_iter().filter(|(_, tallies)| !tallies.is_empty());
+        filled.map(|(heading, tallies)| table(heading, tallies, *runs)).collect()
+    }
+
+    fn text(&self) -> String {
+        let mut out = Lines::default();
+        out.add_whole(format_args!("search: {}", self.title()));
+        out.add(self.facts());
+        let rows = self.coverage().concat();
+        let width = rows.iter().map(|[name, ..]| name.len()).max().unwrap_or_default();
+        for [name, runs, times] in rows {
+            out.add(format_args!("{name:width$} {runs:>7} {times:>11}"));
+        }
+
+        for (verdict, signature, group) in self.groups() {
+            let example = &group.smallest;
+            out.add("");
+            out.add(format_args!("{verdict}: {signature}"));
+            out.add(format_args!("  {}", runs_of(group)));
+            out.add(format_args!("  smallest: {}", size_of(example)));
+            out.add(format_args!("  {}", example.sentence));
+            if let Some(folder) = &example.folder {
+                out.add_whole(format_args!("  folder: {}", quote(&folder.to_string_lossy())));
+            }
+            out.add_whole(format_args!("  repeat: {}", example.repeat));
+        }
+
+        out.add("");
+        for (name, path) in &self.files {
+            out.add_whole(format_args!("{name}: {}", quote(&path.to_string_lossy())));
+        }
+        self.doubts.iter().for_each(|doubt| out.add(doubt));
+        out.add(self.counts());
+        out.add(format_args!("verdict: {}", self.verdict()));
+        out.to_string()
+    }
+
+    /// The summary as JSON. Parts and `merge` print it; other commands have it under the key `series`.
+    pub fn object(&self) -> Value {
+        let (definition, version) = self.origin.clone().unzip();
+        let mut object = json!(self.totals);
+        object["search"] = json!(definition);
+        object["version"] = json!(version);
+        object["parts"] = json!(self.durations.len());
+        object["doubts"] = json!(self.doubts());
+        for (name, path) in &self.files {
+            object[name] = json!(path.to_string_lossy());
+        }
+        object["verdict"] = json!(self.verdict());
+        object
+    }
+
+    /// The test case for the series as a whole, which is unknown if there are doubts.
+    pub fn case_of_series(&self) -> TestCase {
+        let verdict = if self.doubts.is_empty() { Verdict::Valid } else { Verdict::Unknown };
+        let mut case = TestCase::new("all seeds have run", verdict, &self.doubts().join("; "));
+        case.took = self.durations.iter().sum();
+        case.page = self.page_path().cloned();
+        case
+    }
+
+    /// One test case for the series as a whole, and one for each group.
+    pub fn cases(&self) -> Vec<TestCase> {
+        let mut cases = Vec::new();
+        if !self.ended_at_failure {
+            cases.push(self.case_of_series());
+        }
+        for (verdict, signature, group) in self.groups() {
+            let example @ Example { sentence, repeat, .. } = &group.smallest;
+            let reason = format!("{}; {}: {sentence}; repeat: {repeat}", runs_of(group), size_of(example));
+            let mut case = TestCase::new(signature, verdict, &reason);
+            case.page = file_of(example, Folder::PAGE);
+            cases.push(case);
+        }
+        cases
+    }
+}
+
+/// Makes the paths in the totals of a part lead into the folder where it is now: it may come from another machine.
+fn relocate(totals: &mut Totals, folder: &Path) {
+    for Group { smallest, .. } in totals.failures.values_mut().chain(totals.unknown.values_mut()) {
+        smallest.folder = smallest.folder.take().map(|own| folder.join(own));
+        if let Some(replay) = file_of(smallest, "replay.json") {
+            smallest.repeat = format!("{} sim --replay {}", program(), quote(&replay.to_string_lossy()));
+        }
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a figure for people has a few digits")]
+fn table(heading: [&str; 3], tallies: &BTreeMap<String, Tally>, runs: u64) -> Vec<[String; 3]> {
+    let mut rows = vec![heading.map(str::to_owned)];
+    for (name, tally) in tallies {
+        let share = 100.0 * tally.runs as f64 / runs as f64;
+        rows.push([name.clone(), format!("{share:.1}%"), tally.times.to_string()]);
+    }
+    rows
+}
+
+/// Such as `2 runs (seeds 4, 17)`.
+pub(super) fn runs_of(group: &Group) -> String {
+    let first = group.seeds.iter().take(SEEDS_SHOWN).join(", ");
+    match group.seeds.len() {
+        1 => format!("1 run (seed {first})"),
+        runs => format!("{runs} runs (seeds {first}{})", if runs > SEEDS_SHOWN { ", …" } else { "" }),
+    }
+}
+
+/// Such as `seed 4, minimized to 2 ops and 1 fault`.
+pub(super) fn size_of(Example { seed, ops, faults, minimized, .. }: &Example) -> String {
+    let how = if *minimized { "minimized to" } else { "with" };
+    format!("seed {seed}, {how} {} and {}", count(*ops, "op"), count(*faults, "fault"))
+}
+
+/// The file of this name in the folder of an example, if there is one.
+pub(super) fn file_of(example: &Example, name: &str) -> Option<PathBuf> {
+    Some(example.folder.as_ref()?.join(name)).filter(|path| path.is_file())
+}

@@ -1,0 +1,115 @@
+//! Series of recorded outcomes, alone and in parts.
+
+use engine::{Finding, Kind, Rule, Verdict};
+use tempfile::tempdir;
+
+use super::*;
+
+/// A letter for each seed: `v`alid, valid with `n`o effect of its fault, `i`nconclusive, `u`ndecided, `f`ailed,
+/// `s`topped by a signal, or an `e`rror.
+struct Recorded(&'static str);
+
+impl Engine for Recorded {
+    type Run = u8;
+
+    fn run(&self, seed: u64, _: &Path) -> Result<u8, Refusal> {
+        match self.0.as_bytes()[usize::try_from(seed).unwrap()] {
+            b'e' => Err(Refusal::broken("the disk is full")),
+            letter => Ok(letter),
+        }
+    }
+
+    fn outcome(&self, seed: u64, letter: &u8) -> Option<Outcome> {
+        let kind = match letter {
+            b's' => return None,
+            b'i' => Some(Kind::Inconclusive),
+            b'u' => Some(Kind::Undecided),
+            b'f' => Some(Kind::History),
+            _ => None,
+        };
+        let mut outcome = Outcome::default();
+        outcome.seed = seed;
+        outcome.finding = kind.map(|kind| Finding::new(kind, "<signature>", "<sentence>"));
+        outcome.effects.insert("kill".to_owned(), (*letter != b'n').into());
+        Some(outcome)
+    }
+}
+
+fn open(out: &Path, engine: &Recorded, rule: Rule, part: Option<Part>) -> Series {
+    let definition = Definition::new("test".to_owned(), 0, 0..engine.0.len() as u64, rule);
+    Series::open(out, definition, part).unwrap()
+}
+
+/// As the commands do, a series without parts ends at its first failure.
+fn run(series: &mut Series, engine: &Recorded) -> Result<(), Refusal> {
+    let is_part = series.is_part();
+    series.run(engine, &mut |_, letter| {
+        Ok(if letter == b'f' && !is_part { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })
+}
+
+/// The verdicts alone, as one part, and as three merged parts.
+fn verdicts(engine: &Recorded, rule: Rule) -> [Verdict; 3] {
+    let in_folder = |out: &Path, part| {
+        let mut series = open(out, engine, rule, part);
+        run(&mut series, engine).unwrap();
+        series.summary().verdict()
+    };
+    let [alone, one, three] = [(); 3].map(|()| tempdir().unwrap());
+    for number in 1..=3 {
+        in_folder(three.path(), Some(Part { number, count: 3 }));
+    }
+    let merged = merge::summarize(&[three.path().to_owned()]).unwrap();
+    [in_folder(alone.path(), None), in_folder(one.path(), Some(Part::WHOLE)), merged.verdict()]
+}
+
+#[test]
+fn verdict_does_not_depend_on_the_division() {
+    let mut strict = Rule::default();
+    strict.requires_every_run = true;
+    let mut without_faults = Rule::default();
+    without_faults.requires_faults = false;
+
+    for (runs, rule, expected) in [
+        ("vvvvvv", Rule::default(), Verdict::Valid),
+        ("nnnnnv", Rule::default(), Verdict::Valid),
+        ("nnnnnn", Rule::default(), Verdict::Unknown),
+        ("nnnnnn", without_faults, Verdict::Valid),
+        ("iiivvv", Rule::default(), Verdict::Valid),
+        ("iiiivv", Rule::default(), Verdict::Unknown),
+        ("vvvvvi", strict, Verdict::Unknown),
+        ("vvuvvv", Rule::default(), Verdict::Unknown),
+        ("uuuuuv", Rule::default(), Verdict::Unknown),
+        ("vvvsvv", Rule::default(), Verdict::Unknown),
+        ("uiifnn", Rule::default(), Verdict::Invalid),
+    ] {
+        assert_eq!(verdicts(&Recorded(runs), rule), [expected; 3], "{runs}");
+    }
+}
+
+#[test]
+fn part_resumes_at_the_seed_of_an_error() {
+    let out = tempdir().unwrap();
+    let engine = Recorded("vfev");
+    let mut series = open(out.path(), &engine, Rule::default(), Some(Part::WHOLE));
+    assert_eq!(run(&mut series, &engine).unwrap_err().why(), "the disk is full");
+    drop(series);
+
+    let series = open(out.path(), &engine, Rule::default(), Some(Part::WHOLE));
+    assert_eq!(series.unfinished(), 2..4);
+    assert_eq!(series.totals().invalid_runs(), 1);
+}
+
+#[test]
+fn series_writes_a_page_on_which_text_stays_text() {
+    let out = tempdir().unwrap();
+    let engine = Recorded("vf");
+    let mut series = open(out.path(), &engine, Rule::default(), None);
+    run(&mut series, &engine).unwrap();
+    let object = series.saved_summary().object();
+    let page = std::fs::read_to_string(object["page"].as_str().unwrap()).unwrap();
+    assert!(page.contains("<h1>2 runs: 1 valid, 1 invalid, 0 unknown</h1>"), "{page}");
+    assert!(
+        page.contains("&lt;signature&gt;") && !page.contains("<signature>") && !page.contains("<sentence>")
+    );
+}

@@ -1,0 +1,255 @@
+//! The released types of `part.json`, as views of [`Totals`] and [`Series`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use engine::{Example, Group, Rule, Totals};
+use frontend::Output;
+use frontend::exit::{Exit, Refusal};
+use frontend::series::{Definition, Part, Series};
+use itertools::Itertools as _;
+use serde::{Deserialize, Serialize};
+use terminal::build_server::BuildServer;
+
+/// The [situation](Results::situations) of a run that broke no rule, but proves little.
+pub const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
+
+/// The results of some runs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Results {
+    /// The number of runs.
+    pub runs: u64,
+    /// How many of them could have shown a violation.
+    pub conclusive: u64,
+    /// The ops of their clients.
+    pub ops: u64,
+    /// The sum of the digests of simulated runs: the same for the same seeds, however they were divided.
+    pub checksum: u32,
+    /// The faults that had an effect, by kind. Requested kinds are listed even if they had none.
+    pub faults: BTreeMap<String, Tally>,
+    /// The situations that occurred, or could have.
+    pub situations: BTreeMap<String, Tally>,
+    /// The invalid runs, by reason.
+    pub failures: BTreeMap<String, Finding>,
+    /// The runs without a verdict, by reason.
+    pub unknown: BTreeMap<String, Finding>,
+}
+
+/// How often something happened.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Tally {
+    /// In how many runs.
+    pub runs: u64,
+    /// How often in all.
+    pub times: u64,
+}
+
+/// The runs that were not valid for one reason.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Finding {
+    /// Their seeds.
+    pub seeds: BTreeSet<u64>,
+    /// The one with the fewest ops and faults.
+    pub smallest: Case,
+}
+
+/// A run that was not valid.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Case {
+    /// Its seed.
+    pub seed: u64,
+    /// What went wrong.
+    pub sentence: String,
+    /// Its number of ops.
+    pub ops: u64,
+    /// Its number of faults.
+    pub faults: u64,
+    /// Whether all that does not matter was left out.
+    pub minimized: bool,
+    /// The ops and faults that show it, as text.
+    pub evidence: String,
+    /// The command that repeats it.
+    pub repeat: String,
+    /// The folder with its files. In the file of a part, it is relative to that file.
+    pub folder: Option<PathBuf>,
+}
+
+impl Tally {
+    /// That of one run.
+    pub fn of_run(times: u64) -> Tally {
+        Tally { runs: (times > 0).into(), times }
+    }
+}
+
+impl Results {
+    /// Adds the results of other runs.
+    #[expect(clippy::needless_pass_by_value, reason = "it is released")]
+    pub fn add(&mut self, other: Results) {
+        let mut totals = self.totals();
+        totals.add(other.totals());
+        *self = Results::of(&totals);
+    }
+
+    /// Notes an invalid run. The reason must not have any detail of this run.
+    pub fn failed(&mut self, reason: String, case: Case) {
+        self.add(Results { failures: [(reason, case.into())].into(), ..Results::default() });
+    }
+
+    /// Notes a run without a verdict. Its reason is the first clause of its sentence, without numbers.
+    pub fn undecided(&mut self, case: Case) {
+        let words = case.sentence.split([';', '(']).next().unwrap_or_default().split_whitespace();
+        let reason =
+            words.map(|word| if word.contains(char::is_numeric) { "…" } else { word }).dedup().join(" ");
+        self.add(Results { unknown: [(reason, case.into())].into(), ..Results::default() });
+    }
+
+    /// The number of invalid runs.
+    pub fn invalid(&self) -> u64 {
+        self.totals().invalid_runs()
+    }
+
+    /// The number of runs that were [`OVERWHELMED`] by their faults. They do not count as valid.
+    pub fn overwhelmed(&self) -> u64 {
+        self.situations.get(OVERWHELMED).map_or(0, |tally| tally.runs)
+    }
+
+    /// Whether too many runs were overwhelmed for the verdict *valid*.
+    pub fn is_mostly_overwhelmed(&self) -> bool {
+        self.overwhelmed() > self.runs / 2
+    }
+
+    fn of(totals: &Totals) -> Results {
+        let tally = |tally: &engine::Tally| Tally { runs: tally.runs, times: tally.times };
+        Results {
+            runs: totals.runs,
+            conclusive: totals.conclusive,
+            ops: totals.ops,
+            checksum: totals.checksum,
+            faults: map_values(&totals.faults, tally),
+            situations: map_values(&totals.situations, tally),
+            failures: map_values(&totals.failures, finding_of),
+            unknown: map_values(&totals.unknown, finding_of),
+        }
+    }
+
+    fn totals(&self) -> Totals {
+        let tally = |released: &Tally| {
+            let mut tally = engine::Tally::of_run(released.times);
+            tally.runs = released.runs;
+            tally
+        };
+        let mut totals = Totals::default();
+        totals.runs = self.runs;
+        totals.conclusive = self.conclusive;
+        totals.ops = self.ops;
+        totals.checksum = self.checksum;
+        totals.faults = map_values(&self.faults, tally);
+        totals.situations = map_values(&self.situations, tally);
+        totals.failures = map_values(&self.failures, group_of);
+        totals.unknown = map_values(&self.unknown, group_of);
+        totals
+    }
+}
+
+impl From<Case> for Finding {
+    fn from(case: Case) -> Finding {
+        Finding { seeds: [case.seed].into(), smallest: case }
+    }
+}
+
+fn map_values<A, B>(map: &BTreeMap<String, A>, convert: impl Fn(&A) -> B) -> BTreeMap<String, B> {
+    map.iter().map(|(name, value)| (name.clone(), convert(value))).collect()
+}
+
+fn finding_of(group: &Group) -> Finding {
+    let Example { seed, sentence, ops, faults, minimized, evidence, repeat, folder, .. } =
+        group.smallest.clone();
+    let smallest = Case { seed, sentence, ops, faults, minimized, evidence, repeat, folder };
+    Finding { seeds: group.seeds.clone(), smallest }
+}
+
+fn group_of(finding: &Finding) -> Group {
+    let Finding { seeds, smallest: case } = finding.clone();
+    let mut group = Group::default();
+    group.seeds = seeds;
+    let example = &mut group.smallest;
+    example.seed = case.seed;
+    example.sentence = case.sentence;
+    example.ops = case.ops;
+    example.faults = case.faults;
+    example.minimized = case.minimized;
+    example.evidence = case.evidence;
+    example.repeat = case.repeat;
+    example.folder = case.folder;
+    group
+}
+
+/// What all parts of a search have in common.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Search {
+    /// The subcommand, and all flags that decide what the run of a seed is.
+    pub command: String,
+    /// A checksum of the files that decide it, too.
+    pub files: u32,
+    /// The seeds of all parts.
+    pub seeds: Range<u64>,
+    /// From this many runs on, each requested kind of fault must have had an effect.
+    pub enough_runs: u64,
+}
+
+/// The results of a part so far. Only one process at a time has them.
+pub struct Progress {
+    series: Series,
+    results: Results,
+}
+
+impl Progress {
+    /// Opens the part's folder in `out`, with the results that an earlier process has left there.
+    pub fn open(out: &Path, search: Search, part: Part) -> Result<Progress, Refusal> {
+        let mut rule = Rule::default();
+        rule.enough_runs = search.enough_runs;
+        let definition = Definition::new(search.command, search.files, search.seeds, rule);
+        let series = Series::open(out, definition, Some(part))?;
+        Ok(Progress { results: Results::of(series.totals()), series })
+    }
+
+    /// The folder for the files of its runs.
+    pub fn folder(&self) -> &Path {
+        self.series.out()
+    }
+
+    /// The path of a folder in it, as a [`Case`] has it.
+    pub fn relative(&self, folder: &Path) -> PathBuf {
+        self.series.recorded_path(folder)
+    }
+
+    /// The seeds that are left. Their results must be added in their order.
+    pub fn unfinished(&self) -> Range<u64> {
+        self.series.unfinished()
+    }
+
+    /// The results so far.
+    pub fn results(&self) -> &Results {
+        &self.results
+    }
+
+    /// A line that says what there is to do.
+    pub fn announce(&self) -> String {
+        self.series.announcement()
+    }
+
+    /// Changes the results, and saves them.
+    pub fn update(&mut self, change: impl FnOnce(&mut Results)) -> Result<(), Refusal> {
+        change(&mut self.results);
+        self.series.update(|totals| *totals = self.results.totals())
+    }
+
+    /// Prints the results of this part, and returns its verdict.
+    pub fn conclude(self, json: bool, build_server: &BuildServer) -> Result<Exit, Refusal> {
+        let mut output = Output::default();
+        output.json = json;
+        output.reports = build_server.into();
+        self.series.conclude_part(&output)
+    }
+}

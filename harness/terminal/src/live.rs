@@ -1,0 +1,72 @@
+//! The progress of a run with real processes, on standard error.
+
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+pub use frontend::Board;
+use runner::{Live, Phase, Progress};
+
+/// Shows the progress of a run.
+pub struct Screen {
+    board: Board,
+    limit: Duration,
+    overtime: Mutex<Duration>,
+}
+
+impl Screen {
+    /// `limit` is the time limit of the run.
+    pub fn new(limit: Duration) -> Screen {
+        Screen { board: Board::new(), limit, overtime: Mutex::default() }
+    }
+
+    /// Removes the status line.
+    pub fn end(&self) {
+        self.board.end();
+    }
+
+    fn summary(&self, live: &Live) -> String {
+        let leader =
+            live.leader.map_or_else(|| "leader not known".to_owned(), |leader| format!("{leader} leads"));
+        let faults = if live.faults.is_empty() { "calm".to_owned() } else { live.faults.join(", ") };
+        let overtime = *self.overtime.lock().unwrap_or_else(PoisonError::into_inner);
+        format!(
+            "{:5.1}/{:.0} s  ok {}  fail {}  info {}  {leader}  {faults}",
+            live.time.as_secs_f64(),
+            (self.limit + overtime).as_secs_f64(),
+            live.counts.ok,
+            live.counts.fail,
+            live.counts.info,
+        )
+    }
+}
+
+impl Progress for Screen {
+    fn begun(&self, _seed: u64, folder: &Path) {
+        self.board.line(&format!("folder: {}", folder.display()));
+    }
+
+    fn phase(&self, phase: Phase) {
+        self.board.phase(phase.name());
+    }
+
+    fn fault(&self, time: Duration, line: &str) {
+        self.board.line(&format!("{:6.1} s  {line}", time.as_secs_f64()));
+    }
+
+    fn announce(&self, line: &str) {
+        self.board.line(line);
+    }
+
+    fn warning(&self, line: &str) {
+        self.board.line(&format!("warning: {line}"));
+    }
+
+    fn extended(&self, overtime: Duration) {
+        *self.overtime.lock().unwrap_or_else(PoisonError::into_inner) = overtime;
+    }
+
+    fn tick(&self, live: &Live) {
+        self.board.state_at(live.time, || self.summary(live));
+    }
+}
