@@ -18,23 +18,23 @@ use workload::registry::{self, Entry};
 /// The flags that `run` and `sim` share.
 #[derive(Args, Debug)]
 pub(crate) struct Common {
-    /// System to test, by name [see: harness list systems]; `run` also accepts the path of a system file, such as
-    /// ./system.toml, or the URL of a system that already runs, such as `postgres://USER@HOST/DATABASE`
+    /// System to test, by name [see: harness list systems]; or the path of a system file, such as
+    /// ./system.toml; or the URL of a system that already runs, such as `postgres://USER@HOST/DATABASE`
     #[arg(long, value_name = "SYSTEM", default_value = "raft")]
     pub(crate) system: String,
 
     /// What the clients do, and which guarantee is checked [see: harness list workloads] [default: register;
     /// event-store: events]
-    #[arg(long, value_name = "WORKLOAD")]
+    #[arg(short, long, value_name = "WORKLOAD")]
     pub(crate) workload: Option<String>,
 
     /// Comma-separated faults to inject; `all` selects every fault that the system should tolerate and this
-    /// command supports [see: harness list faults]. In `run`, a fault can name a target, as in kill:etcd.majority or
+    /// command supports [see: harness list faults]. A fault can name a target, as in kill:etcd.majority or
     /// 'partition:app->db'
     #[arg(long, value_name = "FAULTS", default_value = "none")]
     pub(crate) nemesis: String,
 
-    /// Number of nodes. In `run`, ROLE=N selects another role than the one that clients use; repeatable [default:
+    /// Number of nodes. ROLE=N selects another role than the one that clients use; repeatable [default:
     /// what the system says, mostly 3]
     #[arg(long = "nodes", value_name = "[ROLE=]N", value_parser = node_count)]
     pub(crate) node_counts: Vec<(Option<String>, u16)>,

@@ -6,9 +6,9 @@ use frontend::exit::Refusal;
 use runner::Password;
 
 /// These commands pass words on to the user's programs, which need them unchanged.
-const PASSING_ON: [&str; 5] = ["crash", "maelstrom", "challenge", "course", "bench"];
+const PASSING_ON: [&str; 4] = ["crash", "maelstrom", "challenge", "course"];
 /// The values of these flags are for programs and nodes, too.
-const FLAGS_PASSING_ON: [&str; 4] = ["--set", "--toxiproxy", "--model-program", "--bin"];
+const FLAGS_PASSING_ON: [&str; 3] = ["--set", "--toxiproxy", "--model-program"];
 
 /// Removes the password from the URL of `--system`, and returns it. A URL that stands elsewhere by mistake loses its
 /// password, too, since the error about it repeats it.
@@ -52,7 +52,15 @@ mod tests {
 
     #[test]
     fn only_words_for_programs_keep_their_password() {
-        for line in ["run --system URL", "run --system=URL", "run -- URL", "URL", "heal URL", "check URL"] {
+        for line in [
+            "run --system URL",
+            "run --system=URL",
+            "run -- URL",
+            "run --bin URL",
+            "URL",
+            "heal URL",
+            "check URL",
+        ] {
             assert!(!keeps_password(&format!("harness {line}")), "{line}");
         }
         for line in ["harness crash -- load URL", "harness run --set db=URL", "maelstrom test --bin node URL"]

@@ -42,9 +42,9 @@ pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
     let mut series = Series::open(&arguments.out, series::definition(&arguments), part)?;
     output.print(&(arguments.announce() + &series.announcement()))?;
     if series.is_part() {
-        series.run(&arguments, &mut |_, _| Ok(ControlFlow::Continue(())))?;
-        series.reduce_failures(&arguments)?;
-        return series.conclude_part(output);
+        let ended = series.run(&arguments, &mut |_, _| Ok(ControlFlow::Continue(())));
+        let ended = ended.and_then(|()| series.reduce_failures(&arguments));
+        return series.conclude_part(ended, output);
     }
     let title = series.summary().title();
     let result = sweep(series, &arguments, output, &mut cases);
@@ -93,7 +93,7 @@ fn sweep(
         render::text(&format!("{text}{page}repeat: {repeat}\nverdict: {verdict}\n"))?;
     }
     *cases = summary.cases();
-    Ok(summary.exit())
+    Ok(summary.verdict().into())
 }
 
 /// A hint if known bugs were switched on, and no run has failed.

@@ -26,7 +26,7 @@ pub struct FolderError {
     /// The cause.
     pub source: io::Error,
     /// Whether the folder could not be created at all. The user can then choose another one.
-    pub is_users: bool,
+    pub is_user_error: bool,
 }
 
 impl Folder {
@@ -95,11 +95,11 @@ impl Folder {
 }
 
 fn of_folder(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
-    move |source| FolderError { path: path.to_owned(), source, is_users: true }
+    move |source| FolderError { path: path.to_owned(), source, is_user_error: true }
 }
 
 fn of_file(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
-    move |source| FolderError { path: path.to_owned(), source, is_users: false }
+    move |source| FolderError { path: path.to_owned(), source, is_user_error: false }
 }
 
 /// Links `out/latest` to the run, replacing the old link atomically.

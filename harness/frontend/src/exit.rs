@@ -115,7 +115,7 @@ impl Refusal {
 
 impl From<FolderError> for Refusal {
     fn from(error: FolderError) -> Refusal {
-        if error.is_users { Refusal::wrong(error) } else { Refusal::broken(error) }
+        if error.is_user_error { Refusal::wrong(error) } else { Refusal::broken(error) }
     }
 }
 

@@ -96,7 +96,9 @@ impl Test {
     /// The command line with this seed.
     pub(crate) fn repeat(&self) -> String {
         let (mut flags, rest) = seeds::without_flags(&self.argv, &[]);
-        flags.push(format!("--seed {}", self.settings.seed));
+        let flag =
+            if self.seeds.as_ref().is_some_and(Seeds::is_series_of_one) { "--seeds" } else { "--seed" };
+        flags.push(format!("{flag} {}", self.settings.seed));
         if self.seeds.is_none() && !flags.iter().any(|flag| flag == "--real-time") {
             flags.push("--real-time".to_owned());
         }

@@ -250,6 +250,6 @@ impl Progress {
         let mut output = Output::default();
         output.json = json;
         output.reports = build_server.into();
-        self.series.conclude_part(&output)
+        self.series.conclude_part(Ok(()), &output)
     }
 }

@@ -114,30 +114,31 @@ def serve_model(
 
     states = States(may_merge=not keep_dict_order)
 
-    def follow(state: Any, line: dict[str, Any]) -> tuple[Any] | None:
-        """The next state, in a tuple since it may be None. None if the op or its result is impossible."""
+    def follow(state: Any, line: dict[str, Any]) -> tuple[Any, Any] | None:
+        """The next state and the result. None if the op is impossible."""
         try:
             state, result = step(state, line["f"], deepcopy(line["value"]))
         except Impossible:
             return None
         except Exception as error:  # noqa: BLE001 (any error of the user's code)
             _exit_with(error)
-        if result is not ...:
-            result = _as_json(result, line["f"])
-            if "result" in line and not _is_same_json(line["result"], result):
-                return None
-        return (state,)
+        return state, result if result is ... else _as_json(result, line["f"])
 
     def take_step(line: dict[str, Any]) -> dict[str, Any]:
-        following = follow(states.copy(line["state"]), line)
+        outcome = follow(states.copy(line["state"]), line)
         for reordered in states.other_orders(line["state"]):
-            one, other = (Shape.of(found, is_ordered=False) for found in (following, follow(reordered, line)))
+            one, other = (Shape.of(found, is_ordered=False) for found in (outcome, follow(reordered, line)))
             if one.key != other.key:
                 sys.exit(
                     f"`{line['f']}` depends on the order of a dict, and the search has met too many orders: check each "
                     "key by itself, or pass keep_dict_order=True"
                 )
-        return {"state": states.name_of(following[0])} if following else {"impossible": True}
+        if outcome is None:
+            return {"impossible": True}
+        state, result = outcome
+        if result is not ... and "result" in line and not _is_same_json(line["result"], result):
+            return {"impossible": True}
+        return {"state": states.name_of(state)}
 
     _print({"state": states.name_of(first)})
     _answer_each_line(take_step)

@@ -223,10 +223,9 @@ class ModelTest(unittest.TestCase):
         ops = [{**op, "type": "ok", "result": None} for op in ops]
         self.assertEqual(self.check("seats", [lines_of(ops)]), ["invalid"])
 
-        # Two items cannot both be the first, but merged states cannot prove that.
-        ops[-1] = {**ops[-1], "f": "get", "value": 1, "result": True}
-        ops.append({**ops[-1], "begin": 13, "end": 13.5, "value": 2})
-        self.assertIn("depends on the order of a dict", self.reports("is-first", [lines_of(ops)])[0]["reason"])
+        # A merged state cannot tell whether the keys can have this order.
+        ops[-1] = {**ops[-1], "f": "keys", "value": None, "result": [seat ^ 2 for seat in range(48)]}
+        self.assertIn("depends on the order of a dict", self.reports("keys", [lines_of(ops)])[0]["reason"])
 
     def test_answer_that_equals_its_argument_is_read_like_the_others(self):
         def adds(*pairs):
@@ -250,6 +249,8 @@ class ModelTest(unittest.TestCase):
 
 if sys.argv[1:] == ["broken"]:
     serve_model(0, broken)
+elif sys.argv[1:] == ["keys"]:
+    serve_model({}, lambda items, f, value: ({**items, value: None}, None) if f == "put" else (items, list(items)))
 elif sys.argv[1:] and sys.argv[1] in MODELS:
     first, step = MODELS[sys.argv[1]]
     serve_model(first(), step)

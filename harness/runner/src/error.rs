@@ -115,8 +115,8 @@ pub enum Error {
 }
 
 impl From<engine::FolderError> for Error {
-    fn from(engine::FolderError { path, source, is_users, .. }: engine::FolderError) -> Error {
-        if is_users { Error::Out { path, source } } else { Error::File { path, source } }
+    fn from(engine::FolderError { path, source, is_user_error, .. }: engine::FolderError) -> Error {
+        if is_user_error { Error::Out { path, source } } else { Error::File { path, source } }
     }
 }
 

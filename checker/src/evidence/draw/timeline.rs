@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use crate::evidence::draw::charts::start;
 use crate::evidence::draw::impact::{Hold, Holds};
 use crate::evidence::draw::text::{label, shortened};
-use crate::evidence::draw::words::{grouped, pairs};
+use crate::evidence::draw::words::{counted, grouped, pairs};
 use crate::evidence::explain::witness_op;
 use crate::span::Span;
 use crate::verdict::{Linearization, Verdict, Witness};
@@ -136,8 +136,8 @@ pub(super) fn figure<O: Operation>(
         "window": [drawn.window.0, drawn.window.1],
         "density": density(history),
         "caption": format!(
-            "The whole history: {} ops in {} lines. All lines are equally wide, whatever their time. The frame is the part drawn below, which scrolls.",
-            grouped(history.attempts.len() as u64),
+            "The whole history: {} in {} lines. All lines are equally wide, whatever their time. The frame is the part drawn below, which scrolls.",
+            counted(history.attempts.len(), "op"),
             grouped(lines)
         ),
     })

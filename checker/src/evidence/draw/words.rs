@@ -83,7 +83,7 @@ pub(super) fn footer<O: Operation>(
 ) -> String {
     let left_out = (history.attempts.len() - drawn.len()) as u64;
     if left_out == 0 {
-        return format!("All {} ops are drawn.", grouped(drawn.len() as u64));
+        return "All ops are drawn.".to_owned();
     }
     let same_key = |attempt: &&Attempt<O, O::Ret>| witness.is_some_and(|witness| attempt.key == witness.key);
     let all = history.attempts.iter().filter(same_key).count();

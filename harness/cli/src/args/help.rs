@@ -40,7 +40,7 @@ const HEADINGS: &[(&str, &str)] = &[
 /// The flags of a first run: `-h` of these commands shows no others.
 const FIRST_FLAGS: &[(&str, &str)] = &[
     ("run", "system nodes workload time-limit nemesis seed json"),
-    ("sim", "system nodes workload nemesis bug seeds replay json"),
+    ("sim", "system nodes workload time-limit nemesis bug seeds replay json"),
     ("check", "model model-program isolation time-unit html json"),
     ("crash", "check setup max-states json"),
     ("test", "bin node-count workload rate time-limit nemesis seed seeds json"),

@@ -18,12 +18,23 @@ use crate::common::Common;
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness sim --workload cas-register --nemesis all --seeds 0..1000"
 )]
+#[command(
+    mut_arg("system", |arg| arg.help("System to simulate: raft, event-store or cache")),
+    mut_arg("node_counts", |arg| arg.value_name("N").help("Number of nodes [default: 3]")),
+    mut_arg("nemesis", |arg| arg.help("Comma-separated faults to inject, or `all` [see: harness list faults]"))
+)]
 pub(crate) struct SimArgs {
     #[command(flatten)]
     pub(crate) common: Common,
 
     /// Seeds to run: from A (inclusive) to B (exclusive), or a single seed
-    #[arg(long, alias = "seed", value_name = "A..B|N", default_value = "0..100", allow_hyphen_values = true)]
+    #[arg(
+        long,
+        visible_alias = "seed",
+        value_name = "A..B|N",
+        default_value = "0..100",
+        allow_hyphen_values = true
+    )]
     pub(crate) seeds: String,
 
     #[command(flatten)]

@@ -36,7 +36,7 @@ pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part
         left.map(|()| if cancel.is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     });
     if series.is_part() {
-        return ended.and_then(|()| series.conclude_part(output));
+        return series.conclude_part(ended, output);
     }
 
     // The runs before an error are reported.
@@ -44,7 +44,10 @@ pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part
     let summary = series.saved_summary();
     let mut cases: Vec<_> = finished.iter().map(Finished::case).collect();
     if let Some(error) = &error {
-        cases.push(case_of_error(series.unfinished().start, error));
+        // The error is that of the next seed, unless the last run has left something behind.
+        let has_left = finished.last().filter(|run| run.results.left.is_some());
+        let seed = has_left.map_or(series.unfinished().start, |run| run.results.report.seed);
+        cases.push(case_of_error(seed, error));
     } else if !summary.doubts().is_empty() {
         cases.push(summary.case_of_series());
     }
@@ -58,7 +61,7 @@ pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part
     } else {
         render::text(&last_lines(&summary))?;
     }
-    let exit = output.report(&describe::title(plan, settings), cases, Ok(summary.exit()))?;
+    let exit = output.report(&describe::title(plan, settings), cases, Ok(summary.verdict().into()))?;
     Ok(error.map_or(exit, |error| error.tell().worse(exit)))
 }
 

@@ -17,7 +17,7 @@ use crate::exit::{Exit, Refusal};
 use crate::flags::{count, writable_file};
 
 /// How many levels of folders are searched for parts.
-const DEEPEST: usize = 4;
+const MAX_DEPTH: usize = 4;
 
 /// Merge the parts of a series into one verdict, one page and one JUnit file.
 ///
@@ -55,7 +55,7 @@ pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
     output.reports.check()?;
 
     let html = html.or_else(|| default_file("--html", folders[0].join(Folder::PAGE)));
-    if output.reports.file("junit").is_none()
+    if !output.reports.files().any(|(flag, _)| flag == "junit")
         && let Some(junit) = default_file("--junit", folders[0].join("junit.xml"))
     {
         output.reports.request("junit", junit);
@@ -76,7 +76,7 @@ pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, Refusal> {
     for folder in folders {
         fs::read_dir(folder)
             .map_err(|error| Refusal::wrong(format_args!("{}: {error}", folder.display())))?;
-        find(folder, DEEPEST, &mut records, &mut summary);
+        find(folder, MAX_DEPTH, &mut records, &mut summary);
     }
     if records.is_empty() {
         let folders = folders.iter().map(|folder| folder.display()).join(", ");
@@ -144,7 +144,7 @@ fn of_one_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> 
                 record.part,
                 folder.display()
             ));
-            if record.definition == kept[0].0.definition {
+            if record.definition.has_same_runs(&kept[0].0.definition) {
                 summary.add_failures(record, &folder);
             }
         } else {

@@ -1,6 +1,6 @@
 //! A series: the runs of an [`Engine`] for many seeds, alone or divided into parts.
 //!
-//! A series without `--part` is part 1/1 that keeps no file and may end early. It is counted and judged by the same code
+//! A series without `--part` is part 1/1 that keeps no file and may end early. It gets its verdict from the same code
 //! as the parts and as `harness merge`, so they cannot disagree. Parts never talk to each other: the seeds of a [`Part`]
 //! follow from its number.
 
@@ -125,6 +125,9 @@ impl Series {
         let board = Board::new();
         let threads = if E::IS_PARALLEL { threads::count() } else { 1 };
         let out = self.out.clone();
+        let run = |seed| engine.run(seed, &out);
+
+        // Counts a run, and then hands it to the caller.
         let seeds = self.unfinished();
         let mut step = |seed, run: E::Run| {
             let Some(outcome) = engine.outcome(seed, &run) else {
@@ -136,12 +139,13 @@ impl Series {
             }
             take(seed, run)
         };
-        let flow = run_seeds(seeds, threads, &|seed| engine.run(seed, &out), &mut |seed, run| match run
-            .and_then(|run| step(seed, run))
-        {
-            Ok(flow) => flow.map_break(Ok),
-            Err(error) => ControlFlow::Break(Err(error)),
-        });
+
+        // An error of the engine, of the part's file or of the caller ends the loop.
+        let flow =
+            run_seeds(seeds, threads, &run, &mut |seed, run| match run.and_then(|run| step(seed, run)) {
+                Ok(flow) => flow.map_break(Ok),
+                Err(error) => ControlFlow::Break(Err(error)),
+            });
         board.end();
 
         // The runs before an error count.
@@ -239,9 +243,13 @@ impl Series {
         summary
     }
 
-    /// Prints the results of a part, writes the files for build servers, and returns its verdict.
-    pub fn conclude_part(self, output: &Output) -> Result<Exit, Refusal> {
+    /// Prints the results of a part, writes the files for build servers, and returns its verdict. If its work has
+    /// `ended` with an error, the files report that.
+    pub fn conclude_part(self, ended: Result<(), Refusal>, output: &Output) -> Result<Exit, Refusal> {
         let mut summary = self.saved_summary();
+        if let Err(error) = ended {
+            return output.report(&summary.title(), summary.cases(), Err(error));
+        }
         summary.name_file("results", &self.out);
         summary.conclude(output)
     }

@@ -43,6 +43,11 @@ impl Definition {
         }
     }
 
+    /// Whether both have the same runs. Their rules may differ, since earlier releases stored fewer parameters.
+    pub(crate) fn has_same_runs(&self, other: &Definition) -> bool {
+        self.command == other.command && self.files == other.files && self.seeds == other.seeds
+    }
+
     pub(crate) fn rule(&self) -> Rule {
         let mut rule = Rule::default();
         rule.enough_runs = self.enough_runs;

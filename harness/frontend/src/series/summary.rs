@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 use super::page::page;
 use super::part::length;
 use super::record::{Definition, Record};
-use crate::Output;
 use crate::exit::{Exit, Refusal};
 use crate::flags::{count, program, quote};
 use crate::formats::TestCase;
 use crate::render::{self, Lines};
+use crate::{Board, Output};
 
 /// How many seeds of a group are shown to people.
 const SEEDS_SHOWN: usize = 10;
@@ -33,7 +33,7 @@ pub struct Summary {
     ended_at_failure: bool,
     /// The files and folders that have the results, by their name in the output.
     files: Vec<(&'static str, PathBuf)>,
-    /// Why a file could not be written. That does not keep the verdict from being printed.
+    /// Why a file that a flag names could not be written. That does not keep the verdict from being printed.
     error: Option<Refusal>,
 }
 
@@ -55,7 +55,7 @@ impl Summary {
         if !left.is_empty() && !self.ended_at_failure {
             let all = length(&record.seeds());
             self.add_gap(format!(
-                "stopped early: {} of {all} seeds did not run, from seed {}",
+                "stopped early: {} of {all} seeds did not finish, from seed {}",
                 length(&left),
                 left.start
             ));
@@ -101,7 +101,7 @@ impl Summary {
         }
     }
 
-    /// Writes the page and the results into a folder.
+    /// Writes the page and the results into a folder. No flag has asked for them, so a failure is only noted.
     pub(super) fn save(&mut self, folder: Result<Folder, FolderError>) {
         let saved = folder.and_then(|folder| {
             let path = folder.file(Folder::PAGE);
@@ -109,33 +109,29 @@ impl Summary {
             self.name_file("page", &path);
             folder.write_json(Folder::RESULTS, &self.object())
         });
-        self.error = saved.err().map(Refusal::from);
+        if let Err(error) = saved {
+            Board::new().line(&format!("note: the page of the series was not written: {error}"));
+        }
     }
 
     /// Writes the files for build servers, prints the whole summary, and returns the verdict.
     pub(super) fn conclude(mut self, output: &Output) -> Result<Exit, Refusal> {
-        let written = output.reports.write(&self.title(), &self.cases());
-        match output.reports.file("junit") {
-            Some(path) => self.note_written("junit", path, written),
-            None => self.error = self.error.take().or(written.err()),
+        match output.reports.write(&self.title(), &self.cases()) {
+            Ok(()) => output.reports.files().for_each(|(flag, path)| self.name_file(flag, path)),
+            Err(error) => self.error = self.error.take().or(Some(error)),
         }
         if output.json {
             render::json(&self.object())?;
         } else {
             render::text(&self.text())?;
         }
-        Ok(self.exit())
+        let verdict = self.verdict();
+        Ok(self.error.map_or(verdict.into(), Refusal::tell))
     }
 
     /// The verdict.
     pub fn verdict(&self) -> Verdict {
         Rule::verdict(&self.totals, &self.doubts)
-    }
-
-    /// The exit code. If a file could not be written, that is reported now.
-    pub fn exit(self) -> Exit {
-        let exit = Exit::from(self.verdict());
-        self.error.map_or(exit, Refusal::tell)
     }
 
     /// What the runs add up to.
@@ -270,7 +266,7 @@ impl Summary {
     /// The test case for the series as a whole, which is unknown if there are doubts.
     pub fn case_of_series(&self) -> TestCase {
         let verdict = if self.doubts.is_empty() { Verdict::Valid } else { Verdict::Unknown };
-        let mut case = TestCase::new("all seeds have run", verdict, &self.doubts().join("; "));
+        let mut case = TestCase::new("the series as a whole", verdict, &self.doubts().join("; "));
         case.took = self.durations.iter().sum();
         case.page = self.page_path().cloned();
         case

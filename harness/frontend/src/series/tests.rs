@@ -101,6 +101,18 @@ fn part_resumes_at_the_seed_of_an_error() {
 }
 
 #[test]
+fn failure_in_a_part_of_an_earlier_release_counts() {
+    let out = tempdir().unwrap();
+    let engine = Recorded("vvf");
+    let mut strict = Rule::default();
+    strict.requires_every_run = true;
+    for (number, rule) in [(1, strict), (2, strict), (3, Rule::default())] {
+        run(&mut open(out.path(), &engine, rule, Some(Part { number, count: 3 })), &engine).unwrap();
+    }
+    assert_eq!(merge::summarize(&[out.path().to_owned()]).unwrap().verdict(), Verdict::Invalid);
+}
+
+#[test]
 fn series_writes_a_page_on_which_text_stays_text() {
     let out = tempdir().unwrap();
     let engine = Recorded("vf");

@@ -168,7 +168,7 @@ impl Report {
         });
 
         let mut remarks = results.remarks.clone();
-        if finding.is_none() {
+        if results.verdict == Verdict::Valid {
             remarks.extend(idle_faults(test, record).map(str::to_owned));
         }
         let lost = results.set.as_ref().map(|set| set.lost.len());
@@ -239,11 +239,7 @@ fn typed(verdict: &Verdict) -> engine::Verdict {
 /// The remark on a run whose faults had no effect.
 fn idle_faults(test: &Test, Record { journal, script, .. }: &Record) -> Option<&'static str> {
     let affects_node = script.faults.iter().any(|planned| ["pause", "kill"].contains(&planned.fault.name()));
-    if test.settings.nemesis.is_empty()
-        || test.settings.nodes.len() == 1
-        || journal.disturbed > 0
-        || affects_node
-    {
+    if test.settings.nemesis.is_empty() || journal.disturbed > 0 || affects_node {
         return None;
     }
     let nodes: Vec<String> = test.settings.nodes.iter().map(ToString::to_string).collect();

@@ -108,6 +108,11 @@ impl Seeds {
         self.part.is_some()
     }
 
+    /// Whether `--seeds` names one seed. Unlike with `--seed`, its faults must then take effect.
+    pub(crate) fn is_series_of_one(&self) -> bool {
+        self.rule.requires_faults && self.range.end - self.range.start == 1
+    }
+
     /// Sets the number of threads, which a process can do only once.
     pub(super) fn use_threads(&self) -> Result<(), Refusal> {
         static IS_SET: std::sync::Once = std::sync::Once::new();

@@ -12,6 +12,7 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use engine::Totals;
+use frontend::Board;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::count;
 use frontend::formats::TestCase;
@@ -33,9 +34,9 @@ pub(crate) fn part(tests: &[Test]) -> Result<Exit, Refusal> {
     };
     let trials = Trials::new(test)?;
     let mut series = open(&trials)?;
-    series.run(&trials, &mut |_, _| trials.log().map(ControlFlow::Continue))?;
-    series.reduce_failures(&trials)?;
-    series.conclude_part(&test.output)
+    let ended = series.run(&trials, &mut |_, _| trials.log().map(ControlFlow::Continue));
+    let ended = ended.and_then(|()| series.reduce_failures(&trials));
+    series.conclude_part(ended, &test.output)
 }
 
 /// Runs these tests, each with its seeds, until one is not valid.
@@ -75,7 +76,7 @@ struct Effort {
     calls: u64,
 }
 
-/// Runs the seeds up to the first that is invalid or stuck. Returns the verdict, and the object for `--json`.
+/// Runs the seeds up to the first that is invalid. Returns the verdict, and the object for `--json`.
 fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value), Refusal> {
     let Trials { test, seeds, .. } = *trials;
     let is_single = seeds.range.end - seeds.range.start == 1;
@@ -89,17 +90,22 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
         effort.virtual_time += trial.duration();
         effort.calls += trial.run.calls;
 
-        // A node that gets stuck would mostly do so again, at seconds for each seed.
-        if !(is_single || trial.run.finding().is_some() || trial.run.was_stuck) {
-            return Ok(ControlFlow::Continue(()));
+        if is_single || trial.run.finding().is_some() {
+            shown = Some(trial);
+            return Ok(ControlFlow::Break(()));
         }
-        shown = Some(trial);
-        Ok(ControlFlow::Break(()))
+        // A node that gets stuck mostly does so again, at seconds for each seed. But a later seed may still be invalid.
+        if trial.run.was_stuck && shown.is_none() {
+            let why = trial.run.results.verdict.reason().unwrap_or_default();
+            Board::new().line(&format!("seed {}: {why}; the search goes on, and Ctrl-C ends it", trial.seed));
+            shown = Some(trial);
+        }
+        Ok(ControlFlow::Continue(()))
     })?;
     effort.real_time = started.elapsed();
     test.output.print(&describe(trials, &series.summary(), &effort))?;
 
-    // The last run gets a report of its own if it is the only one, or has ended the search.
+    // One run gets a report of its own: the only one, the invalid one, or the first that got stuck.
     let mut object = json!({});
     let has_report = shown.is_some();
     if let Some(mut trial) = shown {
@@ -133,7 +139,7 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
         test.output.print(&(summary.page_line() + report::last_words(verdict)))?;
     }
     cases.extend(summary.cases());
-    Ok((summary.exit(), object))
+    Ok((summary.verdict().into(), object))
 }
 
 fn describe(trials: &Trials<'_>, summary: &Summary, effort: &Effort) -> String {

@@ -222,7 +222,9 @@ impl Cleanup {
     pub(crate) fn of_other_runs(&self) -> Vec<String> {
         let within =
             |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        let groups = self.folder.path().ancestors().nth(2).into_iter().flat_map(within);
+        // The folder of a run is `OUT/GROUP/NAME`.
+        let out = self.folder.path().parent().and_then(Path::parent);
+        let groups = out.into_iter().flat_map(within);
         let runs = groups.filter(|group| !group.is_symlink()).flat_map(|group| within(&group));
         let others =
             runs.filter(|run| run != self.folder.path() && run.join(FILE).exists() && lock(run).is_ok());

@@ -232,7 +232,7 @@ fn interrupt_ends_a_long_run_with_a_report() {
     let output = child.wait_with_output().unwrap();
     let text = words(&output);
     assert_eq!(output.status.code(), Some(2), "{text}");
-    assert!(text.contains("\nstopped early: 5 of 5 seeds did not run, from seed 4\n"), "{text}");
+    assert!(text.contains("\nstopped early: 5 of 5 seeds did not finish, from seed 4\n"), "{text}");
     assert!(text.ends_with("verdict: unknown\n"), "{text}");
 }
 

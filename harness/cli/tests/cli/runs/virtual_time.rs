@@ -163,15 +163,15 @@ fn endless_computation_names_the_node_and_its_message() {
 }
 
 #[test]
-fn wait_without_a_virtual_form_ends_the_search_as_unknown() {
+fn wait_without_a_virtual_form_is_unknown() {
     if is_skipped() {
         return;
     }
-    let (_folder, mut harness) = echo("mkfifo fifo; : > fifo", "--seeds 0..100 --threads 1");
+    let (_folder, mut harness) = echo("mkfifo fifo; : > fifo", "--seeds 0..2");
     let run = Run::of(&mut harness);
     run.assert_verdict("unknown");
     assert!(run.reason().contains("in `open`") && run.reason().contains("--seed 0 --real-time"), "{run}");
-    assert_eq!(run.report["search"]["results"]["runs"], 1);
+    assert_eq!(run.report["series"]["runs"], 2, "a later seed could be invalid");
 }
 
 #[test]

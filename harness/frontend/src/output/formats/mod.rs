@@ -39,7 +39,7 @@ enum Writing {
     Replace(fn(&str) -> bool),
 }
 
-/// One verdict for a build server.
+/// One verdict for a build server: on a run, a file, a group of runs with one finding, or a series as a whole.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct TestCase {
@@ -90,9 +90,9 @@ pub(crate) fn is_ours(beginning: &str) -> bool {
 }
 
 impl Reports {
-    /// The file of the flag with this name.
-    pub fn file(&self, flag: &str) -> Option<&Path> {
-        self.files.iter().find(|(format, _)| format.flag == flag).map(|(_, path)| path.as_path())
+    /// Each file, with the name of its flag.
+    pub fn files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
+        self.files.iter().map(|(format, path)| (format.flag, path.as_path()))
     }
 
     /// Asks for a file as the flag with this name does.
