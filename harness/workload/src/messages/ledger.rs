@@ -41,11 +41,23 @@ impl<'a, O: Operation> Ledger<'a, O> {
         }
     }
 
+    /// Makes room for this many messages. Growing the table would read each message again.
+    pub(crate) fn reserve(&mut self, messages: usize) {
+        self.entries.reserve(messages);
+        self.positions.reserve(messages);
+    }
+
     /// The position of a message in `entries`.
     pub(crate) fn position(&mut self, message: &'a Message) -> usize {
         *self.positions.entry(message).or_insert_with(|| {
-            let (send, delivery, offset, is_stored_twice, has_conflict) = Default::default();
-            self.entries.push(Entry { message, send, delivery, offset, is_stored_twice, has_conflict });
+            self.entries.push(Entry {
+                message,
+                send: None,
+                delivery: None,
+                offset: None,
+                is_stored_twice: false,
+                has_conflict: false,
+            });
             self.entries.len() - 1
         })
     }

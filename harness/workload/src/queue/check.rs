@@ -67,6 +67,7 @@ impl Queue {
 fn queues_of(attempts: &Attempts) -> BTreeMap<Option<&Key>, Vec<usize>> {
     let mut queues: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     let mut consumed: BTreeMap<Process, BTreeSet<Option<&Key>>> = BTreeMap::new();
+    let has_closes = attempts.iter().any(|attempt| matches!(attempt.op, Op::Close));
     for (op, attempt) in attempts.iter().enumerate() {
         let key = attempt.key.as_ref();
         match attempt.op {
@@ -77,7 +78,7 @@ fn queues_of(attempts: &Attempts) -> BTreeMap<Option<&Key>, Vec<usize>> {
                 }
                 continue;
             }
-            Op::Dequeue(_) => _ = consumed.entry(attempt.process).or_default().insert(key),
+            Op::Dequeue(_) if has_closes => _ = consumed.entry(attempt.process).or_default().insert(key),
             _ => {}
         }
         queues.entry(key).or_default().push(op);

@@ -70,6 +70,7 @@ impl<'a> Analysis<'a> {
             deliveries: 0,
             largest_batch: 0,
         };
+        analysis.ledger.reserve(ops.iter().filter(|op| matches!(attempts[**op].op, Op::Enqueue(_))).count());
         for &op in &ops {
             analysis.began(op, findings);
         }
@@ -100,7 +101,7 @@ impl<'a> Analysis<'a> {
         let attempt = &self.attempts[op];
         match (&attempt.op, attempt.ret()) {
             (_, Some(Ret::Delivered { batch, offset, redelivered })) => {
-                if attempt.op != Op::Drain {
+                if !matches!(attempt.op, Op::Drain) {
                     self.largest_batch = self.largest_batch.max(batch.messages().len());
                 }
                 self.check_limit(op, batch.messages().len(), findings);
@@ -173,7 +174,7 @@ impl<'a> Analysis<'a> {
         }
         seen.earliest = Some(seen.earliest.map_or(op, |earliest| earliest.min(op)));
         seen.latest = Some(op);
-        seen.may_be_removed |= attempts[op].op == Op::Drain;
+        seen.may_be_removed |= matches!(attempts[op].op, Op::Drain);
         let both = |other: usize| {
             format!("{} and {} both returned {message}", named(&attempts[other]), named(&attempts[op]))
         };
