@@ -65,7 +65,7 @@ pub struct Case {
     pub ops: u64,
     /// Its number of faults.
     pub faults: u64,
-    /// Whether all that does not matter was left out.
+    /// Whether it was reduced to what the failure needs.
     pub minimized: bool,
     /// The ops and faults that show it, as text.
     pub evidence: String,
@@ -76,7 +76,7 @@ pub struct Case {
 }
 
 impl Tally {
-    /// That of one run.
+    /// The tally of one run in which something happened so many times.
     pub fn of_run(times: u64) -> Tally {
         Tally { runs: (times > 0).into(), times }
     }

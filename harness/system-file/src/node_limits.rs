@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-/// The most nodes: n nodes need n·(n-1) proxies, and one machine has room for few.
+/// The maximum number of nodes. The limit is low because n nodes need n·(n-1) proxies.
 pub const MAX_NODES: u16 = 15;
 
 /// The key `node-limits`.

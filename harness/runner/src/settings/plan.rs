@@ -176,7 +176,7 @@ impl Default for Plan {
     }
 }
 
-/// The most nodes: n nodes need n·(n-1) proxies, and one machine has room for few.
+/// The maximum number of nodes. The limit is low because n nodes need n·(n-1) proxies.
 pub const MOST_NODES: u16 = system_file::MAX_NODES;
 /// The most clients. More show nothing new.
 pub const MOST_CLIENTS: usize = 10_000;

@@ -41,7 +41,7 @@ impl<'a, O: Operation> Ledger<'a, O> {
         }
     }
 
-    /// Makes room for this many messages. Growing the table would read each message again.
+    /// Reserves capacity for this many messages, since growing the table rehashes every message.
     pub(crate) fn reserve(&mut self, messages: usize) {
         self.entries.reserve(messages);
         self.positions.reserve(messages);
