@@ -9,6 +9,7 @@ use system_url::{Account, GivenLogin, Resolved};
 use crate::application::{Application, HTTP};
 use crate::files::{CommandLine, Files};
 use crate::node_limits::NodeLimits;
+use crate::output::OutputPatterns;
 use crate::placeholders::{self, ADVERTISED_SECOND_PORT};
 use crate::templates::Template;
 use crate::timeouts::Timeouts;
@@ -172,6 +173,8 @@ pub struct RoleSpec {
     pub ready: Option<Check>,
     /// Whether a node leads.
     pub leader: Option<Check>,
+    /// The lines of its nodes' output that are reported.
+    pub output: OutputPatterns,
     /// The configuration files of each node.
     pub templates: Vec<Template>,
     /// How a node is written in `{members}` and `{peers}`.

@@ -17,6 +17,7 @@ mod description;
 mod error;
 mod files;
 mod node_limits;
+mod output;
 mod parse;
 mod placeholders;
 mod templates;
@@ -30,6 +31,7 @@ pub use description::{
 pub use error::ParseError;
 pub use files::{CommandLine, Files};
 pub use node_limits::{BadNodeCount, MAX_NODES};
+pub use output::OutputPatterns;
 pub use parse::{ParseContext, parse};
 pub use placeholders::{Placeholders, node_number};
 pub use timeouts::Timeouts;

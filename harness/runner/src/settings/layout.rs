@@ -8,7 +8,7 @@ use connection::Remote;
 use nemesis::{NodeId, Nodes, Roles, ids};
 use nix::sys::signal::Signal;
 use serde::Serialize;
-use system_file::Timeouts;
+use system_file::{OutputPatterns, Timeouts};
 use workload::application::Ops;
 
 /// How a run knows which node leads.
@@ -39,6 +39,8 @@ pub struct Layout {
     pub(crate) ports: BTreeMap<NodeId, Ports>,
     /// The nodes that need another signal than SIGTERM for an orderly shutdown.
     pub(crate) stop_signals: BTreeMap<NodeId, Signal>,
+    /// The lines of output that are findings or notes, for the nodes whose role names any.
+    pub(crate) output_patterns: BTreeMap<NodeId, OutputPatterns>,
     pub(crate) timeouts: Timeouts,
     /// Values for flags of `harness run` that the user has not given.
     pub(crate) defaults: BTreeMap<String, String>,
@@ -60,6 +62,7 @@ impl Layout {
             roles: Roles::single(nodes.clone()),
             ports: nodes.iter().map(|node| (*node, ports)).collect(),
             stop_signals: BTreeMap::new(),
+            output_patterns: BTreeMap::new(),
             clients: nodes,
             follows_leader: false,
             leader: LeaderSource::Observed,

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use itertools::Itertools as _;
 use nemesis::Kind;
+use regex_lite::Regex;
 use serde::Deserialize;
 use system_url::{GivenLogin, is_url};
 use toml::Spanned;
@@ -14,11 +15,12 @@ use super::reader::{CheckEntry, Names, NeedEntry, Reader, Scalar};
 use crate::description::{Check, DISK_FAULTS, NetworkKind, OptionSpec, RoleSpec, Runs};
 use crate::error::ParseError;
 use crate::node_limits::{MAX_NODES, NodeLimits};
+use crate::output::OutputPatterns;
 use crate::placeholders::Known;
 use crate::templates::Template;
 
 /// The keys that describe nodes. A file without roles has them at its top level.
-pub(super) const NODE_KEYS: [&str; 24] = [
+pub(super) const NODE_KEYS: [&str; 25] = [
     "addresses",
     "environment",
     "faults",
@@ -30,6 +32,7 @@ pub(super) const NODE_KEYS: [&str; 24] = [
     "node-limits",
     "nodes",
     "one-port",
+    "output",
     "peer-port",
     "port",
     "prepare",
@@ -47,8 +50,8 @@ pub(super) const NODE_KEYS: [&str; 24] = [
 /// The other keys of a role.
 pub(super) const ROLE_KEYS: [&str; 5] = ["after", "needs", "only-if", "protocol", "system"];
 /// The keys of a role that runs another system, which has the rest.
-pub(super) const SYSTEM_KEYS: [&str; 9] =
-    ["after", "faults", "leader", "nodes", "only-if", "ready", "set", "setup", "system"];
+pub(super) const SYSTEM_KEYS: [&str; 10] =
+    ["after", "faults", "leader", "nodes", "only-if", "output", "ready", "set", "setup", "system"];
 
 /// The faults that need only signals and links, so that every system supports them.
 pub(super) const DEFAULT_FAULTS: [Kind; 5] =
@@ -83,6 +86,8 @@ pub(super) struct RoleEntry {
     ready: Option<Spanned<CheckEntry>>,
     leader: Option<Spanned<CheckEntry>>,
     #[serde(default)]
+    output: OutputEntry,
+    #[serde(default)]
     templates: Vec<Spanned<String>>,
     member: Option<Spanned<String>>,
     port: Option<Spanned<i64>>,
@@ -104,6 +109,17 @@ struct NodeLimitsEntry {
     allowed: Scalar,
     #[serde(default)]
     why: String,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(
+    default,
+    deny_unknown_fields,
+    expecting = "a table such as { findings = ['corrupt'], notes = ['slow'] }"
+)]
+struct OutputEntry {
+    findings: Vec<Spanned<String>>,
+    notes: Vec<Spanned<String>>,
 }
 
 impl RoleEntry {
@@ -203,6 +219,7 @@ impl Reader<'_> {
             setup: self.optional_command(entry.setup)?,
             ready: entry.ready.map(|ready| self.check(ready)).transpose()?,
             leader: entry.leader.map(|leader| self.leader(leader)).transpose()?,
+            output: self.output(&entry.output)?,
             templates: entry.templates.iter().map(|name| self.template(name)).try_collect()?,
             member: entry.member.map_or(Ok("{address}".to_owned()), |member| self.member(member))?,
             port: entry.port.map(|port| self.port(&port, file.network)).transpose()?,
@@ -289,6 +306,25 @@ impl Reader<'_> {
                 ))
             }
             _ => self.check(entry),
+        }
+    }
+
+    fn output(&self, entry: &OutputEntry) -> Result<OutputPatterns, ParseError> {
+        let compile =
+            |patterns: &[_]| patterns.iter().map(|pattern| self.line_pattern(pattern)).try_collect();
+        Ok(OutputPatterns { findings: compile(&entry.findings)?, notes: compile(&entry.notes)? })
+    }
+
+    fn line_pattern(&self, pattern: &Spanned<String>) -> Result<Regex, ParseError> {
+        let text = pattern.get_ref();
+        match Regex::new(text) {
+            Ok(regex) if regex.is_match("") => {
+                Err(self.error(pattern.span(), format!("the pattern `{text}` matches even an empty line")))
+            }
+            Ok(regex) => Ok(regex),
+            Err(why) => {
+                Err(self.error(pattern.span(), format!("`{text}` is not a regular expression: {why}")))
+            }
         }
     }
 

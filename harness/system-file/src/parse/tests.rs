@@ -39,6 +39,15 @@ fn ops_and_arguments_may_have_capitals() {
 }
 
 #[test]
+fn output_patterns_match_a_part_of_a_line() {
+    let file =
+        parse(&format!("{SMALLEST}output = {{ findings = ['lost \\d+'], notes = ['(?i)slow'] }}")).unwrap();
+    let output = &file.roles[0].output;
+    assert_eq!(output.finding("12:00 lost 3 entries"), Some(r"lost \d+"));
+    assert_eq!((output.finding("SLOW sync"), output.note("SLOW sync")), (None, Some("(?i)slow")));
+}
+
+#[test]
 fn login_is_the_usual_one_unless_given() {
     let login = |text: &str| {
         let login = parse(&format!("start = [\"db\"]\n{text}")).unwrap().login.unwrap();
@@ -86,6 +95,9 @@ fn errors_name_the_line_and_the_nearest_match() {
         ("environment = { A = \"{nod}\" }", "line 4: unknown placeholder `{nod}`; did you mean `{node}`?"),
         ("= 3", "line 4: "),
         ("leader = 'n1'", "line 4: `leader` must be an address"),
+        ("output.findings = ['a(']", "line 4: `a(` is not a regular expression: "),
+        ("output.notes = ['slow|']", "line 4: the pattern `slow|` matches even an empty line"),
+        ("output.note = ['slow']", "line 4: unknown field `note`"),
         ("templates = ['db.conf']", "line 4: template db.conf: "),
         ("timeouts = { op = '0s' }", "line 4: a time limit must be more than 0"),
         ("timeouts = { stat = '1s' }", "line 4: unknown field `stat`"),

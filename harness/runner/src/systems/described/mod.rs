@@ -349,6 +349,7 @@ impl System for Described {
         let mut roles = Vec::new();
         let mut ports = BTreeMap::new();
         let mut stop_signals = BTreeMap::new();
+        let mut output_patterns = BTreeMap::new();
         for (index, role) in roster.roles.iter().enumerate() {
             let has_leader = index == default || self.observes_leader(role, false);
             roles.push(nemesis::Role::new(
@@ -358,6 +359,9 @@ impl System for Described {
                 has_leader,
             ));
             ports.extend(role.nodes.iter().map(|node| (*node, self.ports_of(role))));
+            if !role.spec.output.is_empty() {
+                output_patterns.extend(role.nodes.iter().map(|node| (*node, role.spec.output.clone())));
+            }
             if let Some(name) = &role.spec.stop_signal {
                 let signal: Signal = name.parse().expect("the file was checked");
                 stop_signals.extend(role.nodes.iter().map(|node| (*node, signal)));
@@ -393,6 +397,7 @@ impl System for Described {
             expects_one_leader: needs_leader || is_correctable,
             ports,
             stop_signals,
+            output_patterns,
             timeouts: roster.timeouts,
             defaults: self.file.defaults.clone(),
             ops: self.running.ops(&self.file),

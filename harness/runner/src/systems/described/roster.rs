@@ -280,6 +280,7 @@ impl Roster {
         spec.faults.iter_mut().for_each(|faults| faults.retain(|kind| *kind != Kind::Membership));
         spec.ready = outer.ready.or(spec.ready.take());
         spec.leader = outer.leader.or(spec.leader.take());
+        spec.output.extend(outer.output);
         spec.set.extend(outer.set);
         spec.protocol = file.protocol.built_in().or(spec.protocol);
         if outer.setup.is_some() && spec.setup.is_some() {
