@@ -72,7 +72,7 @@ const SAMPLES: [(&str, &str); 21] = [
     ),
     (
         "projection",
-        r#"[[0,"transfer","s",{"event":1,"from":"a","to":"b","amount":2},{"result":{"position":1}}],[1,"query","b",null,{"value":2,"result":1}],[1,"query","$all",null,{"value":[[1,1,"a","b",2]]}]]"#,
+        r#"[[0,"transfer","s",{"event":1,"from":"a","to":"b","amount":2},{"result":{"position":1}}],[1,"query","b",null,{"value":2,"result":{"position":1}}],[1,"query","$all",null,{"value":[[1,1,"a","b",2]]}]]"#,
     ),
     (
         "transactions",
