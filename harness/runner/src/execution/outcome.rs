@@ -28,6 +28,8 @@ pub(crate) struct Ending {
     pub(crate) sent: Vec<Sent>,
     /// The faults.
     pub(crate) played: Played,
+    /// What the run has tried.
+    pub(crate) coverage: engine::Coverage,
     /// Reasons why a history without a contradiction would prove nothing.
     pub(crate) doubts: Vec<String>,
     /// What is wrong even if the history has no contradiction.

@@ -388,11 +388,13 @@ async fn pause(until: Instant, stop: &CancellationToken) {
 
 /// Why no fault had an effect although some were requested; none if one had.
 pub fn vacuous(asked: &[Kind], played: &Played) -> Option<String> {
+    if asked.is_empty() { None } else { without_effect(played) }
+}
+
+/// The same for a run that has requested faults of any sort.
+pub(crate) fn without_effect(played: &Played) -> Option<String> {
     let own = &played.own.reports;
-    if asked.is_empty()
-        || played.faults.iter().any(|fault| fault.took_effect)
-        || own.iter().any(|own| own.took_effect)
-    {
+    if played.faults.iter().any(|fault| fault.took_effect) || own.iter().any(|own| own.took_effect) {
         return None;
     }
     let reasons: Vec<String> = played

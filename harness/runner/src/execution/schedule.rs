@@ -3,20 +3,32 @@
 use std::time::Duration;
 
 use nemesis::{
-    Aim, End, Fault, Harm, Kind, Kinds, Moment, Nodes, Rhythm, Schedule, Shift, Skew, Start, Step, Targets,
-    Time, Who, ids,
+    Aim, End, Fault, Harm, Kind, Kinds, Moment, Nemesis, Nodes, Rhythm, Schedule, Shift, Skew, Start, Step,
+    Targets, Time, Who, ids,
 };
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
 use crate::cluster::interface::system::System;
+use crate::settings::Settings;
 use crate::settings::plan::Plan;
 
 /// The setting by which leaders of `raft-node` trust their clocks: the drift that they allow for, in thousandths.
 const READ_LEASE: &str = "read-lease";
 
+/// The nemesis of a run that ends at `limit`.
+pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) -> Nemesis {
+    let Settings { plan, overrides, layout, .. } = settings;
+    let mut schedule = schedule_of(plan, system, layout.roles.default_role().nodes().len(), limit);
+    if overrides.upgrade_to.is_some() && plan.schedule.is_none() {
+        schedule = with_rolling_restarts(schedule, &layout.clients);
+    }
+    let targets = with_random_moments(overrides.targets.clone(), &schedule, plan);
+    Nemesis::with_roles(schedule, layout.roles.clone(), &targets, plan.seed, limit)
+}
+
 /// The schedule of a run that ends at `limit`. `nodes` is the size of the role that faults go to by default.
-pub(super) fn schedule_of(plan: &Plan, system: &dyn System, nodes: usize, limit: Time) -> Schedule {
+fn schedule_of(plan: &Plan, system: &dyn System, nodes: usize, limit: Time) -> Schedule {
     let (listed, drawn) = if let Some(mut schedule) = plan.schedule.clone() {
         let end = schedule.until.map_or(limit, |until| until.min(limit));
         let random = schedule.random.take();
@@ -36,7 +48,7 @@ pub(super) fn schedule_of(plan: &Plan, system: &dyn System, nodes: usize, limit:
 }
 
 /// Lets half of the random power failures begin at a random call. The first one does not wait.
-pub(super) fn with_random_moments(mut targets: Targets, schedule: &Schedule, plan: &Plan) -> Targets {
+fn with_random_moments(mut targets: Targets, schedule: &Schedule, plan: &Plan) -> Targets {
     let listed = plan.schedule.as_ref().map_or(0, |schedule| schedule.steps.len());
     let drawn = schedule.steps.iter().enumerate().skip(listed);
     let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
@@ -47,7 +59,7 @@ pub(super) fn with_random_moments(mut targets: Targets, schedule: &Schedule, pla
 }
 
 /// The same faults, but the restarts take these nodes in turn, one at a time.
-pub(super) fn with_rolling_restarts(mut schedule: Schedule, nodes: &Nodes) -> Schedule {
+fn with_rolling_restarts(mut schedule: Schedule, nodes: &Nodes) -> Schedule {
     let restarts = schedule.steps.iter_mut().filter(|step| step.aim.kind() == Kind::Restart);
     for (step, node) in restarts.zip(nodes.iter().cycle()) {
         step.aim = Aim::Exactly(Fault::Restart { nodes: [*node].into() });

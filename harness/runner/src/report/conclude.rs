@@ -9,7 +9,7 @@ use engine::Verdict::{Invalid, Unknown};
 use crate::error::Error;
 use crate::execution::findings::Check;
 use crate::execution::outcome::{Ending, Outcome};
-use crate::execution::play::{Played, untested, vacuous};
+use crate::execution::play::{Played, untested, without_effect};
 use crate::execution::recorder::Tally;
 use crate::folder::Folder;
 use crate::report::again::Commands;
@@ -34,6 +34,7 @@ pub(crate) fn conclude(
         notes,
         sent,
         played,
+        coverage,
         mut doubts,
         finding,
         mut explanations,
@@ -57,12 +58,13 @@ pub(crate) fn conclude(
     };
 
     // Collect the reasons why a history without a contradiction would prove nothing.
-    let requested = plan.faults();
     let tally = recorder.tally();
     doubts.extend(report.failings.ended.iter().chain(&report.failings.stuck).cloned());
     // If the run ended early, faults may be missing or not over.
     if checked.found_online.is_none() && !interrupted {
-        doubts.extend(vacuous(requested.as_slice(), &played));
+        if settings.has_faults() {
+            doubts.extend(without_effect(&played));
+        }
         let (built_in, own) = settings.faults();
         report.untested = [played.own.untested(&own), untested(built_in.as_slice(), &played)].concat();
         doubts.extend(played.failovers.missing.iter().cloned());
@@ -122,7 +124,7 @@ pub(crate) fn conclude(
     // Write the page and the results.
     let writes = (checked.writes)(verdict == Invalid);
     let results = Results::new(report, layout, writes, checked.invariants);
-    let mut results = Results { own_faults: played.own.reports, left, ..results };
+    let mut results = Results { own_faults: played.own.reports, left, coverage, ..results };
     let title =
         format!("{}, {workload}, faults: {}, seed {}", plan.system, settings.fault_names(), plan.seed);
     let unchecked = Verdict::Valid { linearization: None };

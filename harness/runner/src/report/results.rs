@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use checker::Writes;
+use engine::Coverage;
 use itertools::Itertools as _;
 use nemesis::{Nodes, Time};
 use serde::ser::Error as _;
@@ -31,6 +32,8 @@ pub struct Results {
     pub own_faults: Vec<OwnFaultReport>,
     /// What the run could not heal or remove, with the command that tries again.
     pub left: Option<String>,
+    /// What the run has tried, and what it has not.
+    pub coverage: Coverage,
 }
 
 impl Results {
@@ -44,6 +47,7 @@ impl Results {
             invariants,
             own_faults: Vec::new(),
             left: None,
+            coverage: Coverage::default(),
         }
     }
 
@@ -57,7 +61,7 @@ impl Results {
 
 impl Serialize for Results {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Results { report, leader, roles, writes, invariants, own_faults, left } = self;
+        let Results { report, leader, roles, writes, invariants, own_faults, left, coverage } = self;
         let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
         if let Some(faults) = all["faults"].as_array_mut() {
             for fault in own_faults {
@@ -71,6 +75,7 @@ impl Serialize for Results {
         all["writes"] = json!(writes);
         all["invariants"] = json!(invariants);
         all["left"] = json!(left);
+        all["coverage"] = json!(coverage);
         all.serialize(serializer)
     }
 }

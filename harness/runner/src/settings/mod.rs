@@ -40,6 +40,12 @@ impl Settings {
         self.overrides.targets.split(&self.plan.faults())
     }
 
+    /// Whether any fault is requested.
+    pub(crate) fn has_faults(&self) -> bool {
+        let (built_in, own) = self.faults();
+        !built_in.is_empty() || !own.is_empty()
+    }
+
     /// All of them as `--nemesis` names them.
     pub(crate) fn fault_names(&self) -> String {
         self.overrides.faults_of(&self.plan)

@@ -41,7 +41,7 @@ impl Run {
             self.ending.explanations.extend(output);
             return Ok(());
         }
-        if !self.settings.plan.faults().is_empty() {
+        if self.settings.has_faults() {
             // Reads alone do not show that the system works again.
             drive.go_on();
             drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;

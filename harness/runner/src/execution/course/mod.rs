@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checker::{Verdict, proof};
-use nemesis::{Nemesis, Time};
+use nemesis::Time;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -51,7 +51,7 @@ use crate::execution::play::{Player, Recovery};
 use crate::execution::progress::{Live, Phase, Progress};
 use crate::execution::recorder::Recorder;
 use crate::execution::run_record::{RunRecord, fingerprint, resolved, table};
-use crate::execution::schedule::{schedule_of, with_random_moments, with_rolling_restarts};
+use crate::execution::schedule::nemesis_of;
 use crate::folder::Folder;
 use crate::paths::is_file;
 use crate::settings::Settings;
@@ -140,7 +140,7 @@ impl Run {
     fn warn_of_settings(&mut self) {
         let Settings { plan, layout, .. } = &self.settings;
         let mut warnings = Vec::new();
-        if plan.schedule.is_some() && plan.faults().is_empty() {
+        if plan.schedule.is_some() && !self.settings.has_faults() {
             warnings.push("the schedule has no faults".to_owned());
         }
         warnings.extend(layout.warnings.iter().cloned());
@@ -338,7 +338,7 @@ impl Run {
         cluster.mounted.settle();
         let limit = Time::default().after(self.settings.plan.time_limit);
         let player = Player {
-            nemesis: self.nemesis(limit),
+            nemesis: nemesis_of(&self.settings, &*self.system, limit),
             cluster,
             recorder: Arc::clone(recorder),
             folder: self.folder.clone(),
@@ -418,18 +418,6 @@ impl Run {
             ));
         }
         Ok(!is_silent)
-    }
-
-    fn nemesis(&self, limit: Time) -> Nemesis {
-        let roles = self.settings.layout.roles.clone();
-        let mut schedule =
-            schedule_of(&self.settings.plan, &*self.system, roles.default_role().nodes().len(), limit);
-        if self.settings.overrides.upgrade_to.is_some() && self.settings.plan.schedule.is_none() {
-            schedule = with_rolling_restarts(schedule, &self.settings.layout.clients);
-        }
-        let targets =
-            with_random_moments(self.settings.overrides.targets.clone(), &schedule, &self.settings.plan);
-        Nemesis::with_roles(schedule, roles, &targets, self.settings.plan.seed, limit)
     }
 
     fn failovers(&self) -> Failovers {

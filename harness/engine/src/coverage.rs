@@ -1,0 +1,303 @@
+//! What a run has tried: facts that it has observed, each with a name and a count.
+//!
+//! *Valid* only says that nothing went wrong, and the coverage says how hard the run looked. A fact with the count 0 could
+//! have occurred and did not, so it is reported as not tried. A fact that the system or the engine rules out is not listed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use itertools::Itertools as _;
+use serde::{Deserialize, Serialize};
+
+use crate::words::count;
+
+/// Something that a run can observe, with the words for it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Fact {
+    /// The words for one, which are also its name in JSON.
+    singular: &'static str,
+    plural: &'static str,
+}
+
+const fn fact(singular: &'static str, plural: &'static str) -> Fact {
+    Fact { singular, plural }
+}
+
+impl Fact {
+    /// Another node became the leader, and a write succeeded while it led.
+    pub const FAILOVER: Fact = fact("failover", "failovers");
+    /// A node was asked after its successor had taken a write, and while a fault still hid that from it.
+    pub const OP_AT_DEPOSED_LEADER: Fact = fact("op at a deposed leader", "ops at a deposed leader");
+    /// Most nodes of a role with several nodes were down at the same time.
+    pub const MAJORITY_RESTART: Fact = fact("restart of a majority", "restarts of a majority");
+    /// A fault began while another one was active.
+    pub const OVERLAP: Fact = fact("overlapping fault", "overlapping faults");
+    /// A node ran another program after its restart.
+    pub const UPGRADE: Fact = fact("upgrade", "upgrades");
+    /// A consumer received a message that had been delivered before.
+    pub const REDELIVERY: Fact = fact("redelivery", "redeliveries");
+    /// An invariant of the user was evaluated.
+    pub const INVARIANT_CHECK: Fact = fact("check of an invariant", "checks of invariants");
+    /// An op succeeded while a fault was active.
+    pub const OP_DURING_FAULT: Fact = fact("successful op during a fault", "successful ops during faults");
+    /// A write that was invoked after the last heal succeeded.
+    pub const WRITE_AFTER_FAULTS: Fact =
+        fact("successful write after the last fault", "successful writes after the last fault");
+    /// An op succeeded. Runs without faults report this.
+    pub const OP: Fact = fact("successful op", "successful ops");
+    /// The states that a power failure can leave were checked at one moment of a program.
+    pub const CRASH_POINT: Fact = fact("crash point", "crash points");
+    /// One such state was checked.
+    pub const CRASH_STATE: Fact = fact("state", "states");
+    /// That state lacked something that the program had written.
+    pub const STATE_WITH_LOSS: Fact = fact("state with lost writes", "states with lost writes");
+
+    /// The facts that a report names, in its order.
+    const REPORTED: &[Fact] = &[
+        Fact::FAILOVER,
+        Fact::OP_AT_DEPOSED_LEADER,
+        Fact::MAJORITY_RESTART,
+        Fact::OVERLAP,
+        Fact::UPGRADE,
+        Fact::REDELIVERY,
+        Fact::INVARIANT_CHECK,
+        Fact::OP_DURING_FAULT,
+        Fact::WRITE_AFTER_FAULTS,
+        Fact::OP,
+        Fact::CRASH_POINT,
+        Fact::CRASH_STATE,
+        Fact::STATE_WITH_LOSS,
+    ];
+}
+
+/// The words for each built-in kind of fault, by its name in `--nemesis`.
+const FAULTS: &[(&str, Fact)] = &[
+    ("partition", fact("partition", "partitions")),
+    ("kill", fact("kill", "kills")),
+    ("pause", fact("pause", "pauses")),
+    ("power", fact("power failure", "power failures")),
+    ("packets", fact("slow or lossy link", "slow or lossy links")),
+    ("clock", fact("wrong clock", "wrong clocks")),
+    ("slow-disk", fact("slow disk", "slow disks")),
+    ("full-disk", fact("full disk", "full disks")),
+    ("failed-sync", fact("failed sync", "failed syncs")),
+    ("bit-flip", fact("flipped bit", "flipped bits")),
+    ("wipe", fact("wiped disk", "wiped disks")),
+    ("restart", fact("restart", "restarts")),
+    ("membership", fact("change of members", "changes of members")),
+    ("transfer", fact("leadership transfer", "leadership transfers")),
+    // Only node programs have these. Faults of messages last for a whole run, so the messages are counted.
+    ("isolate", fact("isolation of the busiest node", "isolations of the busiest node")),
+    ("loss", fact("lost message", "lost messages")),
+    ("late", fact("late message", "late messages")),
+    ("duplicates", fact("duplicated message", "duplicated messages")),
+];
+
+/// The only situation that a report names. It is less than a failover, since no write need have followed.
+const LEADER_CHANGE: Fact = fact("leader change", "leader changes");
+
+/// A line names at most this many kinds of fault. Of more, it names the first few and counts the rest.
+const MAX_KINDS: usize = 8;
+const FIRST_KINDS: usize = 4;
+
+/// What one run has tried, or a series of runs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Coverage {
+    /// How often each kind of fault took effect, by its name in `--nemesis`.
+    faults: BTreeMap<String, u64>,
+    /// How often each fact was observed, by its name.
+    facts: BTreeMap<String, u64>,
+    /// How often each situation occurred that only the simulator can see, inside the nodes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    situations: BTreeMap<String, u64>,
+    /// The cases that flags have excluded, each with the flag that includes it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    left_out: BTreeSet<String>,
+}
+
+impl Coverage {
+    /// Counts faults of this kind that took effect. With 0, it notes that the system allows the kind.
+    pub fn add_faults(&mut self, kind: &str, times: u64) {
+        *self.faults.entry(kind.to_owned()).or_default() += times;
+    }
+
+    /// Counts observations of a fact. With 0, it notes that the fact was possible.
+    pub fn add(&mut self, fact: Fact, times: u64) {
+        self.add_named(fact.singular, times);
+    }
+
+    /// The same for a fact that only one engine knows. It is counted, but [`Coverage::tried`] does not name it.
+    pub fn add_named(&mut self, name: &str, times: u64) {
+        *self.facts.entry(name.to_owned()).or_default() += times;
+    }
+
+    /// Counts a situation inside the nodes. There are many, so a report only says how many of them occurred.
+    pub fn add_situation(&mut self, name: &str, times: u64) {
+        *self.situations.entry(name.to_owned()).or_default() += times;
+    }
+
+    /// Notes cases that a flag has excluded, in the words for [`Coverage::not_tried`].
+    pub fn leave_out(&mut self, cases: &str) {
+        self.left_out.insert(cases.to_owned());
+    }
+
+    /// Adds what other runs have tried.
+    pub fn merge(&mut self, other: &Coverage) {
+        other.faults().for_each(|(kind, times)| self.add_faults(kind, times));
+        other.facts().for_each(|(name, times)| self.add_named(name, times));
+        other.situations().for_each(|(name, times)| self.add_situation(name, times));
+        self.left_out.extend(other.left_out.iter().cloned());
+    }
+
+    /// How many faults of this kind took effect.
+    pub fn effective(&self, kind: &str) -> u64 {
+        self.faults.get(kind).copied().unwrap_or_default()
+    }
+
+    /// How often the fact was observed. None if it was not possible.
+    pub fn count(&self, fact: Fact) -> Option<u64> {
+        self.facts.get(fact.singular).copied()
+    }
+
+    /// Each kind of fault, with the number that took effect.
+    pub fn faults(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.faults.iter().map(|(kind, times)| (kind.as_str(), *times))
+    }
+
+    /// The name of each fact, with its count.
+    pub fn facts(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.facts.iter().map(|(name, times)| (name.as_str(), *times))
+    }
+
+    /// The name of each situation, with its count.
+    pub fn situations(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.situations.iter().map(|(name, times)| (name.as_str(), *times))
+    }
+
+    /// Such as `2 kills; 3 failovers`. None if nothing was observed.
+    pub fn tried(&self) -> Option<String> {
+        let is_observed = |(times, _): &Phrase| *times > 0;
+        let mut phrases: Vec<Phrase> = self.fault_phrases().into_iter().filter(is_observed).collect();
+        if phrases.len() > MAX_KINDS {
+            let rest = phrases.split_off(FIRST_KINDS);
+            let faults = rest.iter().map(|(times, _)| times).sum();
+            phrases.push((faults, format!("faults of {} more kinds", rest.len())));
+        }
+        phrases.extend(self.fact_phrases().into_iter().filter(is_observed));
+
+        let occurred = self.unnamed_situations().filter(|times| *times > 0).count() as u64;
+        if occurred > 0 {
+            let possible = self.unnamed_situations().count();
+            phrases.push((occurred, format!("of {possible} situations inside the nodes")));
+        }
+        let line = phrases.iter().map(|(times, words)| format!("{times} {words}")).join("; ");
+        (!line.is_empty()).then_some(line)
+    }
+
+    /// Such as `power failures, overlapping faults`. None if all that was possible was observed.
+    pub fn not_tried(&self) -> Option<String> {
+        let if_missing = |(times, words): Phrase| (times == 0).then_some(words);
+        let mut missing: Vec<String> = self.fault_phrases().into_iter().filter_map(if_missing).collect();
+        if missing.len() > MAX_KINDS {
+            let rest = missing.split_off(FIRST_KINDS);
+            missing.push(format!("{} more kinds of fault", rest.len()));
+        }
+        missing.extend(self.fact_phrases().into_iter().filter_map(if_missing));
+
+        let situations = self.unnamed_situations().filter(|times| *times == 0).count() as u64;
+        if situations > 0 {
+            missing.push(format!("{} inside the nodes", count(situations, "situation")));
+        }
+        missing.extend(self.left_out.iter().cloned());
+        (!missing.is_empty()).then(|| missing.join(", "))
+    }
+
+    /// The lines `tried: …` and `not tried: …`, which stand before a verdict.
+    pub fn lines(&self) -> Vec<String> {
+        let tried = self.tried().map(|tried| format!("tried: {tried}"));
+        let not_tried = self.not_tried().map(|missing| format!("not tried: {missing}"));
+        tried.into_iter().chain(not_tried).collect()
+    }
+
+    fn fault_phrases(&self) -> Vec<Phrase> {
+        let mut phrases = Vec::new();
+        for (kind, fact) in FAULTS {
+            phrases.extend(self.faults.get(*kind).map(|times| phrase(*fact, *times)));
+        }
+        // Users have faults with other names.
+        for (kind, times) in self.faults().filter(|(kind, _)| FAULTS.iter().all(|(name, _)| name != kind)) {
+            let words = if times == 0 { format!("`{kind}`") } else { format!("× `{kind}`") };
+            phrases.push((times, words));
+        }
+        phrases
+    }
+
+    fn fact_phrases(&self) -> Vec<Phrase> {
+        let mut phrases = Vec::new();
+        phrases
+            .extend(self.situations.get(LEADER_CHANGE.singular).map(|times| phrase(LEADER_CHANGE, *times)));
+        for fact in Fact::REPORTED {
+            phrases.extend(self.count(*fact).map(|times| phrase(*fact, times)));
+        }
+        phrases
+    }
+
+    /// The count of each situation that a report does not name.
+    fn unnamed_situations(&self) -> impl Iterator<Item = u64> {
+        self.situations().filter(|(name, _)| *name != LEADER_CHANGE.singular).map(|(_, times)| times)
+    }
+}
+
+/// A count, and the words that follow it.
+type Phrase = (u64, String);
+
+fn phrase(fact: Fact, times: u64) -> Phrase {
+    let words = if times == 1 { fact.singular } else { fact.plural };
+    (times, words.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn possible_facts_are_either_tried_or_not_tried() {
+        let mut coverage = Coverage::default();
+        assert!(coverage.lines().is_empty());
+
+        coverage.add(Fact::FAILOVER, 1);
+        coverage.add(Fact::FAILOVER, 2);
+        coverage.add(Fact::OVERLAP, 0);
+        coverage.add_named("known to one engine", 7);
+        for (kind, times) in [("switchover", 2), ("power", 0), ("kill", 1), ("drain", 0)] {
+            coverage.add_faults(kind, times);
+        }
+        assert_eq!(
+            coverage.lines(),
+            [
+                "tried: 1 kill; 2 × `switchover`; 3 failovers",
+                "not tried: power failures, `drain`, overlapping faults"
+            ]
+        );
+    }
+
+    #[test]
+    fn many_kinds_and_situations_are_summed_up() {
+        let mut coverage = Coverage::default();
+        FAULTS[..10].iter().for_each(|(kind, _)| coverage.add_faults(kind, 0));
+        for (name, times) in [("leader change", 2), ("torn tail", 5), ("node fenced", 0)] {
+            coverage.add_situation(name, times);
+        }
+        assert_eq!(
+            coverage.not_tried().unwrap(),
+            "partitions, kills, pauses, power failures, 6 more kinds of fault, 1 situation inside the nodes"
+        );
+
+        FAULTS[..10].iter().for_each(|(kind, _)| coverage.add_faults(kind, 2));
+        assert_eq!(
+            coverage.tried().unwrap(),
+            "2 partitions; 2 kills; 2 pauses; 2 power failures; 12 faults of 6 more kinds; 2 leader changes; \
+             1 of 2 situations inside the nodes"
+        );
+    }
+}
