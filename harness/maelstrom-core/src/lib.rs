@@ -30,7 +30,7 @@ mod services;
 mod settings;
 mod workloads;
 
-pub use check::{Counts, Results, SetFigures, Verdict, check};
+pub use check::{Counts, Results, SetFigures, Stall, Verdict, check, is_write};
 pub use journal::{Entry, Fate, Journal, LogLine, Sent, Traffic};
 pub use place::{Event, Notice, Observer, Place};
 pub use record::{Complaint, Ending, Finding, PlainHistory, Record, lines};

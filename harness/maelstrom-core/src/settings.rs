@@ -50,6 +50,8 @@ pub struct Settings {
     pub strict: bool,
     /// Whether each kind of op must succeed once.
     pub needs_successes: bool,
+    /// Whether each kind of op must still be served at the end. If one is not, ops go on after the time limit.
+    pub needs_progress: bool,
 }
 
 impl Settings {
@@ -76,6 +78,7 @@ impl Settings {
             max_messages: None,
             strict: false,
             needs_successes: true,
+            needs_progress: false,
         }
     }
 }

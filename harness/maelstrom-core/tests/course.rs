@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::{io, mem};
 
 use checker::Budget;
@@ -22,6 +23,8 @@ struct Gossip {
     slow_start: u64,
     /// The type of request that no node answers.
     ignored: &'static str,
+    /// When no node answers `broadcast`.
+    outage: Range<u64>,
     now: u64,
     nodes: [Node; 3],
     events: Vec<(usize, Event)>,
@@ -53,6 +56,7 @@ impl Gossip {
         let mut reply = json!({ "type": format!("{kind}_ok"), "in_reply_to": body["msg_id"] });
         match kind {
             _ if kind == self.ignored => return,
+            "broadcast" if self.outage.contains(&self.now) => return,
             "gossip" => {
                 return values.extend(body["values"].as_array().unwrap().iter().filter_map(Value::as_u64));
             }
@@ -251,6 +255,21 @@ fn gossip_of_a_silent_node_is_not_blamed_on_a_buffer() {
     let record = run(&settings, &Script::default(), &mut place, &mut ()).unwrap();
     let verdict = check(&settings, &record, &Budget::default()).verdict;
     assert!(verdict.reason().unwrap().contains("`topology` within 10 s: expected the line"), "{verdict:?}");
+}
+
+#[test]
+fn ops_go_on_until_slow_can_be_told_from_stuck() {
+    let mut settings = settings(1, &[]);
+    settings.needs_progress = true;
+    for (recovery, last_op, verdict) in
+        [(0, 15..21, "valid"), (60, 60..70, "valid"), (1000, 75..80, "invalid")]
+    {
+        let mut place = Gossip { outage: 15 * SECOND..recovery * SECOND, ..Gossip::default() };
+        let record = run(&settings, &Script::default(), &mut place, &mut ()).unwrap();
+        let end = record.script.ops.as_ref().unwrap().last().unwrap().time / SECOND;
+        assert!(last_op.contains(&end), "{end}");
+        assert_eq!(check(&settings, &record, &Budget::default()).verdict.word(), verdict);
+    }
 }
 
 #[test]

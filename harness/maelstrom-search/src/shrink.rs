@@ -47,7 +47,9 @@ pub fn shrink(
     let Some(failure) = failed.failure() else { return Ok(None) };
     let case = Case { settings: case.settings.clone(), script: failed.record.script.clone() };
     // Without ops, none succeeds.
-    if failed.finding().is_some_and(|finding| finding.rule == "no-success") || case.size() == 0 {
+    if failed.finding().is_some_and(|finding| ["no-success", "no-progress"].contains(&finding.rule))
+        || case.size() == 0
+    {
         return Ok(None);
     }
 

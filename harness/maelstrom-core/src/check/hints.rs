@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::SECOND;
-use crate::journal::{Entry, Journal, LogLine, Sent};
+use crate::journal::{Entry, Journal, Sent};
 use crate::json::{self, quoted};
 use crate::settings::Settings;
 
@@ -64,14 +64,22 @@ pub(super) fn endless_messages(settings: &Settings, journal: &Journal) -> Option
     })
 }
 
+fn begins_trace(line: &str) -> bool {
+    STACK_TRACES.iter().any(|start| line.contains(start))
+}
+
+/// Whether these lines of a log show a stack trace, or the indented frames at the end of one.
+pub(super) fn has_stack_trace(lines: &[String]) -> bool {
+    lines.iter().any(|line| begins_trace(line) || line.starts_with(' '))
+}
+
 /// Remarks on the first stack trace in any log.
 pub(super) fn stack_trace(journal: &Journal) -> Option<String> {
     let lines = journal.entries.iter().filter_map(|entry| match entry {
         Entry::Log(line) => Some(line),
         Entry::Message(_) => None,
     });
-    let begins_trace = |line: &LogLine| STACK_TRACES.iter().any(|start| line.text.contains(start));
-    let mut trace = lines.skip_while(|line| !begins_trace(line)).peekable();
+    let mut trace = lines.skip_while(|line| !begins_trace(&line.text)).peekable();
     let first = *trace.peek()?;
 
     // Headings end with a colon, and frames are indented. What is left names the error.

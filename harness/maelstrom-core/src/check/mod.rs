@@ -2,11 +2,12 @@
 //!
 //! Maelstrom's rules decide: the checker of the workload, one success for each kind of op, and the availability that
 //! was asked for. They let some wrong programs pass. What only the stricter rules find is reported beside the verdict,
-//! and decides with [`Settings::strict`].
+//! and decides with [`Settings::strict`]. A cluster that has stopped serving fails with [`Settings::needs_progress`].
 //!
 //! One rule is ours at both levels: a run that could not have shown a violation is *unknown*, never *valid*.
 
 pub(crate) mod hints;
+pub(crate) mod progress;
 mod rules;
 mod set_rule;
 mod typed;
@@ -17,6 +18,7 @@ use checker::{Budget, Fates};
 use history::Outcome;
 use serde::Serialize;
 
+pub use self::progress::{Stall, is_write};
 pub use self::set_rule::SetFigures;
 use self::typed::PlainAttempt;
 use crate::random::real;
@@ -76,6 +78,10 @@ pub struct Results {
     pub stricter: Vec<Finding>,
     /// What the checkers remark.
     pub remarks: Vec<String>,
+    /// The remark on the first stack trace in the logs of the nodes.
+    pub stack_trace: Option<String>,
+    /// Whether some kind of op was no longer served at the end.
+    pub stall: Option<Stall>,
     /// How all ops ended.
     pub ops: Counts,
     /// The same for each kind of op.
@@ -130,6 +136,8 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         workload: Verdict::Valid,
         stricter: Vec::new(),
         remarks: Vec::new(),
+        stack_trace: hints::stack_trace(&record.journal),
+        stall: progress::stall(settings, record),
         ops: Counts::default(),
         by_f: BTreeMap::new(),
         set: None,
@@ -149,10 +157,11 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
     };
     if let Some(verdict) = early {
         results.workload = Verdict::Unknown("the run ended early".to_owned());
-        // A finding about one node already comes with the end of its log.
-        if !matches!(&verdict, Verdict::Invalid(finding) if !finding.output.is_empty()) {
-            results.remarks.extend(hints::stack_trace(&record.journal));
+        // A finding about one node comes with the end of its log, which need not be said twice.
+        if matches!(&verdict, Verdict::Invalid(finding) if hints::has_stack_trace(&finding.output)) {
+            results.stack_trace = None;
         }
+        results.remarks.extend(results.stack_trace.clone());
         results.verdict = verdict;
         return results;
     }
@@ -193,10 +202,13 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         verdict =
             results.stricter.iter().cloned().map(Verdict::Invalid).fold(verdict, Verdict::and).and(strict);
     }
-    results.remarks.extend(hints::endless_messages(settings, &record.journal));
-    if verdict != Verdict::Valid || !results.stricter.is_empty() {
-        results.remarks.extend(hints::stack_trace(&record.journal));
+    if settings.needs_progress
+        && let Some(stall) = results.stall.as_ref().filter(|stall| stall.is_stuck)
+    {
+        verdict = verdict.and(Verdict::Invalid(Finding::new("no-progress", stall.sentence.clone())));
     }
+    results.remarks.extend(hints::endless_messages(settings, &record.journal));
+    results.remarks.extend(results.stack_trace.clone());
     Results { verdict, ..results }
 }
 

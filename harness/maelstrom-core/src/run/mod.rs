@@ -1,7 +1,8 @@
 //! The course of a run.
 //!
 //! 1. The nodes start, and answer `init`, and `topology` if the workload has one.
-//! 2. Until the time limit, clients invoke ops, and faults come and go. Open ops may then still end.
+//! 2. Until the time limit, clients invoke ops, and faults come and go. If progress is required, clients go on
+//!    until each kind of op is served again. Open ops may then still end.
 //! 3. If the workload has final reads, the healed nodes get time to settle, and every client reads.
 //!
 //! One thread does everything, in one loop: deliver what has arrived, do what is due, wait for the nodes. The parts of
@@ -12,6 +13,7 @@ mod network;
 mod nodes;
 mod ops;
 
+use std::collections::BTreeSet;
 use std::io;
 
 use history::{Answered, Pairing, Plain};
@@ -19,6 +21,7 @@ use history::{Answered, Pairing, Plain};
 use self::faults::Faults;
 use self::nodes::Node;
 use self::ops::Source;
+use crate::check::progress::RECOVERY_TIME;
 use crate::clients::Client;
 use crate::journal::Journal;
 use crate::message::{Directory, Message};
@@ -55,6 +58,7 @@ pub fn run(
         clients: Vec::new(),
         source: Source::new(settings, script),
         ends: Ends::default(),
+        awaited: BTreeSet::new(),
         faults: Faults::new(settings, script),
         history: Pairing::default(),
         lines: 0,
@@ -94,6 +98,8 @@ struct Run<'a> {
     clients: Vec<Client>,
     source: Source<'a>,
     ends: Ends,
+    /// If progress is required: the kinds of op that were invoked before the time limit, and not served since.
+    awaited: BTreeSet<String>,
     faults: Faults<'a>,
 
     history: Pairing<Plain, Answered>,
@@ -110,6 +116,10 @@ struct Run<'a> {
 enum Phase {
     Setup,
     Ops {
+        until: u64,
+    },
+    /// Ops go on without faults, since some kind is still awaited.
+    Recovery {
         until: u64,
     },
     /// The last ops end.
@@ -170,13 +180,19 @@ impl Run<'_> {
     fn advance_phase(&mut self) -> Result<bool, Stop> {
         let Settings { time_limit, settle, workload, .. } = *self.settings;
         let is_idle = self.clients.iter().all(|client| client.open.is_none() && client.next_final.is_none());
+        let drain = (Phase::Drain, "waiting for the last replies");
         let (phase, name) = match self.phase {
             Phase::Setup if self.nodes.iter().all(Node::is_ready) => {
                 self.began = self.now;
                 self.open_clients();
                 (Phase::Ops { until: self.now + time_limit }, "running")
             }
-            Phase::Ops { until } if self.now >= until => (Phase::Drain, "waiting for the last replies"),
+            Phase::Ops { until } if self.now >= until && !self.awaited.is_empty() => (
+                Phase::Recovery { until: self.now + RECOVERY_TIME },
+                "waiting until each kind of op is served",
+            ),
+            Phase::Recovery { .. } if self.awaited.is_empty() => drain,
+            Phase::Ops { until } | Phase::Recovery { until } if self.now >= until => drain,
             Phase::Drain if is_idle && workload.has_final_reads() => {
                 (Phase::Settle { until: self.now + settle }, "waiting for the nodes to settle")
             }
@@ -196,6 +212,7 @@ impl Run<'_> {
     fn next_deadline(&self) -> u64 {
         let of_phase = match self.phase {
             Phase::Ops { until } => [Some(until), self.next_op(), self.next_fault()],
+            Phase::Recovery { until } => [Some(until), self.next_op(), None],
             Phase::Settle { until } => [Some(until), None, None],
             _ => [None; 3],
         };

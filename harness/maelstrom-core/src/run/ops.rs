@@ -9,6 +9,7 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
 use super::{Phase, Run, Stop};
+use crate::check::progress;
 use crate::clients::{Client, Connection, OpenOp};
 use crate::json::{self, quoted};
 use crate::message::Message;
@@ -82,13 +83,14 @@ impl Run<'_> {
 
     pub(super) fn invoke_ops(&mut self) -> Result<(), Stop> {
         match self.phase {
-            Phase::Ops { until } if self.now < until => {
+            Phase::Ops { until } | Phase::Recovery { until } if self.now < until => {
                 while self.next_op().is_some_and(|due| due <= self.now) {
                     let (client, op) = self.take_op();
                     let Asked { f, value } = op.asked.clone();
                     let planned =
                         PlannedOp { time: self.now - self.began, client, key: op.key.clone(), f, value };
                     self.played.ops.get_or_insert_default().push(planned);
+                    self.await_service(&op);
                     self.invoke(client, op)?;
                 }
             }
@@ -102,6 +104,14 @@ impl Run<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Makes the run go on until this kind of op is served. Ops from a list cannot go on.
+    fn await_service(&mut self, op: &Op) {
+        let can_go_on = matches!((self.phase, &self.source), (Phase::Ops { .. }, Source::Drawn(_)));
+        if self.settings.needs_progress && can_go_on {
+            self.awaited.extend(progress::kind_of(&op.asked));
+        }
     }
 
     /// The op that is due, and its client.
@@ -188,6 +198,12 @@ impl Run<'_> {
         let OpenOp { op, .. } = self.clients[client].open.take().expect("only an open op ends");
         if let (Outcome::Ok(answered), Workload::Kafka) = (&outcome, self.settings.workload) {
             self.ends.observe(&answered.value);
+        }
+        if !self.awaited.is_empty()
+            && progress::is_served(&op.asked, &outcome)
+            && let Some(kind) = progress::kind_of(&op.asked)
+        {
+            self.awaited.remove(&kind);
         }
         let is_unknown = matches!(outcome, Outcome::Info(_));
         self.record(client, &op, outcome.into());

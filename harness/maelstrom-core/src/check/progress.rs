@@ -1,0 +1,315 @@
+//! Whether the cluster still serves at the end of a run.
+//!
+//! The other rules only forbid wrong answers, so a cluster that stops answering keeps them. A *stall* is the time after
+//! the last op of some kind that was served, if later ones were not. Each kind counts by itself, so reads do not make up
+//! for writes. All nodes count together, since a follower may refuse every op.
+//!
+//! A run can end in a stall because a fault is still active, or because recovery is slow. So if progress is required,
+//! clients go on after the time limit, without faults, until each kind is served again or [`RECOVERY_TIME`] has passed.
+
+use std::collections::BTreeMap;
+
+use history::{Asked, Outcome};
+
+use super::typed::{self, PlainAttempt};
+use crate::SECOND;
+use crate::random::real;
+use crate::record::Record;
+use crate::settings::Settings;
+use crate::workloads::rpc;
+
+/// How long clients go on at most. A Raft leader that steps back one entry for each heartbeat needs tens of seconds.
+pub(crate) const RECOVERY_TIME: u64 = 60 * SECOND;
+/// A cluster is stuck if so many ops were not served, over so long a time without a fault. That is less than
+/// [`RECOVERY_TIME`], in which ops of one kind may be rare.
+const STUCK: (usize, u64) = (3, 30 * SECOND);
+/// A stall gets a note if it has lasted so long without a fault, or else for half of the run.
+const NOTABLE: u64 = 3 * SECOND;
+/// Ops that were not served are a stall if there are so many, or if they span so long a time.
+const SHORTEST: (usize, u64) = (10, 2 * SECOND);
+
+/// The end of a run, in which some kind of op was no longer served.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Stall {
+    /// When that kind was last served, in the time of the script; 0 if it never was.
+    pub since: u64,
+    /// What happened, for people.
+    pub sentence: String,
+    /// Whether a fault near the end is not enough to explain it.
+    pub is_notable: bool,
+    /// Whether it has lasted too long for a cluster that is only slow.
+    pub(super) is_stuck: bool,
+}
+
+/// Whether an op asks for a change of the data.
+pub fn is_write(asked: &Asked) -> bool {
+    match asked.f.as_str() {
+        "broadcast" | "add" | "write" | "cas" | "send" => true,
+        "txn" => asked.value.as_array().into_iter().flatten().any(|step| step[0] != "r"),
+        _ => false,
+    }
+}
+
+/// The kind of an op, in words. None for the ops of `kafka` that only move or replace its clients.
+pub(crate) fn kind_of(asked: &Asked) -> Option<String> {
+    match asked.f.as_str() {
+        "assign" | "crash" => None,
+        "txn" if is_write(asked) => Some("`txn` with a write".to_owned()),
+        "txn" => Some("read-only `txn`".to_owned()),
+        f => Some(format!("`{f}`")),
+    }
+}
+
+/// Whether an op has succeeded, or was refused because of the data. A conflict of transactions is no sign of progress:
+/// it needs another transaction that succeeds, and that one counts.
+pub(crate) fn is_served<R>(asked: &Asked, outcome: &Outcome<R>) -> bool {
+    match outcome {
+        Outcome::Ok(_) => true,
+        Outcome::Fail(why) => {
+            matches!((asked.f.as_str(), rpc::error_code(why)), ("read", Some(20)) | ("cas", Some(20 | 22)))
+        }
+        Outcome::Info(_) => false,
+    }
+}
+
+/// The ops of one kind that were invoked after the last one was served.
+struct Unserved<'a> {
+    kind: String,
+    since: u64,
+    /// Not empty, and in the order of their invocations.
+    ops: Vec<&'a PlainAttempt>,
+}
+
+/// The worst stall of a run.
+pub(super) fn stall(settings: &Settings, record: &Record) -> Option<Stall> {
+    let mut by_kind: BTreeMap<String, Vec<&PlainAttempt>> = BTreeMap::new();
+    for op in record.history.attempts.iter().filter(|op| op.completed.is_some()) {
+        if let Some(kind) = kind_of(&op.op.0) {
+            by_kind.entry(kind).or_default().push(op);
+        }
+    }
+    let kinds = by_kind.len();
+    let stalled: Vec<Unserved<'_>> =
+        by_kind.into_iter().filter_map(|(kind, ops)| unserved(kind, ops, record)).collect();
+
+    // If nothing is served any more, the sentence is about all ops.
+    let all_ops =
+        record.history.attempts.iter().filter(|op| op.completed.is_some() && kind_of(&op.op.0).is_some());
+    let all = unserved("op".to_owned(), all_ops.collect(), record).filter(|_| stalled.len() == kinds);
+    let stalls = all.iter().chain(&stalled).map(|unserved| unserved.describe(settings, record));
+    stalls.min_by_key(|stall| (!stall.is_stuck, !stall.is_notable))
+}
+
+fn unserved<'a>(kind: String, mut ops: Vec<&'a PlainAttempt>, record: &Record) -> Option<Unserved<'a>> {
+    let served = ops.iter().filter(|op| is_served(&op.op.0, &op.outcome));
+    let last_served = served.filter_map(|op| op.completed).max_by_key(|at| at.index);
+    ops.retain(|op| last_served.is_none_or(|at| op.invoked.index > at.index));
+    ops.sort_by_key(|op| op.invoked.index);
+
+    let is_stall = ops.len() >= SHORTEST.0 || span(&ops) >= SHORTEST.1;
+    let since = last_served.map_or(0, |at| at.time.saturating_sub(record.began));
+    is_stall.then_some(Unserved { kind, since, ops })
+}
+
+/// The time from the first invocation to the last completion.
+fn span(ops: &[&PlainAttempt]) -> u64 {
+    let end = ops.iter().filter_map(|op| op.completed).map(|at| at.time).max();
+    ops.first().zip(end).map_or(0, |(first, end)| end.saturating_sub(first.invoked.time))
+}
+
+impl Unserved<'_> {
+    fn describe(&self, settings: &Settings, record: &Record) -> Stall {
+        let calm_ops = self.longest_calm(record);
+        let calm = span(calm_ops);
+        let length = span(&self.ops);
+
+        let seconds = |time: u64| real(time) / real(SECOND);
+        let when = match calm {
+            0 => "all under faults".to_owned(),
+            _ if calm == length => "without any fault".to_owned(),
+            _ => format!("{:.1} s of them without a fault", seconds(calm)),
+        };
+        let last = self.ops.last().expect("a stall has an op");
+        let why = if let Outcome::Fail(why) | Outcome::Info(why) = &last.outcome { why.as_str() } else { "" };
+        let sentence = format!(
+            "no {} was served after {:.1} s: clients asked {} more times in {:.1} s, {when}; {} ended with: {why}",
+            self.kind,
+            seconds(self.since),
+            self.ops.len(),
+            seconds(length),
+            typed::named(last)
+        );
+        Stall {
+            since: self.since,
+            sentence,
+            is_notable: calm >= NOTABLE || length >= NOTABLE.max(settings.time_limit / 2),
+            is_stuck: calm_ops.len() >= STUCK.0 && calm >= STUCK.1,
+        }
+    }
+
+    /// The ops of the longest time in which no fault was active.
+    fn longest_calm(&self, record: &Record) -> &[&PlainAttempt] {
+        let has_fault = |from: u64, until: u64| {
+            let mut faults = record.script.faults.iter();
+            faults.any(|fault| record.began + fault.from < until && from < record.began + fault.until)
+        };
+        let end = |op: &PlainAttempt| op.completed.unwrap_or(op.invoked).time;
+        let is_calm = |op: &PlainAttempt| !has_fault(op.invoked.time, end(op));
+
+        let stretches = self.ops.chunk_by(|op, next| is_calm(op) && !has_fault(op.invoked.time, end(next)));
+        stretches.filter(|ops| is_calm(ops[0])).max_by_key(|ops| span(ops)).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use checker::Budget;
+    use history::{Answered, Kind, Line, Observation, Pairing, Plain, Process};
+    use strum::VariantNames as _;
+
+    use super::*;
+    use crate::journal::{Entry, Journal, LogLine};
+    use crate::record::Ending;
+    use crate::script::{Fault, PlannedFault, Script};
+    use crate::workloads::{Ends, Generator, Workload};
+    use crate::{Verdict, check};
+
+    const LENGTH: u64 = 80 * SECOND;
+    const GAP: u64 = SECOND / 4;
+
+    /// How an op ends: with success, with an error of this code, or without a reply.
+    #[derive(Clone, Copy)]
+    enum Reply {
+        Ok,
+        Error(i64),
+        None,
+    }
+
+    /// The ops of a workload, one after another, each with the reply for its time.
+    fn recorded(workload: Workload, reply: impl Fn(u64, &Asked) -> Reply) -> (Settings, Record) {
+        let mut settings = Settings::new(workload, 1);
+        settings.needs_progress = true;
+        let mut generator = Generator::new(&settings);
+        let mut history = Pairing::default();
+        for number in 0..LENGTH / GAP {
+            let time = number * GAP;
+            let op = generator.next(time, 0, Process(0), &Ends::default());
+            let outcome = match reply(time, &op.asked) {
+                Reply::Ok => Outcome::Ok(Answered { value: op.asked.value.clone(), result: None }),
+                Reply::Error(code) => {
+                    rpc::failed(workload, &op, Some(code), rpc::describe_error(Some(code), ""))
+                }
+                Reply::None => rpc::failed(workload, &op, None, "no reply".to_owned()),
+            };
+            for (step, kind) in (0..).zip([Kind::Invoke(Plain(op.asked.clone())), outcome.into()]) {
+                let (index, process, key) = (2 * number + step, Process(number), op.key.clone());
+                history.push(Line::Client(Observation {
+                    index,
+                    time: time + step,
+                    process,
+                    node: None,
+                    key,
+                    kind,
+                }));
+            }
+        }
+        let record = Record {
+            history: history.finish(),
+            journal: Journal::default(),
+            script: Script::default(),
+            began: 0,
+            ending: Ending::Complete,
+            complaints: Vec::new(),
+        };
+        (settings, record)
+    }
+
+    fn is_stuck(workload: Workload, reply: impl Fn(u64, &Asked) -> Reply) -> bool {
+        let (settings, record) = recorded(workload, reply);
+        stall(&settings, &record).is_some_and(|stall| stall.is_stuck)
+    }
+
+    fn workloads() -> impl Iterator<Item = Workload> {
+        Workload::VARIANTS.iter().map(|name| name.parse().unwrap())
+    }
+
+    #[test]
+    fn silence_or_errors_for_good_are_stuck_in_every_workload() {
+        let replies = [Reply::None].into_iter().chain([11, 13, 20, 22, 30].map(Reply::Error));
+        for (workload, reply) in replies.flat_map(|reply| workloads().map(move |workload| (workload, reply)))
+        {
+            assert!(
+                is_stuck(workload, |time, _| if time < 10 * SECOND { Reply::Ok } else { reply }),
+                "{workload}"
+            );
+        }
+    }
+
+    #[test]
+    fn reads_do_not_make_up_for_writes() {
+        for workload in
+            workloads().filter(|workload| ![Workload::Echo, Workload::UniqueIds].contains(workload))
+        {
+            for from in [0, 10 * SECOND] {
+                let reply = |time, op: &Asked| {
+                    if time >= from && is_write(op) { Reply::Error(11) } else { Reply::Ok }
+                };
+                assert!(is_stuck(workload, reply), "{workload}");
+            }
+        }
+    }
+
+    #[test]
+    fn slow_recovery_is_not_stuck() {
+        for workload in workloads() {
+            let outage = 10 * SECOND..70 * SECOND;
+            let (settings, record) =
+                recorded(workload, |time, _| if outage.contains(&time) { Reply::None } else { Reply::Ok });
+            assert_eq!(stall(&settings, &record), None, "{workload}");
+            assert!(!is_stuck(workload, |time, _| if time < 60 * SECOND { Reply::Ok } else { Reply::None }));
+        }
+    }
+
+    #[test]
+    fn refusals_that_depend_on_the_data_are_service() {
+        let refusing = |_, op: &Asked| match op.f.as_str() {
+            "read" => Reply::Error(20),
+            "cas" => Reply::Error(22),
+            _ => Reply::Ok,
+        };
+        assert!(!is_stuck(Workload::LinKv, refusing));
+        let conflicts = |time, _: &Asked| if time % SECOND == 0 { Reply::Ok } else { Reply::Error(30) };
+        assert!(!is_stuck(Workload::TxnListAppend, conflicts));
+    }
+
+    #[test]
+    fn time_under_faults_does_not_count() {
+        let (settings, mut record) =
+            recorded(Workload::LinKv, |time, _| if time < 10 * SECOND { Reply::Ok } else { Reply::None });
+        record.script.faults.push(PlannedFault::new(30 * SECOND, 60 * SECOND, Fault::Loss { percent: 10 }));
+        let stall = stall(&settings, &record).unwrap();
+        assert!(stall.is_notable && !stall.is_stuck, "{stall:?}");
+    }
+
+    #[test]
+    fn stall_decides_on_request_and_stack_trace_is_named() {
+        let (mut settings, mut record) =
+            recorded(Workload::LinKv, |time, _| if time < 10 * SECOND { Reply::Ok } else { Reply::None });
+        let line =
+            LogLine { time: 0, node: settings.nodes[0], text: "thread 'a' panicked at a.rs".to_owned() };
+        record.journal.entries.push(Entry::Log(line));
+        // Only the writes are left, whose answers cannot be wrong.
+        record.history.attempts.retain(|op| op.op.0.f == "write");
+
+        let verdict = check(&settings, &record, &Budget::default()).verdict;
+        assert!(
+            matches!(&verdict, Verdict::Invalid(finding) if finding.rule == "no-progress"),
+            "{verdict:?}"
+        );
+        settings.needs_progress = false;
+        let results = check(&settings, &record, &Budget::default());
+        assert_ne!(results.verdict.word(), "invalid");
+        assert!(results.stall.unwrap().is_notable && results.remarks.concat().contains("stack trace"));
+    }
+}
