@@ -81,6 +81,7 @@ fn sweep(
     object["bad"] = json!(failure.as_ref().map(|failure| &failure.object));
     object["reason"] = json!(failure.as_ref().map(|failure| &failure.reason));
     object["repeat"] = json!(arguments.command());
+    object["coverage"] = json!(summary.totals().coverage);
     object["series"] = summary.object();
     object["verdict"] = json!(verdict);
     failure.iter().try_for_each(|failure| failure.save(&object))?;
@@ -90,7 +91,7 @@ fn sweep(
         let text = failure.map_or_else(|| not_found(arguments), |Failure { text, .. }| text);
         let page = summary.page_line();
         let repeat = arguments.repeat(&swept);
-        render::text(&format!("{text}{page}repeat: {repeat}\nverdict: {verdict}\n"))?;
+        render::text(&format!("{text}{page}repeat: {repeat}\n{}", summary.last_lines()))?;
     }
     *cases = summary.cases();
     Ok(summary.verdict().into())

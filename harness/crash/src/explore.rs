@@ -1,6 +1,6 @@
 //! Checks the states of a recording on all cores, and groups the failures by kind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use faulty_disk::model::{LostData, Outcome};
@@ -28,6 +28,10 @@ pub(crate) struct Explored {
     pub(crate) selected: usize,
     pub(crate) checked: usize,
     pub(crate) failed: usize,
+    /// How many of the checked states lack something that the program had written.
+    pub(crate) lossy: usize,
+    /// At how many moments states were checked.
+    pub(crate) moments: usize,
     /// Whether every possible state was checked.
     pub(crate) is_complete: bool,
     /// The kinds of failure: those with an answer first, and among them the least loss first.
@@ -75,6 +79,9 @@ impl Example {
 struct Tally {
     checked: usize,
     failed: usize,
+    lossy: usize,
+    /// The moments of the checked states, as the numbers of ops before them.
+    moments: BTreeSet<usize>,
     groups: BTreeMap<String, Group>,
 }
 
@@ -122,7 +129,11 @@ impl Explorer<'_> {
             let answer = self.checker.check(&outcome.image, moment.printed)?;
 
             let mut tally = lock();
-            tally.checked += usize::from(!matches!(answer, Answer::Skipped));
+            if !matches!(answer, Answer::Skipped) {
+                tally.checked += 1;
+                tally.lossy += usize::from(!outcome.lost_ops.is_empty());
+                tally.moments.insert(state.ops);
+            }
             if let Answer::Failed(complaint) = answer {
                 let lost_bytes = outcome.lost_data.iter().map(LostData::bytes).sum();
                 let rank = Rank { lost_ops: outcome.lost_ops.len(), lost_bytes, position };
@@ -135,10 +146,12 @@ impl Explorer<'_> {
             Ok(())
         })?;
 
-        let Tally { checked, failed, groups } = std::mem::take(&mut *lock());
+        let Tally { checked, failed, lossy, moments, groups } = std::mem::take(&mut *lock());
         let mut groups: Vec<Group> = groups.into_values().collect();
         groups.sort_by_key(|group| (group.complaint.is_undecided, group.rank));
         let is_complete = selection.is_complete && checked == selected;
-        Ok(Explored { selected, checked, failed, is_complete, groups })
+        // A moment may leave only states that an earlier one has left, too.
+        let moments = if is_complete { recording.critical_moments().len() } else { moments.len() };
+        Ok(Explored { selected, checked, failed, lossy, moments, is_complete, groups })
     }
 }

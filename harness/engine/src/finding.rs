@@ -1,10 +1,11 @@
 //! What one run has shown, in the same terms for all engines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::coverage::Coverage;
 use crate::verdict::Verdict;
 
 /// Why a run is not valid.
@@ -67,10 +68,12 @@ pub struct Outcome {
     pub ops: u64,
     /// The number of faults that were injected.
     pub faults: u64,
-    /// For each requested kind of fault, how often it took effect. A kind without any effect is listed with 0.
-    pub effects: BTreeMap<String, u64>,
-    /// How often each situation occurred that the engine looks for.
-    pub situations: BTreeMap<String, u64>,
+    /// The kinds of fault that were requested. The coverage also has those that were only possible.
+    pub requested_faults: BTreeSet<String>,
+    /// What the run has tried.
+    pub coverage: Coverage,
+    /// What users must hear of even if the series is valid: a sentence for each signature.
+    pub notes: BTreeMap<String, String>,
     /// A checksum of all that happened, if the run repeats exactly.
     pub checksum: u32,
     /// The command that repeats the run. Only a run with a finding needs it.

@@ -12,7 +12,7 @@
 use std::fmt;
 
 use crate::finding::{Kind, Outcome};
-use crate::totals::{Example, Group, Tally, Totals};
+use crate::totals::{Example, Group, Note, Tally, Totals};
 use crate::verdict::Verdict;
 
 /// By default, each requested kind of fault must have taken effect after this many runs.
@@ -58,15 +58,29 @@ pub enum Doubt {
 impl Rule {
     /// What one run adds to the totals of its series.
     pub fn count(&self, outcome: Outcome) -> Totals {
-        let Outcome { seed, finding, ops, faults, effects, situations, checksum, repeat, folder } = outcome;
-        let tally = |(name, times)| (name, Tally::of_run(times));
+        let Outcome {
+            seed,
+            finding,
+            ops,
+            faults,
+            requested_faults,
+            coverage,
+            notes,
+            checksum,
+            repeat,
+            folder,
+        } = outcome;
+        let tally = |(name, times): (&str, u64)| (name.to_owned(), Tally::of_run(times));
+        let note = |(signature, sentence)| (signature, Note { runs: 1, seed, sentence });
         let mut totals = Totals {
             runs: 1,
             conclusive: finding.as_ref().is_none_or(|finding| finding.verdict() == Verdict::Invalid).into(),
             ops,
             checksum,
-            faults: effects.into_iter().map(tally).collect(),
-            situations: situations.into_iter().map(tally).collect(),
+            faults: requested_faults.iter().map(|kind| tally((kind, coverage.effective(kind)))).collect(),
+            situations: coverage.facts().chain(coverage.situations()).map(tally).collect(),
+            coverage,
+            notes: notes.into_iter().map(note).collect(),
             ..Totals::default()
         };
         let Some(finding) = finding else { return totals };
@@ -146,10 +160,11 @@ impl fmt::Display for Doubt {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::coverage::Coverage;
     use crate::finding::Finding;
 
     /// One letter for each run, with the faults `kill` and `pause`: valid with an effect of `b`oth, of `k`ill or of
-    /// `n`either; `i`nconclusive, `u`ndecided, or `f`ailed.
+    /// `n`either; `i`nconclusive, `u`ndecided, or `f`ailed. `power` is possible, but not requested.
     fn totals_of(rule: Rule, runs: &str) -> Totals {
         let mut totals = Totals::default();
         for (seed, letter) in (0..).zip(runs.chars()) {
@@ -159,12 +174,16 @@ mod tests {
                 'f' => Some(Kind::History),
                 _ => None,
             };
-            let effects = [("kill", letter != 'n'), ("pause", !"nk".contains(letter))];
+            let mut coverage = Coverage::default();
+            coverage.add_faults("kill", (letter != 'n').into());
+            coverage.add_faults("pause", (!"nk".contains(letter)).into());
+            coverage.add_faults("power", 0);
             let outcome = Outcome {
                 seed,
                 ops: 100 - seed % 3,
                 finding: kind.map(|kind| Finding::new(kind, letter, format!("seed {seed}"))),
-                effects: effects.map(|(kind, has_effect)| (kind.to_owned(), has_effect.into())).into(),
+                requested_faults: ["kill", "pause"].map(str::to_owned).into(),
+                coverage,
                 ..Outcome::default()
             };
             totals.add(rule.count(outcome));

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
+use crate::coverage::Coverage;
 use crate::finding::Kind;
 
 /// What some runs add up to. [`Rule::count`](crate::Rule::count) makes the totals of one run.
@@ -25,8 +26,14 @@ pub struct Totals {
     pub checksum: u32,
     /// The faults that took effect, by kind. Requested kinds are listed even if they had none.
     pub faults: BTreeMap<String, Tally>,
-    /// The situations that occurred, or could have.
+    /// The facts and situations that occurred, or could have.
     pub situations: BTreeMap<String, Tally>,
+    /// What all runs together have tried. Files of earlier releases have none.
+    #[serde(default)]
+    pub coverage: Coverage,
+    /// What users must hear of even if the series is valid, by signature.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub notes: BTreeMap<String, Note>,
     /// The invalid runs, by the signature of their finding.
     pub failures: BTreeMap<String, Group>,
     /// The runs that make their series unknown, by the signature of their finding.
@@ -44,6 +51,18 @@ pub struct Tally {
     pub runs: u64,
     /// How often in all.
     pub times: u64,
+}
+
+/// The runs whose notes have the same signature.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Note {
+    /// Their number.
+    pub runs: u64,
+    /// The smallest of their seeds.
+    pub seed: u64,
+    /// What that run has noted.
+    pub sentence: String,
 }
 
 /// The runs whose findings have the same signature.
@@ -97,6 +116,8 @@ impl Totals {
         self.checksum = self.checksum.wrapping_add(other.checksum);
         add_tallies(&mut self.faults, other.faults);
         add_tallies(&mut self.situations, other.situations);
+        self.coverage.merge(&other.coverage);
+        add_notes(&mut self.notes, other.notes);
         add_groups(&mut self.failures, other.failures);
         add_groups(&mut self.unknown, other.unknown);
         let candidates = [self.first_inconclusive.take(), other.first_inconclusive];
@@ -134,6 +155,20 @@ fn add_tallies(sums: &mut BTreeMap<String, Tally>, more: BTreeMap<String, Tally>
         let sum = sums.entry(name).or_default();
         sum.runs += tally.runs;
         sum.times += tally.times;
+    }
+}
+
+fn add_notes(notes: &mut BTreeMap<String, Note>, more: BTreeMap<String, Note>) {
+    for (signature, note) in more {
+        let Some(known) = notes.get_mut(&signature) else {
+            notes.insert(signature, note);
+            continue;
+        };
+        let runs = known.runs + note.runs;
+        if note.seed < known.seed {
+            *known = note;
+        }
+        known.runs = runs;
     }
 }
 

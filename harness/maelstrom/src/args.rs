@@ -146,7 +146,7 @@ pub(crate) struct CommonArgs {
     #[arg(value_name = "ARGUMENTS")]
     pub(crate) arguments: Vec<String>,
 
-    /// Let the stricter rules decide the verdict, too
+    /// Let the stricter rules decide the verdict, too, and require that the cluster keeps serving
     #[arg(long)]
     pub(crate) strict: bool,
 
@@ -213,6 +213,7 @@ impl TestArgs {
         }
         settings.seed = self.common.seed.unwrap_or_else(|| rand::random::<u32>().into());
         settings.strict = self.common.strict;
+        settings.needs_progress = self.common.strict;
         settings.concurrency = concurrency(&self.concurrency, settings.nodes.len())?;
         settings.time_limit = nanoseconds("--time-limit", self.time_limit)?;
         settings.settle = nanoseconds("--settle", self.settle)?;

@@ -11,6 +11,7 @@
 mod args;
 mod challenges;
 mod course;
+mod coverage;
 mod live;
 mod pipes;
 mod program;

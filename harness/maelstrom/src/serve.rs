@@ -12,7 +12,7 @@ use axum::response::{Html, IntoResponse as _, Response};
 use clap::Args;
 use engine::{Folder, Verdict};
 use frontend::exit::{Exit, Refusal};
-use frontend::page::escape;
+use frontend::page::{escape, frame_without_verdict};
 use frontend::{render, signals};
 use itertools::Itertools as _;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -21,9 +21,8 @@ use tokio::net::TcpListener;
 
 use crate::report::NODE_FILES;
 
-const HEAD: &str = "<!doctype html><meta charset=utf-8><meta name=color-scheme content='light dark'><title>Runs</title>\
-    <style>body{font:15px/1.5 sans-serif;margin:24px}td{padding:3px 18px 3px 0;vertical-align:top}\
-    td:not(:last-child){white-space:nowrap}.valid{color:#2f9158}.invalid{color:#d9364f}</style>";
+const STYLE: &str = "a { color: var(--ok); } .card { padding: 10px 20px; } .card table { width: 100%; } \
+    .card tr:last-child td { border: 0; } .card td:not(:last-child) { width: 1%; white-space: nowrap; }";
 
 /// Show the results of tests in a browser, on this machine only.
 #[derive(Args, Debug)]
@@ -82,7 +81,7 @@ fn content(store: &Path, path: &Path) -> io::Result<Response> {
     }
     if path.is_dir() {
         let rows = entries(path)?.iter().map(|file| link(store, file, &name(file))).join("<br>");
-        return Ok(Html(format!("{HEAD}<h1>{}</h1>{rows}", escape(&name(path)))).into_response());
+        return Ok(Html(page(&name(path), &rows)).into_response());
     }
     if !path.is_file() {
         return Err(io::ErrorKind::NotFound.into());
@@ -103,7 +102,7 @@ fn runs(store: &Path) -> io::Result<String> {
         .into_iter()
         .filter_map(|workload| entries(&workload).ok().filter(|_| !workload.is_symlink()));
     let runs = workloads.flatten().filter(|run| !run.is_symlink()).sorted_by_key(|run| name(run)).rev();
-    let mut page = format!("{HEAD}<h1>Runs</h1><table>");
+    let mut rows = String::new();
     for run in runs {
         let results = fs::read(run.join(Folder::RESULTS))
             .ok()
@@ -113,9 +112,17 @@ fn runs(store: &Path) -> io::Result<String> {
         let reason = escape(results["reason"].as_str().unwrap_or_default());
         let title = run.strip_prefix(store).unwrap_or(&run).to_string_lossy();
         let (report, files) = (link(store, &run.join(Folder::PAGE), &title), link(store, &run, "files"));
-        let _ = writeln!(page, "<tr><td>{report}<td>{files}<td class=\"{verdict}\">{verdict}<td>{reason}");
+        let _ = writeln!(
+            rows,
+            "<tr><td>{report}<td>{files}<td><span class=\"badge {verdict}\">{verdict}</span><td>{reason}"
+        );
     }
-    Ok(page + "</table>")
+    Ok(page("Runs", &format!("<table>{rows}</table>")))
+}
+
+fn page(headline: &str, content: &str) -> String {
+    let body = format!("<section class=\"card\">{content}</section>\n");
+    frame_without_verdict("harness maelstrom serve", headline, STYLE, &body)
 }
 
 fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {

@@ -124,7 +124,7 @@ pub(crate) fn command(tests: impl AsRef<[Test]>) -> Result<Exit, Refusal> {
     // The verdict follows Maelstrom, but a learner must not leave with the belief that the program is right.
     let is_for_people = tests.iter().all(|test| !test.output.json && !test.is_drop_in);
     let is_wrong = tests.iter().any(|test| test.broke_stricter_rule.load(Ordering::Relaxed));
-    if exit == Exit::Valid && is_wrong && is_for_people {
+    if exit == Exit::Valid && is_wrong && !first.settings.strict && is_for_people {
         render::text(
             "but the program is wrong, although Maelstrom would pass it: add --strict to see the evidence\n",
         )?;
@@ -148,14 +148,15 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
         let began = Instant::now();
         let folder = test.create_folder()?;
         test.log(RunKind::Real)?;
-        let record = run(&test, &folder)?;
+        let script = Script::draw(&test.settings);
+        let record = run(&test, &script, &folder)?;
         let results = maelstrom_core::check(&test.settings, &record, &Budget::default());
-        let report = last.insert(report::conclude(&test, &folder, &record, results)?);
+        let report = last.insert(report::conclude(&test, &folder, &script, &record, results)?);
         cases.push_mut(report.case()).took = began.elapsed();
         if !json {
             render::text(&report.text())?;
             if !test.is_drop_in {
-                render::text(&format!("verdict: {}\n", report.verdict))?;
+                render::text(&format!("{}verdict: {}\n", report.tried(), report.verdict))?;
             }
         }
         if report.verdict != Verdict::Valid {
@@ -170,7 +171,7 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
     Ok(report.verdict.into())
 }
 
-fn run(test: &Test, folder: &Folder) -> Result<Record, Refusal> {
+fn run(test: &Test, script: &Script, folder: &Folder) -> Result<Record, Refusal> {
     let Test { settings, program, logging, .. } = test;
     let (logs, files) = (folder.file("node-logs"), folder.file(report::NODE_FILES));
     let unwritable = |error| Refusal::broken(format_args!("{}: {error}", folder.path().display()));
@@ -179,7 +180,7 @@ fn run(test: &Test, folder: &Folder) -> Result<Record, Refusal> {
         Live::new(&logs, &settings.nodes, *logging, signals::stop_on_signal()).map_err(unwritable)?;
 
     let record = Pipes::open(program, &files, settings.nodes.len())
-        .and_then(|mut pipes| maelstrom_core::run(settings, &Script::draw(settings), &mut pipes, &mut live));
+        .and_then(|mut pipes| maelstrom_core::run(settings, script, &mut pipes, &mut live));
 
     // The folder of the nodes stays only if they have put something into it.
     let _ = fs::remove_dir(&files);

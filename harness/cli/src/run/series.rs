@@ -1,6 +1,6 @@
 //! `harness run --seeds`: real processes as an engine.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use frontend::exit::{Exit, Refusal};
 use frontend::render::{self, Lines};
 use frontend::series::{Definition, Engine, Part, Series, Summary};
 use nemesis::Schedule;
-use runner::{Plan, Report, Results};
+use runner::{Plan, Report};
 use serde_json::json;
 
 use super::{Finished, Runs, Settings, case_of_error, describe, left_by};
@@ -56,6 +56,7 @@ pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part
             "verdict": summary.verdict(),
             "runs": finished.iter().map(|run| &run.results).collect::<Vec<_>>(),
             "error": error.as_ref().map(Refusal::why),
+            "coverage": summary.totals().coverage,
             "series": summary.object(),
         }))?;
     } else {
@@ -69,8 +70,7 @@ fn last_lines(summary: &Summary) -> String {
     let mut out = Lines::default();
     summary.doubts().iter().for_each(|doubt| out.add(doubt));
     out.add(summary.counts());
-    out.add(format_args!("verdict: {}", summary.verdict()));
-    format!("{}{out}", summary.page_line())
+    format!("{}{out}{}", summary.page_line(), summary.last_lines())
 }
 
 impl Engine for Processes<'_> {
@@ -94,8 +94,9 @@ impl Engine for Processes<'_> {
         outcome.finding = finding(report);
         outcome.ops = ops.ok + ops.fail + ops.info;
         outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
-        outcome.effects = self.effects(results);
-        outcome.situations.insert("leader change".to_owned(), report.figures.leader_changes);
+        outcome.requested_faults = self.requested_faults();
+        outcome.coverage = results.coverage.clone();
+        outcome.coverage.add_named("leader change", report.figures.leader_changes);
         outcome.repeat.clone_from(&report.commands.repeat);
         outcome.folder = Some(report.folder.clone());
         Some(outcome)
@@ -103,21 +104,10 @@ impl Engine for Processes<'_> {
 }
 
 impl Processes<'_> {
-    /// How often each requested kind of fault took effect.
-    fn effects(&self, results: &Results) -> BTreeMap<String, u64> {
+    fn requested_faults(&self) -> BTreeSet<String> {
         let (built_in, own) = self.runs.settings.overrides.targets.split(&self.plan.faults());
-        let mut effects = BTreeMap::new();
-        for kind in built_in.as_slice() {
-            let faults = results.report.faults.iter();
-            let effective = faults.filter(|fault| fault.took_effect && fault.fault.kind() == *kind);
-            effects.insert(kind.to_string(), effective.count() as u64);
-        }
-        for name in own {
-            let effective =
-                results.own_faults.iter().filter(|fault| fault.took_effect && fault.fault == name);
-            effects.insert(name.to_owned(), effective.count() as u64);
-        }
-        effects
+        let built_in = built_in.as_slice().iter().map(ToString::to_string);
+        built_in.chain(own.into_iter().map(str::to_owned)).collect()
     }
 }
 

@@ -173,6 +173,12 @@ fn available_faults(system: System) -> Vec<Kind> {
     Kind::ALL.into_iter().filter(here).collect()
 }
 
+/// The kinds of faults that `all` stands for on this many nodes.
+pub(super) fn possible_faults(system: System, nodes: u16) -> Kinds {
+    let all = Kinds::parse_for("all", &available_faults(system), nodes.into());
+    all.map(|(possible, _)| possible).unwrap_or_default()
+}
+
 /// Refuses a rate that leads to too many ops. Without a rate, the run ends when there are so many.
 fn check_op_count(plan: &Plan) -> Result<(), Refusal> {
     let (rate, seconds) = (plan.rate, plan.time_limit.as_secs_f64());

@@ -11,7 +11,7 @@ use frontend::formats::TestCase;
 use frontend::render;
 use frontend::signals::stop_on_signal;
 use serde_json::{Value, json};
-use sim::{OutcomeKind, ReplayError, ReplayFile, RunOptions, RunOutcome};
+use sim::{OutcomeKind, ReplayError, ReplayFile, RunOptions, RunOutcome, System};
 
 use super::{describe, print_trace, series, settings};
 
@@ -44,6 +44,8 @@ pub(super) fn replay(
     let finding = series::finding(&result);
     let verdict = finding.as_ref().map_or(Verdict::Valid, Finding::verdict);
     cases.push(TestCase::new(&name, verdict, &finding.map(|finding| finding.sentence).unwrap_or_default()));
+    let system = System::named(&file.system).expect("a file that has run names a system");
+    let coverage = series::coverage(system, file.nodes, &result);
     let repeat = format!("{} sim --replay {}", program(), quote(&name));
     if as_json {
         let witness =
@@ -66,12 +68,15 @@ pub(super) fn replay(
             "witness": witness,
             "digest": format!("{:016x}", result.digest),
             "repeat": repeat,
+            "coverage": coverage,
             "verdict": verdict,
         }))?;
     } else {
         let reason = unproven.map_or_else(String::new, |why| format!("{why}\n"));
         let text = describe(&file, &result, unproven.is_some());
-        render::text(&format!("{text}repeat: {repeat}\n{reason}verdict: {verdict}\n"))?;
+        let mut tried = render::Lines::default();
+        tried.add_coverage(&coverage, verdict);
+        render::text(&format!("{text}repeat: {repeat}\n{reason}{tried}verdict: {verdict}\n"))?;
     }
     Ok(verdict.into())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use frontend::series::Summary;
 use serde_json::{Value, json};
-use sim::{NoVerdict, SweepResult};
+use sim::{NoVerdict, SweepResult, System};
 
 use super::arguments::Arguments;
 
@@ -41,8 +41,8 @@ fn share(part: u64, of: u64) -> f64 {
 }
 
 /// Whether this situation can occur in the system. Only the event store has event files.
-pub(super) fn applies_to(arguments: &Arguments, situation: &str) -> bool {
-    arguments.plan.system() == "event-store" || !situation.starts_with("event file")
+pub(super) fn applies_to(system: System, situation: &str) -> bool {
+    system == System::EventStore || !situation.starts_with("event file")
 }
 
 impl<'a> Report<'a> {
@@ -58,7 +58,7 @@ impl<'a> Report<'a> {
             without_effect.filter(|kind| table.faults.get(kind).is_none_or(|entry| entry.0 == 0));
         let without_effect: Vec<String> = without_effect.map(ToString::to_string).collect();
         let mut never_met = table.never_met(&[]);
-        never_met.retain(|situation| applies_to(arguments, situation));
+        never_met.retain(|situation| applies_to(arguments.plan.simulated(), situation));
         let unknown_reasons = summary.reasons_for_unknown();
         Report { arguments, swept, took, without_effect, never_met, unknown_reasons }
     }
@@ -129,7 +129,7 @@ impl<'a> Report<'a> {
         // Those of one system alone come last.
         let special = table.situations.keys().copied().filter(|name| !sim::SITUATIONS.contains(name));
         let all = sim::SITUATIONS.into_iter().chain(special);
-        for situation in all.filter(|situation| applies_to(self.arguments, situation)) {
+        for situation in all.filter(|situation| applies_to(self.arguments.plan.simulated(), situation)) {
             if let Some((runs, times)) = table.situations.get(situation).filter(|(runs, _)| *runs > 0) {
                 let _ = writeln!(out, "{situation:21} {:>7} {times:>9}", share(runs));
             }

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use engine::{Example, Finding, Kind, Outcome, Rule, Verdict};
+use engine::{Coverage, Example, Fact, Finding, Kind, Outcome, Rule, Verdict};
 use frontend::exit::Refusal;
 use frontend::series::{Definition, Engine};
 use frontend::signals::stop_on_signal;
 use serde_json::json;
-use sim::{RunOutcome, RunResult};
+use sim::{RunOutcome, RunResult, System};
 use suite::simulated::{command, flags, only};
 
-use super::arguments::Arguments;
+use super::arguments::{Arguments, possible_faults};
 use super::failure::investigate;
 use super::report::applies_to;
 
@@ -47,15 +47,8 @@ impl Engine for Arguments {
         if outcome.finding.is_some() {
             outcome.repeat = command(&self.plan, self.schedule.as_deref(), only(seed));
         }
-
-        let coverage = &run.coverage;
-        for kind in self.kinds.as_slice() {
-            let effective = coverage.faults.get(kind).map_or(0, |(_, effective)| *effective);
-            outcome.effects.insert(kind.name().to_owned(), effective);
-        }
-        let situations = coverage.situations().into_iter().chain(coverage.special.clone());
-        let possible = situations.filter(|(name, _)| applies_to(self, name));
-        outcome.situations = possible.map(|(name, times)| (name.to_owned(), times)).collect();
+        outcome.requested_faults = self.kinds.as_slice().iter().map(ToString::to_string).collect();
+        outcome.coverage = coverage(self.plan.simulated(), self.plan.nodes, run);
         Some(outcome)
     }
 
@@ -70,6 +63,29 @@ impl Engine for Arguments {
             "verdict": Verdict::Invalid,
         }))
     }
+}
+
+/// What a run has tried.
+pub(super) fn coverage(system: System, nodes: u16, run: &RunResult) -> Coverage {
+    let mut coverage = Coverage::default();
+    for kind in possible_faults(system, nodes).as_slice() {
+        coverage.add_faults(kind.name(), 0);
+    }
+    for (kind, (_, effective)) in &run.coverage.faults {
+        coverage.add_faults(kind.name(), *effective);
+    }
+
+    coverage.add(Fact::OP, run.counts.ok);
+    let overlapping = run.faults.iter().enumerate().filter(|(position, fault)| {
+        run.faults[..*position].iter().any(|earlier| (earlier.at..earlier.until).contains(&fault.at))
+    });
+    coverage.add(Fact::OVERLAP, overlapping.count() as u64);
+
+    let situations = run.coverage.situations().into_iter().chain(run.coverage.special.clone());
+    for (name, times) in situations.filter(|(name, _)| applies_to(system, name)) {
+        coverage.add_situation(name, times);
+    }
+    coverage
 }
 
 /// Why a run is not valid.

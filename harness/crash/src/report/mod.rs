@@ -8,7 +8,8 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{Folder, Verdict};
+use engine::{Coverage, Fact, Folder, Verdict};
+use faulty_disk::model::{NameModel, Sector};
 use frontend::exit::Refusal;
 use frontend::flags::quote;
 use frontend::render::without_controls;
@@ -56,6 +57,7 @@ pub(crate) struct Report {
     checks: usize,
     failures: Vec<Failure>,
     notes: Vec<String>,
+    coverage: Coverage,
     folder: PathBuf,
     commands: Commands,
     /// The ops, for a page without a failure.
@@ -137,6 +139,7 @@ impl Report {
             checks: checker.runs(),
             failures: (1..).zip(&findings.kinds).map(failure).collect(),
             notes: notes(recorded, findings, checker),
+            coverage: coverage(settings, &findings.explored),
             folder: folder.to_owned(),
             commands: Commands { repeat: settings.repeat.clone() },
             trace: trace::of_program(recorded, page::MAX_OPS),
@@ -181,7 +184,7 @@ impl Report {
     }
 
     /// Such as `all 12 states`.
-    fn coverage(&self) -> String {
+    fn checked_states(&self) -> String {
         let states = count(self.states.checked, "state");
         match (self.states.complete, self.states.checked) {
             (_, 0) => "no states".to_owned(),
@@ -268,7 +271,29 @@ fn verdict(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> (
     (Verdict::Unknown, Some(doubt))
 }
 
-/// What the verdict does not cover.
+/// What was checked, and what the flags have left out.
+fn coverage(settings: &Settings, explored: &Explored) -> Coverage {
+    let mut coverage = Coverage::default();
+    if explored.checked == 0 {
+        return coverage;
+    }
+    coverage.add(Fact::CRASH_POINT, explored.moments as u64);
+    coverage.add(Fact::CRASH_STATE, explored.checked as u64);
+    coverage.add(Fact::STATE_WITH_LOSS, explored.lossy as u64);
+
+    if !explored.is_complete && explored.checked == explored.selected {
+        coverage.leave_out("states outside of the sample (--max-states)");
+    }
+    if settings.rules.names == NameModel::Journal {
+        coverage.leave_out("names that survive out of order (--crash-model posix)");
+    }
+    if settings.rules.sector == Sector::Page {
+        coverage.leave_out("torn pages (--sector 512)");
+    }
+    coverage
+}
+
+/// What else the verdict does not cover.
 fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Vec<String> {
     let explored = &findings.explored;
     let mut notes = Vec::new();
@@ -285,8 +310,6 @@ fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Vec
             "not tested: {}, after {why}",
             count(explored.selected - explored.checked, "state")
         ));
-    } else if !explored.is_complete && !checker.is_interrupted() {
-        notes.push("not tested: the states outside of the sample; see --max-states and --seed".to_owned());
     }
     if let Some(cut) = &recorded.cut {
         let ops = recorded.recording.steps.len();

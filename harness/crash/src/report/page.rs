@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use engine::Verdict;
-use frontend::page::{escape, frame};
+use frontend::page::{coverage_card, escape, frame};
 use frontend::render::abridged;
 
 use super::trace::Row;
@@ -27,6 +27,9 @@ impl Report {
             let _ = writeln!(out, "<p class=\"sentence\">{}</p>", escaped(&capitalized(reason)));
         }
         out.push_str(&self.answers());
+        if self.verdict != Verdict::Invalid {
+            out.push_str(&coverage_card(&self.coverage));
+        }
         out.push_str("<section class=\"remarks\">\n");
         for note in &self.notes {
             let _ = writeln!(out, "<p>{}.</p>", escaped(&capitalized(note)));
@@ -62,7 +65,7 @@ impl Report {
             (_, failed) => ("warning", failed.to_string()),
         };
         let answers = [
-            (mood, "States that fail the check", failed, format!("Checked {}.", self.coverage())),
+            (mood, "States that fail the check", failed, format!("Checked {}.", self.checked_states())),
             ("", "Recorded", count(self.ops, "op"), format!("With {}.", count(self.syncs, "sync"))),
             ("", "Crash model", self.crash_model.to_owned(), format!("Sectors of {} bytes.", self.sector)),
         ];

@@ -1,4 +1,4 @@
-//! The text for a terminal. Its last lines are the reason and the verdict.
+//! The text for a terminal. Its last lines are the reason, the coverage and the verdict.
 
 use frontend::flags::quote;
 use frontend::render::Lines;
@@ -26,7 +26,7 @@ impl Report {
     pub(crate) fn text(&self) -> String {
         let mut out = Lines::default();
         let (ops, syncs) = (count(self.ops, "op"), count(self.syncs, "sync"));
-        out.add(format_args!("recorded {ops} with {syncs}; checked {}", self.coverage()));
+        out.add(format_args!("recorded {ops} with {syncs}; checked {}", self.checked_states()));
         for (number, failure) in (1..).zip(&self.failures) {
             out.add("");
             add_failure(&mut out, number, failure);
@@ -42,6 +42,7 @@ impl Report {
         if let Some(reason) = &self.reason {
             out.add(format_args!("reason: {reason}"));
         }
+        out.add_coverage(&self.coverage, self.verdict);
         out.add(format_args!("verdict: {}", self.verdict));
         out.to_string()
     }

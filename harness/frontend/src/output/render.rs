@@ -29,6 +29,13 @@ impl Lines {
         self.0.push('\n');
     }
 
+    /// Adds what was tried, unless the verdict is invalid: then the failure says more.
+    pub fn add_coverage(&mut self, coverage: &engine::Coverage, verdict: engine::Verdict) {
+        if verdict != engine::Verdict::Invalid {
+            coverage.lines().iter().for_each(|line| self.add_whole(line));
+        }
+    }
+
     /// Adds the [`evidence`] for a verdict.
     pub fn add_evidence(&mut self, verdict: &Verdict) {
         self.add_evidence_after("", verdict);

@@ -7,7 +7,7 @@ use engine::{Folder, Group, Verdict};
 use itertools::Itertools as _;
 
 use super::summary::{Summary, file_of, runs_of, size_of};
-use crate::page::{escape, escape_lines, frame};
+use crate::page::{coverage_card, escape, escape_lines, frame};
 use crate::render::abridged;
 
 /// The files of an example that the page links to.
@@ -17,6 +17,9 @@ const LINKED: [&str; 6] =
 /// The page that is saved at `path`.
 pub(super) fn page(summary: &Summary, path: &Path) -> String {
     let mut body = format!("<p class=\"facts\">{}</p>\n", escape(&summary.facts()));
+    for note in summary.notes() {
+        let _ = writeln!(body, "<p>{}</p>", escape(&abridged(&note)));
+    }
     let doubts = summary.doubts();
     if !doubts.is_empty() {
         let list = format!("<ul><li>{}</ul>", doubts.iter().map(|doubt| escape(doubt)).join("<li>"));
@@ -26,8 +29,9 @@ pub(super) fn page(summary: &Summary, path: &Path) -> String {
         body.push_str(&card(verdict, signature, &describe(group, path)));
     }
 
+    body.push_str(&coverage_card(&summary.totals().coverage));
     body.push_str("<div class=\"coverage\">\n");
-    for table in summary.coverage() {
+    for table in summary.tables() {
         body.push_str("<section class=\"card\"><table>\n");
         for (number, cells) in table.iter().enumerate() {
             let cell = if number == 0 { "<th>" } else { "<td>" };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use engine::{Doubt, Example, Folder, FolderError, Group, Rule, Tally, Totals, Verdict};
+use engine::{Doubt, Example, Folder, FolderError, Group, Note, Rule, Tally, Totals, Verdict};
 use itertools::Itertools as _;
 use serde_json::{Value, json};
 
@@ -144,6 +144,23 @@ impl Summary {
         self.doubts.iter().map(ToString::to_string).collect()
     }
 
+    /// A line for each kind of note on the runs.
+    pub fn notes(&self) -> Vec<String> {
+        let line = |Note { runs, seed, sentence, .. }: &Note| match runs.saturating_sub(1) {
+            0 => format!("note on seed {seed}: {sentence}"),
+            more => format!("note on seed {seed} and {more} more: {sentence}"),
+        };
+        self.totals.notes.values().map(line).collect()
+    }
+
+    /// What the runs have tried, and the verdict.
+    pub fn last_lines(&self) -> String {
+        let mut out = Lines::default();
+        out.add_coverage(&self.totals.coverage, self.verdict());
+        out.add(format_args!("verdict: {}", self.verdict()));
+        out.to_string()
+    }
+
     /// A line for each group of unknown runs, and for each doubt.
     pub fn reasons_for_unknown(&self) -> Vec<String> {
         let groups = self.totals.unknown.values();
@@ -208,7 +225,7 @@ impl Summary {
     }
 
     /// The tables of faults and of situations, each with its heading as the first row.
-    pub(super) fn coverage(&self) -> Vec<Vec<[String; 3]>> {
+    pub(super) fn tables(&self) -> Vec<Vec<[String; 3]>> {
         let Totals { runs, faults, situations, .. } = &self.totals;
         let tables = [(["fault", "runs", "effective"], faults), (["situation", "runs", "times"], situations)];
         let filled = tables.into_iter().filter(|(_, tallies)| !tallies.is_empty());
@@ -219,7 +236,7 @@ impl Summary {
         let mut out = Lines::default();
         out.add_whole(format_args!("search: {}", self.title()));
         out.add(self.facts());
-        let rows = self.coverage().concat();
+        let rows = self.tables().concat();
         let width = rows.iter().map(|[name, ..]| name.len()).max().unwrap_or_default();
         for [name, runs, times] in rows {
             out.add(format_args!("{name:width$} {runs:>7} {times:>11}"));
@@ -242,10 +259,10 @@ impl Summary {
         for (name, path) in &self.files {
             out.add_whole(format_args!("{name}: {}", quote(&path.to_string_lossy())));
         }
+        self.notes().iter().for_each(|note| out.add(note));
         self.doubts.iter().for_each(|doubt| out.add(doubt));
         out.add(self.counts());
-        out.add(format_args!("verdict: {}", self.verdict()));
-        out.to_string()
+        format!("{out}{}", self.last_lines())
     }
 
     /// The summary as JSON. Parts and `merge` print it; other commands have it under the key `series`.

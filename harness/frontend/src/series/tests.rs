@@ -30,7 +30,12 @@ impl Engine for Recorded {
         let mut outcome = Outcome::default();
         outcome.seed = seed;
         outcome.finding = kind.map(|kind| Finding::new(kind, "<signature>", "<sentence>"));
-        outcome.effects.insert("kill".to_owned(), (*letter != b'n').into());
+        outcome.requested_faults.insert("kill".to_owned());
+        outcome.coverage.add_faults("kill", (*letter != b'n').into());
+        outcome.coverage.add_faults("pause", 0);
+        if *letter == b'n' {
+            outcome.notes.insert("idle".to_owned(), format!("<idle {seed}>"));
+        }
         Some(outcome)
     }
 }
@@ -85,6 +90,22 @@ fn verdict_does_not_depend_on_the_division() {
     ] {
         assert_eq!(verdicts(&Recorded(runs), rule), [expected; 3], "{runs}");
     }
+}
+
+#[test]
+fn coverage_and_notes_are_summed_over_parts() {
+    let out = tempdir().unwrap();
+    let engine = Recorded("vvvnvn");
+    for number in 1..=3 {
+        run(&mut open(out.path(), &engine, Rule::default(), Some(Part { number, count: 3 })), &engine)
+            .unwrap();
+    }
+    let merged = merge::summarize(&[out.path().to_owned()]).unwrap();
+    assert_eq!(merged.last_lines(), "tried: 4 kills\nnot tried: pauses\nverdict: valid\n");
+    assert_eq!(merged.notes(), ["note on seed 3 and 1 more: <idle 3>"]);
+    assert_eq!(merged.object()["coverage"]["faults"], serde_json::json!({ "kill": 4, "pause": 0 }));
+    let page = page::page(&merged, &out.path().join("page"));
+    assert!(page.contains(">4 kills<") && page.contains("&lt;idle 3&gt;"), "{page}");
 }
 
 #[test]

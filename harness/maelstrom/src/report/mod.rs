@@ -16,17 +16,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use checker::Witness;
-use engine::Folder;
+use engine::{Coverage, Folder};
 use frontend::exit::Refusal;
 use frontend::formats::TestCase;
 use history::{Plain, Writer};
 use maelstrom_core::{
-    Counts, Ending, FaultKind, Finding, PlainHistory, Record, Results, SetFigures, Traffic, Verdict,
+    Counts, Ending, FaultKind, Finding, PlainHistory, Record, Results, Script, SetFigures, Traffic, Verdict,
 };
 use serde::Serialize;
 
 pub(crate) use self::text::{announcement, last_words};
 use crate::challenges::Grade;
+use crate::coverage::coverage;
 use crate::test::Test;
 
 /// The name of the working folder of the nodes in the folder of a run.
@@ -50,6 +51,7 @@ pub(crate) struct Report {
     stricter: Vec<Stricter>,
     remarks: Vec<String>,
     targets: Vec<Grade>,
+    coverage: Coverage,
 
     seed: u64,
     /// The workload by Maelstrom's name, and by the one under which `harness check` reads its history.
@@ -127,15 +129,17 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
     targets
 }
 
-/// Grades a run, and writes its files.
+/// Grades a run that was made from the script `planned`, and writes its files.
 pub(crate) fn conclude(
     test: &Test,
     folder: &Folder,
+    planned: &Script,
     record: &Record,
     mut results: Results,
 ) -> Result<Report, Refusal> {
     let targets = grade(test, record, &mut results);
-    let mut report = Report::new(test, folder, record, &results, targets);
+    let coverage = coverage(&test.settings, planned, record);
+    let mut report = Report::new(test, folder, record, &results, targets, coverage);
 
     let history = results.strict_history.as_ref().unwrap_or(&record.history);
     write(folder, "history.jsonl", |out| write_history(Writer::new(Unflushed(out)), history))?;
@@ -157,7 +161,14 @@ pub(crate) fn conclude(
 }
 
 impl Report {
-    fn new(test: &Test, folder: &Folder, record: &Record, results: &Results, targets: Vec<Grade>) -> Report {
+    fn new(
+        test: &Test,
+        folder: &Folder,
+        record: &Record,
+        results: &Results,
+        targets: Vec<Grade>,
+        coverage: Coverage,
+    ) -> Report {
         let Record { journal, script, .. } = record;
         let finding = if let Verdict::Invalid(finding) = &results.verdict { Some(finding) } else { None };
         let stricter = results.stricter.iter().filter(|stricter| Some(*stricter) != finding);
@@ -168,6 +179,7 @@ impl Report {
         });
 
         let mut remarks = results.remarks.clone();
+        remarks.extend(stall_note(results));
         if results.verdict == Verdict::Valid {
             remarks.extend(idle_faults(test, record).map(str::to_owned));
         }
@@ -199,6 +211,7 @@ impl Report {
                 .collect(),
             remarks,
             targets,
+            coverage,
             seed: test.settings.seed,
             maelstrom_workload: test.settings.workload.to_string(),
             workload: test.settings.workload.in_registry(),
@@ -234,6 +247,13 @@ fn typed(verdict: &Verdict) -> engine::Verdict {
         Verdict::Invalid(_) => engine::Verdict::Invalid,
         _ => engine::Verdict::Unknown,
     }
+}
+
+/// The note on a cluster that had stopped serving, unless the run has failed anyway.
+pub(crate) fn stall_note(results: &Results) -> Option<String> {
+    let stall = results.stall.as_ref().filter(|stall| stall.is_notable)?;
+    let has_failed = matches!(results.verdict, Verdict::Invalid(_));
+    (!has_failed).then(|| stall.sentence.clone())
 }
 
 /// The remark on a run whose faults had no effect.

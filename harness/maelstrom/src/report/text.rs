@@ -63,7 +63,14 @@ impl Report {
 
         // Scripts search Maelstrom's output for its figures and for its last words.
         let Some(edn) = &self.edn else { return lines.to_string() };
-        format!("\n{edn}{lines}\n{}", last_words(self.verdict))
+        format!("\n{edn}{lines}{}\n{}", self.tried(), last_words(self.verdict))
+    }
+
+    /// The lines about its coverage.
+    pub(crate) fn tried(&self) -> Lines {
+        let mut lines = Lines::default();
+        lines.add_coverage(&self.coverage, self.verdict);
+        lines
     }
 
     fn add_verdict(&self, lines: &mut Lines) {

@@ -23,7 +23,7 @@ use maelstrom_core::Verdict;
 use serde_json::{Value, json};
 
 pub(crate) use self::args::{SeedArgs, Seeds, without_flags};
-use self::trials::{Trial, Trials};
+use self::trials::{Trial, Trials, is_warning};
 use crate::report;
 use crate::test::Test;
 
@@ -103,7 +103,7 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
         Ok(ControlFlow::Continue(()))
     })?;
     effort.real_time = started.elapsed();
-    test.output.print(&describe(trials, &series.summary(), &effort))?;
+    test.output.print(&describe(trials, &series.summary(), &effort, shown.is_some()))?;
 
     // One run gets a report of its own: the only one, the invalid one, or the first that got stuck.
     let mut object = json!({});
@@ -123,6 +123,7 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
     let summary = if is_single { series.summary() } else { series.saved_summary() };
     let verdict = summary.verdict();
     object["verdict"] = json!(verdict);
+    object["coverage"] = json!(summary.totals().coverage);
     object["series"] = summary.object();
     object["search"] = json!({
         "seeds": seeds.range,
@@ -134,16 +135,18 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
         "traced_calls": effort.calls,
     });
     if !test.is_drop_in {
-        test.output.print(&format!("{}verdict: {verdict}\n", summary.page_line()))?;
+        test.output.print(&(summary.page_line() + &summary.last_lines()))?;
     } else if !has_report {
-        test.output.print(&(summary.page_line() + report::last_words(verdict)))?;
+        let mut tried = Lines::default();
+        tried.add_coverage(&summary.totals().coverage, verdict);
+        test.output.print(&format!("{}{tried}{}", summary.page_line(), report::last_words(verdict)))?;
     }
     cases.extend(summary.cases());
     Ok((summary.verdict().into(), object))
 }
 
-fn describe(trials: &Trials<'_>, summary: &Summary, effort: &Effort) -> String {
-    let Totals { runs, ops, checksum, faults, situations, .. } = summary.totals();
+fn describe(trials: &Trials<'_>, summary: &Summary, effort: &Effort, has_report: bool) -> String {
+    let Totals { runs, ops, checksum, situations, .. } = summary.totals();
     let mut lines = Lines::default();
     lines.add(summary.counts());
     if trials.is_virtual {
@@ -156,11 +159,11 @@ fn describe(trials: &Trials<'_>, summary: &Summary, effort: &Effort) -> String {
     }
     summary.reasons_for_unknown().iter().for_each(|reason| lines.add(reason));
 
-    let idle = faults.iter().filter(|(_, tally)| tally.runs == 0).map(|(kind, _)| kind).join(", ");
-    if !idle.is_empty() && summary.verdict() == engine::Verdict::Valid && *runs > 1 {
-        lines.add(format_args!("note: these faults had no effect in any run: {idle}"));
+    // The report on the only run has its notes.
+    if *runs > 1 || !has_report {
+        summary.notes().iter().for_each(|note| lines.add(note));
     }
-    for (situation, tally) in situations {
+    for (situation, tally) in situations.iter().filter(|(situation, _)| is_warning(situation)) {
         lines.add(format_args!(
             "note: {situation}: {} in {}",
             count(tally.times, "time"),

@@ -66,7 +66,7 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
     let shrunk = shrink(trials, &trial)?;
     let folder = test.create_folder()?;
 
-    let (mut run, mut minimized) = (trial.run, None);
+    let (mut run, mut planned, mut minimized) = (trial.run, trial.case.script, None);
     if let Some(Shrunk { case, run: smaller, is_finished, .. }) = shrunk {
         describe_minimizing(&mut lines, &run, &case, &smaller, is_finished);
 
@@ -75,13 +75,17 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
         let path = folder.file(CASE_FILE);
         let path = quote(&path.strip_prefix(here).unwrap_or(&path).to_string_lossy());
         remarks.push(format!("this is the minimized run; add `--replay {path}` to repeat only that"));
+        if smaller.results.stack_trace.is_none() {
+            remarks.extend(run.results.stack_trace.map(|trace| format!("before minimizing, {trace}")));
+        }
         run = smaller;
+        planned = case.script.clone();
         minimized = run.finding().map(|finding| (case, finding.sentence.clone()));
     }
 
     write_logs(&test, &folder, &run.record).map_err(Refusal::broken)?;
     run.results.remarks.extend(remarks);
-    let report = report::conclude(&test, &folder, &run.record, run.results)?;
+    let report = report::conclude(&test, &folder, &planned, &run.record, run.results)?;
     let mut object = json!(report);
     object["repetition"] = json!(trial.repetition);
     object["minimized"] = json!(minimized.as_ref().map(|(case, _)| CaseFile::of(case)));

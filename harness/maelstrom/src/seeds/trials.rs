@@ -1,6 +1,5 @@
 //! Node programs as an engine.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
@@ -13,16 +12,24 @@ use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::series::Engine;
 use frontend::signals::{is_interrupted, stop_on_signal};
-use maelstrom_core::{Ending, Entry, Fate, FaultKind, Record, Results, Settings, Verdict};
+use maelstrom_core::{Ending, Entry, Record, Results, Settings, Stall, Verdict};
 use maelstrom_search::{Case, Program, Run, Subject};
 
 use super::{Seeds, save};
+use crate::coverage::coverage;
 use crate::pipes::Pipes;
 use crate::report;
 use crate::test::Test;
 
 /// The situation of a run that broke no rule, but proves little.
 const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
+/// How the name of a situation begins in which real time or chance got into a run.
+const NOT_REPEATABLE: &str = "not repeatable";
+
+/// Whether a situation weakens the runs in which it occurs.
+pub(super) fn is_warning(situation: &str) -> bool {
+    situation == OVERWHELMED || situation.starts_with(NOT_REPEATABLE)
+}
 
 /// What the runs of one test share.
 pub(super) struct Trials<'a> {
@@ -38,6 +45,8 @@ pub(super) struct Trial {
     pub(super) seed: u64,
     pub(super) case: Case,
     pub(super) run: Run,
+    /// The checksum of the run that ends at the time limit.
+    checksum: u32,
     /// What a second run did, if the first was invalid.
     pub(super) repetition: Option<Repetition>,
 }
@@ -123,6 +132,29 @@ impl<'a> Trials<'a> {
         Ok(!lacks_success(&self.run_case(&calm)?))
     }
 
+    /// Whether a run that would pass has ended in a stall, although progress is required. Ops from a list cannot go on.
+    fn may_be_stuck(&self, case: &Case, run: &Run) -> bool {
+        let is_required = self.test.settings.needs_progress && !case.settings.needs_progress;
+        let would_pass = run.results.verdict == Verdict::Valid;
+        is_required && would_pass && case.script.ops.is_none() && run.results.stall.is_some()
+    }
+
+    /// Repeats a run, and lets it go on after its time limit. Returns that longer run if the cluster stays stuck.
+    fn await_recovery(&self, case: Case, mut run: Run) -> Result<(Case, Run), Refusal> {
+        let mut longer_case = case.clone();
+        longer_case.settings.needs_progress = true;
+        let longer = self.run_case(&longer_case)?;
+
+        let is_same_stall = |stall: &Stall| stall.since < case.settings.time_limit;
+        if longer.results.stall.as_ref().is_some_and(is_same_stall)
+            && longer.results.verdict != Verdict::Valid
+        {
+            return Ok((longer_case, longer));
+        }
+        run.results.stall = longer.results.stall.filter(is_same_stall);
+        Ok((case, run))
+    }
+
     /// Records a run when its result is taken: how far the threads are ahead when a search ends depends on the load.
     pub(super) fn log(&self) -> Result<(), Refusal> {
         self.test.log(if self.is_virtual { RunKind::Virtual } else { RunKind::Real })
@@ -136,10 +168,16 @@ impl Engine for Trials<'_> {
     /// Runs a seed, and once more if it is invalid.
     fn run(&self, seed: u64, _: &Path) -> Result<Option<Trial>, Refusal> {
         let mut case = self.seeds.case(&self.test.settings, seed);
+        // A run that goes on after its time limit has another checksum, so only a stall leads to one.
+        case.settings.needs_progress &= !self.is_virtual;
         let mut run = self.run_case(&case)?;
+        let checksum = checksum(&run.record);
         if self.is_overwhelmed(&case, &run)? {
             case.settings.needs_successes = false;
             run.results = self.check(&case.settings, &run.record);
+        }
+        if self.may_be_stuck(&case, &run) {
+            (case, run) = self.await_recovery(case, run)?;
         }
         let mut repetition = None;
         if let Some(finding) = run.finding() {
@@ -150,7 +188,7 @@ impl Engine for Trials<'_> {
                 _ => Repetition::NoFailure,
             });
         }
-        Ok((!is_interrupted()).then_some(Trial { seed, case, run, repetition }))
+        Ok((!is_interrupted()).then_some(Trial { seed, case, run, checksum, repetition }))
     }
 
     fn outcome(&self, seed: u64, trial: &Option<Trial>) -> Option<Outcome> {
@@ -160,17 +198,22 @@ impl Engine for Trials<'_> {
         outcome.seed = seed;
         outcome.ops = results.ops.count;
         outcome.faults = record.script.faults.len() as u64;
-        outcome.checksum = checksum(record);
+        outcome.checksum = trial.checksum;
         outcome.repeat = self.test.with_seed(seed).repeat();
         outcome.finding = trial.finding();
-        for kind in &self.test.settings.nemesis {
-            outcome.effects.insert(kind.to_string(), effects(record, *kind));
-        }
+        outcome.requested_faults = self.test.settings.nemesis.iter().map(ToString::to_string).collect();
+        outcome.coverage = coverage(&trial.case.settings, &trial.case.script, record);
         for (name, times) in leaks {
-            outcome.situations.insert(format!("not repeatable: {name}"), *times);
+            outcome.coverage.add_named(&format!("{NOT_REPEATABLE}: {name}"), *times);
         }
         if outcome.finding.as_ref().is_some_and(|finding| finding.kind == Kind::Inconclusive) {
-            outcome.situations.insert(OVERWHELMED.to_owned(), 1);
+            outcome.coverage.add_named(OVERWHELMED, 1);
+        }
+        if let Some(sentence) = &results.stack_trace {
+            outcome.notes.insert("stack trace".to_owned(), sentence.clone());
+        }
+        if let Some(sentence) = report::stall_note(results) {
+            outcome.notes.insert("no progress".to_owned(), sentence);
         }
         Some(outcome)
     }
@@ -217,9 +260,8 @@ impl Trial {
 fn kind_of(rule: &str) -> Kind {
     match rule {
         "crash" => Kind::Crash,
-        "setup" | "no-success" | "unanswered" | "availability" | "target" | "no-leader" | "no-commit" => {
-            Kind::Liveness
-        }
+        "setup" | "no-success" | "no-progress" | "unanswered" | "availability" | "target" | "no-leader"
+        | "no-commit" => Kind::Liveness,
         "two-leaders" | "not-elected" | "no-term" | "read-in-log" | "read-elsewhere" => Kind::Invariant,
         _ => Kind::History,
     }
@@ -231,26 +273,4 @@ fn checksum(record: &Record) -> u32 {
     serde_json::to_writer(io::BufWriter::new(&mut writer), &record.journal.entries)
         .expect("a sink takes everything");
     writer.crc32c()
-}
-
-/// How many messages or nodes a kind of fault has affected. A record does not tell `isolate` from `partition`.
-fn effects(Record { journal, script, .. }: &Record, kind: FaultKind) -> u64 {
-    let mut fates = BTreeMap::new();
-    for entry in &journal.entries {
-        let affected = match entry {
-            Entry::Message(sent) if sent.fate == Fate::Cut => FaultKind::Partition,
-            Entry::Message(sent) if sent.fate == Fate::Lost => FaultKind::Loss,
-            Entry::Message(sent) if sent.fate == Fate::Duplicate => FaultKind::Duplicates,
-            _ => continue,
-        };
-        *fates.entry(affected).or_default() += 1;
-    }
-    let injected =
-        script.faults.iter().filter(|planned| planned.fault.name() == kind.to_string()).count() as u64;
-    match kind {
-        FaultKind::Pause | FaultKind::Kill => injected,
-        FaultKind::Late if injected > 0 => journal.disturbed.saturating_sub(fates.values().sum()),
-        FaultKind::Isolate => fates.get(&FaultKind::Partition).copied().unwrap_or_default(),
-        _ => fates.get(&kind).copied().unwrap_or_default(),
-    }
 }

@@ -1,0 +1,80 @@
+//! What a run of node programs has tried.
+
+use engine::{Coverage, Fact};
+use maelstrom_core::{Fate, Fault, FaultKind, PlannedFault, Record, Script, Settings, Workload, is_write};
+
+/// The kinds of fault that need a second node.
+const BETWEEN_NODES: [FaultKind; 5] =
+    [FaultKind::Partition, FaultKind::Isolate, FaultKind::Loss, FaultKind::Late, FaultKind::Duplicates];
+
+/// `planned` is the script from which the run was made: a record does not tell `isolate` from `partition`.
+pub(crate) fn coverage(settings: &Settings, planned: &Script, record: &Record) -> Coverage {
+    let mut coverage = Coverage::default();
+    let between_nodes = BETWEEN_NODES.into_iter().filter(|_| settings.nodes.len() > 1);
+    for kind in between_nodes.chain([FaultKind::Pause, FaultKind::Kill]) {
+        coverage.add_faults(&kind.to_string(), 0);
+    }
+    let effective = add_faults(&mut coverage, planned, record);
+
+    let times = |fault: &PlannedFault| record.began + fault.from..record.began + fault.until;
+    let attempts = record.history.attempts.iter();
+    let successes = attempts.filter(|op| op.ret().is_some()).filter_map(|op| Some((op, op.completed?.time)));
+    let Some(last_heal) = record.script.faults.iter().map(|fault| times(fault).end).max() else {
+        coverage.add(Fact::OP, successes.count() as u64);
+        return coverage;
+    };
+
+    let overlapping = effective
+        .iter()
+        .enumerate()
+        .filter(|(position, fault)| effective[..*position].iter().any(|earlier| fault.from < earlier.until));
+    coverage.add(Fact::OVERLAP, overlapping.count() as u64);
+    let during_faults = successes.clone().filter(|(op, completed)| {
+        let spans_op = |fault: &&PlannedFault| {
+            times(fault).contains(&op.invoked.time) && times(fault).contains(completed)
+        };
+        effective.iter().any(spans_op)
+    });
+    coverage.add(Fact::OP_DURING_FAULT, during_faults.count() as u64);
+    if !effective.is_empty() && !matches!(settings.workload, Workload::Echo | Workload::UniqueIds) {
+        let late_writes = successes.filter(|(op, _)| op.invoked.time >= last_heal && is_write(&op.op.0));
+        coverage.add(Fact::WRITE_AFTER_FAULTS, late_writes.count() as u64);
+    }
+    coverage
+}
+
+/// Counts the faults that took effect, or for faults of messages the messages. Returns those faults, in their order.
+fn add_faults<'a>(coverage: &mut Coverage, planned: &Script, record: &'a Record) -> Vec<&'a PlannedFault> {
+    let Record { journal, script, began, .. } = record;
+    let with_fate = |fate: Fate| journal.messages().filter(move |sent| sent.fate == fate);
+    let cuts: Vec<u64> = with_fate(Fate::Cut).filter_map(|sent| sent.arrived).collect();
+    let lost = with_fate(Fate::Lost).count() as u64;
+    let duplicated = with_fate(Fate::Duplicate).count() as u64;
+    let late = journal.disturbed.saturating_sub(cuts.len() as u64 + lost + duplicated);
+
+    let mut effective = Vec::new();
+    for played in &script.faults {
+        let has_cut = || cuts.iter().any(|time| (began + played.from..began + played.until).contains(time));
+        let is_isolation = |drawn: &PlannedFault| drawn.fault == Fault::Isolate && drawn.from == played.from;
+        let (kind, times) = match played.fault {
+            Fault::Loss { .. } => (FaultKind::Loss, lost),
+            Fault::Late { .. } => (FaultKind::Late, late),
+            Fault::Duplicates { .. } => (FaultKind::Duplicates, duplicated),
+            Fault::Pause { .. } => (FaultKind::Pause, 1),
+            Fault::Kill { .. } => (FaultKind::Kill, 1),
+            _ if planned.faults.iter().any(is_isolation) => (FaultKind::Isolate, has_cut().into()),
+            _ => (FaultKind::Partition, has_cut().into()),
+        };
+        if times == 0 {
+            continue;
+        }
+        effective.push(played);
+
+        // The counts of messages are those of the whole run, however many faults of the kind it has.
+        let counts_messages = matches!(kind, FaultKind::Loss | FaultKind::Late | FaultKind::Duplicates);
+        if !counts_messages || coverage.effective(&kind.to_string()) == 0 {
+            coverage.add_faults(&kind.to_string(), times);
+        }
+    }
+    effective
+}
