@@ -26,6 +26,7 @@ pub mod aim;
 pub mod fault;
 pub mod ids;
 mod released;
+mod request;
 mod roles;
 pub mod schedule;
 pub mod span;
@@ -44,7 +45,9 @@ pub use fault::{
     Claim, Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble, leave_quorum, leave_quorums,
 };
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
-pub use roles::{BadTarget, Role, Roles, Targets};
+pub use request::{BadFaults, Faults};
+pub use roles::{BadTarget, Role, Roles};
+pub use schedule::any::{AnySchedule, AnyStep};
 pub use schedule::file::BadSchedule;
 pub use schedule::moment::{Activity, Moment};
 pub use schedule::player::{Action, GivenUp, Nemesis, Seen};
@@ -60,7 +63,7 @@ pub use {
     fault::conditions::LinkConditions as Weather,
     fault::evidence::{self, ProcessExit as Death, ProcessStart as Birth},
     fault::kind,
-    released::{Bite, bite},
+    released::{Bite, bite, targets::Targets},
     schedule::random::RandomFaults as Storm,
     schedule::{AppliedFault as Deed, file, player as play, random as storm},
 };

@@ -1,7 +1,8 @@
-//! What the types of earlier releases need: their names, and a way to hold the faults of users.
+//! What the types of earlier releases need: their names, and conversions from and to the open types.
 #![expect(missing_docs, reason = "the documentation is at the current names")]
 
-use itertools::Itertools as _;
+pub(crate) mod player;
+pub(crate) mod targets;
 
 use crate::aim::{Aim, Who};
 use crate::fault::effect::{Effect, Met, effect_of};
@@ -9,37 +10,31 @@ use crate::fault::evidence::{Evidence, LinkCounts};
 use crate::fault::kind::{Kind, Kinds};
 use crate::fault::{Fault, Harm};
 use crate::ids::Time;
-use crate::roles::Targets;
-use crate::schedule::player::Nemesis;
-use crate::schedule::{AppliedFault, Schedule};
+use crate::schedule::any::AnyStep;
+use crate::schedule::turn::{Aimed, AnyAim, AnyFault, Resolved};
+use crate::schedule::{AppliedFault, Schedule, Step};
 
-/// [`Kind`], [`Aim`] and [`Fault`] are closed, and so are the [`Kinds`] and the [`Schedule`] that a released plan hands to a
-/// run. There, a fault of the user has this kind, and [`Targets`] have its name. No run of real processes injects this
-/// kind, and it acts on nodes and has no parameters. [`Nemesis::next_turn`] and [`Targets::split`] never return it.
-pub(crate) const STAND_IN: Kind = Kind::Transfer;
+/// [`Kind`], [`Aim`] and [`Fault`] are closed. Programs of earlier releases get and give a fault of the user as this
+/// kind, with its name in their [`Targets`](targets::Targets).
+const STAND_IN: Kind = Kind::Transfer;
 
-/// The stand-in for a fault of the user at these nodes.
-pub(crate) fn stand_in_at(who: &Who) -> Aim {
-    match who {
-        Who::These(nodes) => Aim::Exactly(Harm::Transfer.on(nodes.clone())),
-        who => Aim::Harm { who: who.clone(), harm: Harm::Transfer },
+fn released_fault(fault: AnyFault) -> Fault {
+    match fault.0 {
+        Resolved::BuiltIn(fault) => fault,
+        Resolved::Own { nodes, .. } => Harm::Transfer.on(nodes),
     }
 }
 
-impl Targets {
-    /// These kinds, and the stand-in for the user's faults if the list named any.
-    pub fn with_own_faults(&self, kinds: &Kinds) -> Kinds {
-        let stand_in = self.own_names().next().map(|_| STAND_IN);
-        Kinds::of(stand_in.into_iter().chain(kinds.as_slice().iter().copied()))
+fn released_aim(aim: AnyAim) -> Aim {
+    match aim.0 {
+        Aimed::BuiltIn(aim) => aim,
+        Aimed::Own { who: Who::These(nodes), .. } => Aim::Exactly(Harm::Transfer.on(nodes)),
+        Aimed::Own { who, .. } => Aim::Harm { who, harm: Harm::Transfer },
     }
+}
 
-    /// Splits the kinds of a run into the built-in ones and the names of the user's faults.
-    pub fn split(&self, kinds: &Kinds) -> (Kinds, Vec<&str>) {
-        let has_stand_in = kinds.as_slice().contains(&STAND_IN);
-        let own = self.own_names().filter(|_| has_stand_in).collect_vec();
-        let built_in = kinds.as_slice().iter().copied().filter(|kind| *kind != STAND_IN || own.is_empty());
-        (Kinds::of(built_in), own)
-    }
+fn released_step(step: &AnyStep) -> Step {
+    Step { start: step.start, every: step.every, end: step.end, aim: released_aim(step.aim.clone()) }
 }
 
 pub mod bite {
@@ -83,12 +78,5 @@ impl Schedule {
 
     pub fn deeds(&self) -> Option<Vec<AppliedFault>> {
         self.exact_faults()
-    }
-}
-
-#[doc(hidden)]
-impl Nemesis {
-    pub fn deeds(&self) -> &[AppliedFault] {
-        self.applied()
     }
 }

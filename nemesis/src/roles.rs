@@ -8,6 +8,7 @@
 mod own;
 mod targets;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use itertools::Itertools as _;
@@ -20,9 +21,10 @@ use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes, list};
+use crate::schedule::turn::{Aimed, AnyAim, AnyFault, Resolved};
 
 pub(crate) use own::OwnFault;
-pub use targets::{BadTarget, Targets};
+pub use targets::BadTarget;
 pub(crate) use targets::{Scope, Target};
 
 /// One kind of node.
@@ -66,12 +68,15 @@ impl Role {
 pub struct Roles {
     all: Vec<Role>,
     default: usize,
-    own: Vec<OwnFault>,
+    pub(crate) own: Vec<OwnFault>,
 }
 
 impl Roles {
     /// The name of the role in a cluster whose nodes are all alike.
     pub const ONLY: &str = "node";
+
+    /// In a target, all roles that allow the fault, unless a role has this name.
+    pub(crate) const ALL: &str = "all-roles";
 
     /// A cluster whose nodes are all alike.
     pub fn single(nodes: Nodes) -> Roles {
@@ -104,27 +109,61 @@ impl Roles {
         self.all.iter().flat_map(|role| role.nodes.iter().copied()).collect()
     }
 
-    /// The role that a fault of this kind goes to.
-    pub(crate) fn role_for(&self, kind: Kind, scope: Option<&Scope>) -> &Role {
-        if let Some(scope) = scope {
-            return self.get(&scope.role).expect("a scope was parsed for these roles");
+    /// The roles that allow this kind. A fault of the user has no kind, and can go to any role.
+    pub(crate) fn that_allow(&self, kind: Option<Kind>) -> impl Iterator<Item = &Role> {
+        self.all.iter().filter(move |role| kind.is_none_or(|kind| role.allows(kind)))
+    }
+
+    /// The role with this name, or for [`Roles::ALL`] one without a leader that has the nodes of all.
+    pub(crate) fn get_or_all(&self, name: &str, kind: Option<Kind>) -> Option<Cow<'_, Role>> {
+        if name != Roles::ALL || self.get(name).is_some() {
+            return self.get(name).map(Cow::Borrowed);
         }
-        let mut candidates = [self.default_role()].into_iter().chain(&self.all);
-        candidates.find(|role| role.allows(kind)).unwrap_or(self.default_role())
+        let nodes: Nodes = self.that_allow(kind).flat_map(|role| role.nodes.iter().copied()).collect();
+        let allowed = kind.filter(|_| !nodes.is_empty());
+        Some(Cow::Owned(Role::new(name, nodes, allowed.as_slice(), false)))
+    }
+
+    /// The role that a fault of this kind goes to.
+    pub(crate) fn role_for(&self, kind: Option<Kind>, scope: Option<&Scope>) -> Cow<'_, Role> {
+        if let Some(scope) = scope {
+            return self.get_or_all(&scope.role, kind).expect("a scope was parsed for these roles");
+        }
+        let default = self.default_role();
+        let is_allowed = kind.is_none_or(|kind| default.allows(kind));
+        Cow::Borrowed(if is_allowed { default } else { self.that_allow(kind).next().unwrap_or(default) })
     }
 
     /// The fault that an aim currently means. `leader` is the leader of [its role](Roles::role_for).
     pub(crate) fn resolve(
         &self,
-        aim: &Aim,
+        aim: &AnyAim,
         scope: Option<&Scope>,
         leader: Option<NodeId>,
         rng: &mut impl Rng,
-    ) -> Result<Fault, Impossible> {
+    ) -> Result<AnyFault, Impossible> {
         let role = self.role_for(aim.kind(), scope);
         // Without a leader, any node takes its place.
         let leader = if role.has_leader { leader } else { role.nodes.iter().copied().choose(rng) };
         let isolated = scope.and_then(|scope| scope.isolated.as_ref());
+        Ok(AnyFault(match &aim.0 {
+            Aimed::BuiltIn(aim) => {
+                Resolved::BuiltIn(self.resolve_built_in(aim, &role, isolated, leader, rng)?)
+            }
+            Aimed::Own { name, who } => {
+                Resolved::Own { name: name.clone(), nodes: who.resolve(&role.nodes, leader, rng)? }
+            }
+        }))
+    }
+
+    fn resolve_built_in(
+        &self,
+        aim: &Aim,
+        role: &Role,
+        isolated: Option<&Who>,
+        leader: Option<NodeId>,
+        rng: &mut impl Rng,
+    ) -> Result<Fault, Impossible> {
         match aim {
             Aim::Partition { shape, sever } if self.all.len() > 1 || isolated.is_some() => {
                 let grudge = self.partition(role, *shape, isolated, leader, rng)?;
@@ -190,8 +229,7 @@ impl Roles {
     }
 
     fn nodes_that_allow(&self, kind: Kind) -> Nodes {
-        let roles = self.all.iter().filter(|role| role.allows(kind));
-        roles.flat_map(|role| role.nodes.iter().copied()).collect()
+        self.that_allow(Some(kind)).flat_map(|role| role.nodes.iter().copied()).collect()
     }
 }
 

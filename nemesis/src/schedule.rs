@@ -11,6 +11,7 @@
 //! - [`Schedule::overlapping`] is for the simulator, where time is cheap and thousands of runs are possible.
 //!   Several faults overlap, and each run differs in its mix: see [`random`].
 
+pub(crate) mod any;
 pub mod file;
 pub(crate) mod moment;
 pub mod player;
@@ -22,7 +23,6 @@ use std::time::Duration;
 
 use strum::{IntoStaticStr, VariantArray};
 
-use rand::seq::SliceRandom;
 use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -30,6 +30,7 @@ use crate::aim::Aim;
 use crate::fault::kind::{Kind, Kinds};
 use crate::fault::{Fault, LinkConditions};
 use crate::ids::{NodeId, Time};
+use crate::schedule::any::AnySchedule;
 use crate::schedule::random::RandomFaults;
 use crate::span::Wait;
 
@@ -83,11 +84,15 @@ impl Step {
 
     /// When it ends, if that is known in advance.
     pub fn until(&self) -> Option<Time> {
-        match (self.every, self.start, self.end) {
-            (None, _, End::Until(until)) => Some(until),
-            (None, Start::At(at), End::Lasting(Wait::Exactly(span))) => Some(at.after(span.duration())),
-            _ => None,
-        }
+        known_end(self.start, self.every, self.end)
+    }
+}
+
+fn known_end(start: Start, every: Option<Wait>, end: End) -> Option<Time> {
+    match (every, start, end) {
+        (None, _, End::Until(until)) => Some(until),
+        (None, Start::At(at), End::Lasting(Wait::Exactly(span))) => Some(at.after(span.duration())),
+        _ => None,
     }
 }
 
@@ -182,33 +187,7 @@ impl Schedule {
     /// Draws a schedule for this many nodes that ends by `limit`. Deterministic. A last fault that would be
     /// shorter than the others is omitted, since its effect would depend on the limit.
     pub fn draw(seed: u64, kinds: &Kinds, nodes: usize, rhythm: Rhythm, limit: Time) -> Schedule {
-        if kinds.is_empty() || rhythm.on.is_zero() {
-            return Schedule::default();
-        }
-        let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let telling = |kind: &Kind| match kind {
-            Kind::Packets => Aim::telling_on_connections(),
-            kind => Aim::telling(*kind),
-        };
-        let mut round: Vec<Aim> = kinds.as_slice().iter().map(telling).collect();
-        round.reverse();
-        let mut steps = Vec::new();
-        let mut at = Time::default().after(rhythm.calm);
-        while at.after(rhythm.on) <= limit {
-            if round.is_empty() {
-                let mut kinds = kinds.as_slice().to_vec();
-                kinds.shuffle(&mut rng);
-                round.extend(kinds.into_iter().map(|kind| match kind {
-                    Kind::Packets => Aim::random_on_connections(&mut rng),
-                    kind => Aim::random(kind, nodes, &mut rng),
-                }));
-            }
-            let aim = round.pop().expect("a round was just filled, and some kind was asked for");
-            let until = at.after(rhythm.on);
-            steps.push(Step::at(at, until, aim));
-            at = at.after(rhythm.on).after(rhythm.off);
-        }
-        steps.into()
+        AnySchedule::draw(seed, &[], kinds, nodes, rhythm, limit).built_in()
     }
 
     /// Draws a schedule with overlapping faults for this many nodes that ends by `limit`. Deterministic.
@@ -239,14 +218,7 @@ impl Schedule {
     /// telling ones, and half of the others are drawn as there. Deterministic.
     #[must_use]
     pub fn on_packets(mut self, seed: u64) -> Schedule {
-        let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        for step in self.steps.iter_mut().filter(|step| step.aim.kind() == Kind::Packets) {
-            if step.aim == Aim::telling_on_connections() {
-                step.aim = Aim::telling(Kind::Packets);
-            } else if rng.random() {
-                step.aim = Aim::random(Kind::Packets, Kind::Packets.needs_nodes(), &mut rng);
-            }
-        }
+        aim_at_packets(self.steps.iter_mut().map(|step| &mut step.aim), seed);
         self
     }
 
@@ -281,14 +253,32 @@ impl Schedule {
 
     /// When the last fault is healed, if that is known in advance.
     pub fn last(&self) -> Option<Time> {
-        if self.until.is_some() {
-            return self.until;
-        }
-        if self.random.is_some() || self.steps.is_empty() {
-            return None;
-        }
-        self.steps.iter().map(Step::until).try_fold(Time::default(), |last, until| Some(last.max(until?)))
+        last_heal(self.until, self.random.as_ref(), self.steps.iter().map(Step::until))
     }
+}
+
+fn aim_at_packets<'a>(aims: impl Iterator<Item = &'a mut Aim>, seed: u64) {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    for aim in aims.filter(|aim| aim.kind() == Kind::Packets) {
+        if *aim == Aim::telling_on_connections() {
+            *aim = Aim::telling(Kind::Packets);
+        } else if rng.random() {
+            *aim = Aim::random(Kind::Packets, Kind::Packets.needs_nodes(), &mut rng);
+        }
+    }
+}
+
+/// `ends` has the end of each listed step, where it is known.
+fn last_heal(
+    until: Option<Time>,
+    random: Option<&RandomFaults>,
+    ends: impl Iterator<Item = Option<Time>>,
+) -> Option<Time> {
+    if until.is_some() || random.is_some() {
+        return until;
+    }
+    let ends: Vec<Time> = ends.collect::<Option<_>>()?;
+    ends.into_iter().max()
 }
 
 /// The name of earlier releases.

@@ -1,14 +1,11 @@
 //! Faults that a user defines, such as a switchover or a firewall rule.
 //!
 //! A run gets such a fault by its name, as an [`AnyFault`](crate::AnyFault). It has all that other faults have: targets,
-//! moments, turns, and a record. Only the released types hold a [stand-in](crate::released::STAND_IN) for it.
-
-use itertools::Itertools as _;
+//! moments, turns, and a record.
 
 use super::targets::{Target, nodes_of_role};
-use super::{BadTarget, Roles, Targets};
+use super::{BadTarget, Roles};
 use crate::aim::Who;
-use crate::fault::kind::Kinds;
 
 /// A fault of the user, and the nodes that it is aimed at by default.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,11 +16,15 @@ pub(crate) struct OwnFault {
 }
 
 impl OwnFault {
+    pub(crate) fn target(&self) -> Target {
+        Target::Role(self.role.clone(), Some(self.who.clone()))
+    }
+
     /// The same fault at `leader`, `db` or `db.majority`. A missing part stays as it is.
     pub(crate) fn aimed_at(&self, text: &str, roles: &Roles) -> Result<OwnFault, BadTarget> {
         let is_bare = Who::ROLES.iter().any(|who| who.to_string() == text);
         let text = if is_bare { format!("{}.{text}", self.role) } else { text.to_owned() };
-        let (role, who) = nodes_of_role(&text, roles)?;
+        let (role, who) = nodes_of_role(&text, None, roles)?;
         // The only node of a role need not be seen to lead.
         let who = if role.nodes.len() == 1 { Who::All } else { who.unwrap_or(self.who.clone()) };
         Ok(OwnFault { name: self.name.clone(), role: role.name.clone(), who })
@@ -49,30 +50,16 @@ impl Roles {
     }
 }
 
-impl Targets {
-    /// The faults of a run as `--nemesis` names them, such as `switchover,kill`.
-    pub fn names(&self, kinds: &Kinds) -> String {
-        let (built_in, own) = self.split(kinds);
-        if own.is_empty() {
-            return built_in.to_string();
-        }
-        own.into_iter().chain(built_in.as_slice().iter().map(|kind| kind.name())).join(",")
-    }
-
-    pub(crate) fn own_names(&self) -> impl Iterator<Item = &str> {
-        let random = self.of_kinds.iter().filter_map(|(_, target)| match target {
-            Some(Target::Own(fault)) => Some(fault.name.as_str()),
-            _ => None,
-        });
-        let listed = self.of_steps.values().filter_map(|scope| scope.own.as_deref());
-        random.chain(listed).unique()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Kind, Nemesis, NodeId, Rhythm, Role, Schedule, Seen, Time, Turn, cluster};
+    use crate::{
+        Action, AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Schedule, Seen, Targets,
+        Time, Turn, cluster,
+    };
+
+    const LIMIT: Time = Time(60_000_000_000);
+    const SEEN: Seen = Seen { leader: Some(NodeId(2)), ops: 0, leader_changes: 0 };
 
     fn roles() -> Roles {
         let db = Role::new("db", cluster(3), &[Kind::Kill], true);
@@ -84,12 +71,11 @@ mod tests {
     }
 
     /// Each fault with its nodes while n2 leads, and the schedule that repeats them.
-    fn play(schedule: Schedule, targets: &Targets) -> (Vec<String>, String) {
-        let mut nemesis = Nemesis::with_roles(schedule, roles(), targets, 1, Time::seconds(60));
-        let seen = Seen { leader: Some(NodeId(2)), ..Seen::default() };
+    fn play(schedule: AnySchedule) -> (Vec<String>, String) {
+        let mut nemesis = Nemesis::playing(schedule, roles(), 1, LIMIT);
         let (mut now, mut faults) = (Time(0), Vec::new());
         loop {
-            match nemesis.next_turn(now, &seen, &mut |_| true) {
+            match nemesis.next_turn(now, &SEEN, &mut |_| true) {
                 Turn::Inject(fault) => faults.push(fault.to_string()),
                 Turn::Wait(until) => now = until,
                 Turn::Done => return (faults, nemesis.replay()),
@@ -101,17 +87,48 @@ mod tests {
 
     #[test]
     fn own_faults_take_turns_and_are_repeated_by_name() {
+        let faults = Faults::parse("isolate,kill,drain,isolate:all", &roles(), &Kind::REAL).unwrap();
+        assert_eq!((faults.to_string().as_str(), faults.rounds()), ("isolate,drain,kill", 2));
+        assert_eq!(faults.kinds(), Kinds::of([Kind::Kill]));
+
+        let mut schedule = AnySchedule::draw(1, &faults.own(), &faults.kinds(), 3, Rhythm::default(), LIMIT);
+        faults.aim(&mut schedule.steps);
+        let (faults, record) = play(schedule);
+        assert_eq!(faults[..3], ["isolate n2", "drain n4", "kill n2"]);
+        assert!(faults[3..].contains(&"isolate n1 n2 n3".to_owned()), "{faults:?}");
+
+        assert_eq!(play(AnySchedule::parse(&record, &roles()).unwrap()).0, faults, "{record}");
+    }
+
+    #[test]
+    fn released_types_still_carry_own_faults() {
+        let play = |schedule, targets: &Targets| {
+            let mut nemesis = Nemesis::with_roles(schedule, roles(), targets, 1, LIMIT);
+            let (mut now, mut own) = (Time(0), Vec::new());
+            loop {
+                match nemesis.next(now, &SEEN) {
+                    Action::Inject(fault) => {
+                        own.extend(nemesis.own_fault().map(|name| format!("{name}: {fault}")))
+                    }
+                    Action::Wait(until) => now = until,
+                    Action::Done => return (own, nemesis.replay()),
+                    _ => {}
+                }
+            }
+        };
         let (names, targets) = Targets::parse("isolate,kill,drain,isolate:all", &roles()).unwrap();
         let kinds = targets.with_own_faults(&Kinds::parse(&names, &Kind::REAL).unwrap());
         assert_eq!((targets.names(&kinds).as_str(), targets.rounds()), ("isolate,drain,kill", 3));
+        assert_eq!(targets.faults_with(&kinds, None).to_string(), "isolate,drain,kill");
+        assert!(targets.faults_with(&Kinds::default(), None).is_empty());
 
-        let (faults, record) =
-            play(Schedule::draw(1, &kinds, 3, Rhythm::default(), Time::seconds(60)), &targets);
-        let own = faults.iter().filter(|fault| !fault.starts_with("kill")).collect_vec();
-        assert_eq!(own, ["isolate n2", "drain n4", "isolate n1 n2 n3"]);
+        let (own, record) = play(Schedule::draw(1, &kinds, 3, Rhythm::default(), LIMIT), &targets);
+        assert_eq!(own, ["isolate: transfer n2", "drain: transfer n4", "isolate: transfer n1 n2 n3"]);
 
         let (schedule, targets) = Schedule::parse_with_roles(&record, &roles()).unwrap();
-        assert_eq!(play(schedule, &targets).0, faults, "{record}");
+        let open = Faults::from(AnySchedule::parse(&record, &roles()).unwrap());
+        assert_eq!(targets.faults_with(&Kinds::default(), Some(&schedule)), open);
+        assert_eq!(play(schedule, &targets).0, own, "{record}");
     }
 
     #[test]
@@ -120,8 +137,7 @@ mod tests {
             format!("[[step]]\nat = '{at}'\nuntil = '5s'\nfault = '{fault}'\nnodes = {nodes}\n")
         };
         let text = step("isolate", "1s", "['n1']") + &step("drain", "2s", "'db.all'");
-        let (schedule, targets) = Schedule::parse_with_roles(&text, &roles()).unwrap();
-        let mut nemesis = Nemesis::with_roles(schedule, roles(), &targets, 1, Time::seconds(60));
+        let mut nemesis = Nemesis::playing(AnySchedule::parse(&text, &roles()).unwrap(), roles(), 1, LIMIT);
         let mut now = Time(0);
         let line = loop {
             match nemesis.next_turn(now, &Seen::default(), &mut |_| true) {
@@ -135,21 +151,17 @@ mod tests {
 
     #[test]
     fn all_includes_own_faults() {
-        let (names, targets) = Targets::parse("all", &roles()).unwrap();
-        let kinds = targets.with_own_faults(&Kinds::parse(&names, &[Kind::Kill]).unwrap());
-        assert_eq!(targets.names(&kinds), "isolate,drain,kill");
-        assert_eq!(targets.names(&Kinds::default()), "none");
+        assert_eq!(Faults::parse("all", &roles(), &[Kind::Kill]).unwrap().to_string(), "isolate,drain,kill");
     }
 
     #[test]
-    fn errors_in_schedules_never_name_the_stand_in() {
+    fn errors_in_schedules_name_own_faults() {
         let error = |step: &str| {
             let text = format!("[[step]]\nat = '1s'\nlasting = '1s'\n{step}");
-            Schedule::parse_with_roles(&text, &roles()).unwrap_err().problem
+            AnySchedule::parse(&text, &roles()).unwrap_err().problem
         };
         assert!(error("fault = 'drain'\npace = 'stuck'").starts_with("fault `drain` has no field `pace`"));
         assert!(error("fault = 'isolat'").ends_with(", isolate, drain"));
         assert!(error("fault = 'drain'\nnodes = 'leader'").starts_with("the leader of `app` is not known"));
-        assert!(error("fault = 'transfer'\nnodes = 'one'").contains("only in the simulator"));
     }
 }

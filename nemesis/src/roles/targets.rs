@@ -1,25 +1,24 @@
-//! Names of roles in flags and schedules: `db`, `db.leader`, `etcd.majority`, and the links `app->db`.
+//! Names of roles in flags and schedules: `db`, `db.leader`, `etcd.majority`, `all-roles`, and the links `app->db`.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use itertools::{Itertools as _, iproduct};
 
-use super::{OwnFault, Role, Roles};
+use super::{Role, Roles};
 use crate::aim::route::Route;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes};
-use crate::released::{STAND_IN, stand_in_at};
-use crate::schedule::Step;
-use crate::schedule::moment::Moment;
+use crate::schedule::any::AnyStep;
+use crate::schedule::turn::Aimed;
 
 /// A name that does not fit the roles of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct BadTarget(String);
+pub struct BadTarget(pub(crate) String);
 
 /// The role in which an aim is resolved.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,8 +26,6 @@ pub(crate) struct Scope {
     pub(crate) role: String,
     /// For a partition: the nodes to cut off from all others, whatever its shape says.
     pub(crate) isolated: Option<Who>,
-    /// The name of the user's fault that the aim stands for.
-    pub(crate) own: Option<String>,
 }
 
 /// What a fault is aimed at.
@@ -37,7 +34,6 @@ pub(crate) enum Target {
     /// Some nodes of a role. If the name does not say which, the fault chooses.
     Role(String, Option<Who>),
     Links(BTreeSet<Link>),
-    Own(OwnFault),
 }
 
 impl Target {
@@ -50,7 +46,7 @@ impl Target {
             return roles.links_named(text).map(Target::Links);
         }
 
-        let (role, who) = nodes_of_role(text, roles)?;
+        let (role, who) = nodes_of_role(text, Some(kind), roles)?;
         let name = &role.name;
         if !role.allows(kind) {
             return Err(BadTarget(format!("the role `{name}` does not allow the fault `{kind}`")));
@@ -60,56 +56,71 @@ impl Target {
                 "`packets` can be aimed at {name}.leader, {name}.one or {name}.all"
             )));
         }
+        if kind == Kind::Partition && name == Roles::ALL && who == Some(Who::All) {
+            let why = format!("`partition` cannot cut off all nodes; choose some, such as {name}.minority");
+            return Err(BadTarget(why));
+        }
         Ok(Target::Role(role.name.clone(), who))
     }
 
-    /// The same fault at this target.
-    pub(crate) fn apply(&self, aim: Aim) -> (Aim, Option<Scope>) {
+    /// Aims a step at this target.
+    pub(crate) fn apply(&self, step: &mut AnyStep) {
         let (role, who) = match self {
             Target::Role(role, who) => (role.clone(), who.clone()),
-            Target::Links(links) => return (on_links(aim, links.clone()), None),
-            Target::Own(OwnFault { name, role, who }) => {
-                let aim = stand_in_at(who);
-                return (aim, Some(Scope { role: role.clone(), isolated: None, own: Some(name.clone()) }));
+            Target::Links(links) => {
+                if let Aimed::BuiltIn(aim) = &mut step.aim.0 {
+                    aim_at_links(aim, links.clone());
+                }
+                step.scope = None;
+                return;
             }
         };
         let mut isolated = None;
-        let aim = match (aim, who) {
-            (Aim::Partition { sever, .. }, Some(Who::Leader)) => {
-                Aim::Partition { shape: Shape::IsolateLeader, sever }
+        match (&mut step.aim.0, who) {
+            (Aimed::BuiltIn(Aim::Partition { shape, .. }), Some(Who::Leader)) => {
+                *shape = Shape::IsolateLeader
             }
-            (Aim::Partition { sever, .. }, Some(who)) => {
+            (Aimed::BuiltIn(Aim::Partition { shape, .. }), Some(who)) => {
+                *shape = Shape::One;
                 isolated = Some(who);
-                Aim::Partition { shape: Shape::One, sever }
             }
-            (Aim::Packets { weather, .. }, Some(Who::Leader)) => {
-                Aim::Packets { route: Route::Leader, weather }
+            (Aimed::BuiltIn(Aim::Packets { route, .. }), Some(who)) => {
+                *route = match who {
+                    Who::Leader => Route::Leader,
+                    Who::One => Route::OneNode,
+                    _ => Route::All,
+                };
             }
-            (Aim::Packets { weather, .. }, Some(Who::One)) => Aim::Packets { route: Route::OneNode, weather },
-            (Aim::Packets { weather, .. }, Some(_)) => Aim::Packets { route: Route::All, weather },
-            (Aim::Harm { harm, .. }, Some(who)) => Aim::Harm { who, harm },
-            (Aim::Membership { .. }, Some(who)) => Aim::Membership { who },
-            (aim, _) => aim,
-        };
-        (aim, Some(Scope { role, isolated, own: None }))
-    }
-}
-
-fn on_links(aim: Aim, links: BTreeSet<Link>) -> Aim {
-    match aim {
-        Aim::Partition { sever, .. } => {
-            Aim::Exactly(Fault::Partition { grudge: Grudge::Links(links), sever })
+            (
+                Aimed::BuiltIn(Aim::Harm { who, .. } | Aim::Membership { who }) | Aimed::Own { who, .. },
+                Some(chosen),
+            ) => *who = chosen,
+            _ => {}
         }
-        Aim::Packets { weather, .. } => Aim::Exactly(Fault::Packets { links, weather }),
-        other => other,
+        step.scope = Some(Scope { role, isolated });
     }
 }
 
-/// Parses `db` or `db.leader`.
-pub(super) fn nodes_of_role<'a>(text: &str, roles: &'a Roles) -> Result<(&'a Role, Option<Who>), BadTarget> {
+fn aim_at_links(aim: &mut Aim, links: BTreeSet<Link>) {
+    match *aim {
+        Aim::Partition { sever, .. } => {
+            *aim = Aim::Exactly(Fault::Partition { grudge: Grudge::Links(links), sever });
+        }
+        Aim::Packets { weather, .. } => *aim = Aim::Exactly(Fault::Packets { links, weather }),
+        _ => {}
+    }
+}
+
+/// Parses `db` or `db.leader`, as the target of this kind or of a fault of the user.
+pub(super) fn nodes_of_role<'a>(
+    text: &str,
+    kind: Option<Kind>,
+    roles: &'a Roles,
+) -> Result<(Cow<'a, Role>, Option<Who>), BadTarget> {
     let (name, who) = text.split_once('.').map_or((text, None), |(name, who)| (name, Some(who)));
-    let role = roles.named(name)?;
-    Ok((role, who.map(|who| who_named(who, role)).transpose()?))
+    let role = roles.get_or_all(name, kind).ok_or_else(|| roles.unknown(name))?;
+    let who = who.map(|who| who_named(who, &role)).transpose()?;
+    Ok((role, who))
 }
 
 fn who_named(name: &str, role: &Role) -> Result<Who, BadTarget> {
@@ -117,6 +128,9 @@ fn who_named(name: &str, role: &Role) -> Result<Who, BadTarget> {
         let known = Who::ROLES.iter().map(|who| format!("{}.{who}", role.name)).join(", ");
         return Err(BadTarget(format!("unknown nodes `{}.{name}`; known: {known}", role.name)));
     };
+    if who == Who::Leader && !role.has_leader && role.name == Roles::ALL {
+        return Err(BadTarget(format!("`{}` has no leader; name one role", role.name)));
+    }
     if who == Who::Leader && !role.has_leader {
         let role = &role.name;
         return Err(BadTarget(format!(
@@ -127,15 +141,20 @@ fn who_named(name: &str, role: &Role) -> Result<Who, BadTarget> {
 }
 
 impl Roles {
-    fn named(&self, name: &str) -> Result<&Role, BadTarget> {
-        self.get(name).ok_or_else(|| match self.as_slice() {
+    fn unknown(&self, name: &str) -> BadTarget {
+        match self.as_slice() {
             [only] if only.name == Roles::ONLY => {
                 BadTarget(format!("unknown role `{name}`; all nodes of this system have the role `node`"))
             }
             all => {
                 BadTarget(format!("unknown role `{name}`; known: {}", all.iter().map(Role::name).join(", ")))
             }
-        })
+        }
+    }
+
+    /// Whether this is the name of a role, or of all roles.
+    pub(crate) fn is_role(&self, name: &str) -> bool {
+        name == Roles::ALL || self.get(name).is_some()
     }
 
     /// The nodes that a name stands for: those of a role, one node, or the clients.
@@ -149,7 +168,7 @@ impl Roles {
                 Err(BadTarget(format!("there is no {node}; the nodes are {}", self.nodes().iter().join(" "))))
             }
             Err(malformed) if self.all.len() == 1 => Err(BadTarget(malformed.to_string())),
-            Err(_) => self.named(name).map(|role| role.nodes.clone()),
+            Err(_) => Err(self.unknown(name)),
         }
     }
 
@@ -163,126 +182,5 @@ impl Roles {
         let links: BTreeSet<Link> =
             pairs.filter(|(from, to)| from != to).map(|(from, to)| Link::new(*from, *to)).collect();
         if links.is_empty() { Err(malformed()) } else { Ok(links) }
-    }
-}
-
-/// The roles and the moments that the faults of a run are aimed at. It goes with a [`Schedule`](crate::Schedule), which
-/// has neither.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Targets {
-    /// For the listed steps of a schedule, by their index.
-    pub(crate) of_steps: BTreeMap<usize, Scope>,
-    pub(crate) moments: BTreeMap<usize, Moment>,
-    /// For random faults. The targets of one kind take turns.
-    pub(super) of_kinds: Vec<(Kind, Option<Target>)>,
-    /// The list of random faults as it was written, if it names a target.
-    text: Option<String>,
-}
-
-impl Targets {
-    /// Parses a list of faults such as `partition,kill:etcd.majority`. Returns the list without its targets and
-    /// without the faults of the user, too.
-    pub fn parse(text: &str, roles: &Roles) -> Result<(String, Targets), BadTarget> {
-        let mut names = Vec::new();
-        let mut of_kinds = Vec::new();
-        for entry in text.split(',') {
-            let (name, target) =
-                entry.split_once(':').map_or((entry, None), |(name, target)| (name, Some(target)));
-            if let Some(fault) = roles.own_fault(name.trim()) {
-                let aimed = target.map(|target| fault.aimed_at(target.trim(), roles)).transpose()?;
-                of_kinds.push((STAND_IN, Some(Target::Own(aimed.unwrap_or_else(|| fault.clone())))));
-                continue;
-            }
-            names.push(name);
-            match (name.trim().parse::<Kind>(), target) {
-                (Ok(kind), _) => {
-                    let target =
-                        target.map(|target| Target::parse(target.trim(), kind, roles)).transpose()?;
-                    of_kinds.push((kind, target));
-                }
-                (Err(_), Some(_)) if ["all", "none"].contains(&name.trim()) => {
-                    return Err(BadTarget(format!("`{entry}`: only a single fault can have a target")));
-                }
-                // The parser of kinds has the message for an unknown name.
-                (Err(_), _) => {}
-            }
-        }
-        if text.trim() == "all" {
-            of_kinds.extend(roles.own.iter().map(|fault| (STAND_IN, Some(Target::Own(fault.clone())))));
-        }
-        if names.is_empty() {
-            names.push("none");
-        }
-        of_kinds.dedup();
-        let text = of_kinds.iter().any(|(_, target)| target.is_some()).then(|| text.to_owned());
-        let of_kinds = if text.is_some() { of_kinds } else { Vec::new() };
-        Ok((names.join(","), Targets { of_kinds, text, ..Targets::default() }))
-    }
-
-    /// The moments that steps wait for.
-    pub fn moments(&self) -> impl Iterator<Item = &Moment> {
-        self.moments.values()
-    }
-
-    /// Lets the step with this index wait for a moment.
-    pub fn set_moment(&mut self, step: usize, moment: Moment) {
-        self.moments.insert(step, moment);
-    }
-
-    /// How often each kind of fault must come until all of its targets had their turn.
-    pub fn rounds(&self) -> u32 {
-        let most = self.of_kinds.iter().counts_by(|(kind, _)| *kind).into_values().max().unwrap_or(1);
-        u32::try_from(most).unwrap_or(u32::MAX)
-    }
-
-    /// Whether a random fault is aimed at a link of the [clients](NodeId::CLIENTS).
-    pub fn names_clients(&self) -> bool {
-        let has_clients = |links: &BTreeSet<Link>| links.iter().any(|link| link.has_clients());
-        self.of_kinds
-            .iter()
-            .any(|(_, target)| matches!(target, Some(Target::Links(links)) if has_clients(links)))
-    }
-
-    /// The links that random faults of this kind are aimed at. None if any of them is aimed at something else.
-    pub fn links(&self, kind: Kind) -> Option<BTreeSet<Link>> {
-        let mut all = BTreeSet::new();
-        for (_, target) in self.of_kinds.iter().filter(|(other, _)| *other == kind) {
-            let Some(Target::Links(links)) = target else { return None };
-            all.extend(links);
-        }
-        (!all.is_empty()).then_some(all)
-    }
-
-    /// Aims each step at its target.
-    pub(crate) fn apply(&self, steps: Vec<Step>) -> Vec<(Step, Option<Scope>)> {
-        let mut turns: BTreeMap<Kind, usize> = BTreeMap::new();
-        let mut aimed = Vec::new();
-        for (index, step) in steps.into_iter().enumerate() {
-            let kind = step.aim.kind();
-            let turn = turns.entry(kind).or_default();
-            let targets = self.of_kinds.iter().filter(|(other, _)| *other == kind);
-            let target = targets.cycle().nth(*turn).and_then(|(_, target)| target.as_ref());
-            *turn += 1;
-            let (aim, scope) = match target {
-                Some(target) => target.apply(step.aim),
-                None => (step.aim, self.of_steps.get(&index).cloned()),
-            };
-            aimed.push((Step { aim, ..step }, scope));
-        }
-        aimed
-    }
-}
-
-impl fmt::Display for Targets {
-    /// What tells two of them apart; empty if no fault names a role or a moment.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let of_steps =
-            self.of_steps.iter().map(|(index, Scope { role, isolated, own })| match (own, isolated) {
-                (Some(name), _) => format!("step {}: {name}:{role}", index + 1),
-                (None, Some(who)) => format!("step {}: {role}.{who}", index + 1),
-                (None, None) => format!("step {}: {role}", index + 1),
-            });
-        let moments = self.moments.iter().map(|(index, moment)| format!("step {}: {moment}", index + 1));
-        write!(f, "{}", self.text.iter().cloned().chain(of_steps).chain(moments).format(", "))
     }
 }

@@ -60,6 +60,9 @@
 //! kill = 3                           # relative to the other kinds
 //! ```
 //!
+//! A file that a run writes has the times of its history. Its key `begins` says when the schedule began on that clock,
+//! and is subtracted from all times when the file is read.
+//!
 //! Files written by a run contain only moments, nodes and links. Files written by people may also contain
 //! triggers, roles and shapes, which are resolved when the step starts. Errors have a line number, and
 //! everything that cannot work is refused when the file is read, not during a run. That includes two faults
@@ -72,19 +75,20 @@ mod reader;
 mod write;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use reader::{Field, Reader, RoleOrList};
 use serde::Deserialize;
 use toml::Spanned;
-pub(crate) use write::Note;
 
 use crate::aim::Aim;
 use crate::fault::kind::{Kind, Kinds, guess};
 use crate::ids::{Nodes, Time};
-use crate::released::STAND_IN;
-use crate::roles::{Roles, Scope, Targets};
+use crate::roles::Roles;
+use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::random::{RandomFaults, Weights};
-use crate::schedule::{AppliedFault, End, Happening, Schedule, Start, Step};
+use crate::schedule::turn::{AnyAim, AnyFault};
+use crate::schedule::{End, Happening, Schedule, Start};
 use crate::span::{Span, Wait};
 
 /// An error in a schedule.
@@ -100,6 +104,7 @@ pub struct BadSchedule {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
+    begins: Option<Spanned<String>>,
     until: Option<Spanned<String>>,
     random: Option<Spanned<Random>>,
     weights: Option<Spanned<WeightEntries>>,
@@ -171,34 +176,33 @@ fn problem(message: &str, text: &str, at: usize) -> String {
 impl Schedule {
     /// Parses a schedule for a cluster of these nodes.
     pub fn parse(text: &str, nodes: &Nodes) -> Result<Schedule, BadSchedule> {
-        let (schedule, _) = Schedule::read(text, &Roles::single(nodes.clone()), false)?;
-        Ok(schedule)
+        Ok(AnySchedule::read(text, &Roles::single(nodes.clone()), false)?.built_in())
+    }
+}
+
+impl AnySchedule {
+    /// Parses a schedule whose steps may name roles, moments and the faults of the user.
+    pub fn parse(text: &str, roles: &Roles) -> Result<AnySchedule, BadSchedule> {
+        AnySchedule::read(text, roles, true)
     }
 
-    /// Parses a schedule whose steps may name roles and moments. Both results go to [`Nemesis::with_roles`](crate::Nemesis::with_roles).
-    pub fn parse_with_roles(text: &str, roles: &Roles) -> Result<(Schedule, Targets), BadSchedule> {
-        Schedule::read(text, roles, true)
-    }
-
-    fn read(text: &str, roles: &Roles, has_moments: bool) -> Result<(Schedule, Targets), BadSchedule> {
+    fn read(text: &str, roles: &Roles, has_moments: bool) -> Result<AnySchedule, BadSchedule> {
         let reader = Reader { text, roles, nodes: &roles.nodes() };
         let document: Document = toml::from_str(text).map_err(|error| {
             let span = error.span().unwrap_or_default();
             reader.error(&span, problem(error.message(), text, span.start))
         })?;
         let mut steps = Vec::new();
-        let mut targets = Targets::default();
-        for (index, entry) in document.step.iter().enumerate() {
-            let (step, scope) = reader.step(entry)?;
-            steps.push(step);
-            targets.of_steps.extend(scope.map(|scope| (index, scope)));
+        for entry in &document.step {
+            let mut step = reader.step(entry)?;
             match &entry.get_ref().on {
-                Some(on) if has_moments => targets.set_moment(index, reader.moment(on)?),
+                Some(on) if has_moments => step.moment = Some(reader.moment(on)?),
                 Some(on) => {
                     return Err(reader.error(&on.span(), "`on` needs real processes: use `harness run`"));
                 }
                 None => {}
             }
+            steps.push(step);
         }
         reader.check_overlaps(&document.step, &steps)?;
         let random = match (&document.random, &document.weights) {
@@ -209,11 +213,32 @@ impl Schedule {
             (Some(random), weights) => Some(reader.random(random, weights.as_ref())?),
         };
         let until = document.until.as_ref().map(|until| reader.read::<Time>(until)).transpose()?;
-        Ok((Schedule { steps, random, until }, targets))
+
+        // Up to here, errors quote the times as the file has them.
+        let begins = reader.begins(&document)?;
+        let mut schedule = AnySchedule { steps, random, until };
+        schedule.convert_times(|time| Time(time.0 - begins.0));
+        Ok(schedule)
     }
 }
 
 impl Reader<'_> {
+    /// The time of the file at which the schedule begins. No other time of the file is earlier.
+    fn begins(&self, document: &Document) -> Result<Time, BadSchedule> {
+        let Some(field) = &document.begins else { return Ok(Time::default()) };
+        let begins = self.read::<Time>(field)?;
+        let starts = document.step.iter().filter_map(|entry| entry.get_ref().at.as_ref());
+        for field in starts.chain(&document.until) {
+            let time = self.read::<Time>(field)?;
+            if time < begins {
+                return Err(
+                    self.error(&field.span(), format!("{time} is earlier than `begins`, which is {begins}"))
+                );
+            }
+        }
+        Ok(begins)
+    }
+
     fn random(
         &self,
         random: &Spanned<Random>,
@@ -243,22 +268,22 @@ impl Reader<'_> {
         Ok(wait)
     }
 
-    fn step(&self, entry: &Spanned<Entry>) -> Result<(Step, Option<Scope>), BadSchedule> {
+    fn step(&self, entry: &Spanned<Entry>) -> Result<AnyStep, BadSchedule> {
         let start = self.start(entry)?;
         let every = entry.get_ref().every.as_ref().map(|every| self.wait(every)).transpose()?;
         let end = self.end(entry, start, every)?;
-        if let Some(fault) = self.roles.own_fault(entry.get_ref().fault.get_ref()) {
-            let (aim, scope) = self.own_target(entry, fault)?.apply(Aim::telling(STAND_IN));
-            return Ok((Step { start, every, end, aim }, scope));
-        }
-        let kind = self.kind(&entry.get_ref().fault)?;
-        let target = self.target(entry, kind)?;
-        let aim = self.aim(entry, kind)?;
-        let (aim, scope) = match target {
-            Some(target) => target.apply(aim),
-            None => (aim, None),
+        let name = &entry.get_ref().fault;
+        let (target, aim) = if let Some(fault) = self.roles.own_fault(name.get_ref()) {
+            (Some(self.own_target(entry, fault)?), AnyAim::own(&fault.name, fault.who.clone()))
+        } else {
+            let kind = self.kind(name)?;
+            (self.target(entry, kind)?, self.aim(entry, kind)?.into())
         };
-        Ok((Step { start, every, end, aim }, scope))
+        let mut step = AnyStep { every, ..AnyStep::once(start, end, aim) };
+        if let Some(target) = target {
+            target.apply(&mut step);
+        }
+        Ok(step)
     }
 
     fn start(&self, entry: &Spanned<Entry>) -> Result<Start, BadSchedule> {
@@ -300,28 +325,30 @@ impl Reader<'_> {
     }
 
     /// Refuses faults that are certain to overlap on one node or link.
-    fn check_overlaps(&self, entries: &[Spanned<Entry>], steps: &[Step]) -> Result<(), BadSchedule> {
-        let certain = |step: &Step| match (step.start, step.until(), &step.aim) {
-            (Start::At(at), Some(until), Aim::Exactly(fault)) => {
-                Some(AppliedFault { at, until, fault: fault.clone() })
+    fn check_overlaps(&self, entries: &[Spanned<Entry>], steps: &[AnyStep]) -> Result<(), BadSchedule> {
+        let mut certain = Vec::new();
+        for (entry, step) in entries.iter().zip(steps).filter(|(_, step)| step.moment.is_none()) {
+            if let (Start::At(at), Some(until), Some(fault)) =
+                (step.start, step.until(), step.aim.exact_fault())
+            {
+                certain.push((entry, at..until, fault));
             }
-            _ => None,
-        };
-        let without_moment = entries.iter().zip(steps).filter(|(entry, _)| entry.get_ref().on.is_none());
-        let certain = without_moment.filter_map(|(entry, step)| Some((entry, certain(step)?)));
-        let mut applied: Vec<(&Spanned<Entry>, AppliedFault)> = certain.collect();
-        applied.sort_by_key(|(_, done)| done.at);
-        let mut lasting: Vec<(&String, &AppliedFault)> = Vec::new();
-        for (entry, done) in &applied {
-            let kind = entry.get_ref().fault.get_ref();
-            lasting.retain(|(_, other)| other.until > done.at);
-            if let Some((other_kind, other)) = lasting.iter().find(|(_, other)| other.clashes_with(done)) {
-                let at = other.at;
+        }
+        certain.sort_by_key(|(_, times, _)| times.start);
+
+        let mut lasting: Vec<(&Range<Time>, &AnyFault)> = Vec::new();
+        for (entry, times, fault) in &certain {
+            lasting.retain(|(other_times, _)| other_times.end > times.start);
+            let clashes = |other_times: &Range<Time>, other: &AnyFault| {
+                other_times.start < times.end && !other.claims().is_disjoint(&fault.claims())
+            };
+            if let Some((other_times, other)) = lasting.iter().find(|(times, other)| clashes(times, other)) {
+                let (name, other, at) = (fault.name(), other.name(), other_times.start);
                 let problem =
-                    format!("this {kind} overlaps with the {other_kind} at {at} on the same node or link");
+                    format!("this {name} overlaps with the {other} at {at} on the same node or link");
                 return Err(self.error(&entry.span(), problem));
             }
-            lasting.push((kind, done));
+            lasting.push((times, fault));
         }
         Ok(())
     }
@@ -330,9 +357,6 @@ impl Reader<'_> {
     fn kind(&self, field: &Spanned<String>) -> Result<Kind, BadSchedule> {
         let name = field.get_ref();
         let problem = match name.parse() {
-            Ok(STAND_IN) if self.roles.own_faults().next().is_some() => {
-                format!("fault `{STAND_IN}` exists only in the simulator")
-            }
             Ok(kind) => return Ok(kind),
             Err(_) => {
                 let known = Kind::ALL.map(Kind::name).into_iter().chain(self.roles.own_faults());

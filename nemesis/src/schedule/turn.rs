@@ -1,11 +1,12 @@
-//! What a [`Nemesis`](crate::Nemesis) asks for, in types that are open to the faults of users.
+//! Faults and aims of any sort: built in, or defined by a user. And what a [`Nemesis`](crate::Nemesis) asks for.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::aim::Aim;
-use crate::fault::Fault;
+use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::ids::{Nodes, Time, list};
+use crate::fault::{Claim, Fault};
+use crate::ids::{NodeId, Nodes, Time, list};
 
 /// What to do next.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,6 +34,14 @@ pub(crate) enum Resolved {
     Own { name: String, nodes: Nodes },
 }
 
+/// Something that only one fault at a time may work on.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum AnyClaim {
+    BuiltIn(Claim),
+    /// What the commands of a user change is not known, so a node has one such fault at a time.
+    Own(NodeId),
+}
+
 impl AnyFault {
     /// None for a fault of the user, which the caller carries out by its [name](AnyFault::name).
     pub fn built_in(&self) -> Option<&Fault> {
@@ -57,6 +66,19 @@ impl AnyFault {
             Resolved::Own { nodes, .. } => nodes.clone(),
         }
     }
+
+    pub(crate) fn claims(&self) -> BTreeSet<AnyClaim> {
+        match &self.0 {
+            Resolved::BuiltIn(fault) => fault.claims().into_iter().map(AnyClaim::BuiltIn).collect(),
+            Resolved::Own { nodes, .. } => nodes.iter().copied().map(AnyClaim::Own).collect(),
+        }
+    }
+}
+
+impl From<Fault> for AnyFault {
+    fn from(fault: Fault) -> AnyFault {
+        AnyFault(Resolved::BuiltIn(fault))
+    }
 }
 
 impl fmt::Display for AnyFault {
@@ -76,24 +98,65 @@ pub struct AnyAim(pub(crate) Aimed);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Aimed {
     BuiltIn(Aim),
-    Own { name: String },
+    Own { name: String, who: Who },
 }
 
 impl AnyAim {
-    /// None for a fault of the user.
-    pub fn kind(&self) -> Option<Kind> {
+    pub(crate) fn own(name: &str, who: Who) -> AnyAim {
+        AnyAim(Aimed::Own { name: name.to_owned(), who })
+    }
+
+    /// The aim that means this fault, whatever the state of the cluster.
+    pub(crate) fn exactly(fault: AnyFault) -> AnyAim {
+        AnyAim(match fault.0 {
+            Resolved::BuiltIn(fault) => Aimed::BuiltIn(Aim::Exactly(fault)),
+            Resolved::Own { name, nodes } => Aimed::Own { name, who: Who::These(nodes) },
+        })
+    }
+
+    /// Its fault, if that does not depend on the state of the cluster.
+    pub(crate) fn exact_fault(&self) -> Option<AnyFault> {
         match &self.0 {
-            Aimed::BuiltIn(aim) => Some(aim.kind()),
+            Aimed::BuiltIn(Aim::Exactly(fault)) => Some(fault.clone().into()),
+            Aimed::Own { name, who: Who::These(nodes) } => {
+                Some(AnyFault(Resolved::Own { name: name.clone(), nodes: nodes.clone() }))
+            }
+            _ => None,
+        }
+    }
+
+    /// None for a fault of the user.
+    pub fn built_in(&self) -> Option<&Aim> {
+        match &self.0 {
+            Aimed::BuiltIn(aim) => Some(aim),
             Aimed::Own { .. } => None,
         }
+    }
+
+    /// None for a fault of the user.
+    pub fn kind(&self) -> Option<Kind> {
+        self.built_in().map(Aim::kind)
     }
 
     /// Its name in `--nemesis`.
     pub fn name(&self) -> &str {
         match &self.0 {
             Aimed::BuiltIn(aim) => aim.kind().name(),
-            Aimed::Own { name } => name,
+            Aimed::Own { name, .. } => name,
         }
+    }
+
+    pub(crate) fn follows_leader(&self) -> bool {
+        match &self.0 {
+            Aimed::BuiltIn(aim) => aim.follows_leader(),
+            Aimed::Own { who, .. } => *who == Who::Leader,
+        }
+    }
+}
+
+impl From<Aim> for AnyAim {
+    fn from(aim: Aim) -> AnyAim {
+        AnyAim(Aimed::BuiltIn(aim))
     }
 }
 
@@ -101,7 +164,7 @@ impl fmt::Display for AnyAim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Aimed::BuiltIn(aim) => aim.fmt(f),
-            Aimed::Own { name } => f.write_str(name),
+            Aimed::Own { name, .. } => f.write_str(name),
         }
     }
 }

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use nemesis::{Action, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Targets, Time};
+use nemesis::{
+    Action, AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Time,
+};
 
 /// Databases n1 to n3, a store n4 to n6 without a known leader, and a proxy n7 without faults.
 fn roles() -> Roles {
@@ -16,8 +18,8 @@ fn roles() -> Roles {
 const SEEN: Seen = Seen { leader: Some(NodeId(2)), ops: 0, leader_changes: 0 };
 
 /// All faults of a schedule, while n2 leads.
-fn injected(schedule: Schedule, targets: &Targets) -> Vec<String> {
-    let mut nemesis = Nemesis::with_roles(schedule, roles(), targets, 1, Time::seconds(20));
+fn injected(schedule: AnySchedule) -> Vec<String> {
+    let mut nemesis = Nemesis::playing(schedule, roles(), 1, Time::seconds(20));
     let mut now = Time::default();
     let mut faults = Vec::new();
     loop {
@@ -32,16 +34,16 @@ fn injected(schedule: Schedule, targets: &Targets) -> Vec<String> {
 }
 
 fn of_flag(text: &str) -> Vec<String> {
-    let (names, targets) = Targets::parse(text, &roles()).unwrap();
-    let kinds = Kinds::parse(&names, &Kind::ALL).unwrap();
-    injected(Schedule::draw(1, &kinds, 3, Rhythm::default(), Time::seconds(20)), &targets)
+    let faults = Faults::parse(text, &roles(), &Kind::ALL).unwrap();
+    let mut schedule = AnySchedule::draw(1, &[], &faults.kinds(), 3, Rhythm::default(), Time::seconds(20));
+    faults.aim(&mut schedule.steps);
+    injected(schedule)
 }
 
 fn of_step(fields: &str) -> Result<String, String> {
     let text = format!("[[step]]\nat = '1s'\nlasting = '1s'\n{fields}");
-    let (schedule, targets) =
-        Schedule::parse_with_roles(&text, &roles()).map_err(|error| error.to_string())?;
-    Ok(injected(schedule, &targets).remove(0))
+    let schedule = AnySchedule::parse(&text, &roles()).map_err(|error| error.to_string())?;
+    Ok(injected(schedule).remove(0))
 }
 
 #[test]
@@ -55,6 +57,37 @@ fn targets_of_one_kind_take_turns() {
 }
 
 #[test]
+fn all_roles_take_turns_or_are_hit_at_once() {
+    let turns = of_flag("kill:all-roles");
+    assert!(turns[0] == "kill n2" && turns[1].contains(['4', '5', '6']), "{turns:?}");
+    assert_eq!(of_flag("kill:all-roles.all")[0], "kill n1 n2 n3 n4 n5 n6");
+}
+
+#[test]
+fn fault_without_a_target_notes_the_other_roles() {
+    let note = |text| Faults::parse(text, &roles(), &Kind::ALL).unwrap().note_on_roles(&roles());
+    assert_eq!(
+        note("pause:db,kill").unwrap(),
+        "--nemesis kill leaves out the role store; `kill:all-roles` aims at each role in turn"
+    );
+    assert_eq!((note("kill:db"), note("kill:all-roles"), note("none")), (None, None, None));
+}
+
+#[test]
+fn replay_has_the_times_of_the_run_and_the_same_meaning() {
+    let kills = Schedule::draw(1, &Kinds::of([Kind::Kill]), 3, Rhythm::default(), Time::seconds(20));
+    let mut nemesis = Nemesis::playing(kills.into(), roles(), 1, Time::seconds(20));
+    assert!(matches!(nemesis.next(Time::seconds(2), &SEEN), Action::Inject(_)));
+
+    let text = nemesis.replay_from(Time(1_800_000_001));
+
+    assert!(text.contains("at = \"3.800000001s\"\nuntil = \"8.800000001s\""), "{text}");
+    assert_eq!(AnySchedule::parse(&text, &roles()), AnySchedule::parse(&nemesis.replay(), &roles()));
+    let error = AnySchedule::parse(&text.replace("3.800000001s", "1s"), &roles()).unwrap_err();
+    assert_eq!(error.to_string(), "line 5: 1s is earlier than `begins`, which is 1.800000001s");
+}
+
+#[test]
 fn role_without_a_leader_loses_any_node() {
     let first = of_flag("pause:store").remove(0);
     assert!(["pause n4", "pause n5", "pause n6"].contains(&first.as_str()), "{first}");
@@ -64,6 +97,7 @@ fn role_without_a_leader_loses_any_node() {
 fn steps_name_roles() {
     for (fields, expected) in [
         ("fault = 'kill'\nnodes = 'store'", "kill n4 n5 n6"),
+        ("fault = 'power'\nnodes = 'all-roles'", "power n1 n2 n3 n4 n5 n6"),
         ("fault = 'kill'\nnodes = ['n1', 'store']", "kill n1 n4 n5 n6"),
         ("fault = 'partition'\nnodes = 'store.all'", "partition n4 n5 n6 | n1 n2 n3 (hold)"),
         ("fault = 'partition'\nblocks = [['proxy'], ['db']]", "partition n7 | n1 n2 n3 (hold)"),
@@ -81,6 +115,7 @@ fn wrong_target_is_refused_with_its_line() {
     for (nodes, expected) in [
         ("cache.one", "line 5: unknown role `cache`; known: db, store, proxy"),
         ("store.leader", "line 5: the leader of `store` is not known"),
+        ("all-roles.leader", "line 5: `all-roles` has no leader"),
         ("db.half", "line 5: unknown nodes `db.half`"),
         ("proxy.one", "line 5: the role `proxy` does not allow the fault `kill`"),
         ("db->store", "line 5: `kill` acts on nodes"),

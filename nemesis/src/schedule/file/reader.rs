@@ -16,7 +16,6 @@ use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge, Sever};
 use crate::ids::{Link, NodeId, Nodes};
-use crate::released::STAND_IN;
 use crate::roles::{OwnFault, Roles, Target};
 
 /// A role, or a list of names.
@@ -155,11 +154,11 @@ impl Reader<'_> {
     fn shape(&self, field: &Spanned<String>) -> Result<Shape, BadSchedule> {
         let text = field.get_ref();
         let (role, name) = match text.split_once('.') {
-            Some((role, name)) => (self.roles.get(role), name),
+            Some((role, name)) => (self.roles.get_or_all(role, Some(Kind::Partition)), name),
             None => (None, text.as_str()),
         };
         let shape = self.read::<Shape>(&Spanned::new(field.span(), name.to_owned()))?;
-        let role = role.unwrap_or(self.roles.role_for(Kind::Partition, None));
+        let role = role.unwrap_or_else(|| self.roles.role_for(Some(Kind::Partition), None));
         // The only node of a role can still be cut off from the other roles.
         let there = role.nodes().len().max(self.nodes.len().min(2));
         let least = shape.least();
@@ -221,9 +220,11 @@ impl Reader<'_> {
 
     /// The nodes that a fault is aimed at.
     pub(super) fn who(&self, spanned: &Spanned<Entry>, kind: Kind) -> Result<Who, BadSchedule> {
-        let Some(field) = &spanned.get_ref().nodes else {
-            return Err(self.missing(spanned, kind, "nodes"));
-        };
+        let field = spanned.get_ref().nodes.as_ref().ok_or_else(|| self.missing(spanned, kind, "nodes"))?;
+        self.who_of(field)
+    }
+
+    fn who_of(&self, field: &Spanned<RoleOrList>) -> Result<Who, BadSchedule> {
         match field.get_ref() {
             RoleOrList::List(names) if names.is_empty() => {
                 Err(self.error(&field.span(), "the list of nodes is empty"))
@@ -267,12 +268,12 @@ impl Reader<'_> {
         let RoleOrList::Role(name) = field.get_ref() else { return Ok(None) };
         if self.is_target(name) {
             // A role by itself means all of its nodes, as it does in a list.
-            let is_role = self.roles.get(name).is_some();
+            let is_role = self.roles.is_role(name);
             let name = if is_role { format!("{name}.all") } else { name.clone() };
             return self.parse_target(&name, kind, &field.span());
         }
         if kind == Kind::Partition && nodes.is_some() {
-            let name = format!("{}.{name}", self.roles.role_for(kind, None).name());
+            let name = format!("{}.{name}", self.roles.role_for(Some(kind), None).name());
             return self.parse_target(&name, kind, &field.span());
         }
         Ok(None)
@@ -281,21 +282,19 @@ impl Reader<'_> {
     /// The target of a step with a fault of the user.
     pub(super) fn own_target(&self, entry: &Spanned<Entry>, fault: &OwnFault) -> Result<Target, BadSchedule> {
         self.check_fields(entry, &fault.name, &[Field::Nodes])?;
-        let Some(field) = &entry.get_ref().nodes else { return Ok(Target::Own(fault.clone())) };
+        let Some(field) = &entry.get_ref().nodes else { return Ok(fault.target()) };
         let name = match field.get_ref() {
-            RoleOrList::List(_) => {
-                return Ok(Target::Own(OwnFault { who: self.who(entry, STAND_IN)?, ..fault.clone() }));
-            }
-            RoleOrList::Role(name) if self.roles.get(name).is_some() => format!("{name}.all"),
+            RoleOrList::List(_) => return Ok(Target::Role(fault.role.clone(), Some(self.who_of(field)?))),
+            RoleOrList::Role(name) if self.roles.is_role(name) => format!("{name}.all"),
             RoleOrList::Role(name) => name.clone(),
         };
         let aimed = fault.aimed_at(&name, self.roles);
-        aimed.map(Target::Own).map_err(|error| self.error(&field.span(), error.to_string()))
+        aimed.map(|aimed| aimed.target()).map_err(|error| self.error(&field.span(), error.to_string()))
     }
 
     /// Whether this names a role of the cluster, and not only "leader", "all" or the like.
     fn is_target(&self, name: &str) -> bool {
-        name.contains(['.', '→']) || name.contains("->") || self.roles.get(name).is_some()
+        name.contains(['.', '→']) || name.contains("->") || self.roles.is_role(name)
     }
 
     fn parse_target(

@@ -2,43 +2,51 @@
 
 use std::fmt::Write as _;
 
-use crate::aim::Aim;
+use crate::aim::{Aim, Who};
 use crate::fault::{Fault, Grudge, Harm, LinkConditions, Sever, Skew};
-use crate::schedule::moment::Moment;
+use crate::ids::Time;
+use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::random::RandomFaults;
-use crate::schedule::{End, Schedule, Start, Step};
-
-/// What is written about a step beside its own fields.
-#[derive(Clone, Default)]
-pub(crate) struct Note<'a> {
-    pub(crate) comment: Option<String>,
-    pub(crate) moment: Option<&'a Moment>,
-    /// The name of the user's fault that the step stands for.
-    pub(crate) own: Option<&'a str>,
-}
+use crate::schedule::turn::Aimed;
+use crate::schedule::{End, Schedule, Start};
 
 impl Schedule {
     /// Writes the schedule as TOML, which [`Schedule::parse`] reads back unchanged.
     pub fn to_toml(&self) -> String {
-        self.to_toml_noted(&[])
+        AnySchedule::from(self.clone()).into_toml(Time::default(), &[])
     }
+}
 
-    /// The same, with a note for some of the steps.
-    pub(crate) fn to_toml_noted(&self, notes: &[Note<'_>]) -> String {
+impl AnySchedule {
+    /// Writes the schedule, without roles, on a clock by which it `begins` at that time. Steps can have a comment.
+    pub(crate) fn into_toml(mut self, begins: Time, comments: &[Option<String>]) -> String {
+        self.convert_times(|time| Time(time.0.saturating_add(begins.0)));
         let mut text = String::from("# The faults of a run. To repeat them: harness run --schedule FILE\n");
         let mut line = |line: String| text.write_str(&(line + "\n")).expect("writing to a string succeeds");
+        if begins != Time::default() {
+            line(format!(
+                "begins = \"{begins}\" # when the clients were ready; all times are those of the history"
+            ));
+        }
         if let Some(until) = self.until {
             line(format!("until = \"{until}\""));
         }
         if let Some(random) = &self.random {
             line(section(random));
         }
-        let notes = notes.iter().cloned().chain(std::iter::repeat(Note::default()));
-        for (step, Note { comment, moment, own }) in self.steps.iter().zip(notes) {
-            let (timing, kind) = (timing(step), own.unwrap_or(step.aim.kind().name()));
-            let note = comment.map_or_else(String::new, |comment| format!(" # {comment}"));
-            let on = moment.map_or_else(String::new, |moment| format!("\non = {}", moment.to_toml()));
-            line(format!("\n[[step]]{note}\n{timing}{on}\nfault = \"{kind}\"\n{}", fields(&step.aim)));
+        for (step, comment) in self.steps.iter().zip(comments.iter().chain(std::iter::repeat(&None))) {
+            let comment = comment.as_ref().map_or_else(String::new, |comment| format!(" # {comment}"));
+            let on = step
+                .moment
+                .as_ref()
+                .map_or_else(String::new, |moment| format!("\non = {}", moment.to_toml()));
+            let fields = match &step.aim.0 {
+                Aimed::BuiltIn(aim) => fields(aim),
+                Aimed::Own { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
+                Aimed::Own { who, .. } => format!("nodes = \"{who}\""),
+            };
+            let (timing, name) = (timing(step), step.aim.name());
+            line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}"));
         }
         text
     }
@@ -60,7 +68,7 @@ fn section(RandomFaults { kinds, weights, day, night }: &RandomFaults) -> String
     text
 }
 
-fn timing(step: &Step) -> String {
+fn timing(step: &AnyStep) -> String {
     let start = match step.start {
         Start::At(at) => format!("at = \"{at}\""),
         Start::After(ops) => format!("after = {ops}"),

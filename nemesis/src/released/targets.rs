@@ -1,0 +1,161 @@
+//! Converts between the open types and a [`Schedule`] or [`Kinds`] with [`Targets`] beside it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use itertools::Itertools as _;
+
+use super::{STAND_IN, released_step};
+use crate::aim::{Aim, Who};
+use crate::fault::kind::{Kind, Kinds};
+use crate::ids::Link;
+use crate::request::Faults;
+use crate::roles::{BadTarget, Roles, Scope};
+use crate::schedule::any::{AnySchedule, AnyStep};
+use crate::schedule::file::BadSchedule;
+use crate::schedule::moment::Moment;
+use crate::schedule::turn::AnyAim;
+use crate::schedule::{Schedule, Step};
+
+/// What a [`Schedule`] or [`Kinds`] cannot hold: roles, moments, and the names of the user's faults.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Targets {
+    /// By the index of the step, each with the name of the user's fault that the step stands for.
+    scopes: BTreeMap<usize, (Scope, Option<String>)>,
+    moments: BTreeMap<usize, Moment>,
+    /// Only its targets count.
+    list: Faults,
+}
+
+impl Targets {
+    pub fn parse(text: &str, roles: &Roles) -> Result<(String, Targets), BadTarget> {
+        let (built_in, list) = Faults::parse_targets(text, roles)?;
+        Ok((built_in, Targets { list, ..Targets::default() }))
+    }
+
+    pub fn moments(&self) -> impl Iterator<Item = &Moment> {
+        self.moments.values()
+    }
+
+    pub fn set_moment(&mut self, step: usize, moment: Moment) {
+        self.moments.insert(step, moment);
+    }
+
+    /// All faults of the user share the turns of the stand-in.
+    pub fn rounds(&self) -> u32 {
+        let own = u32::try_from(self.own_turns().count()).unwrap_or(u32::MAX);
+        self.list.rounds().max(own)
+    }
+
+    pub fn names_clients(&self) -> bool {
+        self.list.names_clients()
+    }
+
+    pub fn links(&self, kind: Kind) -> Option<BTreeSet<Link>> {
+        self.list.links(kind)
+    }
+
+    pub fn with_own_faults(&self, kinds: &Kinds) -> Kinds {
+        let stand_in = self.own_names().next().map(|_| STAND_IN);
+        Kinds::of(stand_in.into_iter().chain(kinds.as_slice().iter().copied()))
+    }
+
+    pub fn split(&self, kinds: &Kinds) -> (Kinds, Vec<&str>) {
+        let has_stand_in = kinds.as_slice().contains(&STAND_IN);
+        let own = self.own_names().filter(|_| has_stand_in).collect_vec();
+        let built_in = kinds.as_slice().iter().copied().filter(|kind| *kind != STAND_IN || own.is_empty());
+        (Kinds::of(built_in), own)
+    }
+
+    pub fn names(&self, kinds: &Kinds) -> String {
+        let (built_in, own) = self.split(kinds);
+        if own.is_empty() {
+            return built_in.to_string();
+        }
+        own.into_iter().chain(built_in.as_slice().iter().map(|kind| kind.name())).join(",")
+    }
+
+    /// The faults that these targets describe together with the fields of a released plan.
+    pub fn faults_with(&self, kinds: &Kinds, schedule: Option<&Schedule>) -> Faults {
+        let mut faults = self.list.clone();
+        if let Some(Schedule { steps, random, until }) = schedule.cloned() {
+            faults.schedule = Some(AnySchedule { steps: self.open_steps(steps), random, until });
+        } else {
+            faults.kinds = self.split(kinds).0;
+        }
+        let requested = schedule.map_or_else(|| kinds.clone(), Schedule::kinds);
+        faults.entries.retain(|entry| !entry.is_own || requested.as_slice().contains(&STAND_IN));
+        faults
+    }
+
+    /// The steps with their roles and moments, and with the faults that the stand-ins stand for.
+    pub(super) fn open_steps(&self, steps: Vec<Step>) -> Vec<AnyStep> {
+        let own_turns = self.own_turns().collect_vec();
+        let mut own_turns = own_turns.into_iter().cycle();
+        let mut open = Vec::new();
+        for (index, step) in steps.into_iter().enumerate() {
+            let (scope, listed) = self.scopes.get(&index).cloned().unzip();
+            let drawn = if step.aim.kind() == STAND_IN { own_turns.next() } else { None };
+            let own = drawn.or(listed.as_ref().and_then(Option::as_deref));
+            let aim = match (own, &step.aim) {
+                (Some(name), Aim::Harm { who, .. }) => AnyAim::own(name, who.clone()),
+                (Some(name), Aim::Exactly(fault)) => AnyAim::own(name, Who::These(fault.nodes())),
+                _ => step.aim.clone().into(),
+            };
+            open.push(AnyStep { aim, scope, moment: self.moments.get(&index).cloned(), ..step.into() });
+        }
+        self.list.aim(&mut open);
+        open
+    }
+
+    fn own_turns(&self) -> impl Iterator<Item = &str> {
+        self.list.entries.iter().filter(|entry| entry.is_own).map(|entry| entry.name.as_str())
+    }
+
+    fn own_names(&self) -> impl Iterator<Item = &str> {
+        let listed = self.scopes.values().filter_map(|(_, own)| own.as_deref());
+        self.own_turns().chain(listed).unique()
+    }
+}
+
+impl fmt::Display for Targets {
+    /// What tells two of them apart; empty if no fault names a role or a moment.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scopes =
+            self.scopes.iter().map(|(index, (Scope { role, isolated }, own))| match (own, isolated) {
+                (Some(name), _) => format!("step {}: {name}:{role}", index + 1),
+                (None, Some(who)) => format!("step {}: {role}.{who}", index + 1),
+                (None, None) => format!("step {}: {role}", index + 1),
+            });
+        let moments = self.moments.iter().map(|(index, moment)| format!("step {}: {moment}", index + 1));
+        write!(f, "{}", self.list.text.iter().cloned().chain(scopes).chain(moments).format(", "))
+    }
+}
+
+fn split(schedule: &AnySchedule) -> (Schedule, Targets) {
+    let mut targets = Targets::default();
+    for (index, step) in schedule.steps.iter().enumerate() {
+        let own = step.aim.kind().is_none().then(|| step.aim.name().to_owned());
+        targets.scopes.extend(step.scope.clone().map(|scope| (index, (scope, own))));
+        targets.moments.extend(step.moment.clone().map(|moment| (index, moment)));
+    }
+    let steps = schedule.steps.iter().map(released_step).collect();
+    (Schedule { steps, random: schedule.random.clone(), until: schedule.until }, targets)
+}
+
+#[doc(hidden)]
+impl Schedule {
+    pub fn parse_with_roles(text: &str, roles: &Roles) -> Result<(Schedule, Targets), BadSchedule> {
+        Ok(split(&AnySchedule::parse(text, roles)?))
+    }
+}
+
+impl Faults {
+    /// What tells two requests for the same faults apart. The parts of a series that earlier releases have stored hold a
+    /// checksum of this text, so it has their form.
+    pub fn fingerprint(&self) -> String {
+        let Some(schedule) = &self.schedule else { return self.text.clone().unwrap_or_default() };
+        let (schedule, targets) = split(schedule);
+        format!("{}{targets}", schedule.to_toml())
+    }
+}

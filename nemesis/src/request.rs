@@ -1,0 +1,267 @@
+//! The faults that a user requests for a run: a list such as `switchover,kill:etcd.majority`, or a schedule.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use itertools::Itertools as _;
+
+use crate::aim::Aim;
+use crate::fault::Fault;
+use crate::fault::kind::{Kind, Kinds, UnknownFault};
+use crate::ids::{Link, NodeId, Nodes};
+use crate::roles::{BadTarget, Role, Roles, Target};
+use crate::schedule::any::{AnySchedule, AnyStep};
+use crate::schedule::moment::Moment;
+
+/// The requested faults of a run.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Faults {
+    /// The built-in kinds that are drawn.
+    pub(crate) kinds: Kinds,
+    /// The entries of the list. Those of one fault take turns.
+    pub(crate) entries: Vec<Entry>,
+    /// The list as it was written, if it names a target or a fault of the user.
+    pub(crate) text: Option<String>,
+    /// Replaces the drawn faults.
+    pub(crate) schedule: Option<AnySchedule>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Entry {
+    pub(crate) name: String,
+    pub(crate) is_own: bool,
+    /// A fault of the user always has one.
+    pub(crate) target: Option<Target>,
+}
+
+/// Why a list of faults is invalid.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BadFaults {
+    /// It names a fault that is unknown or not supported.
+    #[error(transparent)]
+    Fault(#[from] UnknownFault),
+    /// It names a target that does not fit.
+    #[error(transparent)]
+    Target(#[from] BadTarget),
+}
+
+impl From<AnySchedule> for Faults {
+    fn from(schedule: AnySchedule) -> Faults {
+        Faults { schedule: Some(schedule), ..Faults::default() }
+    }
+}
+
+impl From<Kinds> for Faults {
+    fn from(kinds: Kinds) -> Faults {
+        Faults { kinds, ..Faults::default() }
+    }
+}
+
+impl Faults {
+    /// Parses a list such as `partition,kill:etcd.majority`. `all` means the `supported` kinds that are
+    /// [fair](Kind::is_fair), and the faults of the user.
+    pub fn parse(text: &str, roles: &Roles, supported: &[Kind]) -> Result<Faults, BadFaults> {
+        let (built_in, faults) = Faults::parse_targets(text, roles)?;
+        Ok(Faults { kinds: Kinds::parse(&built_in, supported)?, ..faults })
+    }
+
+    /// Parses the targets and the faults of the user. Returns the rest of the list first.
+    pub(crate) fn parse_targets(text: &str, roles: &Roles) -> Result<(String, Faults), BadTarget> {
+        let mut built_in = Vec::new();
+        let mut entries = Vec::new();
+        for item in text.split(',') {
+            let (written, target) =
+                item.split_once(':').map_or((item, None), |(name, target)| (name, Some(target.trim())));
+            let name = written.trim();
+            if let Some(fault) = roles.own_fault(name) {
+                for target in turns(target, None, roles) {
+                    let aimed = target.map_or(Ok(fault.clone()), |target| fault.aimed_at(target, roles))?;
+                    entries.push(Entry { name: name.to_owned(), is_own: true, target: Some(aimed.target()) });
+                }
+                continue;
+            }
+            built_in.push(written);
+            if target.is_some() && ["all", "none"].contains(&name) {
+                return Err(BadTarget(format!("`{item}`: only a single fault can have a target")));
+            }
+            // The parser of kinds has the message for an unknown name.
+            let Ok(kind) = name.parse::<Kind>() else { continue };
+            for target in turns(target, Some(kind), roles) {
+                let target = target.map(|target| Target::parse(target, kind, roles)).transpose()?;
+                entries.push(Entry { name: kind.name().to_owned(), is_own: false, target });
+            }
+        }
+        if text.trim() == "all" {
+            for fault in &roles.own {
+                entries.push(Entry { name: fault.name.clone(), is_own: true, target: Some(fault.target()) });
+            }
+        }
+        if built_in.is_empty() {
+            built_in.push("none");
+        }
+
+        // A list without any target needs no entries.
+        entries.dedup();
+        if entries.iter().all(|entry| entry.target.is_none()) {
+            return Ok((built_in.join(","), Faults::default()));
+        }
+        Ok((built_in.join(","), Faults { entries, text: Some(text.to_owned()), ..Faults::default() }))
+    }
+
+    /// Removes and returns the drawn kinds that can have no effect on this many nodes.
+    pub fn leave_out_for(&mut self, nodes: usize) -> Kinds {
+        let (kept, left_out) = std::mem::take(&mut self.kinds).on(nodes);
+        self.kinds = kept;
+        left_out
+    }
+
+    /// The schedule, if the user has given one.
+    pub fn schedule(&self) -> Option<&AnySchedule> {
+        self.schedule.as_ref()
+    }
+
+    /// The built-in kinds.
+    pub fn kinds(&self) -> Kinds {
+        let Some(schedule) = &self.schedule else { return self.kinds.clone() };
+        let drawn = schedule.random.iter().flat_map(|random| random.kinds.as_slice().iter().copied());
+        Kinds::of(schedule.aims().map(Aim::kind).chain(drawn))
+    }
+
+    /// The names of the user's faults.
+    pub fn own(&self) -> Vec<&str> {
+        let drawn = self.entries.iter().filter(|entry| entry.is_own).map(|entry| entry.name.as_str());
+        let listed = self.steps().filter(|step| step.aim.kind().is_none()).map(|step| step.aim.name());
+        drawn.chain(listed).unique().collect()
+    }
+
+    /// Whether there is no fault.
+    pub fn is_empty(&self) -> bool {
+        self.kinds().is_empty() && self.own().is_empty()
+    }
+
+    /// Whether there are faults, and they alternate with calm phases in a [rhythm](crate::Rhythm).
+    pub fn are_drawn(&self) -> bool {
+        self.schedule.is_none() && !self.is_empty()
+    }
+
+    /// The moments that steps wait for.
+    pub fn moments(&self) -> impl Iterator<Item = &Moment> {
+        self.steps().filter_map(|step| step.moment.as_ref())
+    }
+
+    /// How often each fault must come until all of its targets had their turn.
+    pub fn rounds(&self) -> u32 {
+        let most = self.entries.iter().counts_by(|entry| &entry.name).into_values().max().unwrap_or(1);
+        u32::try_from(most).unwrap_or(u32::MAX)
+    }
+
+    /// Whether a fault is aimed at a link of the [clients](NodeId::CLIENTS).
+    pub fn names_clients(&self) -> bool {
+        let is_drawn = self.entries.iter().any(|entry| match &entry.target {
+            Some(Target::Links(links)) => links.iter().any(|link| link.has_clients()),
+            _ => false,
+        });
+        is_drawn || self.exact_faults().any(|fault| fault.nodes().contains(&NodeId::CLIENTS))
+    }
+
+    /// All links that faults of this kind act on. None if some are chosen during the run.
+    pub fn links(&self, kind: Kind) -> Option<BTreeSet<Link>> {
+        let mut all = BTreeSet::new();
+        let Some(schedule) = &self.schedule else {
+            for entry in self.entries_of(kind.name()) {
+                let Some(Target::Links(links)) = &entry.target else { return None };
+                all.extend(links);
+            }
+            return (!all.is_empty()).then_some(all);
+        };
+        if schedule.random.as_ref().is_some_and(|random| random.kinds.as_slice().contains(&kind)) {
+            return None;
+        }
+        for aim in schedule.aims().filter(|aim| aim.kind() == kind) {
+            match aim {
+                Aim::Exactly(Fault::Partition { grudge, .. }) => all.extend(grudge.links()),
+                Aim::Exactly(Fault::Packets { links, .. }) => all.extend(links),
+                _ => return None,
+            }
+        }
+        Some(all)
+    }
+
+    /// The nodes that a schedule lists for faults of this kind, or for any moment.
+    pub fn named_nodes(&self, kind: Kind) -> Nodes {
+        let listed = self.exact_faults().filter(|fault| fault.kind() == kind).flat_map(Fault::nodes);
+        listed.chain(self.moments().filter_map(|moment| moment.node)).collect()
+    }
+
+    /// Aims each step at the target of its fault whose turn it is.
+    pub fn aim(&self, steps: &mut [AnyStep]) {
+        let mut turns: BTreeMap<String, usize> = BTreeMap::new();
+        for step in steps {
+            let turn = turns.entry(step.aim.name().to_owned()).or_default();
+            let entries = self.entries_of(step.aim.name()).collect_vec();
+            let entry = turn.checked_rem(entries.len()).map(|index| entries[index]);
+            *turn += 1;
+            if let Some(target) = entry.and_then(|entry| entry.target.as_ref()) {
+                target.apply(step);
+            }
+        }
+    }
+
+    /// A note about the drawn faults without a target that other roles allow, too: they never reach those roles.
+    pub fn note_on_roles(&self, roles: &Roles) -> Option<String> {
+        let is_plain = |kind: &&Kind| self.entries_of(kind.name()).all(|entry| entry.target.is_none());
+        let mut kinds = Vec::new();
+        let mut left_out = Vec::new();
+        for kind in self.kinds.as_slice().iter().filter(is_plain) {
+            let hit = roles.role_for(Some(*kind), None);
+            for role in roles.as_slice().iter().filter(|role| role.allows(*kind) && **role != *hit) {
+                kinds.push(*kind);
+                left_out.push(role.name());
+            }
+        }
+        let first = *kinds.first()?;
+        let left_out = left_out.into_iter().unique().collect_vec();
+        let noun = if left_out.len() == 1 { "role" } else { "roles" };
+        Some(format!(
+            "--nemesis {} leaves out the {noun} {}; `{first}:{}` aims at each role in turn",
+            Kinds::of(kinds),
+            left_out.join(", "),
+            Roles::ALL
+        ))
+    }
+
+    fn entries_of(&self, name: &str) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(move |entry| entry.name == name)
+    }
+
+    fn steps(&self) -> impl Iterator<Item = &AnyStep> {
+        self.schedule.iter().flat_map(|schedule| &schedule.steps)
+    }
+
+    fn exact_faults(&self) -> impl Iterator<Item = &Fault> {
+        self.steps().filter_map(|step| match step.aim.built_in()? {
+            Aim::Exactly(fault) => Some(fault),
+            _ => None,
+        })
+    }
+}
+
+/// The targets that take turns for one entry of a list: for all roles, each that allows the fault.
+fn turns<'a>(target: Option<&'a str>, kind: Option<Kind>, roles: &'a Roles) -> Vec<Option<&'a str>> {
+    let each = roles.that_allow(kind).map(Role::name).map(Some).collect_vec();
+    let means_each = target == Some(Roles::ALL) && roles.get(Roles::ALL).is_none();
+    if means_each && !each.is_empty() { each } else { vec![target] }
+}
+
+impl fmt::Display for Faults {
+    /// Their names without targets, such as `switchover,kill`, or `none`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (own, kinds) = (self.own(), self.kinds());
+        if own.is_empty() {
+            return kinds.fmt(f);
+        }
+        let built_in = kinds.as_slice().iter().map(|kind| kind.name());
+        write!(f, "{}", own.into_iter().chain(built_in).format(","))
+    }
+}

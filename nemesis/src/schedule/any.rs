@@ -1,0 +1,174 @@
+//! Schedules as they are read, drawn and played: with roles, moments and the faults of users.
+//!
+//! A [`Schedule`] has none of these, which is enough for the simulator. It converts into an [`AnySchedule`].
+
+use rand::SeedableRng as _;
+use rand::seq::SliceRandom as _;
+use rand_chacha::ChaCha8Rng;
+
+use crate::aim::{Aim, Who};
+use crate::fault::kind::{Kind, Kinds};
+use crate::ids::Time;
+use crate::roles::Scope;
+use crate::schedule::moment::Moment;
+use crate::schedule::random::RandomFaults;
+use crate::schedule::turn::{Aimed, AnyAim};
+use crate::schedule::{End, Rhythm, Schedule, Start, Step, aim_at_packets, known_end, last_heal};
+use crate::span::Wait;
+
+/// A planned fault of any sort.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct AnyStep {
+    /// What starts it.
+    pub start: Start,
+    /// The time between two starts, if it repeats.
+    pub every: Option<Wait>,
+    /// What ends it.
+    pub end: End,
+    /// What is broken.
+    pub aim: AnyAim,
+    /// What it waits for when it is due.
+    pub moment: Option<Moment>,
+    /// None for the role that its fault goes to by default.
+    pub(crate) scope: Option<Scope>,
+}
+
+impl AnyStep {
+    /// A single fault in the default role.
+    pub fn once(start: Start, end: End, aim: impl Into<AnyAim>) -> AnyStep {
+        AnyStep { start, every: None, end, aim: aim.into(), moment: None, scope: None }
+    }
+
+    /// When it ends, if that is known in advance.
+    pub fn until(&self) -> Option<Time> {
+        known_end(self.start, self.every, self.end)
+    }
+}
+
+impl From<Step> for AnyStep {
+    fn from(Step { start, every, end, aim }: Step) -> AnyStep {
+        AnyStep { every, ..AnyStep::once(start, end, aim) }
+    }
+}
+
+/// Planned faults of any sort: listed ones, and random ones.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct AnySchedule {
+    /// The listed faults, in the order of the list.
+    pub steps: Vec<AnyStep>,
+    /// Random faults, drawn when the schedule is played.
+    pub random: Option<RandomFaults>,
+    /// When the schedule ends: nothing repeats or is drawn after it, and faults without another end are healed.
+    pub until: Option<Time>,
+}
+
+impl From<Vec<AnyStep>> for AnySchedule {
+    fn from(steps: Vec<AnyStep>) -> AnySchedule {
+        AnySchedule { steps, ..AnySchedule::default() }
+    }
+}
+
+impl From<Schedule> for AnySchedule {
+    fn from(Schedule { steps, random, until }: Schedule) -> AnySchedule {
+        AnySchedule { steps: steps.into_iter().map(AnyStep::from).collect(), random, until }
+    }
+}
+
+impl AnySchedule {
+    /// Draws a schedule for this many nodes that ends by `limit`, with the user's faults named `own` and the built-in
+    /// `kinds`. Deterministic. A last fault that would be shorter than the others is omitted, since its effect would
+    /// depend on the limit.
+    pub fn draw(
+        seed: u64,
+        own: &[&str],
+        kinds: &Kinds,
+        nodes: usize,
+        rhythm: Rhythm,
+        limit: Time,
+    ) -> AnySchedule {
+        // Each fault comes once in a round. The first round has the most telling forms, in the requested order.
+        let own = own.iter().map(|name| AnyAim::own(name, Who::Leader));
+        let built_in = kinds.as_slice().iter().map(|kind| match kind {
+            Kind::Packets => Aim::telling_on_connections().into(),
+            kind => Aim::telling(*kind).into(),
+        });
+        let telling: Vec<AnyAim> = own.chain(built_in).collect();
+        if telling.is_empty() || rhythm.on.is_zero() {
+            return AnySchedule::default();
+        }
+        let mut round: Vec<AnyAim> = telling.iter().rev().cloned().collect();
+
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut steps = Vec::new();
+        let mut at = Time::default().after(rhythm.calm);
+        while at.after(rhythm.on) <= limit {
+            if round.is_empty() {
+                round.clone_from(&telling);
+                round.shuffle(&mut rng);
+                for aim in round.iter_mut().filter_map(built_in_mut) {
+                    *aim = match aim.kind() {
+                        Kind::Packets => Aim::random_on_connections(&mut rng),
+                        kind => Aim::random(kind, nodes, &mut rng),
+                    };
+                }
+            }
+            let aim = round.pop().expect("a round was just filled, and some fault was asked for");
+            let until = at.after(rhythm.on);
+            steps.push(AnyStep::once(Start::At(at), End::Until(until), aim));
+            at = until.after(rhythm.off);
+        }
+        steps.into()
+    }
+
+    /// The aims of its listed built-in faults.
+    pub fn aims(&self) -> impl Iterator<Item = &Aim> {
+        self.steps.iter().filter_map(|step| step.aim.built_in())
+    }
+
+    /// The same, to change them.
+    pub fn aims_mut(&mut self) -> impl Iterator<Item = &mut Aim> {
+        self.steps.iter_mut().filter_map(|step| built_in_mut(&mut step.aim))
+    }
+
+    /// As [`Schedule::on_packets`].
+    #[must_use]
+    pub fn on_packets(mut self, seed: u64) -> AnySchedule {
+        aim_at_packets(self.aims_mut(), seed);
+        self
+    }
+
+    /// When the last fault is healed, if that is known in advance.
+    pub fn last(&self) -> Option<Time> {
+        last_heal(self.until, self.random.as_ref(), self.steps.iter().map(AnyStep::until))
+    }
+
+    /// Its built-in faults, without roles and moments.
+    pub fn built_in(&self) -> Schedule {
+        let steps = self.steps.iter().filter_map(|AnyStep { start, every, end, aim, .. }| {
+            Some(Step { start: *start, every: *every, end: *end, aim: aim.built_in()?.clone() })
+        });
+        Schedule { steps: steps.collect(), random: self.random.clone(), until: self.until }
+    }
+
+    /// Moves all its times to another clock.
+    pub(crate) fn convert_times(&mut self, convert: impl Fn(Time) -> Time) {
+        self.until = self.until.map(&convert);
+        for step in &mut self.steps {
+            if let Start::At(at) = &mut step.start {
+                *at = convert(*at);
+            }
+            if let End::Until(until) = &mut step.end {
+                *until = convert(*until);
+            }
+        }
+    }
+}
+
+fn built_in_mut(aim: &mut AnyAim) -> Option<&mut Aim> {
+    match &mut aim.0 {
+        Aimed::BuiltIn(aim) => Some(aim),
+        Aimed::Own { .. } => None,
+    }
+}
