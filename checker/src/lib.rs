@@ -14,7 +14,7 @@
 //! - `linearizable`: the checker for everything that has a model.
 //! - `engine`: how an order is found. `rules` decide without a search where a data type allows it; `frontier`
 //!   is the general search, `wgl` the plain one that the others are tested against.
-//! - `evidence`: verifying orders, reducing contradictions to few ops, and describing and drawing them.
+//! - `evidence`: verifying orders, reducing contradictions to few ops, and naming, describing and drawing them.
 //! - `testing`: generated histories, brute force, and deliberate bugs of the checkers.
 //!
 //! Not here: reading history files (crate `history`) and generating load (crate `workload`).
@@ -26,6 +26,7 @@ mod evidence;
 mod interface;
 mod linearizable;
 mod models;
+mod released;
 mod span;
 mod testing;
 mod verdict;
@@ -33,6 +34,7 @@ mod verdict;
 pub use assessment::{Assessment, Fates};
 pub use engine::setup::{Choice, Reductions, Setup};
 pub use evidence::certificate::{NotALinearization, verify_linearization};
+pub use evidence::diagnosis::{Diagnosis, Leadership};
 pub use evidence::explain::{Explanation, Refuted};
 pub use evidence::shrink::Contradiction;
 pub use evidence::writes::Writes;

@@ -141,13 +141,6 @@ pub struct Witness {
 }
 
 impl Witness {
-    /// The name that the sentence gives to this op, if it has several with names: such as `T1`.
-    pub fn name_of(&self, op: &WitnessOp) -> Option<&str> {
-        let line = format!(" (index {})", op.completed.unwrap_or(op.invoked));
-        let (before, _) = self.sentence.split_once(&line)?;
-        before.rsplit(' ').next().filter(|name| op.f == "txn" && name.starts_with('T'))
-    }
-
     /// What the contradiction does not depend on, as the end of a sentence; empty if there is nothing else.
     pub fn irrelevant(&self) -> String {
         let key = self.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));

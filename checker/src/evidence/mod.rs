@@ -1,6 +1,7 @@
 //! What a verdict rests on: orders that can be verified, and the few ops that contradict each other.
 
 pub(crate) mod certificate;
+pub(crate) mod diagnosis;
 pub mod draw;
 pub(crate) mod explain;
 pub(crate) mod explain_states;

@@ -12,11 +12,13 @@ use rustc_hash::FxHashSet;
 use serde::Serialize;
 
 use crate::assessment::Fates;
+use crate::evidence::diagnosis::{Diagnosis, Leadership, Period};
 use crate::evidence::draw::bands::{Fault, faults};
 use crate::evidence::draw::charts::{length, start};
 use crate::evidence::draw::cycle;
 use crate::evidence::draw::impact::{Holds, Loss, Outage};
 use crate::evidence::draw::run::RunSummary;
+use crate::evidence::draw::text::abridged;
 use crate::evidence::draw::words::{counted, duration, escaped, grouped};
 use crate::verdict::Witness;
 
@@ -31,8 +33,9 @@ pub(super) struct Answers<'a> {
     /// The verdict on the run.
     word: &'a str,
     witness: Option<&'a Witness>,
-    /// When the first op began; `None` for a history without times.
-    start: Option<u64>,
+    /// The time that is shown as 0; `None` for a history without times.
+    pub(super) start: Option<u64>,
+    pub(super) diagnosis: Diagnosis,
     pub(super) loss: Loss,
     pub(super) outage: Option<Outage>,
     pub(super) holds: Holds,
@@ -65,8 +68,10 @@ impl<'a> Answers<'a> {
         witness: Option<&'a Witness>,
         run: &RunSummary,
         fates: Option<&Fates>,
+        leadership: Option<&Leadership>,
     ) -> Answers<'a> {
-        let start = length(history).map(|_| start(history));
+        let start = length(history).map(|_| if leadership.is_some() { 0 } else { start(history) });
+        let diagnosis = witness.map(|witness| Diagnosis::of(history, witness, fates, leadership));
         let leaders = run.leaders.iter().filter_map(|change| {
             let time = Duration::try_from_secs_f64(change.seconds).ok()?.as_nanos().try_into().ok()?;
             Some(NewLeader { time, node: change.leader.clone() })
@@ -79,6 +84,7 @@ impl<'a> Answers<'a> {
             word,
             witness,
             start,
+            diagnosis: diagnosis.unwrap_or_default(),
             loss: Loss::assessed(history, word == "invalid", fates),
             outage: start.and_then(|_| Outage::longest(history)),
             holds: Holds::of(history),
@@ -102,9 +108,10 @@ impl<'a> Answers<'a> {
             ("invalid", _) if self.is_held_twice() => {
                 "Two clients held the same lock at the same time".to_owned()
             }
-            ("invalid", _) if self.witness.is_some() => {
-                "Clients got answers that cannot be explained".to_owned()
-            }
+            ("invalid", _) if self.witness.is_some() => match self.diagnosis.anomaly() {
+                Some(name) => format!("Anomaly: {name}"),
+                None => "Clients got answers that cannot be explained".to_owned(),
+            },
             ("invalid", _) => "The run found a violation".to_owned(),
             _ => "There is no verdict".to_owned(),
         }
@@ -120,6 +127,15 @@ impl<'a> Answers<'a> {
             let (short, detail) = (escaped(&short), escaped(&detail));
             let _ =
                 writeln!(out, "<div class=\"{tone}\"><h2>{question}</h2><b>{short}</b><p>{detail}</p></div>");
+        }
+        out
+    }
+
+    /// The anomaly, the leader and the faults, as the entries of a list.
+    pub(super) fn explanation(&self) -> String {
+        let mut out = String::new();
+        for (topic, sentence) in &self.diagnosis.sentences {
+            let _ = writeln!(out, "<dt>{topic}</dt><dd>{}</dd>", escaped(&abridged(sentence)));
         }
         out
     }
@@ -142,6 +158,10 @@ impl<'a> Answers<'a> {
             let detail =
                 format!("Reads confirm {} of {all}, and cannot tell for the rest.", grouped(kept as u64));
             ("plain", "None seen".to_owned(), detail)
+        } else if self.diagnosis.is_write_kept {
+            let detail =
+                "A later read shows the write that the stale read missed. The ops cannot confirm the others.";
+            ("plain", "None seen".to_owned(), detail.to_owned())
         } else {
             let detail =
                 "The ops of this history cannot confirm each write. The workloads set and list-append can.";
@@ -216,9 +236,10 @@ impl<'a> Answers<'a> {
     fn circumstances(&self) -> Option<Answer> {
         self.start?;
         let lost = self.lost_between();
-        let (question, (from, to)) = match (lost, self.violation, self.outage) {
+        let contradiction = self.diagnosis.period.map(|Period { from, to }| (from, to));
+        let (question, (from, to)) = match (lost, contradiction, self.outage) {
             (Some(period), ..) => ("Under which fault were writes lost?", period),
-            (_, Some(period), _) => ("Under which fault did it go wrong?", period),
+            (_, Some(period), _) => ("Which faults can have caused it?", period),
             (.., Some(outage)) => ("Under which fault did writes stop?", (outage.from, outage.to)),
             (None, None, None) => return None,
         };
@@ -230,13 +251,14 @@ impl<'a> Answers<'a> {
 
         // A write is acknowledged before the fault that loses it, and a wrong answer comes after its fault.
         let during = self.faults_within(from, to);
-        let next = self.injected().find(|fault| fault.began > to).filter(|_| lost.is_some());
+        let later: Vec<&Fault> = self.injected().filter(|fault| fault.began > to && lost.is_some()).collect();
         let previous = self.injected().filter(|fault| fault.began < from).last();
-        let (relation, faults) = match (during.is_empty(), next, previous) {
-            (false, ..) => ("During", during),
-            (true, Some(next), _) => ("Before", vec![next]),
-            (true, None, Some(previous)) => ("After", vec![previous]),
-            (true, None, None) => {
+        let (relation, faults) = match (during.is_empty(), later.is_empty(), previous) {
+            (false, ..) if lost.is_none() && contradiction.is_some() => ("", during),
+            (false, ..) => ("During ", during),
+            (true, false, _) => ("Before ", later),
+            (true, true, Some(previous)) => ("After ", vec![previous]),
+            (true, true, None) => {
                 return answer("No fault yet".to_owned(), "The first fault came later.".to_owned());
             }
         };
@@ -254,7 +276,7 @@ impl<'a> Answers<'a> {
             let _ = write!(detail, ", beginning with {}", faults[0].label);
         }
         let _ = write!(detail, ".{leaders}");
-        answer(format!("{relation} {}", named(&faults)), detail)
+        answer(format!("{relation}{}", named(&faults)), detail)
     }
 
     fn is_held_twice(&self) -> bool {

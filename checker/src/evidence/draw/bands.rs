@@ -8,24 +8,24 @@ use crate::evidence::draw::text::shortened;
 
 /// A fault, or a wait of the nemesis.
 #[derive(Serialize)]
-pub(super) struct Fault {
+pub(crate) struct Fault {
     /// Such as `partition n1 | n2 n3 (hold)`.
-    name: String,
+    pub(crate) name: String,
     /// The name without how the fault is done.
-    pub(super) label: String,
+    pub(crate) label: String,
     tip: String,
     /// The lines at which it begins and ends.
     from: u64,
     to: Option<u64>,
     /// The times of these lines.
-    pub(super) began: u64,
-    pub(super) ended: Option<u64>,
+    pub(crate) began: u64,
+    pub(crate) ended: Option<u64>,
     /// Whether the nemesis only waited.
-    pub(super) awaits: bool,
+    pub(crate) awaits: bool,
 }
 
 /// All faults of a history, in the order of their beginnings.
-pub(super) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
+pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
     struct Band<'a> {
         f: &'a str,
         on: Value,
@@ -48,7 +48,8 @@ pub(super) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
         if let Value::Object(fields) = &mut on {
             fields.remove("evidence");
         }
-        let waits = f.starts_with("await");
+        // These have one line for their beginning and one for their end.
+        let waits = f.starts_with("await") || f == "restart-all";
         let known = bands.iter_mut().rfind(|band| band.f == f && (waits || band.on == on));
         match known {
             Some(band) if heals || waits => (band.to, band.ended) = (Some(op.index), Some(op.time)),

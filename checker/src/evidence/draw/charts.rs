@@ -32,11 +32,11 @@ struct Column {
 
 /// The data for the charts; `null` for a history without times.
 pub(super) fn charts<O: Operation>(history: &History<O, O::Ret>, answers: &Answers<'_>) -> Value {
-    let Some(last) = length(history) else { return Value::Null };
-    let start = start(history);
+    let Some((length, origin)) = length(history).zip(answers.start) else { return Value::Null };
+    let last = length + (start(history) - origin);
     let count = (history.attempts.len() / OPS_PER_COLUMN).clamp(MIN_COLUMNS, MAX_COLUMNS);
     let place = |time: u64| {
-        let place = u128::from(time.saturating_sub(start)) * count as u128 / (u128::from(last) + 1);
+        let place = u128::from(time.saturating_sub(origin)) * count as u128 / (u128::from(last) + 1);
         usize::try_from(place).unwrap_or(count - 1)
     };
 
@@ -81,7 +81,7 @@ fn series(mut latencies: Vec<u64>) -> Value {
 }
 
 /// The time from the first invocation to the last answer; `None` for a history without times.
-pub(super) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
+pub(crate) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
     let end = history.attempts.iter().filter_map(|attempt| attempt.completed).map(|at| at.time).max()?;
     let length = end.saturating_sub(start(history));
     // Readers of formats without times use the numbers of the lines instead.
@@ -89,7 +89,7 @@ pub(super) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> 
 }
 
 /// When the first op was invoked. The clocks of recorders may have begun long before.
-pub(super) fn start<O: Operation>(history: &History<O, O::Ret>) -> u64 {
+pub(crate) fn start<O: Operation>(history: &History<O, O::Ret>) -> u64 {
     history.attempts.iter().map(|attempt| attempt.invoked.time).min().unwrap_or_default()
 }
 
@@ -113,7 +113,8 @@ mod tests {
         script.op([2, 30], "fail", "write", &json!(2)).op([3, 80], "info", "write", &json!(3));
         script.op([29, 30], "ok", "cas", &json!([8, 9])).result(json!(false));
         let history = script.history::<Op>();
-        let drawn = charts(&history, &Answers::of(&history, "valid", None, &RunSummary::default(), None));
+        let drawn =
+            charts(&history, &Answers::of(&history, "valid", None, &RunSummary::default(), None, None));
 
         let columns = drawn["columns"].as_array().unwrap();
         let counts = |place: usize| {

@@ -3,7 +3,7 @@
 //! The page is one file with its style, scripts and data, and loads nothing else. Its size is bounded, however
 //! long the history is. The text is written here; the figures are drawn by scripts, from data in JSON.
 //!
-//! All text from a history is escaped. In the data it is JSON without `<`, and the scripts only ever set
+//! All text from a history or a log is escaped. In the data it is JSON without `<`, and the scripts only ever set
 //! text. So keys and values cannot inject markup.
 
 use std::borrow::Cow;
@@ -12,6 +12,7 @@ use history::{History, Operation, printable_lines};
 use serde_json::{Value, json};
 
 use crate::assessment::Fates;
+use crate::evidence::diagnosis::Diagnosis;
 use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::charts::{charts, start};
 use crate::evidence::draw::impact::Loss;
@@ -20,6 +21,7 @@ use crate::evidence::draw::words::{capitalized, details, escaped, facts, footer,
 use crate::evidence::draw::{cycle, locks, timeline};
 use crate::verdict::Verdict;
 
+pub use crate::evidence::draw::details::{LogKind, LogLine, RunDetails};
 pub use crate::evidence::draw::run::{Commands, Leader, Program, RunFault, RunSummary, Sent, Untested};
 
 const BEGINNING: &str = include_str!("assets/beginning.html");
@@ -27,11 +29,12 @@ const TEMPLATE: &str = include_str!("assets/page.html");
 const STYLE: &str = include_str!("assets/page.css");
 
 /// The script that all figures use, and then one for each figure.
-const SCRIPTS: [&str; 6] = [
+const SCRIPTS: [&str; 7] = [
     include_str!("assets/common.js"),
     include_str!("assets/cycle.js"),
     include_str!("assets/locks.js"),
     include_str!("assets/charts.js"),
+    include_str!("assets/logs.js"),
     include_str!("assets/overview.js"),
     include_str!("assets/timeline.js"),
 ];
@@ -59,23 +62,37 @@ pub fn run_page_with_fates<O: Operation>(
     run: &RunSummary,
     fates: Option<&Fates>,
 ) -> String {
+    run_page_with_details(title, history, verdict, run, fates, None)
+}
+
+/// The same, with the coverage, the leaders and the logs of a real run.
+pub fn run_page_with_details<O: Operation>(
+    title: &str,
+    history: &History<O, O::Ret>,
+    verdict: &Verdict,
+    run: &RunSummary,
+    fates: Option<&Fates>,
+    more: Option<&RunDetails>,
+) -> String {
     let witness = match verdict {
         Verdict::Invalid { witness } => Some(&**witness),
         Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
     };
     let word = if run.verdict.is_empty() { verdict.word() } else { &run.verdict };
-    let answers = Answers::of(history, word, witness, run, fates);
+    let answers = Answers::of(history, word, witness, run, fates, more.map(|more| &more.leadership));
+    let start = answers.start.unwrap_or_else(|| start(history));
     let cycle = witness.and_then(cycle::Figure::of);
     let drawn = timeline::choose(history, witness);
 
     let mut scene = json!({
-        "start": start(history),
+        "start": start,
         "faults": answers.faults,
         "leaders": answers.leaders,
         "cycle": cycle,
         "locks": locks::figure(&answers.holds, witness),
         "charts": charts(history, &answers),
-        "timeline": timeline::figure(history, verdict, witness, &drawn, &answers.holds),
+        "timeline": timeline::figure(history, verdict, witness, &drawn, &answers.holds, start),
+        "logs": logs(more, &answers.diagnosis),
     });
     make_printable(&mut scene);
     // Without `<`, the data cannot begin any markup.
@@ -91,7 +108,8 @@ pub fn run_page_with_fates<O: Operation>(
     let parts = [
         ("{{reason}}", reason),
         ("{{answers}}", answers.html()),
-        ("{{remarks}}", remarks(verdict, run, &answers.loss)),
+        ("{{explanation}}", answers.explanation()),
+        ("{{remarks}}", remarks(verdict, run, more, &answers.loss)),
         ("{{facts}}", escaped(&abridged(&facts(history, verdict)))),
         ("{{below}}", witness.map_or_else(String::new, details)),
         ("{{faults}}", run.sent() + &run.described_faults()),
@@ -123,9 +141,23 @@ fn reason(verdict: &Verdict, run: &RunSummary) -> String {
     }
 }
 
-/// What the checkers remark, the verdict on the history if it differs, faults without effect, and the program.
-fn remarks(verdict: &Verdict, run: &RunSummary, loss: &Loss) -> String {
-    let mut lines = Vec::new();
+/// The lines of the logs, and the times of the contradiction among them.
+fn logs(more: Option<&RunDetails>, diagnosis: &Diagnosis) -> Value {
+    let text = format!(
+        "the contradiction{}",
+        diagnosis.anomaly().map_or_else(String::new, |name| format!(": {name}"))
+    );
+    let period = diagnosis
+        .period()
+        .map(|(from, to)| json!({ "from_s": from.as_secs_f64(), "to_s": to.as_secs_f64(), "text": text }));
+    json!({ "lines": more.map_or(&[][..], |more| &more.logs), "period": period })
+}
+
+/// The coverage, what the logs and the checkers remark, the verdict on the history if it differs, faults without effect,
+/// and the program.
+fn remarks(verdict: &Verdict, run: &RunSummary, more: Option<&RunDetails>, loss: &Loss) -> String {
+    let of_run = more.into_iter().flat_map(|more| more.coverage.iter().chain(&more.notes));
+    let mut lines: Vec<String> = of_run.map(|line| capitalized(line)).collect();
     for remark in &run.remarks {
         let mut line = capitalized(remark);
         if loss.lost > 0 && remark.contains("not refuted") {

@@ -6,18 +6,19 @@
 //! - `impact` measures lost writes, outages and overlapping holds of locks, and `answers` puts them into words.
 //! - `cycle`, `locks`, `charts` and `timeline` compute the data of one figure each. The script of the same name
 //!   in `assets` draws it. `bands` has the faults, which several figures show.
-//! - `words` and `run` write the remaining text.
+//! - `words` and `run` write the remaining text. `details` has the logs of a run, which `logs.js` shows.
 
 mod answers;
-mod bands;
-mod charts;
+pub(super) mod bands;
+pub(super) mod charts;
 mod cycle;
+mod details;
 pub mod html;
 pub(super) mod impact;
 mod locks;
 mod run;
 #[cfg(test)]
-mod testing;
+pub(super) mod testing;
 pub mod text;
 mod timeline;
 mod words;

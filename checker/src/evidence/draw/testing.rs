@@ -3,28 +3,28 @@
 use history::{History, Operation, Reader};
 use serde_json::{Value, json};
 
-pub(super) const SECOND: u64 = 1_000_000_000;
+pub(crate) const SECOND: u64 = 1_000_000_000;
 
 /// A history that is written op by op, with times in seconds.
 #[derive(Default)]
-pub(super) struct Script {
+pub(crate) struct Script {
     lines: Vec<Value>,
     /// The key of the ops that follow.
     key: Option<&'static str>,
 }
 
 impl Script {
-    pub(super) fn key(&mut self, key: &'static str) -> &mut Script {
+    pub(crate) fn key(&mut self, key: &'static str) -> &mut Script {
         self.key = Some(key);
         self
     }
 
     /// An op of a new process, which begins and ends at these times.
-    pub(super) fn op(&mut self, times: [u64; 2], outcome: &str, f: &str, value: &Value) -> &mut Script {
+    pub(crate) fn op(&mut self, times: [u64; 2], outcome: &str, f: &str, value: &Value) -> &mut Script {
         self.op_of(self.lines.len(), times, outcome, f, value)
     }
 
-    pub(super) fn op_of(
+    pub(crate) fn op_of(
         &mut self,
         process: usize,
         times: [u64; 2],
@@ -45,13 +45,13 @@ impl Script {
     }
 
     /// Sets the `result` of the last op.
-    pub(super) fn result(&mut self, result: Value) -> &mut Script {
+    pub(crate) fn result(&mut self, result: Value) -> &mut Script {
         self.lines.last_mut().unwrap()["result"] = result;
         self
     }
 
     /// A fault of node n1 between these times.
-    pub(super) fn fault(&mut self, [from, to]: [u64; 2], f: &str) -> &mut Script {
+    pub(crate) fn fault(&mut self, [from, to]: [u64; 2], f: &str) -> &mut Script {
         for (time, f) in [(from, f.to_owned()), (to, format!("heal-{f}"))] {
             let (time, value) = (time * SECOND, json!({ "nodes": ["n1"] }));
             self.lines
@@ -60,7 +60,7 @@ impl Script {
         self
     }
 
-    pub(super) fn history<O: Operation>(&self) -> History<O, O::Ret> {
+    pub(crate) fn history<O: Operation>(&self) -> History<O, O::Ret> {
         let mut lines = self.lines.clone();
         lines.sort_by_key(|line| line["time"].as_u64());
         let text = lines.iter().fold(String::new(), |text, line| text + &line.to_string() + "\n");

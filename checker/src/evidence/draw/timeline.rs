@@ -17,7 +17,6 @@ use history::{Attempt, History, Key, NodeId, Operation, Process};
 use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 
-use crate::evidence::draw::charts::start;
 use crate::evidence::draw::impact::{Hold, Holds};
 use crate::evidence::draw::text::{label, shortened};
 use crate::evidence::draw::words::{counted, grouped, pairs};
@@ -89,8 +88,9 @@ pub(super) fn figure<O: Operation>(
     witness: Option<&Witness>,
     drawn: &Drawn,
     holds: &Holds,
+    start: u64,
 ) -> Value {
-    let (lanes, start) = (Lanes::of(history, drawn), start(history));
+    let lanes = Lanes::of(history, drawn);
     let shown = witness.map_or(&[][..], |witness| &witness.ops);
     let orders = match verdict {
         Verdict::Valid { linearization: Some(linearization), .. } => orders(linearization, history, drawn),

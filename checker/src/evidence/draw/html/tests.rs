@@ -90,6 +90,31 @@ fn run_page_shows_the_verdict_and_reason_of_the_run() {
 }
 
 #[test]
+fn run_page_has_coverage_logs_and_the_clock_of_the_run() {
+    let mut script = Script::default();
+    script.op([5, 6], "ok", "write", &json!(1)).fault([7, 8], "kill").fault([9, 20], "pause");
+    script.op([10, 11], "ok", "read", &json!(null)).op([12, 13], "ok", "read", &json!(1));
+    let history = script.history::<Op>();
+    let verdict = register().check(&history, &Budget::default());
+    let markup = "</script><script>alert(1)</script>{{scene}}\u{1b}[31m";
+    let line = LogLine::new(7.5, Some("n1".to_owned()), LogKind::Output, markup.to_owned());
+    let more = RunDetails::new(vec!["tried: 1 kill".to_owned()], crate::Leadership::default());
+    let more = more.with_logs(vec![line], vec![markup.to_owned()]);
+    let page = run_page_with_details("", &history, &verdict, &RunSummary::default(), None, Some(&more));
+
+    for text in [
+        "<h1>Anomaly: stale read<",
+        "<b>kill n1 and pause n1<",
+        "from 7.0 s to 20.0 s",
+        "<p>Tried: 1 kill.</p>",
+    ] {
+        assert!(page.contains(text), "{text}");
+    }
+    assert_eq!((page.matches("<script").count(), page.matches('\u{1b}').count()), (2, 0));
+    assert!(scene_of(&page)["logs"]["lines"][0]["text"].as_str().unwrap().starts_with("</script>"));
+}
+
+#[test]
 fn page_loads_nothing() {
     let page = drawn(&history("k", 20, Some(11)));
     let addresses = page.matches("http").count();

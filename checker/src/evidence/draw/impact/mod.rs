@@ -15,6 +15,6 @@ pub(crate) use loss::Loss;
 pub(crate) use outage::Outage;
 
 /// When an op was acknowledged; `None` if it failed, was refused, or has an unknown outcome.
-pub(super) fn succeeded<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<Moment> {
+pub(crate) fn succeeded<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<Moment> {
     attempt.ret().filter(|ret| !attempt.op.is_refused(ret)).and(attempt.completed)
 }

@@ -1,0 +1,108 @@
+//! Which node led when an answer was given, as far as a run has observed it.
+//!
+//! A run asks the nodes a few times a second, so it sees each change late. The sentences therefore give the times of the
+//! observations, and also name a leader that was seen just afterwards.
+
+use std::time::Duration;
+
+use history::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::{Clock, Period};
+
+/// A leader that is seen this soon after an answer may have led already, in nanoseconds.
+const MAX_LAG: u64 = 2_000_000_000;
+/// A node that has lost its leadership longer ago is not called deposed, in nanoseconds.
+const RECENT: u64 = 30_000_000_000;
+
+/// The leaders that a run has observed, in the order of time.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Leadership(Vec<Observation>);
+
+/// From this time on, this node was seen to lead, or none.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+struct Observation {
+    seconds: f64,
+    leader: Option<NodeId>,
+}
+
+/// An uninterrupted time in which one node was seen to lead.
+#[derive(Clone, Copy)]
+struct Tenure {
+    leader: NodeId,
+    from: u64,
+    to: u64,
+}
+
+/// The leadership at the time of an op.
+pub(super) struct Seen {
+    pub(super) leader: Option<NodeId>,
+    pub(super) is_deposed: bool,
+    pub(super) sentence: String,
+}
+
+impl FromIterator<(Duration, Option<NodeId>)> for Leadership {
+    fn from_iter<I: IntoIterator<Item = (Duration, Option<NodeId>)>>(all: I) -> Leadership {
+        let all = all.into_iter().map(|(time, leader)| Observation { seconds: time.as_secs_f64(), leader });
+        let mut all: Vec<Observation> = all.collect();
+        all.dedup_by_key(|seen| seen.leader);
+        Leadership(all)
+    }
+}
+
+impl Leadership {
+    /// The leadership while `node` carried out an op. None if no leader was ever seen.
+    pub(super) fn during(&self, op: Period, node: Option<NodeId>, clock: Clock) -> Option<Seen> {
+        let tenures = self.tenures();
+        tenures.first()?;
+        let (past, future) = tenures.split_at(tenures.partition_point(|tenure| tenure.from <= op.to));
+        let current = past.last().filter(|tenure| tenure.to > op.to);
+        let leader = current.map(|tenure| tenure.leader);
+        let own = past.iter().rfind(|tenure| Some(tenure.leader) == node);
+
+        let now = clock.time(op.to);
+        let mut is_deposed = false;
+        let mut sentence = match (current, own, past.last()) {
+            (Some(current), ..) if leader == node => {
+                format!(
+                    "{} answered as the leader, which it had been since {}",
+                    current.leader,
+                    clock.time(current.from)
+                )
+            }
+            (Some(current), Some(own), _) if op.to.saturating_sub(own.to) <= RECENT => {
+                is_deposed = true;
+                let (until, since) = (clock.time(own.to), clock.time(current.from));
+                format!(
+                    "{} had been deposed: it led until {until}, and {} since {since}",
+                    own.leader, current.leader
+                )
+            }
+            (Some(current), ..) => {
+                let asked = node.map_or_else(String::new, |node| format!(", and {node} answered"));
+                format!("{} had been the leader since {}{asked}", current.leader, clock.time(current.from))
+            }
+            (None, _, Some(last)) => {
+                format!("none was known at {now}; {} had led until {}", last.leader, clock.time(last.to))
+            }
+            (None, _, None) => format!("none was known at {now}"),
+        };
+        let is_soon =
+            |next: &&Tenure| next.from.saturating_sub(op.to) <= MAX_LAG && Some(next.leader) != leader;
+        if let Some(next) = future.first().filter(is_soon) {
+            sentence = format!("{sentence}; {} was seen to lead at {}", next.leader, clock.time(next.from));
+        }
+        Some(Seen { leader, is_deposed, sentence })
+    }
+
+    fn tenures(&self) -> Vec<Tenure> {
+        let time = |seen: &Observation| {
+            let time = Duration::try_from_secs_f64(seen.seconds).unwrap_or_default();
+            u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+        };
+        let ends = self.0.iter().skip(1).map(time).chain([u64::MAX]);
+        let all = self.0.iter().zip(ends);
+        all.filter_map(|(seen, to)| Some(Tenure { leader: seen.leader?, from: time(seen), to })).collect()
+    }
+}

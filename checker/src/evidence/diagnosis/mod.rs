@@ -1,0 +1,204 @@
+//! What is known about a contradiction beyond its ops: the name of the anomaly, the leader, and the faults.
+//!
+//! A wrong answer often comes long after its cause: the first read after a restart may fall into the next fault. So a
+//! diagnosis names every fault from the contradicted op to the contradiction, and does not choose among them.
+
+mod anomaly;
+mod leadership;
+
+use std::time::Duration;
+
+use history::{Attempt, History, Moment, NodeId, Operation};
+use serde::{Serialize, Serializer};
+
+use self::anomaly::Anomaly;
+pub use self::leadership::Leadership;
+use crate::assessment::Fates;
+use crate::evidence::draw::bands::{Fault, faults};
+use crate::evidence::draw::charts::{length, start};
+use crate::verdict::Witness;
+
+/// How many faults a sentence names. JSON has all.
+const MAX_NAMED_FAULTS: usize = 12;
+
+/// The circumstances of a contradiction. Times are those of the history, in nanoseconds; JSON has seconds.
+#[derive(Clone, PartialEq, Debug, Default, Serialize)]
+pub struct Diagnosis {
+    anomaly: Option<String>,
+    /// The node that gave the answer that cannot be explained.
+    node: Option<NodeId>,
+    /// The leader at that time, if it is known.
+    leader: Option<NodeId>,
+    /// Whether `node` had lost its leadership.
+    deposed: bool,
+    /// From the beginning of the contradicted op to the contradiction; none for a history without times.
+    #[serde(flatten)]
+    pub(super) period: Option<Period>,
+    /// The faults that were active at some time of the period.
+    faults: Vec<FaultInPeriod>,
+    /// The same for people, by topic.
+    #[serde(skip)]
+    pub(super) sentences: Vec<(&'static str, String)>,
+    /// Whether a later read shows the write that a stale read has missed.
+    #[serde(skip)]
+    pub(super) is_write_kept: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub(super) struct Period {
+    #[serde(rename = "from_s", serialize_with = "as_seconds")]
+    pub(super) from: u64,
+    #[serde(rename = "to_s", serialize_with = "as_seconds")]
+    pub(super) to: u64,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize)]
+struct FaultInPeriod {
+    fault: String,
+    from_s: f64,
+    to_s: Option<f64>,
+}
+
+/// Puts the moments of a history into words.
+#[derive(Clone, Copy)]
+struct Clock {
+    /// The time that is shown as 0; none for a history without times.
+    origin: Option<u64>,
+}
+
+impl Diagnosis {
+    /// Examines a witness of this history. A run passes its `leadership`, which may be empty: then its sentences count
+    /// time as the history does, and otherwise from the first op.
+    pub fn of<O: Operation>(
+        history: &History<O, O::Ret>,
+        witness: &Witness,
+        fates: Option<&Fates>,
+        leadership: Option<&Leadership>,
+    ) -> Diagnosis {
+        let origin = length(history).map(|_| if leadership.is_some() { 0 } else { start(history) });
+        let clock = Clock { origin };
+        let is_in_witness = |op: &&Attempt<O, O::Ret>| {
+            witness.ops.iter().any(|known| known.invoked == op.invoked.index && (known.needed || known.named))
+        };
+        let ops: Vec<_> = history.attempts.iter().filter(is_in_witness).collect();
+
+        // The prefix of some checkers ends with the history, or at a line that is no answer.
+        let ends_prefix =
+            |op: &&Attempt<O, O::Ret>| op.completed.is_some_and(|at| at.index == witness.prefix_ends);
+        let last_answer = ops.iter().copied().filter(|op| op.ret().is_some()).max_by_key(|op| op.completed);
+        let culprit = ops.iter().copied().find(ends_prefix).or(last_answer);
+        let culprit = culprit.or_else(|| history.attempts.iter().find(ends_prefix));
+        let anomaly = Anomaly::of(history, witness, &ops, culprit, fates, clock);
+
+        let mut diagnosis = Diagnosis::default();
+        if let Some(Anomaly { name, detail, is_write_kept, .. }) = &anomaly {
+            diagnosis.anomaly = Some(name.clone());
+            diagnosis.is_write_kept = *is_write_kept;
+            let sentence = detail.as_ref().map_or_else(|| name.clone(), |detail| format!("{name}: {detail}"));
+            diagnosis.sentences.push(("anomaly", sentence));
+        }
+        let Some((culprit, answered)) = culprit.and_then(|op| Some((op, op.completed?))) else {
+            return diagnosis;
+        };
+        diagnosis.node = culprit.node;
+        if origin.is_none() {
+            return diagnosis;
+        }
+
+        // A lost write may be the only op of its witness. Then the end of the history shows the loss.
+        let contradicted = anomaly.and_then(|anomaly| anomaly.contradicted);
+        let is_shown_at_end = contradicted == Some(culprit.invoked);
+        let earliest = ops.iter().map(|op| op.invoked).min().unwrap_or(culprit.invoked);
+        let end = history.attempts.iter().filter_map(|op| op.completed).max().unwrap_or(answered);
+        let to = if is_shown_at_end { end.time } else { answered.time };
+        let period = Period { from: contradicted.unwrap_or(earliest).time, to };
+        diagnosis.period = Some(period);
+
+        let answering = Period { from: culprit.invoked.time, to: answered.time };
+        if let Some(seen) = leadership.and_then(|all| all.during(answering, culprit.node, clock)) {
+            (diagnosis.leader, diagnosis.deposed) = (seen.leader, seen.is_deposed);
+            diagnosis.sentences.push(("leader", seen.sentence));
+        }
+        diagnosis.add_faults(history, period, clock);
+        diagnosis
+    }
+
+    fn add_faults<O: Operation>(&mut self, history: &History<O, O::Ret>, period: Period, clock: Clock) {
+        let mut injected = faults(&history.nemesis);
+        injected.retain(|fault| !fault.awaits);
+        if injected.is_empty() {
+            return;
+        }
+        injected.retain(|fault| fault.began <= period.to);
+        let (earlier, within): (Vec<_>, Vec<_>) =
+            injected.iter().partition(|fault| fault.ended.is_some_and(|end| end < period.from));
+
+        let describe = |fault: &&Fault| {
+            let until = fault.ended.map_or_else(|| "the end".to_owned(), |end| clock.time(end));
+            format!("{} ({} to {until})", fault.label, clock.time(fault.began))
+        };
+        let mut named: Vec<String> = within.iter().take(MAX_NAMED_FAULTS).map(describe).collect();
+        if within.len() > MAX_NAMED_FAULTS {
+            named.push(format!("and {} more", within.len() - MAX_NAMED_FAULTS));
+        }
+        let named = match earlier.iter().max_by_key(|fault| fault.ended) {
+            _ if !named.is_empty() => named.join("; "),
+            Some(last) => format!("none; the last one before was {}", describe(last)),
+            None => "none, and none before".to_owned(),
+        };
+        let (from, to) = (clock.time(period.from), clock.time(period.to));
+        self.sentences.push(("faults", format!("between {from} and {to}: {named}")));
+        let within = within.into_iter().map(|fault| FaultInPeriod {
+            fault: fault.name.clone(),
+            from_s: seconds(fault.began),
+            to_s: fault.ended.map(seconds),
+        });
+        self.faults = within.collect();
+    }
+
+    /// The field's name for the anomaly, such as `stale read` or `G1c`. None unless the ops show which one it is.
+    pub fn anomaly(&self) -> Option<&str> {
+        self.anomaly.as_deref()
+    }
+
+    /// When the contradicted op began, and when the contradiction was complete.
+    pub fn period(&self) -> Option<(Duration, Duration)> {
+        self.period.map(|Period { from, to }| (Duration::from_nanos(from), Duration::from_nanos(to)))
+    }
+
+    /// When the first fault began that was active in that period.
+    pub fn first_fault(&self) -> Option<Duration> {
+        self.faults.first().and_then(|fault| Duration::try_from_secs_f64(fault.from_s).ok())
+    }
+
+    /// The lines `anomaly: …`, `leader: …` and `faults: …`, as far as these are known.
+    pub fn lines(&self) -> Vec<String> {
+        self.sentences.iter().map(|(topic, sentence)| format!("{topic}: {sentence}")).collect()
+    }
+}
+
+impl Clock {
+    fn time(self, time: u64) -> String {
+        format!("{:.3} s", seconds(time.saturating_sub(self.origin.unwrap_or_default())))
+    }
+
+    /// Such as `at 4.012 s`, or without times `at index 41`.
+    fn at(self, moment: Moment) -> String {
+        match self.origin {
+            Some(_) => format!("at {}", self.time(moment.time)),
+            None => format!("at index {}", moment.index),
+        }
+    }
+}
+
+fn seconds(nanoseconds: u64) -> f64 {
+    Duration::from_nanos(nanoseconds).as_secs_f64()
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn as_seconds<S: Serializer>(nanoseconds: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_f64(seconds(*nanoseconds))
+}
+
+#[cfg(test)]
+mod tests;
