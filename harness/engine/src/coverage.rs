@@ -8,8 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
-use crate::words::count;
-
 /// Something that a run can observe, with the words for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fact {
@@ -92,12 +90,14 @@ const FAULTS: &[(&str, Fact)] = &[
     ("duplicates", fact("duplicated message", "duplicated messages")),
 ];
 
-/// The only situation that a report names. It is less than a failover, since no write need have followed.
+/// The only situation whose count a report gives. It is less than a failover, since no write need have followed.
 const LEADER_CHANGE: Fact = fact("leader change", "leader changes");
 
 /// A line names at most this many kinds of fault. Of more, it names the first few and counts the rest.
 const MAX_KINDS: usize = 8;
 const FIRST_KINDS: usize = 4;
+/// Situations that did not occur are named if they are this few, and otherwise counted.
+const MAX_SITUATIONS: usize = 3;
 
 /// What one run has tried, or a series of runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -185,9 +185,9 @@ impl Coverage {
         }
         phrases.extend(self.fact_phrases().into_iter().filter(is_observed));
 
-        let occurred = self.unnamed_situations().filter(|times| *times > 0).count() as u64;
+        let occurred = self.other_situations().filter(|(_, times)| *times > 0).count() as u64;
         if occurred > 0 {
-            let possible = self.unnamed_situations().count();
+            let possible = self.other_situations().count();
             phrases.push((occurred, format!("of {possible} situations inside the nodes")));
         }
         let line = phrases.iter().map(|(times, words)| format!("{times} {words}")).join("; ");
@@ -204,9 +204,12 @@ impl Coverage {
         }
         missing.extend(self.fact_phrases().into_iter().filter_map(if_missing));
 
-        let situations = self.unnamed_situations().filter(|times| *times == 0).count() as u64;
-        if situations > 0 {
-            missing.push(format!("{} inside the nodes", count(situations, "situation")));
+        let situations: Vec<&str> =
+            self.other_situations().filter(|(_, times)| *times == 0).map(|(name, _)| name).collect();
+        if situations.len() > MAX_SITUATIONS {
+            missing.push(format!("{} situations inside the nodes", situations.len()));
+        } else {
+            missing.extend(situations.iter().map(|name| format!("`{name}`")));
         }
         missing.extend(self.left_out.iter().cloned());
         (!missing.is_empty()).then(|| missing.join(", "))
@@ -242,9 +245,9 @@ impl Coverage {
         phrases
     }
 
-    /// The count of each situation that a report does not name.
-    fn unnamed_situations(&self) -> impl Iterator<Item = u64> {
-        self.situations().filter(|(name, _)| *name != LEADER_CHANGE.singular).map(|(_, times)| times)
+    /// The situations that a report sums up.
+    fn other_situations(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.situations().filter(|(name, _)| *name != LEADER_CHANGE.singular)
     }
 }
 
@@ -290,7 +293,7 @@ mod tests {
         }
         assert_eq!(
             coverage.not_tried().unwrap(),
-            "partitions, kills, pauses, power failures, 6 more kinds of fault, 1 situation inside the nodes"
+            "partitions, kills, pauses, power failures, 6 more kinds of fault, `node fenced`"
         );
 
         FAULTS[..10].iter().for_each(|(kind, _)| coverage.add_faults(kind, 2));

@@ -20,7 +20,10 @@ pub(crate) fn coverage(settings: &Settings, planned: &Script, record: &Record) -
     let attempts = record.history.attempts.iter();
     let successes = attempts.filter(|op| op.ret().is_some()).filter_map(|op| Some((op, op.completed?.time)));
     let Some(last_heal) = record.script.faults.iter().map(|fault| times(fault).end).max() else {
-        coverage.add(Fact::OP, successes.count() as u64);
+        // The other runs of a series with faults would not add to this count.
+        if settings.nemesis.is_empty() {
+            coverage.add(Fact::OP, successes.count() as u64);
+        }
         return coverage;
     };
 

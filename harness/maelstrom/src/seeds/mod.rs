@@ -146,7 +146,7 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
 }
 
 fn describe(trials: &Trials<'_>, summary: &Summary, effort: &Effort, has_report: bool) -> String {
-    let Totals { runs, ops, checksum, situations, .. } = summary.totals();
+    let Totals { runs, ops, checksum, faults, situations, .. } = summary.totals();
     let mut lines = Lines::default();
     lines.add(summary.counts());
     if trials.is_virtual {
@@ -159,6 +159,10 @@ fn describe(trials: &Trials<'_>, summary: &Summary, effort: &Effort, has_report:
     }
     summary.reasons_for_unknown().iter().for_each(|reason| lines.add(reason));
 
+    let idle = faults.iter().filter(|(_, tally)| tally.runs == 0).map(|(kind, _)| kind).join(", ");
+    if !idle.is_empty() && summary.verdict() == engine::Verdict::Valid && *runs > 1 {
+        lines.add(format_args!("note: these faults had no effect in any run: {idle}"));
+    }
     // The report on the only run has its notes.
     if *runs > 1 || !has_report {
         summary.notes().iter().for_each(|note| lines.add(note));

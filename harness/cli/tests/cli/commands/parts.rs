@@ -32,7 +32,7 @@ fn json(folder: &Path, line: &str) -> Value {
 }
 
 fn assert_same_runs(one: &Value, other: &Value) {
-    for key in ["verdict", "runs", "ops", "checksum", "faults", "situations"] {
+    for key in ["verdict", "runs", "ops", "checksum", "faults", "situations", "coverage"] {
         assert!(!one[key].is_null() && one[key] == other[key], "{key}: {one:#} {other:#}");
     }
 }

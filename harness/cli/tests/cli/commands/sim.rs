@@ -131,6 +131,7 @@ fn schedule_applies_to_every_run() {
     let kill =
         serde_json::json!({ "kind": "kill", "runs": 4, "lives": 4, "injected": 4, "effective": 4, "bit": 4 });
     assert_eq!(object["faults"], serde_json::json!([kill]));
+    assert_eq!([&object["coverage"]["faults"]["kill"], &object["coverage"]["faults"]["pause"]], [4, 0]);
     assert_eq!(object["time_limit"], 3.0, "a second longer than the last fault");
 }
 

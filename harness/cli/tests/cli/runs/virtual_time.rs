@@ -84,6 +84,11 @@ fn seeds_give_the_same_messages_however_they_are_divided() {
     merged.assert_verdict("valid");
     assert_eq!(merged.report["runs"], 4);
     assert_eq!(merged.report["checksum"], *checksum(&whole));
+    assert_eq!(merged.report["coverage"], whole.report["coverage"]);
+
+    // A record has each isolation as a partition.
+    let faults = &whole.report["coverage"]["faults"];
+    assert!(faults["isolate"].as_u64() > Some(0) && faults["partition"] == 0, "{faults}");
 }
 
 #[test]
