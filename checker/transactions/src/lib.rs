@@ -51,7 +51,6 @@ use history::{Attempt, Txn, TxnRead};
 pub use anomaly::{Cycle, Kind};
 pub use check::Check;
 pub use durability::lost_commit;
-pub use explain::anomaly_name;
 pub use isolation::{Isolation, UnknownIsolation};
 pub use level::{Level, UnknownLevel};
 pub use packed::Packed;

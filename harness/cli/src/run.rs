@@ -57,10 +57,13 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>, password: Option<Password>) 
     let cancel = CancellationToken::new();
     let stop = cancel.clone();
     runtime.spawn(on_signal(move || stop.cancel()));
+    if check && seeds.is_none() {
+        plan = trial::plan(plan, &mut settings.overrides);
+    }
     let runs = Runs { runtime, cancel, output, settings };
     match seeds {
         Some(seeds) => series::run(&runs, &plan, seeds, part),
-        None if check => runs.trial(&trial::plan(plan)),
+        None if check => runs.trial(&plan),
         None => runs.one(plan),
     }
 }
@@ -95,13 +98,12 @@ impl Runs {
     }
 
     fn print(&self, results: &Results) -> Result<Exit, Refusal> {
-        let Results { report, leader, writes, .. } = results;
         if self.output.json {
             render::json(results)?;
         } else {
-            render::text(&describe::report(report, &results.fault_lines(), *leader, writes))?;
+            render::text(&describe::results(results))?;
         }
-        Ok(left_by(results).map_or_else(Refusal::tell, |()| report.typed_verdict().into()))
+        Ok(left_by(results).map_or_else(Refusal::tell, |()| results.report.typed_verdict().into()))
     }
 
     fn trial(&self, plan: &Plan) -> Result<Exit, Refusal> {

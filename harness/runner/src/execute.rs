@@ -6,8 +6,8 @@
 //! itself must [be able to show a violation](checker::proof). Otherwise a history without a contradiction is
 //! *unknown*, with the reason, and so is one of a workload without a checker. A contradiction is *invalid*
 //! whatever else went wrong. So are a response with data that no client wrote, and nodes that hold different
-//! data at the same revision at the end, or that all serve and never agree, and a node that does not start after a power
-//! failure. Only if the harness's own file system has failed, nothing is a finding.
+//! data at the same revision at the end, or that all serve and never agree, a node that does not start after a power
+//! failure, and a line of a node that the system file calls a finding. Only if the harness's own file system has failed, nothing is a finding.
 //!
 //! If one kind of fault had no effect and others had, the verdict stays as it is, and the report names that
 //! kind.
@@ -26,8 +26,9 @@ use crate::error::Error;
 use crate::execution::course::Run;
 use crate::execution::progress::Progress;
 use crate::folder::Folder;
+use crate::logs::{Follower, Growth};
 use crate::registry;
-use crate::report::again::{Commands, flags_with};
+use crate::report::again::Commands;
 use crate::report::{Report, Results, conclude};
 use crate::settings::Settings;
 use crate::settings::overrides::Overrides;
@@ -82,11 +83,12 @@ async fn start(
     progress.begun(settings.plan.seed, folder.path());
     let run = Run::new(system, settings.clone(), folder.clone(), cleanup.clone(), progress, cancel);
     let whole = async {
+        let follower = follow_output(&settings, &folder)?;
         let outcome = Box::pin(run.carry_out()).await?;
+        let output = follower.finish();
         // The recorded schedule has the faults as long as they were, so a repetition needs the longer run.
         requested.time_limit += Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
-        let flags = flags_with(&requested, &settings.overrides, &settings.layout);
-        conclude(outcome, &settings, &folder, Commands::with_flags(&requested, &flags, folder.path()))
+        conclude(outcome, &output, &settings, &folder, Commands::of_run(&requested, &settings, folder.path()))
     };
     let ended = AssertUnwindSafe(whole).catch_unwind().await;
 
@@ -107,4 +109,12 @@ async fn start(
             resume_unwind(panic)
         }
     }
+}
+
+/// Begins to note when the nodes print.
+fn follow_output(settings: &Settings, folder: &Folder) -> Result<Follower, Error> {
+    let nodes = settings.layout.roles.nodes().into_iter();
+    let files = nodes.flat_map(|node| folder.output_of(node).map(|path| Growth::new(node, path)));
+    Follower::start(files.collect())
+        .map_err(|source| Error::Machine { what: "the thread for the logs", source })
 }

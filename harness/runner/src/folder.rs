@@ -10,6 +10,7 @@
 //! * `certificate.json`: an order of the ops that explains a valid history;
 //! * `cleanup.json`: what must still be healed or removed, while there is any;
 //! * `hosts`, `traffic.pcapng`: the addresses in a private network, and with `--capture` its packets;
+//! * `nodes.log`: the output of all nodes on the clock of the history, with marks for starts, kills and faults;
 //! * `nodes/<node>/`: the output of each node, and if the run was not valid, its data and what power failures left.
 //!
 //! `OUT/latest` links to the newest.
@@ -104,9 +105,18 @@ impl Folder {
 
     /// The folder of a node.
     pub fn node(&self, node: NodeId) -> Result<PathBuf, Error> {
-        let path = self.file(NODES).join(node.to_string());
+        let path = self.path_of(node);
         fs::create_dir_all(&path).map_err(Error::file(&path))?;
         Ok(path)
+    }
+
+    /// The files to which a node prints, once it has been started.
+    pub(crate) fn output_of(&self, node: NodeId) -> [PathBuf; 2] {
+        ["stdout", "stderr"].map(|name| self.path_of(node).join(name))
+    }
+
+    fn path_of(&self, node: NodeId) -> PathBuf {
+        self.file(NODES).join(node.to_string())
     }
 
     /// The folder of the run that has this [folder of a node](Folder::node). None if it is no such folder.

@@ -6,7 +6,7 @@
 //!
 //! The modules form layers, which `docs/contributing/architecture.md` lists and a test enforces. From the bottom:
 //!
-//! * `settings` has all that decides a run, and [`folder`] its files;
+//! * `settings` has all that decides a run, [`folder`] its files, and `logs` the output of its nodes;
 //! * [`cluster`] starts, kills and connects nodes; faults act on it. It also has the interfaces for a [`system`] and
 //!   for a [`protocol`]: a client that sends each op once, with a closed table of the errors that mean `fail`;
 //! * `execution` is the course of a run: [`drive`] gives ops to clients, [`recorder`] writes the history, [`play`]
@@ -32,6 +32,7 @@ mod execution;
 mod exports;
 pub mod folder;
 mod heal;
+mod logs;
 mod paths;
 pub mod registry;
 mod released;
@@ -55,9 +56,10 @@ pub use error::Error;
 pub use execute::{run, run_with};
 pub use execution::findings::{Check, Failings, FaultReport, OwnFaultReport, Program, Standing};
 pub use execution::progress::{Live, Phase, Progress, Silent};
-pub use execution::{ModelError, model_of, time_for_all};
+pub use execution::{ModelError, model_of, time_for_all, time_for_faults};
 pub use folder::KeptData;
 pub use heal::heal;
+pub use logs::{LogReport, ReportedLine};
 pub use report::again::Commands;
 pub use report::{Report, Results};
 pub use settings::overrides::Overrides;

@@ -21,6 +21,11 @@ impl From<Model> for Ops {
     }
 }
 
+/// Whether a checker ran out of time or memory, by the reason in a `results.json` that has no key for it.
+pub(crate) fn gave_up(reason: Option<&str>) -> bool {
+    reason.is_some_and(|reason| reason.starts_with("the checker ran out of "))
+}
+
 /// Results for build servers, with a field for each format.
 pub mod build_server {
     use std::path::PathBuf;

@@ -11,14 +11,17 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
-use checker::draw::html::RunSummary;
-use engine::Verdict;
+use checker::draw::html::{RunDetails, RunSummary};
+use checker::{Diagnosis, Leadership};
+use engine::{Coverage, Verdict};
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
-use serde::Deserialize as _;
+use runner::LogReport;
+use serde::Deserialize;
 use serde_json::Value;
 use workload::registry::{self, Choice, Entry};
 use workload::{Isolation, Name};
 
+use crate::released;
 #[doc(hidden)]
 pub use crate::released::Ops;
 use frontend::exit::Refusal;
@@ -109,9 +112,31 @@ pub struct RunRecord {
     pub names_folder: bool,
     /// Everything that the HTML page shows.
     pub summary: RunSummary,
+    folder: PathBuf,
+    observed: Observed,
+}
+
+/// The parts of `results.json` that a [`RunSummary`] has no field for. Older runs lack them.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Observed {
+    coverage: Coverage,
+    leadership: Leadership,
+    logs: LogReport,
 }
 
 impl RunRecord {
+    /// Which node was seen to lead from which time on.
+    pub fn leadership(&self) -> &Leadership {
+        &self.observed.leadership
+    }
+
+    /// What the page shows beside the summary. The diagnosis decides which lines of the logs these are.
+    pub fn details(&self, diagnosis: Option<&Diagnosis>) -> RunDetails {
+        let Observed { coverage, leadership, logs } = &self.observed;
+        runner::report::page_details(&self.folder, coverage, leadership, logs, diagnosis)
+    }
+
     /// Whether the clients ran the workload `bank`, whose initial balances are known.
     pub fn ran_bank(&self) -> bool {
         self.model == Some(Model::Bank)
@@ -305,6 +330,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     if results.is_none() && run.is_none() {
         return Ok(None); // a folder of the user's own
     }
+    let folder = history.with_file_name("");
     let Some(results) = results else {
         return Ok(names_folder.then(|| RunRecord {
             verdict: Verdict::Unknown.to_string(),
@@ -316,6 +342,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
             isolation,
             names_folder,
             summary: RunSummary::default(),
+            folder,
+            observed: Observed::default(),
         }));
     };
     let Some(verdict) = results["verdict"].as_str() else {
@@ -329,7 +357,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         _ => results["reason"].as_str().map(str::to_owned),
     };
     // With other limits than those of the run, the check may end with a verdict now.
-    let gave_up = reason.as_ref().is_some_and(|reason| reason.starts_with("the checker ran out of "));
+    let gave_up =
+        results["checker_gave_up"].as_bool().unwrap_or_else(|| released::gave_up(reason.as_deref()));
     Ok(Some(RunRecord {
         verdict: verdict.to_owned(),
         reason,
@@ -348,6 +377,12 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
             RunSummary::default()
         } else {
             RunSummary::deserialize(&results).unwrap_or_default()
+        },
+        folder,
+        observed: if small {
+            Observed::default()
+        } else {
+            Observed::deserialize(&results).unwrap_or_default()
         },
     }))
 }

@@ -9,6 +9,7 @@ use crate::Transaction;
 use crate::anomaly::{Anomaly, Evidence, Kind, Step};
 use crate::graph::{Node, Why};
 
+/// By this name, `checker` knows that a sentence begins with the name of its anomaly.
 const ENGINE: &str = "the dependencies of transactions";
 
 /// A sentence names at most so many steps of a cycle.
@@ -33,13 +34,6 @@ pub(crate) fn witness(anomaly: &Anomaly, keys: &[&Key], transactions: &[&Transac
         }
     };
     witness_of(format!("{}: {sentence}", anomaly.kind.name()), &names)
-}
-
-/// The name of the anomaly that a witness of this crate shows, such as `G1c`. A [`Witness`] is released without a field
-/// for it, so it is the label before the sentence.
-pub fn anomaly_name(witness: &Witness) -> Option<&str> {
-    let (name, _) = witness.sentence.split_once(": ").filter(|_| witness.by.engine == ENGINE)?;
-    Some(name)
 }
 
 /// The evidence for the first of so many lost commits.

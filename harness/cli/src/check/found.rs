@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use checker::draw::html;
 use checker::draw::html::RunSummary;
 use checker::proof::unproven;
-use checker::{Assessment, Budget, By, Caveat, Checker, Fates, TimeUse, Verdict, Witness};
+use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Fates, TimeUse, Verdict, Witness};
 use frontend::exit::Refusal;
 use frontend::flags::quote;
 use history::{Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn};
@@ -25,6 +25,8 @@ pub(super) const DEFAULT_TIME_LIMIT: Duration = Duration::from_mins(1);
 /// The result of a check.
 pub(super) struct Findings {
     pub(super) verdict: Verdict,
+    /// The circumstances of a contradiction, if the whole history was at hand.
+    pub(super) diagnosis: Option<Diagnosis>,
     /// Why the verdict proves nothing, for example because no op was acknowledged.
     pub(super) unproven: Option<String>,
     pub(super) ops: usize,
@@ -165,7 +167,14 @@ pub(super) fn at_once<O: Operation>(
     if valid && unchecked.is_none() {
         notes.extend(unanswered_writes_note(&history));
     }
+    let diagnosis = match &verdict {
+        Verdict::Invalid { witness } => {
+            Some(Diagnosis::of(&history, witness, fates.as_ref(), run.map(RunRecord::leadership)))
+        }
+        Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
+    };
     let found = Findings {
+        diagnosis,
         unproven: if valid { unproven(&history).or(unchecked) } else { unread_modifier },
         verdict,
         ops: history.attempts.len(),
@@ -255,8 +264,10 @@ fn write_page<O: Operation>(
     let said = run.map(|run| run.summary.clone()).unwrap_or_default();
     let reason = reason.map(str::to_owned);
     let summary = RunSummary { verdict: verdict.to_string(), reason, remarks, ..said };
+    let details = run.map(|run| run.details(found.diagnosis.as_ref()));
+    let title = path.display().to_string();
     let text =
-        html::run_page_with_fates(&path.display().to_string(), history, &found.verdict, &summary, fates);
+        html::run_page_with_details(&title, history, &found.verdict, &summary, fates, details.as_ref());
     let text = text + overwrite::PAGE;
     std::fs::write(page, text)
         .map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", page.display())))
@@ -338,6 +349,7 @@ pub(super) fn by_line<O: Operation>(
     let valid = matches!(watched.verdict, Verdict::Valid { .. });
     Ok(Findings {
         verdict: watched.verdict,
+        diagnosis: None,
         unproven: if valid { unproven(&watched.excerpt).or(unchecked) } else { unread_modifier },
         ops: watched.ops,
         lines: watched.lines,

@@ -36,6 +36,7 @@ pub(super) fn prove_or_load(
     };
     let took = started.elapsed();
     Ok(ControlFlow::Break(Findings {
+        diagnosis: None,
         verdict,
         unproven: unproven(&excerpt.finish()),
         ops: packed.transactions(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use checker::{By, Verdict};
+use checker::{By, Diagnosis, Verdict};
 use frontend::flags::{count, quote};
 use frontend::render::Lines;
 use history::{Format, Reading};
@@ -114,6 +114,9 @@ pub(super) fn text(name: &str, checked: &Checked) -> String {
         }
     }
     out.add_evidence(verdict);
+    for line in checked.found.diagnosis.iter().flat_map(Diagnosis::lines) {
+        out.add(line);
+    }
     for note in checked.notes() {
         out.add(note);
     }
@@ -162,6 +165,9 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
         "notes": checked.notes(),
         "seconds": took.as_secs_f64(),
     });
+    if let Some(diagnosis) = &checked.found.diagnosis {
+        object["diagnosis"] = json!(diagnosis);
+    }
     if let Some(level) = checked.level {
         object["isolation"] = json!(level.to_string());
     }

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use checker::{Verdict, Writes};
+use checker::{Diagnosis, Verdict, Writes};
 use frontend::flags::{count, quote};
 use frontend::render::Lines;
 use runner::recorder::Counts;
 use runner::report::Sent;
 use runner::system::LeaderSource;
-use runner::{Disk, Plan, Reads, Report};
+use runner::{Disk, Plan, Reads, Report, Results};
 use transactions::Isolation;
 use workload::registry::Form;
 
@@ -63,7 +63,8 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     let reads = if plan.reads == Reads::Local { ", local reads" } else { "" };
     let network = if plan.is_private() { " in a private network" } else { "" };
     let first_ends = plan.rhythm.calm + plan.rhythm.on;
-    let too_short = if plan.schedule.is_none() && !plan.nemesis.is_empty() && plan.time_limit < first_ends {
+    let are_drawn = settings.overrides.requested_faults(plan).are_drawn();
+    let too_short = if are_drawn && plan.time_limit < first_ends {
         format!(
             "no fault fits: the first would end after {} s; choose a longer --time-limit, or a shorter --interval\n",
             first_ends.as_secs_f64()
@@ -88,7 +89,7 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     } else {
         String::new()
     };
-    let waits = layout.can_show_failover() && !plan.nemesis.is_empty() && !overrides.keeps_fault_durations;
+    let waits = layout.can_show_failover() && are_drawn && !overrides.keeps_fault_durations;
     let failover = match overrides.timeouts.failover.or(layout.failover_timeout()) {
         Some(limit) if waits => {
             format!("the first fault of each kind at the leader waits up to {limit:?} for a failover\n")
@@ -108,7 +109,24 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
 }
 
 /// The report. Its last lines are the reason and the verdict.
-pub(super) fn report(report: &Report, faults: &[String], leader: LeaderSource, writes: &Writes) -> String {
+pub(super) fn results(results: &Results) -> String {
+    let Results { report, leader, writes, coverage, diagnosis, logs, .. } = results;
+    // A finding in the logs may be the reason, which is printed anyway.
+    let mut last_lines = logs.lines();
+    last_lines.retain(|line| report.reason.as_ref() != Some(line));
+    last_lines.extend(diagnosis.iter().flat_map(Diagnosis::lines));
+    last_lines.extend(coverage.lines());
+    report_with(report, &results.fault_lines(), *leader, writes, &last_lines)
+}
+
+/// `last_lines` stand right before the reason.
+fn report_with(
+    report: &Report,
+    faults: &[String],
+    leader: LeaderSource,
+    writes: &Writes,
+    last_lines: &[String],
+) -> String {
     let mut out = Lines::default();
     out.add(format_args!("tested: {}", report.program));
     let figures = &report.figures;
@@ -185,7 +203,7 @@ pub(super) fn report(report: &Report, faults: &[String], leader: LeaderSource, w
     for fault in &report.untested {
         out.add(format_args!("{NOT_TESTED}{fault}"));
     }
-    for note in untested {
+    for note in untested.into_iter().chain(last_lines) {
         out.add(note);
     }
     if let Some(reason) = &report.reason {
@@ -216,8 +234,8 @@ mod tests {
         run.program.version = Some(forged());
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
-        let text =
-            report(&run, &[forged()], LeaderSource::Observed, &Writes::default()) + &summary_line(&run);
+        let text = report_with(&run, &[forged()], LeaderSource::Observed, &Writes::default(), &[forged()])
+            + &summary_line(&run);
         let verdicts: Vec<&str> = text.lines().filter(|line| line.starts_with("verdict:")).collect();
         assert_eq!(verdicts, ["verdict: invalid"]);
         assert!(text.len() < 10_000 && text.contains("… and 968 more"), "{text}");

@@ -9,6 +9,7 @@ use nemesis_net::process::describe;
 use tokio::time::timeout;
 
 use super::Cluster;
+use crate::logs::quotes::LastWords;
 
 impl Cluster {
     /// Whether the system file has a command that tells whether the nodes agree.
@@ -16,7 +17,7 @@ impl Cluster {
         self.agree.is_some()
     }
 
-    /// Runs that command once. The error says how it ended, with the last line of its output.
+    /// Runs that command once. The error says how it ended, with a fatal line of its output, or the last one.
     pub(crate) async fn agrees(&self) -> Result<(), String> {
         match &self.agree {
             Some(agree) => self.output_of(agree).await.map(drop),
@@ -41,8 +42,8 @@ impl Cluster {
         if status.success() {
             return Ok(String::from_utf8_lossy(&fs::read(&launch.stdout).unwrap_or_default()).into_owned());
         }
-        match last_line(&launch.stdout) {
-            Some(last) => Err(format!("{}: {last}", describe(status))),
+        match LastWords::of(&[&launch.stdout]) {
+            Some(words) => Err(format!("{}: {}", describe(status), words.line)),
             None => Err(describe(status)),
         }
     }

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use checker::Verdict;
-use checker::draw::html::RunSummary;
+use checker::draw::html::{self, RunSummary};
+use checker::{Diagnosis, Fates, Leadership, Verdict, Writes};
 use engine::Verdict::{Invalid, Unknown};
+use history::{History, Operation};
+use nemesis::{NodeId, Time};
+use system_file::OutputPatterns;
 
 use crate::error::Error;
 use crate::execution::findings::Check;
@@ -12,7 +15,9 @@ use crate::execution::outcome::{Ending, Outcome};
 use crate::execution::play::{Played, untested, without_effect};
 use crate::execution::recorder::Tally;
 use crate::folder::Folder;
+use crate::logs::Growth;
 use crate::report::again::Commands;
+use crate::report::details::{page_details, write_logs};
 use crate::report::verdict::combined_verdict;
 use crate::report::{Figures, Report, Results};
 use crate::settings::Settings;
@@ -21,16 +26,18 @@ use crate::settings::layout::{Layout, LeaderSource};
 /// Makes the report, writes the results, and deletes data that is not needed. `commands` repeat the run.
 pub(crate) fn conclude(
     outcome: Outcome,
+    output: &[Growth],
     settings: &Settings,
     folder: &Folder,
     commands: Commands,
 ) -> Result<Results, Error> {
     let Outcome { recorder, ending, checked } = outcome;
-    let Settings { plan, workload, layout, .. } = settings;
+    let Settings { plan, layout, .. } = settings;
     let Ending {
         program,
         failings,
         leaders,
+        leadership,
         notes,
         sent,
         played,
@@ -57,6 +64,9 @@ pub(crate) fn conclude(
         ..Report::default()
     };
 
+    let (history, fates) = (checked.history.untyped(), checked.fates.as_ref());
+    let logs = write_logs(folder, output, recorder.instant(Time::default()), &history, &played, layout)?;
+
     // Collect the reasons why a history without a contradiction would prove nothing.
     let tally = recorder.tally();
     doubts.extend(report.failings.ended.iter().chain(&report.failings.stuck).cloned());
@@ -71,12 +81,14 @@ pub(crate) fn conclude(
     }
     report.notes.extend(note_on_leader(&report, layout, &played));
     doubts.extend(never_acknowledged(&tally));
+    let may_hide_findings =
+        |node: &NodeId| layout.output_patterns.get(node).is_some_and(OutputPatterns::has_findings);
+    doubts.extend(logs.unsearched().filter(|(node, _)| may_hide_findings(node)).map(|(_, doubt)| doubt));
     if plan.strict {
         doubts.extend(report.untested.iter().map(|fault| format!("requested but not tested: {fault}")));
     }
     report.violations = recorder.violations();
-    let wrong = checked.checks.iter().find(|check| matches!(check.verdict, Verdict::Invalid { .. }));
-    if wrong.is_none() {
+    if !checked.checks.iter().any(|check| matches!(check.verdict, Verdict::Invalid { .. })) {
         // Then one of the two checks is wrong, or ran out of time or memory.
         let found = checked.found_online;
         doubts.extend(found.map(|sentence| format!("the check during the run found: {sentence}")));
@@ -93,6 +105,13 @@ pub(crate) fn conclude(
         verdict = Unknown;
         reason = Some(format!("{excuse}; otherwise invalid: {}", reason.unwrap_or_default()));
     }
+    // No excuse for lost data covers what a node has logged.
+    if let Some(logged) = logs.findings().first().filter(|_| verdict != Invalid) {
+        (verdict, reason) = (Invalid, Some(logged.to_string()));
+    }
+    let has_limit = |check: &Check| matches!(check.verdict, Verdict::Unknown { .. });
+    let has_other_cause = !doubts.is_empty() || is_excused || disk_failure.is_some();
+    let checker_gave_up = verdict == Unknown && !has_other_cause && checked.checks.iter().any(has_limit);
     if let Some(why) = disk_failure {
         verdict = Unknown;
         reason = Some(why);
@@ -122,21 +141,55 @@ pub(crate) fn conclude(
     report.faults = played.faults;
 
     // Write the page and the results.
-    let writes = (checked.writes)(verdict == Invalid);
+    let writes = Writes::with_fates(&history, verdict == Invalid, fates);
     let results = Results::new(report, layout, writes, checked.invariants);
-    let mut results = Results { own_faults: played.own.reports, left, coverage, ..results };
-    let title =
-        format!("{}, {workload}, faults: {}, seed {}", plan.system, settings.fault_names(), plan.seed);
-    let unchecked = Verdict::Valid { linearization: None };
-    let shown = wrong.or(checked.checks.first()).map_or(&unchecked, |check| &check.verdict);
-    let remarks =
-        checked.checks.iter().flat_map(|check| check.remarks.iter().cloned()).chain(explanations).collect();
-    let summary = RunSummary { remarks, ..results.report.summary(results.fault_lines()) };
-    folder.write("report.html", (checked.page)(&title, shown, &summary))?;
+    let leadership = observed(&leadership, layout);
+    let own_faults = played.own.reports;
+    let mut results = Results { own_faults, left, coverage, leadership, logs, checker_gave_up, ..results };
     results.report.checks = checked.checks;
+    explain(&mut results, &history, fates, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks)?;
     folder.write_json("results.json", &results)?;
     Ok(results)
+}
+
+/// Diagnoses the first contradiction, if there is one, and writes the page.
+fn explain<O: Operation>(
+    results: &mut Results,
+    history: &History<O, O::Ret>,
+    fates: Option<&Fates>,
+    explanations: Vec<String>,
+    settings: &Settings,
+    folder: &Folder,
+) -> Result<(), Error> {
+    let checks = &results.report.checks;
+    let wrong = checks.iter().find(|check| matches!(check.verdict, Verdict::Invalid { .. }));
+    let unchecked = Verdict::Valid { linearization: None };
+    let shown = wrong.or(checks.first()).map_or(&unchecked, |check| &check.verdict);
+    if let Verdict::Invalid { witness } = shown {
+        results.diagnosis = Some(Diagnosis::of(history, witness, fates, Some(&results.leadership)));
+    }
+
+    let Settings { plan, workload, .. } = settings;
+    let title =
+        format!("{}, {workload}, faults: {}, seed {}", plan.system, settings.fault_names(), plan.seed);
+    let remarks = checks.iter().flat_map(|check| check.remarks.iter().cloned()).chain(explanations).collect();
+    let summary = RunSummary { remarks, ..results.report.summary(results.fault_lines()) };
+    let Results { coverage, leadership, logs, diagnosis, .. } = &*results;
+    let details = page_details(folder.path(), coverage, leadership, logs, diagnosis.as_ref());
+    let page = html::run_page_with_details(&title, history, shown, &summary, fates, Some(&details));
+    folder.write("report.html", page)
+}
+
+/// The leaders, if the run has observed them. A single node says nothing by leading.
+fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadership {
+    if layout.leader != LeaderSource::Observed || layout.roles.default_role().nodes().len() == 1 {
+        return Leadership::default();
+    }
+    let convert = |(time, leader): &(Time, Option<NodeId>)| {
+        (time.since(Time::default()), leader.map(|node| history::NodeId(node.0)))
+    };
+    leadership.iter().map(convert).collect()
 }
 
 /// Says so if faults at the leader have not tested a failover.

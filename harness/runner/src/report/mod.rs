@@ -2,6 +2,7 @@
 
 pub mod again;
 mod conclude;
+mod details;
 pub mod figures;
 mod results;
 mod verdict;
@@ -16,6 +17,7 @@ use nemesis::Time;
 use serde::{Serialize, Serializer};
 
 pub(crate) use self::conclude::conclude;
+pub use self::details::page_details;
 pub use self::results::Results;
 use crate::cluster::leaders::LeaderChange;
 pub use crate::execution::findings::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use checker::Writes;
+use checker::{Diagnosis, Leadership, Writes};
 use engine::Coverage;
 use itertools::Itertools as _;
 use nemesis::{Nodes, Time};
@@ -12,6 +12,7 @@ use serde_json::json;
 use workload::application::Finding;
 
 use super::{OwnFaultReport, Report};
+use crate::logs::LogReport;
 use crate::settings::layout::{Layout, LeaderSource};
 
 /// All results of a run: the content of `results.json`.
@@ -34,6 +35,14 @@ pub struct Results {
     pub left: Option<String>,
     /// What the run has tried, and what it has not.
     pub coverage: Coverage,
+    /// For a contradiction in the history: the name of the anomaly, the leader and the faults.
+    pub diagnosis: Option<Diagnosis>,
+    /// Which node was seen to lead from which time on.
+    pub leadership: Leadership,
+    /// The lines of the nodes that are findings or worth a note.
+    pub logs: LogReport,
+    /// Whether the verdict is unknown only because a checker ran out of time or memory.
+    pub checker_gave_up: bool,
 }
 
 impl Results {
@@ -48,6 +57,10 @@ impl Results {
             own_faults: Vec::new(),
             left: None,
             coverage: Coverage::default(),
+            diagnosis: None,
+            leadership: Leadership::default(),
+            logs: LogReport::default(),
+            checker_gave_up: false,
         }
     }
 
@@ -61,7 +74,20 @@ impl Results {
 
 impl Serialize for Results {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Results { report, leader, roles, writes, invariants, own_faults, left, coverage } = self;
+        let Results {
+            report,
+            leader,
+            roles,
+            writes,
+            invariants,
+            own_faults,
+            left,
+            coverage,
+            diagnosis,
+            leadership,
+            logs,
+            checker_gave_up,
+        } = self;
         let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
         if let Some(faults) = all["faults"].as_array_mut() {
             for fault in own_faults {
@@ -76,6 +102,10 @@ impl Serialize for Results {
         all["invariants"] = json!(invariants);
         all["left"] = json!(left);
         all["coverage"] = json!(coverage);
+        all["diagnosis"] = json!(diagnosis);
+        all["leadership"] = json!(leadership);
+        all["logs"] = json!(logs);
+        all["checker_gave_up"] = json!(checker_gave_up);
         all.serialize(serializer)
     }
 }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker::Writes;
 use nemesis::{Fault, Kind, Kinds, Time};
+use system_file::{Files, ParseContext};
 
 use super::*;
 use crate::execution::findings::{FaultReport, Standing};
 use crate::execution::ops::Checked;
 use crate::execution::recorder::{Counts, Recorder};
+use crate::logs::Follower;
 use crate::report::verdict::tests::invalid;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
@@ -19,6 +20,9 @@ struct Facts {
     plan: Plan,
     ending: Ending,
     checked: Checked,
+    /// What n1 has printed, and the key `output` of its system file.
+    printed: &'static str,
+    patterns: Option<&'static str>,
 }
 
 /// A run in which a kill took effect, and nothing went wrong.
@@ -42,26 +46,39 @@ fn good_run() -> Facts {
         found_online: None,
         unproven: None,
         invariants: Vec::new(),
-        writes: Box::new(|_| Writes::default()),
-        page: Box::new(|_, _, _| String::new()),
+        redeliveries: None,
+        history: Box::new(history::Pairing::<history::Plain, _>::default().finish()),
+        fates: None,
     };
     let plan = Plan { nemesis: Kinds::of([Kind::Kill]), ..Plan::default() };
-    Facts { plan, ending, checked }
+    Facts { plan, ending, checked, printed: "", patterns: None }
 }
 
 /// The report of a good run after this change.
 fn report_after(change: impl FnOnce(&mut Facts)) -> Report {
     let mut facts = good_run();
     change(&mut facts);
-    let Facts { plan, ending, checked } = facts;
+    let Facts { plan, ending, checked, printed, patterns } = facts;
 
     let out = tempfile::tempdir().unwrap();
     let folder = Folder::named(out.path(), "group", "run").unwrap();
-    std::fs::create_dir(folder.file("nodes")).unwrap();
+    let stdout = folder.node(NodeId(1)).unwrap().join("stdout");
+    let follower = Follower::start(vec![Growth::new(NodeId(1), stdout.clone())]).unwrap();
+    std::fs::write(stdout, printed).unwrap();
+    let output = follower.finish();
     let recorder = Arc::new(Recorder::new(folder.create_file("history.jsonl").unwrap()));
-    let layout = plan.layout(&*plan.check().unwrap()).unwrap();
+    let mut layout = plan.layout(&*plan.check().unwrap()).unwrap();
+    layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
     let settings = Settings::new(plan, Overrides::default(), layout);
-    conclude(Outcome { recorder, ending, checked }, &settings, &folder, Commands::default()).unwrap().report
+    conclude(Outcome { recorder, ending, checked }, &output, &settings, &folder, Commands::default())
+        .unwrap()
+        .report
+}
+
+fn parse_patterns(key: &str) -> OutputPatterns {
+    let text = format!("protocol = 'command'\nstart = ['db']\nclient = ['client']\n{key}");
+    let context = ParseContext::new(Vec::new(), Vec::new(), Default::default);
+    system_file::parse(&text, &Files::Folder("db".into()), &context).unwrap().roles[0].output.clone()
 }
 
 #[track_caller]
@@ -113,6 +130,23 @@ fn findings_about_nodes_make_a_run_invalid() {
     let finding = || Some("the finding".to_owned());
     assert_verdict("invalid", "the finding", |run| run.ending.finding = finding());
     assert_verdict("invalid", "the finding", |run| run.ending.failings.disagreement = finding());
+}
+
+#[test]
+fn logged_line_decides_only_if_it_is_a_finding() {
+    let log = |run: &mut Facts, patterns| {
+        (run.printed, run.patterns) = ("ready\nFATAL: page 7 is torn\n", patterns)
+    };
+    let finding = Some("output.findings = ['torn']");
+    assert_verdict("valid", "", |run| log(run, None));
+    assert_verdict("valid", "", |run| log(run, Some("output.notes = ['torn']")));
+    assert_verdict("invalid", "page 7 is torn (it matches `torn`)", |run| log(run, finding));
+    assert_verdict("invalid", "page 7 is torn", |run| {
+        log(run, finding);
+        contradict(run);
+        run.ending.played.excuse = Some(("all copies were killed".to_owned(), 5));
+        run.checked.is_excused = true;
+    });
 }
 
 #[test]

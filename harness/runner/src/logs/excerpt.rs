@@ -1,0 +1,151 @@
+//! Chooses the lines of `nodes.log` that a page shows.
+//!
+//! With a contradiction, these are from shortly before the first fault that can have caused it to shortly after it, and
+//! otherwise from the whole run. If a node has more lines than its share, it keeps those that are nearest to a mark, a
+//! reported line or the contradiction.
+
+use std::collections::{BTreeMap, BinaryHeap};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::time::Duration;
+
+use checker::Diagnosis;
+use checker::draw::html::{LogKind, LogLine};
+
+use super::FILE;
+use super::format::{parse, shown};
+
+/// How many lines of all nodes are shown, how many marks, and how many bytes of each.
+const MAX_LINES: usize = 900;
+const MAX_MARKS: usize = 300;
+const MAX_TEXT: usize = 400;
+/// How much is shown before the first fault and after the contradiction, in seconds.
+const MARGIN: f64 = 2.0;
+/// Each further line that a node prints at one time counts as this much farther away, so that no burst takes all the room.
+const BURST_PENALTY: f64 = 0.005;
+
+/// A line, ordered so that the first one to drop is the greatest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    distance_us: u64,
+    /// Its number in the file.
+    number: usize,
+    /// Its number among the lines of its column.
+    place: usize,
+    line: String,
+}
+
+/// The lines of one node, or the marks.
+#[derive(Default)]
+struct Column {
+    kept: BinaryHeap<Candidate>,
+    count: usize,
+    /// The time of the latest line, and how many earlier lines have that time.
+    burst: (f64, u32),
+}
+
+/// The lines of a run's logs for its page, in the order of time. There are none if the folder has no logs.
+pub(crate) fn excerpt(folder: &Path, diagnosis: Option<&Diagnosis>) -> Vec<LogLine> {
+    let path = folder.join(FILE);
+    let period =
+        diagnosis.and_then(Diagnosis::period).map(|(from, to)| [from, to].map(|time| time.as_secs_f64()));
+    let first_fault = diagnosis.and_then(Diagnosis::first_fault).map_or(f64::MAX, |time| time.as_secs_f64());
+    let window =
+        period.map_or(f64::MIN..=f64::MAX, |[from, to]| from.min(first_fault) - MARGIN..=to + MARGIN);
+    choose(&path, &window, period.as_ref().map_or(&[], |ends| ends))
+}
+
+/// The lines of the window that are nearest to these moments, to marks and to reported lines.
+pub(super) fn choose(path: &Path, window: &RangeInclusive<f64>, moments: &[f64]) -> Vec<LogLine> {
+    // Find the nodes, and the moments that matter. The start of a run matters least.
+    let mut columns: BTreeMap<Option<String>, Column> = BTreeMap::new();
+    let mut anchors = Vec::new();
+    for_each_line(path, window, |_, seconds, node, kind| {
+        let is_anchor = kind == LogKind::Reported || (kind == LogKind::Mark && seconds >= 0.0);
+        if is_anchor && anchors.last().is_none_or(|last| seconds - last > BURST_PENALTY) {
+            anchors.push(seconds);
+        }
+        columns.entry(node.map(str::to_owned)).or_default();
+    });
+    let share = MAX_LINES / columns.keys().flatten().count().max(1);
+
+    // Keep the nearest lines of each node. All marks share one limit.
+    let mut number = 0;
+    for_each_line(path, window, |line, seconds, node, kind| {
+        let node = node.filter(|_| kind != LogKind::Mark);
+        let column = columns.entry(node.map(str::to_owned)).or_default();
+        column.burst =
+            (seconds, if column.burst.0.total_cmp(&seconds).is_eq() { column.burst.1 + 1 } else { 0 });
+        let to_moment = distance(moments, seconds);
+        let distance = match kind {
+            LogKind::Mark => to_moment,
+            LogKind::Reported if column.burst.1 == 0 => 0.0,
+            _ => distance(&anchors, seconds).min(to_moment / 2.0) + BURST_PENALTY * f64::from(column.burst.1),
+        };
+        let distance_us =
+            Duration::from_secs_f64(distance.min(1e9)).as_micros().try_into().unwrap_or(u64::MAX);
+        column.kept.push(Candidate { distance_us, number, place: column.count, line: line.to_owned() });
+        if column.kept.len() > if node.is_some() { share } else { MAX_MARKS } {
+            column.kept.pop();
+        }
+        column.count += 1;
+        number += 1;
+    });
+
+    let mut lines: Vec<_> =
+        columns.into_iter().flat_map(|(node, column)| column.into_lines(node.as_deref())).collect();
+    lines.sort_by_key(|(number, _)| *number);
+    lines.into_iter().map(|(_, line)| line).collect()
+}
+
+impl Column {
+    /// The kept lines with their numbers, and a gap wherever others are left out.
+    fn into_lines(self, node: Option<&str>) -> Vec<(usize, LogLine)> {
+        let mut kept = self.kept.into_vec();
+        kept.sort_by_key(|candidate| candidate.place);
+        let gap = |seconds, count: usize| {
+            let what = if node.is_some() { "line" } else { "mark" };
+            let text = format!("{count} more {what}{} in {FILE}", if count == 1 { "" } else { "s" });
+            shown(seconds, node, LogKind::Gap, &text, MAX_TEXT)
+        };
+        let mut lines: Vec<(usize, LogLine)> = Vec::new();
+        let mut next = 0;
+        for Candidate { number, place, line, .. } in &kept {
+            let Some((seconds, node, kind, text)) = parse(line) else { continue };
+            if *place > next {
+                lines.push((*number, gap(seconds, place - next)));
+            }
+            lines.push((*number, shown(seconds, node, kind, text, MAX_TEXT)));
+            next = place + 1;
+        }
+        if let Some((number, last)) = lines.last().filter(|_| self.count > next) {
+            lines.push((*number, gap(last.seconds, self.count - next)));
+        }
+        lines
+    }
+}
+
+/// The distance to the nearest of these ascending times.
+fn distance(times: &[f64], time: f64) -> f64 {
+    let next = times.partition_point(|other| *other < time);
+    let neighbors = times[next.saturating_sub(1)..].iter().take(2);
+    neighbors.map(|other| (other - time).abs()).fold(f64::MAX, f64::min)
+}
+
+/// Passes each line of the window, with its time, node and kind.
+fn for_each_line(
+    path: &Path,
+    window: &RangeInclusive<f64>,
+    mut visit: impl FnMut(&str, f64, Option<&str>, LogKind),
+) {
+    let Ok(file) = File::open(path) else { return };
+    for line in BufReader::new(file).lines().map_while(Result::ok) {
+        match parse(&line) {
+            Some((seconds, ..)) if seconds > *window.end() => return,
+            Some((seconds, node, kind, _)) if window.contains(&seconds) => visit(&line, seconds, node, kind),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! A line of `nodes.log`: seconds, node, one character for its kind, and the text.
+
+use std::io::{self, BufRead, Read as _};
+
+use checker::draw::html::{LogKind, LogLine};
+use history::printable;
+use nemesis::NodeId;
+
+/// How many bytes of a node's line are read. The rest is skipped.
+const MAX_LINE: usize = 4096;
+
+const KINDS: [(LogKind, char); 4] =
+    [(LogKind::Output, '|'), (LogKind::Reported, '!'), (LogKind::Mark, '*'), (LogKind::Gap, '~')];
+
+/// What stands for the node in a mark of the whole cluster.
+const CLUSTER: &str = "-";
+
+/// The line with its line end. Control characters of the text are escaped, so it can forge no other line.
+pub(super) fn written(seconds: f64, node: Option<NodeId>, kind: LogKind, text: &str) -> String {
+    let node = node.map_or_else(|| CLUSTER.to_owned(), |node| node.to_string());
+    let (_, symbol) = KINDS.iter().find(|(known, _)| *known == kind).expect("each kind has a symbol");
+    format!("{seconds:9.3} {node:<3} {symbol} {}\n", printable(&text.replace('\t', "    ")))
+}
+
+/// The parts of a line that was [`written`].
+pub(super) fn parse(line: &str) -> Option<(f64, Option<&str>, LogKind, &str)> {
+    let (seconds, rest) = line.trim_start().split_once(' ')?;
+    let (node, rest) = rest.split_once(' ')?;
+    let (symbol, text) = rest.trim_start().split_once(' ')?;
+    let (kind, _) = KINDS.iter().find(|(_, known)| symbol.starts_with(*known))?;
+    let seconds = seconds.parse().ok().filter(|seconds: &f64| seconds.is_finite())?;
+    Some((seconds, (node != CLUSTER).then_some(node), *kind, text))
+}
+
+/// A line for the page.
+pub(super) fn shown(seconds: f64, node: Option<&str>, kind: LogKind, text: &str, max: usize) -> LogLine {
+    LogLine::new(seconds, node.map(str::to_owned), kind, shortened(text, max))
+}
+
+/// The first `max` bytes of a text, and `…` if it has more.
+pub(super) fn shortened(text: &str, max: usize) -> String {
+    if text.len() <= max { text.to_owned() } else { format!("{}…", &text[..text.floor_char_boundary(max)]) }
+}
+
+/// Reads up to [`MAX_LINE`] bytes of the next line into `line`. Returns the length of the whole line, or 0 at the end.
+pub(super) fn read_line(from: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<u64> {
+    line.clear();
+    let mut length = from.by_ref().take(MAX_LINE as u64).read_until(b'\n', line)?;
+    if length == MAX_LINE && !line.ends_with(b"\n") {
+        let rest = from.skip_until(b'\n')?;
+        length += rest;
+        if rest > 1 {
+            line.extend("…".as_bytes());
+        }
+    }
+    Ok(length as u64)
+}

@@ -1,0 +1,216 @@
+//! Writes `nodes.log`, and searches the lines for those that are reported.
+//!
+//! What a file has grown by between two looks is a *chunk*. If all chunks together exceed a budget, each is cut at the
+//! same length, the largest that fits. So a flood loses most of its lines, while quiet nodes and quiet times keep all.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, SeekFrom, Write};
+use std::time::Instant;
+
+use checker::draw::html::LogKind;
+use nemesis::NodeId;
+use system_file::OutputPatterns;
+
+use super::follower::Growth;
+use super::format::{read_line, written};
+use super::reported::LogReport;
+
+/// How many bytes of all nodes are copied, and how many are searched.
+const COPIED: u64 = 32 << 20;
+const SEARCHED: u64 = 256 << 20;
+/// Times and escapes make lines longer. At so many times the budget, the file takes only marks and reported lines.
+const MAX_EXPANSION: u64 = 2;
+/// So many reported lines of each kind are copied even from a flood.
+const ALWAYS_COPIED: u64 = 10;
+
+/// What the harness did or saw at some time.
+pub(crate) struct Mark {
+    pub(crate) seconds: f64,
+    /// None for the whole cluster.
+    pub(crate) node: Option<NodeId>,
+    pub(crate) text: String,
+}
+
+/// All that `nodes.log` is made of.
+pub(crate) struct Merge<'a> {
+    pub(crate) files: &'a [Growth],
+    /// The time 0 of the history.
+    pub(crate) zero: Instant,
+    pub(crate) marks: Vec<Mark>,
+    /// From this time on, the harness stops the nodes, which some servers call fatal.
+    pub(crate) stopped: f64,
+    pub(crate) patterns: &'a BTreeMap<NodeId, OutputPatterns>,
+}
+
+/// The bytes of a file up to `end` that had not been there before.
+struct Chunk {
+    seconds: f64,
+    file: usize,
+    end: u64,
+    length: u64,
+}
+
+/// An output file, positioned at the start of a line.
+struct Source {
+    node: NodeId,
+    reader: BufReader<File>,
+    position: u64,
+}
+
+/// Where the lines go, and how many bytes of each chunk.
+struct Sink<W> {
+    out: W,
+    /// How many more bytes of ordinary lines the file takes.
+    room: u64,
+    copied_per_chunk: u64,
+    searched_per_chunk: u64,
+    report: LogReport,
+}
+
+impl Merge<'_> {
+    pub(crate) fn write_to(self, out: impl Write) -> io::Result<LogReport> {
+        self.write_within(out, COPIED, SEARCHED)
+    }
+
+    pub(super) fn write_within(
+        mut self,
+        out: impl Write,
+        copied: u64,
+        searched: u64,
+    ) -> io::Result<LogReport> {
+        let chunks = self.chunks();
+        let mut lengths: Vec<u64> = chunks.iter().map(|chunk| chunk.length).collect();
+        lengths.sort_unstable();
+        let mut sink = Sink {
+            out: BufWriter::new(out),
+            room: MAX_EXPANSION * copied,
+            copied_per_chunk: fair_share(&lengths, copied),
+            searched_per_chunk: fair_share(&lengths, searched),
+            report: LogReport::default(),
+        };
+
+        // A node may have removed its own files.
+        let open = |growth: &Growth| {
+            let reader = BufReader::with_capacity(64 << 10, File::open(&growth.path).ok()?);
+            Some(Source { node: growth.node, reader, position: 0 })
+        };
+        let mut sources: Vec<Option<Source>> = self.files.iter().map(open).collect();
+        let mut marks = self.take_marks().into_iter().peekable();
+        for chunk in &chunks {
+            while let Some(Mark { seconds, node, text }) = marks.next_if(|mark| mark.seconds <= chunk.seconds)
+            {
+                sink.write(seconds, node, LogKind::Mark, &text)?;
+            }
+            if let Some(source) = &mut sources[chunk.file] {
+                self.copy(chunk, source, &mut sink)?;
+            }
+        }
+        for Mark { seconds, node, text } in marks {
+            sink.write(seconds, node, LogKind::Mark, &text)?;
+        }
+        sink.out.flush()?;
+        Ok(sink.report)
+    }
+
+    /// The chunks of all files, in the order of time.
+    fn chunks(&self) -> Vec<Chunk> {
+        let mut chunks = Vec::new();
+        for (file, growth) in self.files.iter().enumerate() {
+            let mut start = 0;
+            for &(seen, end) in &growth.samples {
+                chunks.push(Chunk { seconds: self.seconds(seen), file, end, length: end - start });
+                start = end;
+            }
+        }
+        chunks.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
+        chunks
+    }
+
+    /// The marks and the first start of each node, in the order of time.
+    fn take_marks(&mut self) -> Vec<Mark> {
+        let mut starts = BTreeMap::new();
+        for (node, created) in self.files.iter().filter_map(|file| Some((file.node, file.created?))) {
+            let seconds = self.seconds(created);
+            starts.entry(node).and_modify(|first: &mut f64| *first = first.min(seconds)).or_insert(seconds);
+        }
+        let start = |(node, seconds)| Mark { seconds, node: Some(node), text: "started".to_owned() };
+        let mut marks: Vec<Mark> = starts.into_iter().map(start).chain(self.marks.drain(..)).collect();
+        marks.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
+        marks
+    }
+
+    fn seconds(&self, instant: Instant) -> f64 {
+        instant.saturating_duration_since(self.zero).as_secs_f64()
+            - self.zero.saturating_duration_since(instant).as_secs_f64()
+    }
+
+    /// Searches and copies the lines that begin in this chunk.
+    fn copy(&self, chunk: &Chunk, source: &mut Source, sink: &mut Sink<impl Write>) -> io::Result<()> {
+        let (node, start) = (source.node, source.position);
+        let patterns = self.patterns.get(&node);
+        let is_searched = patterns.is_some() || chunk.seconds < self.stopped;
+        let has_room = sink.room > 0;
+        let (mut copied, mut left_out) = (0, 0);
+
+        let mut bytes = Vec::new();
+        while source.position < chunk.end && source.position - start < sink.searched_per_chunk {
+            let length = read_line(&mut source.reader, &mut bytes)?;
+            if length == 0 {
+                return Ok(()); // the file has been emptied
+            }
+            source.position += length;
+            let line = String::from_utf8_lossy(&bytes);
+            let line = line.trim_end();
+            let reported =
+                if is_searched { sink.report.search(node, chunk.seconds, line, patterns) } else { 0 };
+            let fits = copied < sink.copied_per_chunk && sink.room > 0;
+            if !fits && !(1..=ALWAYS_COPIED).contains(&reported) {
+                left_out += length;
+            } else if !line.is_empty() {
+                let kind = if reported > 0 { LogKind::Reported } else { LogKind::Output };
+                copied += sink.write(chunk.seconds, Some(node), kind, line)?;
+            }
+        }
+
+        // Skip the rest, up to the first line that begins after the chunk.
+        if source.position < chunk.end {
+            source.reader.seek(SeekFrom::Start(chunk.end - 1))?;
+            let next = chunk.end - 1 + source.reader.skip_until(b'\n')? as u64;
+            let skipped = next.saturating_sub(source.position);
+            sink.report.add_unsearched(node, skipped);
+            left_out += skipped;
+            source.position = next;
+        }
+        if has_room && sink.room == 0 {
+            sink.write(chunk.seconds, None, LogKind::Gap, "the file is full: further output is left out")?;
+        } else if has_room && left_out > 0 {
+            sink.write(chunk.seconds, Some(node), LogKind::Gap, &format!("{left_out} bytes are left out"))?;
+        }
+        Ok(())
+    }
+}
+
+impl<W: Write> Sink<W> {
+    /// Returns the length of the line.
+    fn write(&mut self, seconds: f64, node: Option<NodeId>, kind: LogKind, text: &str) -> io::Result<u64> {
+        let line = written(seconds, node, kind, text);
+        self.out.write_all(line.as_bytes())?;
+        if kind != LogKind::Mark {
+            self.room = self.room.saturating_sub(line.len() as u64);
+        }
+        Ok(line.len() as u64)
+    }
+}
+
+/// The largest length at which these ascending lengths can be cut so that their sum is within the budget.
+fn fair_share(lengths: &[u64], mut budget: u64) -> u64 {
+    for (place, length) in lengths.iter().enumerate() {
+        let share = budget / (lengths.len() - place) as u64;
+        if *length > share {
+            return share.max(1);
+        }
+        budget -= length;
+    }
+    u64::MAX
+}

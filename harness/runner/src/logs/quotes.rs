@@ -1,0 +1,134 @@
+//! Quotes what a program has printed before it ended. Only the two ends of a file are read, however long it is.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{Read as _, Seek as _, SeekFrom};
+use std::path::Path;
+
+use super::format::shortened;
+use super::levels::{is_fatal, is_rust_panic};
+
+/// How many bytes at the end of a file are read. A Go program prints all its stacks after the reason.
+const END: u64 = 4 << 20;
+/// How many bytes at its start are read.
+const START: u64 = 64 << 10;
+/// How many bytes of a line are quoted.
+const MAX_QUOTE: usize = 1000;
+/// How many lines an excerpt has from the start and from the end.
+const FIRST_LINES: usize = 4;
+const LAST_LINES: usize = 12;
+
+/// The line that says best why a program has ended.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LastWords {
+    pub(crate) line: String,
+    is_fatal: bool,
+}
+
+impl LastWords {
+    /// The last fatal line or panic in these files, or else the last line of the first file that has one.
+    pub(crate) fn of(files: &[&Path]) -> Option<LastWords> {
+        let ends: Vec<String> = files.iter().map(|path| end_of(path).0).collect();
+        let fatal = ends.iter().find_map(|end| last_fatal(&end.lines().collect::<Vec<&str>>()));
+        let last =
+            || ends.iter().find_map(|end| end.lines().map(str::trim_end).rfind(|line| !line.is_empty()));
+        match fatal {
+            Some((_, line)) => Some(LastWords { line, is_fatal: true }),
+            None => Some(LastWords { line: shortened(last()?, MAX_QUOTE), is_fatal: false }),
+        }
+    }
+}
+
+impl fmt::Display for LastWords {
+    /// Such as `last line of its output: no such file`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} line of its output: {}", if self.is_fatal { "fatal" } else { "last" }, self.line)
+    }
+}
+
+/// The first and the last lines of a file, and a fatal line between them. Programs print the reason why they end before a
+/// stack trace or a usage text, or after everything else.
+pub(crate) fn excerpt(path: &Path) -> String {
+    let (end, is_whole) = end_of(path);
+    let lines: Vec<&str> = end.lines().collect();
+    let quote = |line: &str| shortened(line, MAX_QUOTE);
+    let (mut quoted, rest): (Vec<String>, _) = if is_whole {
+        let (first, rest) = lines.split_at(lines.len().min(FIRST_LINES));
+        (first.iter().copied().map(quote).collect(), rest)
+    } else {
+        (read(path, 0, START).lines().take(FIRST_LINES).map(quote).collect(), &lines[..])
+    };
+    let (middle, last) = rest.split_at(rest.len().saturating_sub(LAST_LINES));
+    if !middle.is_empty() || !is_whole {
+        let count = if is_whole { middle.len().to_string() } else { "many".to_owned() };
+        let fatal = last_fatal(rest).filter(|(place, _)| *place < middle.len());
+        let among = fatal.map_or_else(String::new, |(_, line)| format!(", among them: {line}"));
+        quoted.push(format!("[{count} lines left out{among}]"));
+    }
+    quoted.extend(last.iter().copied().map(quote));
+    quoted.join("\n")
+}
+
+/// The last fatal line, and its position.
+fn last_fatal(lines: &[&str]) -> Option<(usize, String)> {
+    let place = lines.iter().rposition(|line| is_fatal(line))?;
+    let line = lines[place].trim_end();
+    let whole = match lines.get(place + 1) {
+        Some(message) if is_rust_panic(line) && line.ends_with(':') => format!("{line} {message}"),
+        _ => line.to_owned(),
+    };
+    Some((place, shortened(&whole, MAX_QUOTE)))
+}
+
+/// The end of a file, and whether that is all of it. A file that cannot be read is empty.
+fn end_of(path: &Path) -> (String, bool) {
+    let from = path.metadata().map_or(0, |file| file.len().saturating_sub(END));
+    (read(path, from, END), from == 0)
+}
+
+fn read(path: &Path, from: u64, length: u64) -> String {
+    let mut bytes = Vec::new();
+    if let Ok(mut file) = File::open(path) {
+        drop(file.seek(SeekFrom::Start(from)).and_then(|_| file.take(length).read_to_end(&mut bytes)));
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn quoted(output: &str) -> (String, String) {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), output).unwrap();
+        (LastWords::of(&[file.path()]).unwrap_or_default().to_string(), excerpt(file.path()))
+    }
+
+    #[test]
+    fn fatal_line_is_quoted_in_place_of_the_last() {
+        assert_eq!(quoted("starting\nno such file\n\n").0, "last line of its output: no such file");
+        let panic = "thread 'main' panicked at a.rs:2:5:\nno room\nnote: run with a backtrace\n";
+        assert_eq!(quoted(panic).0, "fatal line of its output: thread 'main' panicked at a.rs:2:5: no room");
+
+        let fatal = "F0102 15:04:05 volume.go:7] bad volume 9";
+        let (words, excerpt) =
+            quoted(&format!("{}{fatal}\n{}", "starting\n".repeat(9), "frame\n".repeat(50)));
+        assert_eq!(words, format!("fatal line of its output: {fatal}"));
+        assert!(
+            excerpt.contains(&format!("starting\n[44 lines left out, among them: {fatal}]\nframe")),
+            "{excerpt}"
+        );
+    }
+
+    #[test]
+    fn excerpt_has_the_first_and_the_last_lines() {
+        let of_lines =
+            |count| quoted(&itertools::join((1..=count).map(|line| format!("line {line}")), "\n")).1;
+        assert_eq!((of_lines(0).len(), of_lines(16).lines().count()), (0, 16));
+        let long = of_lines(100);
+        assert!(long.starts_with("line 1\nline 2\nline 3\nline 4\n[84 lines left out]\nline 89\n"), "{long}");
+        assert!(long.ends_with("\nline 100"), "{long}");
+        let (words, huge) = quoted(&format!("first\n{}", "x".repeat(5 << 20)));
+        assert!(huge.starts_with("first\n") && huge.len() + words.len() < 4000, "{}", huge.len());
+    }
+}

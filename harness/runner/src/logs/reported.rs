@@ -1,0 +1,128 @@
+//! The lines of the nodes that a run reports: findings and notes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use nemesis::NodeId;
+use serde::{Deserialize, Serialize};
+use system_file::OutputPatterns;
+
+use super::format::shortened;
+use super::levels::is_fatal;
+
+/// How many kinds of fatal lines get a note of their own. The last note counts all further ones.
+const MAX_FATAL_KINDS: usize = 4;
+/// How many bytes of a line are quoted.
+const MAX_QUOTE: usize = 400;
+
+/// What a run has found in the output of its nodes.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LogReport {
+    /// Lines that make the run invalid.
+    findings: Vec<ReportedLine>,
+    notes: Vec<ReportedLine>,
+    /// For each node that has printed too much, how many bytes were not searched.
+    unsearched_bytes: BTreeMap<NodeId, u64>,
+}
+
+/// The first line of its kind, and how many there were.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ReportedLine {
+    node: NodeId,
+    seconds: f64,
+    line: String,
+    /// The pattern of the system file; none for a line of the level fatal or critical.
+    pattern: Option<String>,
+    count: u64,
+}
+
+impl LogReport {
+    /// The lines that make the run invalid, in the order of time.
+    pub fn findings(&self) -> &[ReportedLine] {
+        &self.findings
+    }
+
+    /// A sentence for each finding and note, and for output that was not searched.
+    pub fn lines(&self) -> Vec<String> {
+        let reported = self.findings.iter().chain(&self.notes).map(ToString::to_string);
+        reported.chain(self.unsearched().map(|(_, sentence)| sentence)).collect()
+    }
+
+    /// Each node whose output was not searched completely, with a sentence that says so.
+    pub(crate) fn unsearched(&self) -> impl Iterator<Item = (NodeId, String)> {
+        self.unsearched_bytes.iter().map(|(node, bytes)| {
+            let megabytes = bytes.div_ceil(1 << 20);
+            (*node, format!("{node} printed too much: {megabytes} MiB of its output were not searched"))
+        })
+    }
+
+    pub(super) fn add_unsearched(&mut self, node: NodeId, bytes: u64) {
+        *self.unsearched_bytes.entry(node).or_default() += bytes;
+    }
+
+    /// Counts a line if it is to be reported, and returns how many of its kind there are now. Without `patterns`, its level
+    /// decides.
+    pub(super) fn search(
+        &mut self,
+        node: NodeId,
+        seconds: f64,
+        line: &str,
+        patterns: Option<&OutputPatterns>,
+    ) -> u64 {
+        let (reported, pattern) = match patterns.map(|patterns| (patterns, patterns.finding(line))) {
+            Some((_, Some(pattern))) => (&mut self.findings, Some(pattern)),
+            Some((patterns, None)) => match patterns.note(line) {
+                Some(pattern) => (&mut self.notes, Some(pattern)),
+                None => return 0,
+            },
+            None if is_fatal(line) => (&mut self.notes, None),
+            None => return 0,
+        };
+        let quote = shortened(line.trim(), MAX_QUOTE);
+        let mut candidates: Vec<_> =
+            reported.iter_mut().filter(|known| known.pattern.as_deref() == pattern).collect();
+        let same =
+            candidates.iter().position(|known| pattern.is_some() || has_same_words(&known.line, &quote));
+        let overflow = (candidates.len() == MAX_FATAL_KINDS).then_some(MAX_FATAL_KINDS - 1);
+        if let Some(place) = same.or(overflow) {
+            candidates[place].count += 1;
+            return candidates[place].count;
+        }
+        reported.push(ReportedLine {
+            node,
+            seconds,
+            line: quote,
+            pattern: pattern.map(str::to_owned),
+            count: 1,
+        });
+        1
+    }
+}
+
+impl ReportedLine {
+    /// The pattern of the system file that it matches. None if it is reported for its level.
+    pub fn pattern(&self) -> Option<&str> {
+        self.pattern.as_deref()
+    }
+}
+
+impl fmt::Display for ReportedLine {
+    /// ``n2 logged at 9.204 s: CRITICAL diverged (the first of 8 lines that match `diverged`)``
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ReportedLine { node, seconds, line, pattern, count } = self;
+        write!(f, "{node} logged at {seconds:.3} s: {line}")?;
+        match (pattern, count) {
+            (None, 1) => Ok(()),
+            (None, _) => write!(f, " (the first of {count} such lines)"),
+            (Some(pattern), 1) => write!(f, " (it matches `{pattern}`)"),
+            (Some(pattern), _) => write!(f, " (the first of {count} lines that match `{pattern}`)"),
+        }
+    }
+}
+
+/// Whether two lines differ only in times, numbers and identifiers.
+fn has_same_words(one: &str, other: &str) -> bool {
+    let is_word = |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit());
+    one.split_whitespace().filter(is_word).eq(other.split_whitespace().filter(is_word))
+}

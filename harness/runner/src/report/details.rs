@@ -1,0 +1,105 @@
+//! Joins the nodes' output with what the harness did, for `nodes.log` and for the page.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use checker::draw::html::RunDetails;
+use checker::{Diagnosis, Leadership};
+use engine::Coverage;
+use history::{History, NemesisOp};
+use itertools::Itertools as _;
+use nemesis::{NodeId, Time};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use crate::error::Error;
+use crate::execution::play::Played;
+use crate::folder::Folder;
+use crate::logs::{self, Growth, LogReport, Mark, Merge};
+use crate::settings::layout::Layout;
+
+/// What the page of the run in this folder shows beside its history and summary.
+pub fn page_details(
+    folder: &Path,
+    coverage: &Coverage,
+    leadership: &Leadership,
+    logs: &LogReport,
+    diagnosis: Option<&Diagnosis>,
+) -> RunDetails {
+    let details = RunDetails::new(coverage.lines(), leadership.clone());
+    details.with_logs(logs::excerpt(folder, diagnosis), logs.lines())
+}
+
+/// Writes `nodes.log`, unless the run has started no node. `zero` is the time 0 of the history.
+pub(super) fn write_logs<Op, Ret>(
+    folder: &Folder,
+    files: &[Growth],
+    zero: Instant,
+    history: &History<Op, Ret>,
+    played: &Played,
+    layout: &Layout,
+) -> Result<LogReport, Error> {
+    if !files.iter().any(Growth::exists) {
+        return Ok(LogReport::default());
+    }
+    let ends = history.attempts.iter().map(|op| op.completed.unwrap_or(op.invoked).time);
+    let stopped = seconds(ends.chain(history.nemesis.iter().map(|op| op.time)).max().unwrap_or_default());
+    let mut marks = marks_of_faults(played);
+    marks.extend(marks_of_processes(&history.nemesis));
+    marks.push(Mark {
+        seconds: stopped,
+        node: None,
+        text: "the history ends, and the nodes are stopped".to_owned(),
+    });
+
+    let merge = Merge { files, zero, marks, stopped, patterns: &layout.output_patterns };
+    merge.write_to(folder.create_file(logs::FILE)?).map_err(Error::file(&folder.file(logs::FILE)))
+}
+
+fn marks_of_faults(played: &Played) -> Vec<Mark> {
+    let built_in = played.faults.iter().map(|one| (one.fault.to_string(), one.began, one.heal_requested));
+    let own = played.own.reports.iter();
+    let own = own
+        .map(|one| (format!("{} {}", one.fault, one.nodes.iter().join(" ")), one.began, one.heal_requested));
+    let mark = |time: Time, text| Mark { seconds: seconds(time.0), node: None, text };
+    let both = |(fault, began, healed)| {
+        [mark(began, format!("fault: {fault}")), mark(healed, format!("heal: {fault}"))]
+    };
+    built_in.chain(own).flat_map(both).collect()
+}
+
+/// The ends and restarts of processes, from the evidence of faults.
+fn marks_of_processes(lines: &[NemesisOp]) -> Vec<Mark> {
+    let mut marks = Vec::new();
+    for (place, line) in lines.iter().enumerate() {
+        if line.f == "restart-all" && line.value.is_null() {
+            let text = "all nodes are killed and started again".to_owned();
+            marks.push(Mark { seconds: seconds(line.time), node: None, text });
+        }
+        let each = |field| line.value["evidence"][field].as_array().into_iter().flatten();
+        let mark = |time, process: &Value, text| {
+            Some(Mark {
+                seconds: seconds(time),
+                node: Some(NodeId::deserialize(&process["node"]).ok()?),
+                text,
+            })
+        };
+        marks.extend(each("deaths").filter_map(|process| {
+            mark(
+                line.time,
+                process,
+                format!("process {} ended ({})", process["pid"], process["status"].as_str()?),
+            )
+        }));
+        // A heal is recorded when the node answers, which is after its first lines. The line before is the request.
+        let request = lines[..place].iter().rfind(|earlier| earlier.f == line.f).unwrap_or(line);
+        let time = if each("deaths").next().is_some() { line.time } else { request.time };
+        let started = |process: &Value| mark(time, process, format!("process {} started", process["pid"]));
+        marks.extend(each("births").filter_map(started));
+    }
+    marks
+}
+
+fn seconds(nanoseconds: u64) -> f64 {
+    Duration::from_nanos(nanoseconds).as_secs_f64()
+}
