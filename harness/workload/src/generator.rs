@@ -91,6 +91,9 @@ pub trait Generator: Send {
     fn stands_still(&self, _process: Process) -> bool {
         false
     }
+
+    /// The next op of this process should be a read. A generator whose clients follow a script ignores that.
+    fn read_next(&mut self, _process: Process) {}
 }
 
 impl<G: Generator + ?Sized> Generator for Box<G> {
@@ -123,6 +126,10 @@ impl<G: Generator + ?Sized> Generator for Box<G> {
 
     fn stands_still(&self, process: Process) -> bool {
         (**self).stands_still(process)
+    }
+
+    fn read_next(&mut self, process: Process) {
+        (**self).read_next(process);
     }
 }
 
@@ -162,6 +169,11 @@ pub trait Workload: Send + Sync + 'static {
     /// Whether this op is not sent. Instead, its client ends without warning, and the process gets a new one.
     fn ends_client(&self, _op: &Self::Op) -> bool {
         false
+    }
+
+    /// How many messages were delivered again. None if the workload has no such thing.
+    fn redeliveries(&self, _history: &History<Self::Op, Self::Ret>) -> Option<u64> {
+        None
     }
 
     /// The same workload with clients that stand still now and then, if that can show something.

@@ -88,6 +88,10 @@ impl<G: Generator> Generator for Stagger<G> {
     fn stands_still(&self, process: Process) -> bool {
         self.inner.stands_still(process)
     }
+
+    fn read_next(&mut self, process: Process) {
+        self.inner.read_next(process);
+    }
 }
 
 /// Ends the main phase at a certain time.

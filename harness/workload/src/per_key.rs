@@ -4,7 +4,7 @@
 //! all of them and stands here: which object and which process comes next, how many ops are reads, and that
 //! every object is read at the end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use history::{Key, Kind, Observation, Process};
 use rand::{RngExt, SeedableRng};
@@ -38,6 +38,8 @@ pub struct PerKey<S: Subject> {
     rng: ChaCha8Rng,
     /// The key that each process may have changed.
     open: BTreeMap<Process, Key>,
+    /// The processes whose next op is a read.
+    readers: BTreeSet<Process>,
     finish: Option<FinalReads<S::Op>>,
 }
 
@@ -47,7 +49,7 @@ pub struct PerKey<S: Subject> {
 /// than its share (see [`Keys`]). At the end every key that had an op is read, and no other.
 pub fn per_key<S: Subject>(subject: S, keys: Keys, seed: u64) -> PerKey<S> {
     let rng = ChaCha8Rng::seed_from_u64(seed);
-    PerKey { subject, keys, rng, open: BTreeMap::new(), finish: None }
+    PerKey { subject, keys, rng, open: BTreeMap::new(), readers: BTreeSet::new(), finish: None }
 }
 
 impl<S: Subject> Generator for PerKey<S> {
@@ -63,7 +65,7 @@ impl<S: Subject> Generator for PerKey<S> {
         }
         let process = now.free[self.rng.random_range(0..now.free.len())];
         let key = self.keys.draw(&mut self.rng);
-        let op = if self.rng.random_bool(S::READS) {
+        let op = if self.readers.remove(&process) || self.rng.random_bool(S::READS) {
             S::look()
         } else {
             self.open.insert(process, key.clone());
@@ -88,6 +90,10 @@ impl<S: Subject> Generator for PerKey<S> {
     fn conclude(&mut self) {
         let questions = self.keys.used().iter().map(|key| (Some(key.clone()), S::look()));
         self.finish.get_or_insert_with(|| FinalReads::new(questions));
+    }
+
+    fn read_next(&mut self, process: Process) {
+        self.readers.insert(process);
     }
 
     fn given_up(&self) -> usize {

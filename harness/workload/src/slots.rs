@@ -16,6 +16,7 @@
 //!   retired one backs off too: its node may be the same, or no better.
 //! * A client waits [`PATIENCE`] for the end of an op, however many calls the op takes. Then the op has ended
 //!   for the client, whether or not it still takes effect.
+//! * Real ops take real time, so real clients are [persistent](ClientSlots::persistent).
 //!
 //! [`ClientSlots`] are a value, as generators are: they are told the time and the lines of the history, and return
 //! what to do. They read the outcome of an op from its line, so they know nothing that is not in the history. A
@@ -77,6 +78,10 @@ struct Slot {
     /// How many ops in a row were not `ok`.
     failures: u32,
     backoff_until: u64,
+    /// When its latest op began.
+    began: u64,
+    /// Whether that op was asked for as a read, or the next one is.
+    reads: bool,
 }
 
 /// The client slots of a run, without the types of its ops.
@@ -89,6 +94,7 @@ pub struct Slots {
     all: Vec<Slot>,
     /// Whether no more ops are invoked in this phase.
     closed: bool,
+    is_persistent: bool,
 }
 
 impl Slots {
@@ -108,15 +114,28 @@ impl Slots {
 
     /// The op of a process has ended: with an answer, certainly without effect, or with an unknown outcome.
     fn ended(&mut self, process: Process, time: u64, answered: bool, unknown: bool) {
-        let concurrency = self.all.len() as u64;
+        let stride = self.stride();
+        let is_persistent = self.is_persistent;
         let slot = self.slot(process);
         assert!(slot.busy, "{process:?} has no open op that could end");
         slot.busy = false;
         slot.failures = if answered { 0 } else { slot.failures + 1 };
-        slot.backoff_until = time.saturating_add(backoff(slot.failures));
+        let backoff_from = if is_persistent { slot.began } else { time };
+        slot.backoff_until = backoff_from.saturating_add(backoff(slot.failures));
+        slot.reads = is_persistent && unknown && !slot.reads;
         if unknown {
-            slot.process = Process(process.0 + concurrency);
+            slot.process = Process(process.0 + stride);
         }
+    }
+
+    /// How much higher the number of the next process in a slot is.
+    fn stride(&self) -> u64 {
+        let slots = self.all.len();
+        let nodes = self.nodes.len();
+        // With fewer slots than nodes, only moving on reaches them all.
+        let keeps_node = self.is_persistent && slots >= nodes;
+        let stride = (1..=nodes).map(|times| times * slots).find(|stride| !keeps_node || stride % nodes == 0);
+        stride.expect("the last multiple fits") as u64
     }
 
     /// The time of the phase is up: no more ops are invoked, and open ones may end.
@@ -196,9 +215,25 @@ impl<G: Generator> ClientSlots<G> {
     /// A number of client slots whose processes talk to these nodes: at least one of each.
     pub fn new(concurrency: usize, nodes: Vec<NodeId>, generator: G) -> ClientSlots<G> {
         assert!(concurrency > 0 && !nodes.is_empty(), "a run needs a client and a node");
-        let slot = |number| Slot { process: Process(number), busy: false, failures: 0, backoff_until: 0 };
+        let slot = |number| Slot {
+            process: Process(number),
+            busy: false,
+            failures: 0,
+            backoff_until: 0,
+            began: 0,
+            reads: false,
+        };
         let all = (0..concurrency as u64).map(slot).collect();
-        ClientSlots { generator, slots: Slots { nodes, all, closed: false } }
+        ClientSlots { generator, slots: Slots { nodes, all, closed: false, is_persistent: false } }
+    }
+
+    /// Clients that keep asking a node whose ops time out, since a node that is cut off is the one that may answer wrongly.
+    /// The next process in a slot talks to the same node, and begins with a read unless that is what has just timed out.
+    /// The time that an op has taken counts towards the backoff.
+    #[must_use]
+    pub fn persistent(mut self) -> ClientSlots<G> {
+        self.slots.is_persistent = true;
+        self
     }
 
     /// What to do now, in nanoseconds since the start of the run.
@@ -208,7 +243,9 @@ impl<G: Generator> ClientSlots<G> {
             match self.generator.next(Now { time: now, free: &free }) {
                 Next::Invoke { process, key, op } => {
                     assert!(free.contains(&process), "a generator gives ops only to free processes");
-                    self.slot(process).busy = true;
+                    let slot = self.slot(process);
+                    slot.busy = true;
+                    slot.began = now;
                     return Turn::Ask { process, node: self.node_of(process), key, op };
                 }
                 Next::Wait { until } => return Turn::Wait { until: self.wake(now, until) },
@@ -223,6 +260,10 @@ impl<G: Generator> ClientSlots<G> {
         if !matches!(seen.kind, Kind::Invoke(_)) {
             let (answered, unknown) = (matches!(seen.kind, Kind::Ok(_)), matches!(seen.kind, Kind::Info(_)));
             self.ended(seen.process, seen.time, answered, unknown);
+            let slot = &self.slots.all[self.place(seen.process)];
+            if slot.reads {
+                self.generator.read_next(slot.process);
+            }
         }
         self.generator.observe(seen);
     }

@@ -1,6 +1,6 @@
 //! Chooses the ops of an application by their weights, and draws their arguments.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use history::{Kind, Observation, Process};
@@ -27,6 +27,8 @@ pub(super) struct Clients {
     /// stay together.
     offers: BTreeMap<String, BTreeMap<String, VecDeque<Arguments>>>,
     open: BTreeMap<Process, Call>,
+    /// The processes whose next op is a read, if there is one.
+    readers: BTreeSet<Process>,
     final_ops: Option<FinalReads<Call>>,
 }
 
@@ -36,7 +38,15 @@ impl Clients {
             |spec: &OpSpec| spec.earlier().map(|(_, op, _)| (op.to_owned(), VecDeque::new())).collect();
         let offers = ops.iter().map(|(f, spec)| (f.clone(), sources(spec))).collect();
         let rng = ChaCha8Rng::seed_from_u64(seed);
-        Clients { ops, rng, last_unique: 0, offers, open: BTreeMap::new(), final_ops: None }
+        Clients {
+            ops,
+            rng,
+            last_unique: 0,
+            offers,
+            open: BTreeMap::new(),
+            readers: BTreeSet::new(),
+            final_ops: None,
+        }
     }
 
     /// Whether there are answers for all arguments of this op.
@@ -103,7 +113,11 @@ impl Generator for Clients {
         }
         let Some(&process) = now.free.choose(&mut self.rng) else { return Next::Wait { until: None } };
         let ops = Arc::clone(&self.ops);
-        let possible: Vec<_> = ops.iter().filter(|(f, _)| self.is_possible(f)).collect();
+        let mut possible: Vec<_> = ops.iter().filter(|(f, _)| self.is_possible(f)).collect();
+        let is_read = |(_, spec): &(&String, &OpSpec)| spec.only_reads && spec.weight > 0;
+        if self.readers.remove(&process) && possible.iter().any(is_read) {
+            possible.retain(is_read);
+        }
         let Ok((f, spec)) = possible.choose_weighted(&mut self.rng, |(_, spec)| u64::from(spec.weight))
         else {
             return Next::Wait { until: None };
@@ -130,6 +144,10 @@ impl Generator for Clients {
         let due: Vec<_> = ops.iter().filter(|(f, spec)| spec.is_final && self.is_possible(f)).collect();
         let calls: Vec<_> = due.into_iter().map(|(f, spec)| (None, self.call(f, spec))).collect();
         self.final_ops = Some(FinalReads::new(calls));
+    }
+
+    fn read_next(&mut self, process: Process) {
+        self.readers.insert(process);
     }
 
     fn given_up(&self) -> usize {

@@ -15,9 +15,11 @@ mod returns;
 mod tests;
 mod timeouts;
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use checker::Checker;
+use history::History;
 
 use self::op::{Op, Ret};
 use crate::generator::{Generator, Workload};
@@ -90,6 +92,18 @@ impl Workload for Queue {
 
     fn ends_client(&self, op: &Op) -> bool {
         *op == Op::Close
+    }
+
+    fn redeliveries(&self, history: &History<Op, Ret>) -> Option<u64> {
+        let mut delivered = HashSet::new();
+        let mut again = 0;
+        for attempt in &history.attempts {
+            let Some(Ret::Delivered { batch, .. }) = attempt.ret() else { continue };
+            for message in batch.messages() {
+                again += u64::from(!delivered.insert((&attempt.key, message)));
+            }
+        }
+        Some(again)
     }
 
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {

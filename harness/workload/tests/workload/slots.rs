@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{Key, Kind, NodeId, Observation, Outcome, Process};
+use history::{Key, Kind, NodeId, Observation, Operation as _, Outcome, Process};
 use proptest::prelude::*;
-use workload::{ClientSlots, Generator, Next, Now, Turn};
+use workload::{ClientSlots, Generator, Next, Now, Registers, Turn, Workload as _};
 
 const MILLISECOND: u64 = 1_000_000;
 
@@ -221,5 +221,35 @@ proptest! {
             let before = process.0.checked_sub(concurrency as u64);
             prop_assert!(before.is_none_or(|before| driver.slots.place(Process(before)) == driver.slots.place(process)));
         }
+    }
+}
+
+#[test]
+fn persistent_clients_keep_reading_at_a_node_that_times_out() {
+    let generator = Registers::register().generator(1);
+    let mut clients = ClientSlots::new(4, nodes(3), generator).persistent();
+    let mut asked: Vec<Vec<(NodeId, bool)>> = vec![Vec::new(); 4];
+    for second in 0..20 {
+        // Every op takes a second, which is longer than any backoff.
+        let time = second * 1000 * MILLISECOND;
+        let mut open = Vec::new();
+        while let Turn::Ask { process, node, key, op } = clients.next(time) {
+            asked[clients.place(process)].push((node, op.is_read()));
+            open.push(Observation { index: 0, time, process, node: Some(node), key, kind: Kind::Invoke(op) });
+        }
+        for invoked in open {
+            clients.observe(&invoked);
+            clients.observe(&Observation {
+                time: time + 1000 * MILLISECOND,
+                kind: Kind::Info(String::new()),
+                ..invoked
+            });
+        }
+    }
+    for ops in asked {
+        assert_eq!(ops.len(), 20);
+        assert!(ops.iter().all(|(node, _)| *node == ops[0].0), "{ops:?}");
+        assert!(ops.iter().skip(1).step_by(2).all(|(_, is_read)| *is_read), "{ops:?}");
+        assert!(ops.iter().any(|(_, is_read)| !is_read), "{ops:?}");
     }
 }
