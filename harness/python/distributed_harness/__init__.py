@@ -8,7 +8,7 @@ import sys
 
 from .commands import Finding, Harness, HarnessError, Result, Verdict, check, crash, run
 from .history import Op, read_history
-from .programs import Answer, Failed, Impossible, Violation, check_invariant, serve_client, serve_model
+from .programs import Answer, Failed, Impossible, Refused, Violation, check_invariant, serve_client, serve_model
 
 __all__ = [
     "Answer",
@@ -18,6 +18,7 @@ __all__ = [
     "HarnessError",
     "Impossible",
     "Op",
+    "Refused",
     "Result",
     "Verdict",
     "Violation",

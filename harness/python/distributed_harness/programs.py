@@ -20,8 +20,12 @@ class Failed(Exception):
     """A client raises this if its op has certainly not happened."""
 
 
+class Refused(Failed):
+    """A client raises this if a working system has turned its op down because of the data, as when a seat is taken."""
+
+
 class Violation(Exception):
-    """An invariant raises this with the reason, and with the ops that the report should draw."""
+    """A client or an invariant raises this with the reason. An invariant can add ops for the report to draw."""
 
     def __init__(self, reason: str, *ops: Op) -> None:
         super().__init__(reason)
@@ -52,7 +56,7 @@ def serve_client(client: object, *, has_failed: Callable[[str, Exception], bool]
     value, if that is not null. A method may be `async`.
 
     An exception leaves the outcome unknown, unless it is `Failed`, or `has_failed(f, exception)` says that the op has
-    certainly not happened.
+    certainly not happened. `Violation` makes the run invalid, and an `AssertionError` makes it unknown.
     """
     has_named_arguments = os.environ.get("HARNESS_WORKLOAD") == "application"
 
@@ -63,9 +67,15 @@ def serve_client(client: object, *, has_failed: Callable[[str, Exception], bool]
             answer = method(**op["value"]) if has_named_arguments else method(*given)
             if isinstance(answer, Coroutine):
                 answer = _wait_for(answer)
+        except Refused as error:
+            return {"type": "fail", "error": str(error), "refused": True}
         except Failed as error:
             return {"type": "fail", "error": str(error)}
         except Exception as error:  # noqa: BLE001 (any error of a library may come after the request was sent)
+            if violation := _find(Violation, error):
+                return {"type": "info", "verdict": "invalid", "error": str(violation)}
+            if assertion := _find(AssertionError, error):
+                return {"type": "info", "verdict": "unknown", "error": _describe(assertion)}
             # The report counts equal errors, so an expected one goes without its details.
             if has_failed and has_failed(op["f"], error):
                 return {"type": "fail", "error": type(error).__name__}
@@ -151,18 +161,36 @@ def _as_json(result: Any, f: str) -> Any:
         sys.exit(f"the result of `{f}` must be JSON, but `step` returned {repr(result)[:200]}: {error}")
 
 
+def _find(kind: type[Exception], error: BaseException) -> BaseException | None:
+    """The error itself if it is of this kind, or else such an error in the group that a task group has raised."""
+    if isinstance(error, kind):
+        return error
+    members = getattr(error, "exceptions", ())
+    found = (_find(kind, member) for member in members) if isinstance(members, tuple) else ()
+    return next((member for member in found if member is not None), None)
+
+
+def _describe(error: BaseException) -> str:
+    """One line that says where the user's code has failed, and how."""
+    import traceback
+
+    message = " ".join(f"{type(error).__name__}: {error}".split()).removesuffix(":")
+    # The first frames are those of this package and of asyncio. The last ones may be those of a library.
+    standard = os.path.dirname(os.__file__)
+    skipped = (__file__, os.path.join(standard, "asyncio"), os.path.join(standard, "concurrent"))
+    frames = [frame for frame in traceback.extract_tb(error.__traceback__) if not frame.filename.startswith(skipped)]
+    own = [frame for frame in frames if frame.filename == frames[0].filename]
+    return f"{own[-1].filename}, line {own[-1].lineno}: {message}" if own else message
+
+
 def _exit_with(error: Exception) -> NoReturn:
     """The harness shows only the last line of standard error, so that line says where the user's code has failed."""
     import traceback
 
     traceback.print_exc()
-    message = " ".join(f"{type(error).__name__}: {error}".split())
-    # The first frame is that of this package. The last ones may be those of a library.
-    frames = traceback.extract_tb(error.__traceback__)[1:]
-    if not frames:
-        sys.exit(f"`step(state, f, value)` must return the next state and the result: {message}")
-    own = [frame for frame in frames if frame.filename == frames[0].filename]
-    sys.exit(f"{own[-1].filename}, line {own[-1].lineno}: {message}")
+    if error.__traceback__ and not error.__traceback__.tb_next:
+        sys.exit(f"`step(state, f, value)` must return the next state and the result: {_describe(error)}")
+    sys.exit(_describe(error))
 
 
 def _answer_each_line(answer: Callable[[dict[str, Any]], dict[str, Any]]) -> None:

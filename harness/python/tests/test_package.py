@@ -10,7 +10,16 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from distributed_harness import Answer, Harness, HarnessError, check_invariant, read_history, serve_client
+from distributed_harness import (
+    Answer,
+    Harness,
+    HarnessError,
+    Refused,
+    Violation,
+    check_invariant,
+    read_history,
+    serve_client,
+)
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -131,6 +140,26 @@ class PackageTest(unittest.TestCase):
         with mock.patch.multiple(sys, stdin=ops, stdout=answers):
             serve_client(Client(), has_failed=lambda f, error: isinstance(error, ConnectionRefusedError))
         self.assertEqual(list(map(json.loads, answers.getvalue().splitlines())), [outcome for _, outcome in cases])
+
+    def test_client_does_not_take_a_failed_check_for_a_lost_answer(self):
+        class Group(Exception):
+            exceptions = (TimeoutError(), Violation("nested"))
+
+        class Client:
+            async def write(self, value):
+                assert value != 0
+                raise [Refused("taken"), Violation("negative"), Group()][value - 1]
+
+        ops = io.StringIO("".join(json.dumps({"f": "write", "value": value}) + "\n" for value in range(4)))
+        answers = io.StringIO()
+        with mock.patch.multiple(sys, stdin=ops, stdout=answers):
+            serve_client(Client(), has_failed=lambda f, error: True)
+        assertion, *others = map(json.loads, answers.getvalue().splitlines())
+        self.assertEqual(assertion["verdict"], "unknown")
+        self.assertRegex(assertion["error"], r"test_package.py, line \d+: AssertionError")
+        self.assertEqual(others[0], {"type": "fail", "error": "taken", "refused": True})
+        self.assertEqual(others[1], {"type": "info", "verdict": "invalid", "error": "negative"})
+        self.assertEqual(others[2]["error"], "nested")
 
     def test_check_gives_the_reason(self):
         result = self.harness.check(ROOT / "histories/corpus/bad/stale-read.jsonl", html=self.folder / "page.html")

@@ -80,6 +80,13 @@ fn fill_json(template: &Value, arguments: &Value) -> Value {
     }
 }
 
+/// Whether a failure with this status comes from a service that works. Errors of the server, of the login and of rate limits
+/// do not, and neither do redirects.
+fn is_about_data(status: StatusCode) -> bool {
+    let is_about_access = [401, 403, 405, 407, 408, 421, 429].contains(&status.as_u16());
+    status.is_success() || (status.is_client_error() && !is_about_access)
+}
+
 /// The protocol, with the requests of one system file.
 pub(crate) struct Http {
     pub(crate) requests: Arc<BTreeMap<String, HttpRequest>>,
@@ -170,7 +177,9 @@ impl Client {
         let HttpRequest { ok, fail, .. } = &self.requests[&f];
         let text = String::from_utf8_lossy(&body);
         let why = || format!("{status} {:.200}", text.trim()).trim_end().to_owned();
-        if fail.contains(&status.as_u16()) {
+        if fail.contains(&status.as_u16()) && is_about_data(status) {
+            pending.refused(why());
+        } else if fail.contains(&status.as_u16()) {
             pending.failed(why());
         } else if ok.contains(&status.as_u16()) {
             let as_text = |_| if text.is_empty() { Value::Null } else { text.as_ref().into() };
@@ -240,6 +249,13 @@ mod tests {
         let body: Value =
             serde_json::from_slice(&sent.into_body().collect().await.unwrap().to_bytes()).unwrap();
         assert_eq!(body, json!({ "row": -7, "names": ["to a/b?\"{row} é"], "fixed": 1 }));
+    }
+
+    #[test]
+    fn only_a_working_service_refuses() {
+        let is_refusal = |status| is_about_data(StatusCode::from_u16(status).unwrap());
+        assert!([404, 409, 412, 422].into_iter().all(is_refusal));
+        assert!(![302, 401, 429, 500, 503].into_iter().any(is_refusal));
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! Records changes of leadership, for the report of a run.
+//! Records which node leads, for the report of a run.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use itertools::Itertools as _;
 use nemesis::{NodeId, Time};
 use serde::Serialize;
 use serde::ser::SerializeStruct as _;
@@ -10,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::probe::Leadership;
 
-/// The most changes that are recorded, which bounds the memory of a very long run.
+/// The most observations that are recorded, which bounds the memory of a very long run.
 const MOST: usize = 100_000;
 
 /// A change of leadership.
@@ -32,37 +33,45 @@ impl Serialize for LeaderChange {
     }
 }
 
-/// Records every change until it is dropped.
+/// Which node led from which time on; none while no leader was known.
+pub(crate) type Observations = Vec<(Time, Option<NodeId>)>;
+
+/// Records every observation until it is dropped.
 pub(crate) struct Leaders {
-    seen: Arc<Mutex<Vec<LeaderChange>>>,
+    seen: Arc<Mutex<Observations>>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Leaders {
-    /// Starts to record the changes in `leadership`, with the time from `now`.
+    /// Starts to record `leadership`, with the time from `now`.
     pub(crate) fn record(
         mut leadership: watch::Receiver<Leadership>,
         now: impl Fn() -> Time + Send + 'static,
     ) -> Leaders {
-        let seen: Arc<Mutex<Vec<LeaderChange>>> = Arc::default();
+        let seen: Arc<Mutex<Observations>> = Arc::default();
         let noted = Arc::clone(&seen);
         let task = tokio::spawn(async move {
-            let mut previous = leadership.borrow_and_update().leader;
-            while leadership.changed().await.is_ok() {
-                let Some(leader) = leadership.borrow_and_update().leader else { continue };
-                // A node that is elected again, or is found again after a partition, has replaced no leader.
-                let is_change = previous.replace(leader).is_some_and(|previous| previous != leader);
-                let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
-                if is_change && noted.len() < MOST {
-                    noted.push(LeaderChange { at: now(), leader });
+            for _ in 0..MOST {
+                let leader = leadership.borrow_and_update().leader;
+                noted.lock().unwrap_or_else(PoisonError::into_inner).push((now(), leader));
+                if leadership.changed().await.is_err() {
+                    return;
                 }
             }
         });
         Leaders { seen, _task: AbortOnDropHandle::new(task) }
     }
 
-    /// All changes so far.
-    pub(crate) fn changes(&self) -> Vec<LeaderChange> {
+    /// All observations so far.
+    pub(crate) fn observations(&self) -> Observations {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
+}
+
+/// Each change of leadership, after the node that led before it. A node that is elected again, or is found again after a
+/// partition, has replaced no leader.
+pub(crate) fn successions(observations: &Observations) -> Vec<(NodeId, LeaderChange)> {
+    let known = observations.iter().filter_map(|&(at, leader)| Some(LeaderChange { at, leader: leader? }));
+    let pairs = known.tuple_windows().map(|(before, change)| (before.leader, change));
+    pairs.filter(|(previous, change)| *previous != change.leader).collect()
 }

@@ -14,6 +14,7 @@ pub(crate) mod leaders;
 pub(crate) mod membership;
 mod mending;
 pub(crate) mod node_slots;
+pub(crate) mod outside;
 pub(crate) mod own_faults;
 pub(crate) mod places;
 pub mod probe;
@@ -52,6 +53,7 @@ use crate::cluster::places::Place;
 use crate::cluster::probe::Probes;
 use crate::cluster::programs::Programs;
 use crate::cluster::upgrade::Upgrade;
+use crate::logs::quotes::{LastWords, excerpt};
 use crate::settings::layout::Layout;
 
 /// How long to wait for the answer of a restarted node before the run continues.
@@ -60,9 +62,6 @@ const RESTART: Duration = Duration::from_secs(10);
 const STOP: Duration = Duration::from_secs(5);
 /// The interval of checks while waiting.
 const POLL: Duration = Duration::from_millis(20);
-/// How many lines of a node's output an error shows: from the beginning and from the end.
-const FIRST_LINES: usize = 4;
-const LAST_LINES: usize = 12;
 
 /// The nodes of a run.
 pub struct Cluster {
@@ -79,7 +78,7 @@ pub struct Cluster {
     /// Records these faults while they are active, if they could outlive the nodes.
     cleanup: Option<Cleanup>,
     /// What the clients create in a system that belongs to others.
-    pub(crate) foreign_data: Option<ForeignData>,
+    foreign_data: Option<ForeignData>,
     pub(crate) runtime: Handle,
     /// Dropped before the members: a process that waits for its disk cannot end.
     pub(crate) mounted: MountedDisks,
@@ -173,16 +172,6 @@ impl Cluster {
         nodes.iter().map(|node| self.place.min_poll_interval(*node)).fold(preferred, Duration::max)
     }
 
-    /// Whether the harness starts and ends the process of this node.
-    pub(crate) fn controls(&self, node: NodeId) -> bool {
-        self.place.controls(node)
-    }
-
-    /// Whether all nodes can be killed at once, and come back with their data.
-    pub(crate) fn can_restart_all(&self) -> bool {
-        !self.loses_data() && self.members.keys().all(|node| self.controls(*node))
-    }
-
     /// Whether the system keeps its data only in memory, on several nodes.
     pub(crate) fn loses_data(&self) -> bool {
         self.system.loses_data()
@@ -235,13 +224,13 @@ impl Cluster {
     }
 
     fn exit_report(&self, node: NodeId, status: &str) -> String {
-        format!("{node} ended by itself ({status}); last line of its output: {}", self.last_words(node))
+        format!("{node} ended by itself ({status}); {}", self.last_words(node))
     }
 
-    /// The last line of a node's output.
-    fn last_words(&self, node: NodeId) -> String {
-        let output = self.members.get(&node).map(|member| excerpt(member.log()));
-        output.as_deref().and_then(|output| output.lines().last()).unwrap_or_default().to_owned()
+    /// A fatal line of a node's output, or its last line.
+    fn last_words(&self, node: NodeId) -> LastWords {
+        let of = |member: &Member| LastWords::of(&[&member.launch.stderr, &member.launch.stdout]);
+        self.members.get(&node).and_then(of).unwrap_or_default()
     }
 
     /// Probes of all nodes.
@@ -413,20 +402,6 @@ fn unknown(node: NodeId) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("there is no {node}"))
 }
 
-/// The first and the last lines of a file. Programs print the reason why they end before a stack trace or a
-/// usage text, or after everything else.
-fn excerpt(path: &Path) -> String {
-    let text = fs::read(path).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
-    let lines: Vec<&str> = text.lines().collect();
-    let left_out = lines.len().saturating_sub(FIRST_LINES + LAST_LINES);
-    if left_out == 0 {
-        return lines.join("\n");
-    }
-    let (first, last) = (&lines[..FIRST_LINES], &lines[FIRST_LINES + left_out..]);
-    format!("{}\n[{left_out} lines left out]\n{}", first.join("\n"), last.join("\n"))
-}
-
 /// A system that keeps its data only in memory must survive the end of one node, but not of several.
 fn excuse_for_memory(system: &str, ended: &Nodes) -> Option<String> {
     let nodes = ended.iter().join(" ");
@@ -443,21 +418,5 @@ mod tests {
         assert_eq!(excuse_for_memory("cache", &[NodeId(1)].into()), None);
         let excuse = excuse_for_memory("cache", &[NodeId(1), NodeId(3)].into()).unwrap();
         assert!(excuse.starts_with("n1 n3 went down at the same time"), "{excuse}");
-    }
-
-    #[test]
-    fn excerpt_has_the_first_and_the_last_lines() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("stderr");
-        let write = |lines: usize| {
-            let lines: Vec<String> = (1..=lines).map(|line| format!("line {line}")).collect();
-            fs::write(&file, lines.join("\n")).unwrap();
-            excerpt(&file)
-        };
-        assert_eq!(write(16).lines().count(), 16);
-        let long = write(100);
-        assert!(long.starts_with("line 1\nline 2\nline 3\nline 4\n[84 lines left out]\nline 89\n"), "{long}");
-        assert!(long.ends_with("\nline 100"), "{long}");
-        assert_eq!(excerpt(&folder.path().join("none")), "");
     }
 }

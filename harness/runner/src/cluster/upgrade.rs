@@ -1,10 +1,16 @@
 //! A rolling upgrade: the first `restart` of each node that clients use starts another program on the same data.
+//!
+//! A start script may ignore the program that it is given. So an upgrade counts only if the new program differs from the old
+//! one, and if its file was opened, as it is when it runs.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use nemesis::{Kind, NodeId, Nodes};
 use nemesis_net::Launch;
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 
 use super::Cluster;
 use crate::cluster::addresses::ClusterMap;
@@ -17,8 +23,44 @@ use crate::settings::plan::Plan;
 pub(super) struct Upgrade {
     /// The new command of each node that still runs the old program.
     pending: BTreeMap<NodeId, Launch>,
-    /// The old and the new program of the others.
-    done: BTreeMap<NodeId, [PathBuf; 2]>,
+    /// The others.
+    done: BTreeMap<NodeId, Switch>,
+}
+
+/// The change from one program to another.
+struct Switch {
+    old: PathBuf,
+    new: PathBuf,
+    is_same_file: bool,
+    /// None if the new program cannot be watched, like the name of an image.
+    opened: Option<Inotify>,
+    was_opened: AtomicBool,
+}
+
+impl Switch {
+    /// Begins to watch the new program, which has not started yet.
+    fn new(old: PathBuf, new: PathBuf) -> Switch {
+        let real_path = |path: &PathBuf| fs::canonicalize(path).unwrap_or_else(|_| path.clone());
+        let is_same_file = real_path(&old) == real_path(&new);
+        let opened = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC).ok();
+        let flags = AddWatchFlags::IN_OPEN | AddWatchFlags::IN_ONESHOT;
+        let opened = opened.filter(|opened| opened.add_watch(&new, flags).is_ok());
+        Switch { old, new, is_same_file, opened, was_opened: AtomicBool::new(false) }
+    }
+
+    /// Why it was no upgrade, if so.
+    fn objection(&self) -> Option<String> {
+        let new = self.new.display();
+        if self.is_same_file {
+            return Some(format!("{new} is the program that it ran before"));
+        }
+        // An event can be read only once.
+        if self.opened.as_ref().is_none_or(|opened| opened.read_events().is_ok()) {
+            self.was_opened.store(true, Ordering::Relaxed);
+        }
+        let never_ran = || format!("{new} never ran; `start` must run `{{program}}` or $HARNESS_PROGRAM");
+        (!self.was_opened.load(Ordering::Relaxed)).then(never_ran)
+    }
 }
 
 impl Upgrade {
@@ -66,7 +108,8 @@ impl Cluster {
     pub(super) fn upgrade(&mut self, node: NodeId) {
         let Some(new) = self.upgrade.pending.remove(&node) else { return };
         let Some(member) = self.members.get_mut(&node) else { return };
-        self.upgrade.done.insert(node, [&member.launch, &new].map(|launch| self.system.program(launch)));
+        let switch = Switch::new(self.system.program(&member.launch), self.system.program(&new));
+        self.upgrade.done.insert(node, switch);
         member.launch =
             Launch { stdout: member.launch.stdout.clone(), stderr: member.launch.stderr.clone(), ..new };
         member.joining = self.system.joining(member.launch.clone());
@@ -74,8 +117,22 @@ impl Cluster {
 
     /// Why the upgrade is not complete.
     pub(super) fn missed_upgrades(&self) -> Option<String> {
+        for (node, switch) in &self.upgrade.done {
+            if let Some(why) = switch.objection() {
+                return Some(format!("{node} was not upgraded: {why}"));
+            }
+        }
         let nodes = itertools::join(self.upgrade.pending.keys(), " ");
         (!nodes.is_empty()).then(|| format!("the run ended before the upgrade of {nodes}"))
+    }
+
+    fn real_upgrades(&self) -> impl Iterator<Item = (&NodeId, &Switch)> {
+        self.upgrade.done.iter().filter(|(_, switch)| switch.objection().is_none())
+    }
+
+    /// How many nodes were upgraded.
+    pub(crate) fn upgraded_nodes(&self) -> u64 {
+        self.real_upgrades().count() as u64
     }
 
     /// A line for each node that was upgraded. `before` has the versions that the nodes reported at the start.
@@ -92,13 +149,36 @@ impl Cluster {
             Some(version) => format!("{version} ({})", program.display()),
             None => program.display().to_string(),
         };
-        let line = |(node, [old, new]): (&NodeId, &[PathBuf; 2])| {
+        let line = |(node, Switch { old, new, .. }): (&NodeId, &Switch)| {
             format!(
                 "{node} was upgraded from {} to {}",
                 named(before.get(node), old),
                 named(after.get(node), new)
             )
         };
-        self.upgrade.done.iter().map(line).collect()
+        self.real_upgrades().map(line).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn upgrade_counts_only_if_another_program_has_run() {
+        let folder = tempfile::tempdir().unwrap();
+        let [old, new, link] = ["old", "new", "link"].map(|name| folder.path().join(name));
+        fs::write(&old, "").unwrap();
+        fs::write(&new, "").unwrap();
+        symlink(&old, &link).unwrap();
+        assert!(Switch::new(old.clone(), link).objection().unwrap().ends_with("that it ran before"));
+
+        let switch = Switch::new(old, new.clone());
+        assert!(switch.objection().unwrap().contains("never ran"));
+        Command::new("sh").arg(new).status().unwrap();
+        assert_eq!([switch.objection(), switch.objection()], [None, None]);
     }
 }

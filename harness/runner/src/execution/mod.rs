@@ -2,7 +2,9 @@
 //! decides no verdict.
 
 pub(crate) mod course;
+mod coverage;
 pub mod drive;
+mod effects;
 mod failover;
 pub(crate) mod findings;
 mod invariants;
@@ -21,4 +23,4 @@ mod schedule;
 mod untyped;
 
 pub use invariants::model::{ModelError, model_of};
-pub use schedule::time_for_all;
+pub use schedule::{time_for_all, time_for_faults};

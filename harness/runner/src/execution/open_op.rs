@@ -29,8 +29,18 @@ pub(super) struct Open<W: Workload> {
     /// Its calls to a store, once the first one was made.
     exchange: Option<Box<dyn Exchange<W>>>,
     pub(super) outcome: Option<Outcome<W::Ret>>,
-    /// Whether it failed only because of concurrent ops.
-    pub(super) is_conflict: bool,
+    pub(super) cause: Option<Cause>,
+}
+
+/// Why an op did not succeed, if its client knows more than an error.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// Concurrent ops.
+    Conflict,
+    /// The data.
+    Refusal,
+    /// A check in the client, with its message.
+    Doubt(String),
 }
 
 impl<W: Workload> Open<W> {
@@ -53,7 +63,7 @@ impl<W: Workload> Open<W> {
             sql,
             exchange: None,
             outcome: None,
-            is_conflict: false,
+            cause: None,
         }
     }
 
@@ -94,8 +104,18 @@ impl<W: Workload> PendingOp for Open<W> {
     }
 
     fn conflicted(&mut self, why: String) {
-        self.is_conflict = true;
+        self.cause = Some(Cause::Conflict);
         self.failed(why);
+    }
+
+    fn refused(&mut self, why: String) {
+        self.cause = Some(Cause::Refusal);
+        self.failed(why);
+    }
+
+    fn doubted(&mut self, why: String) {
+        self.cause = Some(Cause::Doubt(why.clone()));
+        self.unknown(why);
     }
 
     fn unknown(&mut self, why: String) {

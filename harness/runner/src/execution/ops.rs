@@ -2,13 +2,11 @@
 //! compiled once for each. So there is little of it: [`Ops`] hides the types from the rest of the run.
 
 use std::any::Any;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-use checker::draw::html::{self, RunSummary};
-use checker::{Assessment, Budget, Checker, Verdict, Writes, proof};
+use checker::{Assessment, Budget, Checker, Fates, Verdict, proof};
 use history::{Kind, Line, Observation, Operation as _, Outcome, Pairing, Process};
 use nemesis::{NodeId, Nodes};
 use workload::application::Finding;
@@ -21,9 +19,9 @@ use crate::cluster::interface::protocol::PendingOp;
 use crate::error::Error;
 use crate::execution::findings::Check;
 use crate::execution::online_check::{OnlineCheck, WAITING};
-use crate::execution::open_op::Open;
-use crate::execution::recorder::{PlainLine, Recorder};
-use crate::execution::untyped::untyped;
+use crate::execution::open_op::{Cause, Open};
+use crate::execution::recorder::{Meaning, PlainLine, Recorder};
+use crate::execution::untyped::{AnyHistory, untyped};
 use crate::settings::plan::Plan;
 
 /// The ops of a workload: which comes next, what has become of them, and whether the results are correct.
@@ -76,9 +74,6 @@ pub(crate) trait AnyOp: PendingOp + Any {
     fn ends_client(&self) -> bool;
 }
 
-/// Makes a page of a title, a verdict and the rest of a report.
-type Page = Box<dyn FnOnce(&str, &Verdict, &RunSummary) -> String>;
-
 /// What the whole history shows.
 pub(crate) struct Checked {
     /// The verdict of each checker.
@@ -93,10 +88,12 @@ pub(crate) struct Checked {
     pub(crate) unproven: Option<String>,
     /// The result of each invariant of the system file.
     pub(crate) invariants: Vec<Finding>,
-    /// Measures outages and losses, given whether the run is invalid.
-    pub(crate) writes: Box<dyn FnOnce(bool) -> Writes>,
-    /// Draws the history as a page for browsers.
-    pub(crate) page: Page,
+    /// How many messages came again, if the workload has any.
+    pub(crate) redeliveries: Option<u64>,
+    /// For the report, which measures, explains and draws it.
+    pub(crate) history: Box<dyn AnyHistory>,
+    /// What became of the writes, if only a checker can tell.
+    pub(crate) fates: Option<Fates>,
 }
 
 /// The ops of this workload, with the settings of the plan.
@@ -135,7 +132,8 @@ impl<'a> Visitor for Start<'_, 'a> {
         let (nodes, concurrency) = (nemesis::cluster(nodes), self.plan.concurrency());
         let ops = OpsOf::new(workload, translations, self.recorder, nodes, concurrency, generator);
         let other_checker = Some((definition.other_checker(), self.choice.clone()));
-        Box::new(OpsOf { sql, timeout: self.timeout, other_checker, ..ops })
+        let clients = ops.clients.persistent();
+        Box::new(OpsOf { clients, sql, timeout: self.timeout, other_checker, ..ops })
     }
 }
 
@@ -227,7 +225,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         invalid: Option<InvalidResponse>,
     ) -> Result<(), Error> {
         let op: Box<dyn Any> = op;
-        let Open { op, outcome, since, is_conflict, .. } =
+        let Open { op, outcome, since, cause, .. } =
             *op.downcast::<Open<W>>().expect("an op returns to its workload");
         let outcome = if let Some(what) = &invalid {
             invalid_outcome(what)
@@ -235,15 +233,20 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             let outcome = outcome.expect("a client records an outcome or returns an error");
             self.workload.taken(&op, outcome, since.elapsed()).map_err(Error::Client)?
         };
-        let line = self.recorder.complete(process, outcome.map(|ret| op.answer(ret)), invalid)?;
-        if let Outcome::Ok(ret) = &outcome
-            && op.is_write()
-            && !op.is_refused(ret)
-        {
-            self.recorder.count_write(line.node);
-        }
         // A workload may take a failure for an unknown outcome. Then the process is gone.
-        let is_conflict = is_conflict && matches!(outcome, Outcome::Fail(_));
+        let has_failed = matches!(outcome, Outcome::Fail(_));
+        let is_conflict = has_failed && cause == Some(Cause::Conflict);
+        let is_refused = match &outcome {
+            Outcome::Ok(ret) => op.is_write() && op.is_refused(ret),
+            _ => has_failed && cause == Some(Cause::Refusal),
+        };
+        if let Some(Cause::Doubt(why)) = cause {
+            self.recorder
+                .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.ask().f));
+        }
+
+        let meaning = Meaning { is_write: op.is_write(), is_refused };
+        let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());
         if is_conflict {
             self.clients.conflicted(process);
@@ -333,17 +336,19 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         });
         let (checks, took) = (lost.into_iter().chain(checks).collect(), began.elapsed());
         let invariants = recorded_findings(&history.nemesis);
-        let drawn = Rc::new((history, all_fates));
-        let measured = Rc::clone(&drawn);
-        let writes = Box::new(move |is_invalid| {
-            let (history, fates) = &*measured;
-            Writes::with_fates(&untyped(history), is_invalid, fates.as_ref())
-        });
-        let page = move |title: &str, verdict: &_, run: &_| {
-            let (history, fates) = &*drawn;
-            html::run_page_with_fates(title, &untyped(history), verdict, run, fates.as_ref())
-        };
-        Checked { checks, is_excused, took, found_online, unproven, invariants, writes, page: Box::new(page) }
+        let redeliveries = workload.redeliveries(&history);
+        let history = Box::new(history);
+        Checked {
+            checks,
+            is_excused,
+            took,
+            found_online,
+            unproven,
+            invariants,
+            redeliveries,
+            history,
+            fates: all_fates,
+        }
     }
 }
 

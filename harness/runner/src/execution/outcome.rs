@@ -7,7 +7,7 @@ use super::findings::{Failings, Program, Sent};
 use super::ops::Checked;
 use super::play::Played;
 use super::recorder::Recorder;
-use crate::cluster::leaders::LeaderChange;
+use crate::cluster::leaders::{LeaderChange, Observations};
 
 /// A run that has ended, and whose history has been checked.
 pub(crate) struct Outcome {
@@ -22,6 +22,8 @@ pub(crate) struct Ending {
     pub(crate) program: Program,
     pub(crate) failings: Failings,
     pub(crate) leaders: Vec<LeaderChange>,
+    /// Which node led from which time on, also the first one; none while no leader was known.
+    pub(crate) leadership: Observations,
     /// Facts for the user, which no checker considers.
     pub(crate) notes: Vec<String>,
     /// What clients sent for the ops that contradict each other.

@@ -1,16 +1,16 @@
 //! Injects and heals the faults of a user, and decides whether they had an effect.
 //!
 //! A command that exits with 0 may have done nothing, such as a rule for the wrong interface. So the fault counts only if
-//! its command `effect` fails before it and succeeds during it; without that command, only if the harness itself has noticed something.
+//! its command `effect` fails before it and succeeds during it; without that command, only if ops or leaders show it.
 
 use std::collections::BTreeSet;
 
 use checker::proof::BY_COMMAND;
-use nemesis::{AnyFault, Effect, Nodes, Time};
+use nemesis::{AnyFault, Effect, Nodes};
 use serde_json::{Value, json};
 
-use super::play::Player;
-use crate::cluster::probe::Leadership;
+use super::effects::Onset;
+use super::play::{Played, Player};
 use crate::error::Error;
 use crate::execution::findings::{OwnFaultReport, Standing, Untested};
 use crate::execution::recorder::ClientState;
@@ -31,14 +31,11 @@ pub(crate) struct OwnFaults {
 
 pub(super) struct ActiveOwnFault {
     pub(super) fault: AnyFault,
-    began: Time,
-    /// The clients and the leader before it began.
+    pub(super) onset: Onset,
+    /// The clients before it began.
     clients: ClientState,
-    leadership: Leadership,
     /// Whether its command `effect` succeeded even then.
     seemed_active: bool,
-    /// Whether another fault was active meanwhile, which may have caused all that the harness notices.
-    pub(super) overlaps: bool,
 }
 
 impl OwnFaults {
@@ -63,21 +60,15 @@ impl OwnFaults {
 }
 
 impl Player {
-    pub(super) fn inject_own(&mut self, fault: &AnyFault, own: &mut OwnFaults) -> Result<(), Error> {
+    pub(super) fn inject_own(&mut self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
         let name = fault.name();
         let nodes = fault.nodes();
         let seemed_active = matches!(self.cluster.effect_of_own_fault(name, &nodes), Some(Ok(_)));
         let began = self.recorder.nemesis(name, line_value(&nodes, None))?;
         self.recorder.fault_began();
-        let (clients, leadership) = (self.recorder.client_state(&nodes), *self.leader.borrow());
-        own.active.push(ActiveOwnFault {
-            fault: fault.clone(),
-            began,
-            clients,
-            leadership,
-            seemed_active,
-            overlaps: false,
-        });
+        let onset = self.onset(began, played);
+        let clients = self.recorder.client_state(&nodes);
+        played.own.active.push(ActiveOwnFault { fault: fault.clone(), onset, clients, seemed_active });
 
         let begun = self.cluster.begin_own_fault(name, &nodes);
         begun.map_err(|source| Error::Fault { fault: fault.to_string(), source })?;
@@ -90,10 +81,10 @@ impl Player {
     pub(super) fn heal_own(
         &mut self,
         position: usize,
-        own: &mut OwnFaults,
+        played: &mut Played,
         is_urgent: bool,
     ) -> Result<(), Error> {
-        let active = own.active.remove(position);
+        let active = played.own.active.remove(position);
         let fault = &active.fault;
         let name = fault.name();
         let nodes = fault.nodes();
@@ -101,7 +92,7 @@ impl Player {
         let effect = match ops {
             _ if is_urgent => Effect::NotObserved("the run ended before its effect was checked".to_owned()),
             0 => Effect::NotObserved("no client was active while it lasted".to_owned()),
-            _ => self.effect(&active, &nodes),
+            _ => self.effect(&active, &nodes, played),
         };
         let Standing { bit: took_effect, because } = effect.into();
 
@@ -115,10 +106,10 @@ impl Player {
         self.report(&format!("healed: {fault}"));
 
         let heal_requested = requested?;
-        own.reports.push(OwnFaultReport {
+        played.own.reports.push(OwnFaultReport {
             fault: name.to_owned(),
             nodes,
-            began: active.began,
+            began: active.onset.time,
             heal_requested,
             heal_effective,
             ops,
@@ -128,7 +119,7 @@ impl Player {
         Ok(())
     }
 
-    fn effect(&self, active: &ActiveOwnFault, nodes: &Nodes) -> Effect {
+    fn effect(&self, active: &ActiveOwnFault, nodes: &Nodes, played: &Played) -> Effect {
         if active.seemed_active {
             return Effect::NotObserved(
                 "`effect` succeeded even before `begin`, so it shows nothing".to_owned(),
@@ -140,26 +131,11 @@ impl Player {
             Some(Err(why)) => return Effect::NotObserved(why),
             None => {}
         }
-        if active.overlaps {
-            return Effect::NotObserved(
-                "another fault was active too; a command `effect` can tell them apart".to_owned(),
-            );
-        }
-        let (before, now) = (active.leadership, *self.leader.borrow());
-        let is_involved = [before.leader, now.leader].iter().flatten().any(|leader| nodes.contains(leader));
-        if now.changes > before.changes && is_involved {
-            return Effect::Observed("the leader changed".to_owned());
-        }
-        let unanswered = self.recorder.client_state(nodes).lost_here - active.clients.lost_here;
-        if unanswered > 0 {
-            return Effect::Observed(format!("ops at its nodes with an unknown outcome: {unanswered}"));
-        }
-        match self.cluster.wait_for(self.cluster.probes().only(nodes).missing()).first() {
-            Some(node) => Effect::Observed(format!("{node} did not serve clients")),
-            None => Effect::NotObserved(
-                "its nodes went on serving and the leader stayed; a command `effect` can show more"
-                    .to_owned(),
-            ),
+        match self.symptoms(&active.onset, nodes, played).effect {
+            Effect::NotObserved(why) => {
+                Effect::NotObserved(format!("{why}; a command `effect` can show more"))
+            }
+            observed @ Effect::Observed(_) => observed,
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use nemesis::{
-    AnyAim, AnyFault, Effect, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Seen, Time, Turn, effect_of,
+    AnyAim, AnyFault, Effect, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Seen, Time, Turn,
 };
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -19,6 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::cluster::Cluster;
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
+use crate::execution::effects::{self, Onset};
 use crate::execution::failover::Failovers;
 use crate::execution::findings::{FaultReport, Standing, Untested};
 use crate::execution::moments::{self, Moments};
@@ -71,7 +72,7 @@ impl Recovery {
 /// An active fault.
 struct ActiveFault {
     fault: Fault,
-    began: Time,
+    onset: Onset,
     /// When it had taken effect, and the state of the clients at that time.
     confirmed: Time,
     at_effect: ClientState,
@@ -96,9 +97,26 @@ pub struct Played {
     pub(crate) missed_moments: Vec<String>,
     /// The faults of the steps whose moment has never come.
     without_moment: Vec<Kind>,
+    /// The leaders of other roles than the default one.
+    pub(super) other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
 }
 
 impl Played {
+    /// When the first fault began, and when the last one was healed.
+    pub(super) fn span(&self) -> Option<(Time, Time)> {
+        let built_in = self.faults.iter().map(|fault| (fault.began, fault.heal_effective));
+        let own = self.own.reports.iter().map(|fault| (fault.began, fault.heal_effective));
+        built_in.chain(own).reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)))
+    }
+
+    fn note_overlaps(&mut self) {
+        if self.active.len() + self.own.active.len() > 1 {
+            let built_in = self.active.iter_mut().map(|active| &mut active.onset);
+            let own = self.own.active.iter_mut().map(|active| &mut active.onset);
+            built_in.chain(own).for_each(|onset| onset.overlaps = true);
+        }
+    }
+
     fn skip(&mut self, aim: &AnyAim, line: String) {
         if let Some(kind) = aim.kind() {
             self.skipped.push((kind, line));
@@ -138,23 +156,23 @@ impl Player {
         stop: &CancellationToken,
         cancel: &CancellationToken,
     ) -> (Cluster, Result<Played, Error>) {
-        self.play_with(Failovers::default(), &[], runtime, stop, cancel)
+        self.play_with(Failovers::default(), Vec::new(), runtime, stop, cancel)
     }
 
-    /// The same, but it waits for these failovers. `leaders` has those of other roles than the default one.
+    /// The same, but it waits for these failovers. `other_leaders` has those of other roles than the default one.
     pub(crate) fn play_with(
         mut self,
         failovers: Failovers,
-        leaders: &[(String, watch::Receiver<Leadership>)],
+        other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
         runtime: &Handle,
         stop: &CancellationToken,
         cancel: &CancellationToken,
     ) -> (Cluster, Result<Played, Error>) {
-        let mut played = Played { failovers, ..Played::default() };
-        let mut outcome = self.play_until(&mut played, leaders, runtime, stop, cancel);
+        let mut played = Played { failovers, other_leaders, ..Played::default() };
+        let mut outcome = self.play_until(&mut played, runtime, stop, cancel);
         // After an interruption or an error, the user's faults would outlive the run.
         while let Some(last) = played.own.active.len().checked_sub(1) {
-            outcome = outcome.and(self.heal_own(last, &mut played.own, true));
+            outcome = outcome.and(self.heal_own(last, &mut played, true));
         }
         (self.cluster, outcome.map(|()| played))
     }
@@ -162,7 +180,6 @@ impl Player {
     fn play_until(
         &mut self,
         played: &mut Played,
-        leaders: &[(String, watch::Receiver<Leadership>)],
         runtime: &Handle,
         stop: &CancellationToken,
         cancel: &CancellationToken,
@@ -172,7 +189,7 @@ impl Player {
         while !stop.is_cancelled() {
             self.watch(&mut moments)?;
             let seen = self.seen();
-            for (role, leadership) in leaders {
+            for (role, leadership) in &played.other_leaders {
                 self.nemesis.observe_leader(role, leadership.borrow().leader);
             }
             let is_ending = played.active.iter().any(|active| ends_nodes(&active.fault));
@@ -185,11 +202,9 @@ impl Player {
                 Turn::Inject(fault) => {
                     match fault.built_in() {
                         Some(built_in) => self.inject(built_in.clone(), played)?,
-                        None => self.inject_own(&fault, &mut played.own)?,
+                        None => self.inject_own(&fault, played)?,
                     }
-                    if played.active.len() + played.own.active.len() > 1 {
-                        played.own.active.iter_mut().for_each(|active| active.overlaps = true);
-                    }
+                    played.note_overlaps();
                     self.publish(played)?;
                     self.watch(&mut moments)?;
                     played.failovers.after_injection(self, stop, &fault, seen.leader);
@@ -282,6 +297,7 @@ impl Player {
         self.recovery = Recovery::default();
         let (name, from) = (fault.kind().name(), self.recorder.next_index());
         let began = self.recorder.nemesis(name, line_value(&fault, None))?;
+        let onset = self.onset(began, played);
         self.recorder.fault_began();
         self.recorder.injects(true);
         let evidence = fault.inject(&mut self.cluster).map_err(|source| failed(&fault, name, source))?;
@@ -292,13 +308,13 @@ impl Player {
             played.excuse = self.cluster.excuse(&fault.nodes()).map(|why| (why, from));
         }
         self.report(&fault.to_string());
-        played.active.push(ActiveFault { fault, began, confirmed, at_effect, evidence });
+        played.active.push(ActiveFault { fault, onset, confirmed, at_effect, evidence });
         Ok(())
     }
 
     fn heal(&mut self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
         let Some(fault) = fault.built_in() else {
-            self.heal_own(played.own.position(fault), &mut played.own, false)?;
+            self.heal_own(played.own.position(fault), played, false)?;
             return self.publish(played);
         };
         let active = played.active.iter().position(|active| active.fault == *fault);
@@ -306,6 +322,7 @@ impl Player {
         let name = fault.kind().heal_name();
         let requested = self.recorder.nemesis(name, line_value(fault, None))?;
         let met = met(&active, requested, self.recorder.client_state(&fault.nodes()));
+        let symptoms = self.symptoms(&active.onset, &fault.nodes(), played);
         self.recorder.fault_ended();
         let evidence = fault.heal(&mut self.cluster).map_err(|source| failed(fault, name, source))?;
         let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
@@ -313,7 +330,7 @@ impl Player {
             Some(why) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
                 Effect::NotObserved(format!("its effect is unknown: {why}"))
             }
-            _ => effect_of(fault, &active.evidence, &evidence, met),
+            _ => effects::effect(fault, &active.evidence, &evidence, met, symptoms),
         };
         if let (Fault::Power { .. }, Effect::Observed(because)) = (fault, &mut effect)
             && let Some(files) = self.cluster.mounted.take_damaged_files(&fault.nodes())
@@ -324,7 +341,7 @@ impl Player {
         self.report(&format!("healed: {fault}"));
         played.faults.push(FaultReport {
             fault: fault.clone(),
-            began: active.began,
+            began: active.onset.time,
             heal_requested: requested,
             heal_effective: effective,
             ops: met.ops,
@@ -337,7 +354,8 @@ impl Player {
 
     /// Writes all faults so far, so that a run that was killed can be repeated up to there.
     fn keep_schedule(&self) -> Result<(), Error> {
-        self.folder.write("schedule.toml", self.nemesis.replay())
+        let begins = Time::default().after(self.recorder.schedule_start());
+        self.folder.write("schedule.toml", self.nemesis.replay_from(begins))
     }
 
     /// Updates the progress and the schedule after a fault has begun or ended.
@@ -470,7 +488,7 @@ mod tests {
     fn ops_during_a_fault_are_counted_from_effect_to_heal() {
         let active = ActiveFault {
             fault: Fault::Pause { nodes: nemesis::cluster(1) },
-            began: Time::seconds(1),
+            onset: Onset::default(),
             confirmed: Time::seconds(2),
             at_effect: ClientState { invoked: 100, open: 4, open_here: 2, lost_here: 7 },
             evidence: Evidence::default(),

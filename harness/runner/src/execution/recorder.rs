@@ -22,6 +22,8 @@ use serde_json::Value;
 use workload::store::InvalidResponse;
 
 use crate::error::Error;
+use crate::execution::coverage::op_log::{Answer, LoggedOp, OpLog, Phase, Reason};
+use crate::execution::coverage::symptoms::symptom;
 use crate::execution::latency::Latencies;
 
 /// Numbers of ops by outcome.
@@ -117,8 +119,13 @@ struct Inner {
     violations: Vec<Violation>,
     /// How many faults are active.
     faults: usize,
+    /// When the latest heal began.
+    last_heal: Time,
+    log: OpLog,
+    /// The first reason that a client gave why the run proves nothing.
+    doubt: Option<String>,
     /// How many writes each node has acknowledged.
-    writes: BTreeMap<Option<history::NodeId>, u64>,
+    writes: BTreeMap<NodeId, u64>,
     /// The time of the history at which the schedule of faults has begun.
     schedule_start: Duration,
 }
@@ -129,6 +136,16 @@ struct Open {
     index: u64,
     f: String,
     node: NodeId,
+    /// Whether a fault was in effect when it began.
+    met_fault: bool,
+}
+
+/// What only its workload and its client know about an op that has ended.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Meaning {
+    pub(crate) is_write: bool,
+    /// Whether the system has refused it because of the data.
+    pub(crate) is_refused: bool,
 }
 
 /// A line of a client, without the types of its workload.
@@ -153,6 +170,9 @@ impl Recorder {
             lost: BTreeMap::new(),
             violations: Vec::new(),
             faults: 0,
+            last_heal: Time::default(),
+            log: OpLog::default(),
+            doubt: None,
             writes: BTreeMap::new(),
             schedule_start: Duration::ZERO,
         };
@@ -199,15 +219,47 @@ impl Recorder {
         Duration::from_nanos(self.overtime.load(Ordering::Relaxed))
     }
 
-    /// This node has acknowledged a write.
-    pub(crate) fn count_write(&self, node: Option<history::NodeId>) {
-        *self.lock().writes.entry(node).or_default() += 1;
+    /// The time of the history at which the schedule has begun.
+    pub(crate) fn schedule_start(&self) -> Duration {
+        self.lock().schedule_start
+    }
+
+    /// Reads the log of all ops that have ended. Clients wait meanwhile.
+    pub(crate) fn with_log<T>(&self, read: impl FnOnce(&OpLog) -> T) -> T {
+        read(&self.lock().log)
+    }
+
+    /// How the ops since this time differ from calm ones, if they clearly do. A fault has hit these nodes.
+    pub(crate) fn symptom(&self, since: Time, nodes: &Nodes) -> Option<String> {
+        let inner = self.lock();
+        let now = self.time();
+        let open: Vec<_> = inner.open.values().map(|open| (open.node, now.since(Time(open.began)))).collect();
+        symptom(&inner.log, &open, since, nodes)
+    }
+
+    /// The nodes that have had an open op since this time.
+    pub(crate) fn nodes_asked_since(&self, since: Time) -> Nodes {
+        let inner = self.lock();
+        let (_, ended) = inner.log.split_at(since);
+        let mut nodes: Nodes = inner.open.values().map(|open| open.node).collect();
+        nodes.extend(ended.iter().map(|op| op.node));
+        nodes
+    }
+
+    /// A client says that the run proves nothing.
+    pub(crate) fn add_doubt(&self, doubt: String) {
+        self.lock().doubt.get_or_insert(doubt);
+    }
+
+    /// The first such doubt.
+    pub(crate) fn doubt(&self) -> Option<String> {
+        self.lock().doubt.clone()
     }
 
     /// How many writes the other nodes have acknowledged.
     pub(crate) fn writes_except_at(&self, node: NodeId) -> u64 {
         let inner = self.lock();
-        let others = inner.writes.iter().filter(|(other, _)| **other != Some(history::NodeId(node.0)));
+        let others = inner.writes.iter().filter(|(other, _)| **other != node);
         others.map(|(_, count)| count).sum()
     }
 
@@ -232,7 +284,8 @@ impl Recorder {
         let mut inner = self.lock();
         let (time, f) = (self.time().0, asked.f.clone());
         let seen = inner.writer.invoke(time, process, Some(history::NodeId(node.0)), key, Plain(asked))?;
-        inner.open.insert(process, Open { began: time, index: seen.index, f, node });
+        let met_fault = inner.faults > usize::from(self.is_injecting());
+        inner.open.insert(process, Open { began: time, index: seen.index, f, node, met_fault });
         inner.tally.invoked += 1;
         inner.keep(|| Line::Client(seen.clone()));
         Ok(seen)
@@ -245,10 +298,22 @@ impl Recorder {
         outcome: Outcome<Answered>,
         invalid: Option<InvalidResponse>,
     ) -> Result<PlainLine, Error> {
+        self.complete_as(process, outcome, invalid, Meaning::default())
+    }
+
+    /// The same, with what the outcome means.
+    pub(crate) fn complete_as(
+        &self,
+        process: Process,
+        outcome: Outcome<Answered>,
+        invalid: Option<InvalidResponse>,
+        meaning: Meaning,
+    ) -> Result<PlainLine, Error> {
         let mut inner = self.lock();
         let seen = inner.writer.complete(self.time().0, process, outcome)?;
         let open = inner.open.remove(&process).expect("the writer refuses an outcome without an open op");
         inner.count(&open, &seen);
+        inner.log(&open, &seen, meaning);
         inner.keep(|| Line::Client(seen.clone()));
         if let Some(what) = invalid.filter(|_| inner.violations.len() < MOST_VIOLATIONS) {
             let (Open { index, f, node, .. }, key, process) = (open, seen.key.clone(), seen.process);
@@ -308,7 +373,9 @@ impl Recorder {
 
     /// A fault is no longer active.
     pub fn fault_ended(&self) {
-        self.lock().faults -= 1;
+        let mut inner = self.lock();
+        inner.faults -= 1;
+        inner.last_heal = self.time();
     }
 
     /// The current state of the clients, with the share of these nodes.
@@ -333,6 +400,35 @@ impl Inner {
     fn keep(&mut self, line: impl FnOnce() -> Line<Plain, Answered>) {
         if let Some(copy) = &mut self.copy {
             copy.push(line());
+        }
+    }
+
+    fn log(&mut self, open: &Open, seen: &PlainLine, Meaning { is_write, is_refused }: Meaning) {
+        let (answer, error) = match &seen.kind {
+            _ if is_refused => (Answer::Refusal, None),
+            Kind::Ok(_) | Kind::Invoke(_) => (Answer::Success, None),
+            Kind::Fail(why) => (Answer::Failure(Reason::of(why)), Some(why.as_str())),
+            Kind::Info(why) => (Answer::Unknown, Some(why.as_str())),
+        };
+        let began = Time(open.began);
+        let phase = match self.faults {
+            _ if began < self.last_heal => Phase::Transition,
+            0 => Phase::Calm,
+            _ if open.met_fault => Phase::Fault,
+            _ => Phase::Transition,
+        };
+        let op = LoggedOp {
+            began,
+            ended: Time(seen.time),
+            node: open.node,
+            name: self.log.number_of(&open.f),
+            is_write,
+            phase,
+            answer,
+        };
+        self.log.push(op, error);
+        if op.has_written() {
+            *self.writes.entry(op.node).or_default() += 1;
         }
     }
 

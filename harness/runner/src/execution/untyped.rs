@@ -69,6 +69,17 @@ impl Operation for Untyped<'_> {
     }
 }
 
+/// A history of any workload.
+pub(crate) trait AnyHistory {
+    fn untyped(&self) -> History<Untyped<'_>, ()>;
+}
+
+impl<O: Operation> AnyHistory for History<O, O::Ret> {
+    fn untyped(&self) -> History<Untyped<'_>, ()> {
+        untyped(self)
+    }
+}
+
 /// The same history without the workload's types, for code that need not be compiled for each workload.
 pub(crate) fn untyped<O: Operation>(history: &History<O, O::Ret>) -> History<Untyped<'_>, ()> {
     let attempts = history.attempts.iter().map(|attempt| Attempt {

@@ -81,11 +81,6 @@ impl Layout {
         !self.running.is_empty()
     }
 
-    /// Whether a run can change something that outlives its own processes.
-    pub(crate) fn reaches_outside(&self) -> bool {
-        self.has_running_nodes() || self.roles.own_faults().next().is_some()
-    }
-
     pub(crate) fn stop_signal(&self, node: NodeId) -> Signal {
         self.stop_signals.get(&node).copied().unwrap_or(Signal::SIGTERM)
     }

@@ -5,6 +5,10 @@
 //! of a history, and writes the outcome as a line to its standard output. If it ends or takes too long, the op
 //! is `info`, and the next client process starts a new program.
 //!
+//! The time for an op begins when the program has read it, so a slow start takes no time from it. A program that reads at
+//! once and connects afterwards gets as much more time as such a start has really taken. It must not get the whole limit
+//! for a start: one op that hangs would then silence its client for the length of a fault.
+//!
 //! The outcomes go into the history and are checked there. An invalid line is a bug of the program, not of the
 //! database, so it ends the run with an error.
 
@@ -12,8 +16,7 @@ use std::fs::File;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -28,21 +31,25 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::task::block_in_place;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
+use workload::application::Ruling;
 use workload::registry::{Entry, Via};
+use workload::store::InvalidResponse;
 use workload::{Name, PATIENCE, application};
 
 use crate::cluster::addresses::Endpoints;
-use crate::cluster::inquiries::last_line;
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
 use crate::cluster::probe::Listening;
 use crate::cluster::programs::Programs;
+use crate::logs::quotes::LastWords;
 use crate::settings::plan::Reads;
 
 /// How many bytes of the standard error of clients are kept. What is older is dropped.
 const MOST_OUTPUT: u64 = 64 << 20;
 /// The longest answer, in bytes.
 const LONGEST: u64 = 64 << 20;
+/// How often a program that starts is checked for having read its first op.
+const START_POLL: Duration = Duration::from_millis(10);
 
 /// Returns how to start the client program for a node.
 pub(crate) type LaunchClient = Box<dyn Fn(NodeId, &Endpoints) -> Launch + Send + Sync>;
@@ -59,10 +66,27 @@ pub struct Command {
 /// The data that all clients share.
 struct Program {
     programs: Programs,
-    /// How much longer the first answer of a program may take: it has to start and to connect.
+    /// How long a program may take to start and to connect.
     start_timeout: Duration,
-    /// Whether any program has answered so far. If none ever does, faults are not the reason.
-    answered: AtomicBool,
+    /// The shortest time in which a program has answered its first op, after reading it. None until any has answered; if
+    /// none ever does, faults are not the reason.
+    fastest_first_answer: Mutex<Option<Duration>>,
+}
+
+impl Program {
+    fn fastest_first_answer(&self) -> Option<Duration> {
+        *self.fastest_first_answer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_first_answer(&self, took: Duration) {
+        let mut fastest = self.fastest_first_answer.lock().unwrap_or_else(PoisonError::into_inner);
+        *fastest = Some(fastest.map_or(took, |fastest| fastest.min(took)));
+    }
+
+    /// How much longer than other ops the first one of a program may take.
+    fn time_to_connect(&self) -> Duration {
+        self.fastest_first_answer().map_or(self.start_timeout, |fastest| self.start_timeout.min(2 * fastest))
+    }
 }
 
 impl Command {
@@ -74,7 +98,7 @@ impl Command {
         start_timeout: Duration,
         has_own_ops: bool,
     ) -> Command {
-        let program = Program { programs, start_timeout, answered: AtomicBool::new(false) };
+        let program = Program { programs, start_timeout, fastest_first_answer: Mutex::default() };
         Command { launch, program: Arc::new(program), primary, has_own_ops }
     }
 }
@@ -138,6 +162,11 @@ struct Line {
     #[serde(default, deserialize_with = "present")]
     result: Option<Value>,
     error: Option<Value>,
+    /// Whether an op has failed because of the data.
+    #[serde(default)]
+    refused: bool,
+    /// What a check in the program has found.
+    verdict: Option<Ruling>,
     /// The [details](history::DETAILS) of an answer.
     offset: Option<Value>,
     redelivered: Option<Value>,
@@ -196,34 +225,39 @@ impl Client {
                 "it printed `{line}` without being sent an op; it must print one line for each op"
             )));
         }
-        let patience =
-            if running.answered { pending.timeout() } else { pending.timeout() + self.program.start_timeout };
-        let why = match timeout(patience, running.exchange(&sent)).await {
-            Ok(Ok(answer)) if answer.ends_with(b"\n") => {
+
+        // Send the op, and wait for its answer.
+        let mut limit = pending.timeout();
+        let exchanged = if running.answered {
+            timeout(limit, running.exchange(&sent)).await.ok()
+        } else {
+            limit += self.program.time_to_connect();
+            running.first_exchange(&sent, limit, &self.program).await
+        };
+        let why = match exchanged {
+            Some(Ok(answer)) if answer.ends_with(b"\n") => {
                 running.answered = true;
-                self.program.answered.store(true, Ordering::Relaxed);
                 self.running = Some(running);
                 return take_in(pending, &sent, &String::from_utf8_lossy(&answer), asked.value.is_null());
             }
-            Ok(Ok(answer)) if answer.len() as u64 == LONGEST => {
+            Some(Ok(answer)) if answer.len() as u64 == LONGEST => {
                 return Err(ClientError::Program(format!(
                     "when sent {sent}, it answered with a line of more than {} MiB",
                     LONGEST >> 20
                 )));
             }
-            Ok(_) => running.last_words(&self.launch).await,
+            Some(_) => running.last_words(&self.launch).await,
             // A busy machine may be the reason, even if no program has answered so far.
-            Err(_elapsed) => {
-                let hint = if self.program.answered.load(Ordering::Relaxed) {
-                    ""
-                } else {
-                    ", and no earlier op was answered either; it must flush its output after each line"
+            None => {
+                let hint = match self.program.fastest_first_answer() {
+                    Some(_) => "",
+                    None => ", and no earlier op was answered either",
                 };
-                pending.unknown(format!("client program: no answer within {patience:?}{hint}"));
+                pending.unknown(format!("client program: no answer within {:?}{hint}", pending.timeout()));
                 return Ok(());
             }
         };
-        if !self.program.answered.load(Ordering::Relaxed) {
+        if self.program.fastest_first_answer().is_none() {
             return Err(ClientError::Program(format!("no op was answered: {why}")));
         }
         pending.unknown(format!("client program: {why}"));
@@ -277,6 +311,18 @@ fn take_in(
         Some(other) => other.to_string(),
         None => "the client program gave no reason".to_owned(),
     };
+    match line.verdict {
+        Some(Ruling::Invalid) => {
+            return Err(
+                InvalidResponse(format!("a result that the client rejects: {:.1000}", error())).into()
+            );
+        }
+        Some(Ruling::Unknown) => {
+            pending.doubted(format!("{:.1000}", error()));
+            return Ok(());
+        }
+        _ => {}
+    }
     match line.kind {
         Kind::Ok if line.value.is_none() && value_is_asked_for => {
             return Err(strange(&"the `value` is missing; it must be null if there is none"));
@@ -292,6 +338,7 @@ fn take_in(
                 of_the_system @ ClientError::InvalidResponse(_) => of_the_system,
             });
         }
+        Kind::Fail if line.refused => pending.refused(error()),
         Kind::Fail => pending.failed(error()),
         Kind::Info => pending.unknown(error()),
     }
@@ -301,7 +348,46 @@ fn take_in(
 impl Running {
     /// Sends an op and reads the answer: a whole line, unless the program has ended.
     async fn exchange(&mut self, line: &str) -> std::io::Result<Vec<u8>> {
-        self.input.write_all(format!("{line}\n").as_bytes()).await?;
+        self.send(line).await?;
+        self.receive().await
+    }
+
+    /// The same for the first op, whose `limit` begins when the program has read it. None if it takes too long.
+    async fn first_exchange(
+        &mut self,
+        line: &str,
+        limit: Duration,
+        program: &Program,
+    ) -> Option<std::io::Result<Vec<u8>>> {
+        // The pipe is empty once the program has read the op.
+        let start = async {
+            self.send(line).await?;
+            while rustix::io::ioctl_fionread(&self.input)? > 0 {
+                tokio::select! {
+                    // The program has answered, or has ended.
+                    output = self.output.fill_buf() => return output.map(drop),
+                    () = sleep(START_POLL) => {}
+                }
+            }
+            Ok(())
+        };
+        if let Err(error) = timeout(program.start_timeout, start).await.ok()? {
+            return Some(Err(error));
+        }
+
+        let began = Instant::now();
+        let answer = timeout(limit, self.receive()).await.ok()?;
+        if answer.as_ref().is_ok_and(|answer| answer.ends_with(b"\n")) {
+            program.note_first_answer(began.elapsed());
+        }
+        Some(answer)
+    }
+
+    async fn send(&mut self, line: &str) -> std::io::Result<()> {
+        self.input.write_all(format!("{line}\n").as_bytes()).await
+    }
+
+    async fn receive(&mut self) -> std::io::Result<Vec<u8>> {
         let mut answer = Vec::new();
         (&mut self.output).take(LONGEST).read_until(b'\n', &mut answer).await?;
         Ok(answer)
@@ -319,7 +405,7 @@ impl Running {
         text.lines().next().map(|line| line.chars().take(200).collect())
     }
 
-    /// How a program ended that has closed its output, with the last line of its standard error.
+    /// How a program ended that has closed its output, with a fatal line of its standard error, or the last one.
     async fn last_words(mut self, launch: &Launch) -> String {
         let mut process = self.process.take().expect("it is taken at the end");
         // It has closed its output, so it has ended or will soon.
@@ -327,9 +413,9 @@ impl Running {
         let ending = tokio::task::spawn_blocking(stop).await.expect("stopping a program does not panic");
         let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));
         let stderr = launch.stderr.clone();
-        let said = tokio::task::spawn_blocking(move || last_line(&stderr)).await;
+        let said = tokio::task::spawn_blocking(move || LastWords::of(&[&stderr])).await;
         match said.expect("reading a file does not panic") {
-            Some(last) => format!("it exited ({how}); last line of its output: {last:.1000}"),
+            Some(words) => format!("it exited ({how}); {words}"),
             None => format!("it exited ({how})"),
         }
     }

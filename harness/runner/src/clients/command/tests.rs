@@ -143,6 +143,55 @@ async fn op_of_a_silent_program_is_info_and_the_program_is_killed() {
     clients.await_state(|state| matches!(state, None | Some('Z')));
 }
 
+#[tokio::test]
+async fn first_op_of_a_later_program_times_out_like_any_other() {
+    let _clock = stop_clock();
+    let script =
+        r#"read line; echo $$ > pid; test -e seen && exec sleep 600; touch seen; echo '{"type": "ok"}'"#;
+    let clients = Clients::of(script);
+    assert_eq!(ask(&mut *clients.client(), Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
+    let pid = clients.folder.path().join("pid");
+    std::fs::remove_file(&pid).unwrap();
+
+    // Time passes only once the program has read the op.
+    let began = Instant::now();
+    let pass_time = async {
+        loop {
+            tokio::time::advance(if pid.exists() { START_POLL } else { Duration::ZERO }).await;
+        }
+    };
+    let mut client = clients.client();
+    let outcome =
+        tokio::select! { outcome = ask(&mut *client, Op::Write(2)) => outcome, never = pass_time => never };
+    assert!(matches!(outcome, Ok(Outcome::Info(_))) && began.elapsed() < 2 * PATIENCE, "{outcome:?}");
+}
+
+#[tokio::test]
+async fn slow_start_takes_no_time_from_the_op() {
+    let _clock = stop_clock();
+    let script = r#"echo $$ > pid; until test -e go; do sleep 0.01; done; read line; echo '{"type": "ok"}'"#;
+    let clients = Clients::of(script);
+    clients.protocol.program.note_first_answer(Duration::ZERO);
+    let start_slowly = async {
+        while !clients.folder.path().join("pid").exists() {
+            tokio::task::yield_now().await;
+        }
+        let_ops_time_out().await;
+        std::fs::write(clients.folder.path().join("go"), "").unwrap();
+    };
+    let mut client = clients.client();
+    let (outcome, ()) = tokio::join!(biased; ask(&mut *client, Op::Write(1)), start_slowly);
+    assert_eq!(outcome, Ok(Outcome::Ok(Ret::Written)));
+}
+
+#[tokio::test]
+async fn violation_that_the_program_reports_is_an_invalid_response() {
+    let _clock = stop_clock();
+    let clients = Clients::of(&script(&[r#"{"type": "info", "verdict": "invalid", "error": "overdrawn"}"#]));
+    let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err();
+    assert!(matches!(&error, ClientError::InvalidResponse(what) if what.0.ends_with("overdrawn")), "{error}");
+}
+
 /// An incomplete line is no answer.
 #[tokio::test]
 async fn op_is_info_if_the_program_ends_within_a_line() {

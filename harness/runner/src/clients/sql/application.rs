@@ -161,12 +161,30 @@ impl QueryAtNode<'_> {
             Some(session) => session,
             None => open(*dialect, self.address, login).await?,
         };
-        session.run("START TRANSACTION READ ONLY").await?;
+        begin_query(&mut *session, *dialect).await?;
         let answer = session.run(sql).await;
         if answer.is_ok() && session.run("ROLLBACK").await.is_ok() {
             self.session = Some(session);
         }
         Ok(answer.map(rows_of))
+    }
+}
+
+/// Begins a transaction in which a query sees all rows, or fails.
+async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), Failure> {
+    const BEGIN: &str = "START TRANSACTION READ ONLY";
+    session.run(BEGIN).await?;
+    if dialect != Dialect::Postgres {
+        return Ok(());
+    }
+    // This bypasses no policy. The server reports an error where it would otherwise hide rows.
+    match session.run("SET LOCAL row_security = off").await {
+        // Other databases with the same protocol have no such policies.
+        Err(Failure::Refused { code, .. }) if ["42704", "0A000"].contains(&code.as_str()) => {
+            session.run("ROLLBACK").await?;
+            session.run(BEGIN).await.map(drop)
+        }
+        set => set.map(drop),
     }
 }
 

@@ -155,6 +155,16 @@ impl Dialect {
         }
     }
 
+    /// Whether a constraint, a value or the user's own code in the database has refused a statement.
+    pub(super) fn is_about_data(self, failure: &Failure) -> bool {
+        let Failure::Refused { code, .. } = failure else { return false };
+        match self {
+            Dialect::Postgres => ["22", "23", "P0"].iter().any(|class| code.starts_with(class)),
+            Dialect::MySql => ["1048", "1062", "1264", "1451", "1452", "1644", "1690", "3819", "4025"]
+                .contains(&code.as_str()),
+        }
+    }
+
     /// Whether the server says that a table does not exist.
     pub(super) fn is_missing_table(self, failure: &Failure) -> bool {
         let known: &[&str] = match self {

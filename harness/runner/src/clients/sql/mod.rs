@@ -313,11 +313,14 @@ impl Client {
                     Failure::RolledBack(_) => true,
                     Failure::Lost(_) => false,
                 };
+                let is_about_data = self.dialect.is_about_data(&failure);
                 let why = failure.why();
                 if is_in_doubt {
                     pending.unknown(why);
                 } else if is_conflict {
                     pending.conflicted(why);
+                } else if is_about_data {
+                    pending.refused(why);
                 } else {
                     pending.failed(why);
                 }

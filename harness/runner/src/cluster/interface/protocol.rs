@@ -196,8 +196,18 @@ pub trait PendingOp: Send {
         self.failed(why);
     }
 
+    /// It did not happen because of the data, as when a seat is taken. The system works.
+    fn refused(&mut self, why: String) {
+        self.failed(why);
+    }
+
     /// It may have happened, or may still happen.
     fn unknown(&mut self, why: String);
+
+    /// Its outcome is unknown because a check in the client has failed. So the run cannot be valid.
+    fn doubted(&mut self, why: String) {
+        self.unknown(why);
+    }
 
     /// How long the client waits for its outcome.
     fn timeout(&self) -> Duration {

@@ -12,12 +12,16 @@ use crate::cluster::Cluster;
 use crate::cluster::disks::FailedRecovery;
 use crate::cluster::interface::protocol::NoAgreement;
 use crate::error::Error;
+use crate::execution::coverage::service::Requirement;
 use crate::execution::drive::{Drive, End};
 use crate::execution::progress::Phase;
 use crate::execution::recorder::Recorder;
 
-/// How long clients continue after the heal.
+/// How long clients continue at least after the heal.
 const AFTER_HEAL: Duration = Duration::from_millis(500);
+/// For how many timeouts of an op clients try to be served at the end: after faults, and in a run without any.
+const TIMEOUTS_AFTER_FAULTS: u32 = 15;
+const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
 /// How often the nodes are compared until they agree: by the harness, and by a command of the system file.
 const COMPARE_EVERY: Duration = Duration::from_millis(100);
 const ASK_EVERY: Duration = Duration::from_millis(500);
@@ -41,11 +45,7 @@ impl Run {
             self.ending.explanations.extend(output);
             return Ok(());
         }
-        if self.settings.has_faults() {
-            // Reads alone do not show that the system works again.
-            drive.go_on();
-            drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
-        }
+        self.await_service(drive, recorder).await?;
 
         // Only the nodes of SQL databases are compared row by row.
         let agree = self.await_agreement(cluster).await && protocol.isolates();
@@ -62,6 +62,47 @@ impl Run {
             self.ending.failings.disagreement = protocol.disagreement(&cluster.addresses()).await;
         }
         self.evaluate_invariants(recorder).await
+    }
+
+    /// Lets clients continue until the system has shown that it still serves them.
+    async fn await_service(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
+        let layout = &self.settings.layout;
+        let requirement = Requirement {
+            faults: self.ending.played.span(),
+            closing: recorder.time(),
+            nodes: &layout.clients,
+            has_plain_refusals: self.system.protocol().starts_programs(),
+        };
+        let timeouts = layout.timeouts;
+        let limit = if requirement.faults.is_some() {
+            let to_reconnect = (timeouts.for_op() * TIMEOUTS_AFTER_FAULTS).min(timeouts.for_recovery());
+            to_reconnect.max(timeouts.failover.unwrap_or_default())
+        } else {
+            timeouts.for_op() * TIMEOUTS_WITHOUT_FAULTS
+        };
+        let deadline = Instant::now() + limit;
+
+        if self.settings.has_faults() {
+            drive.go_on();
+            drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
+        }
+        // The report already names nodes that have not recovered.
+        if !self.ending.failings.stuck.is_empty() {
+            return Ok(());
+        }
+        let mut gaps = recorder.with_log(|log| requirement.gaps(log));
+        while !gaps.is_empty() && Instant::now() < deadline && !self.cancel.is_cancelled() {
+            drive.go_on();
+            let end = drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
+            gaps = recorder.with_log(|log| requirement.gaps(log));
+            if end == End::Done {
+                break;
+            }
+        }
+        // The first gap is the most general one.
+        let gap = gaps.into_iter().find(|gap| gap.is_decisive);
+        self.ending.doubts.extend(gap.map(|gap| gap.sentence));
+        Ok(())
     }
 
     /// An invariant may rely on every op of its application, above all on the final ones.
@@ -110,13 +151,14 @@ impl Run {
             }
         };
         recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
-        if !missing.is_empty() {
+        if let Some(first) = missing.first() {
             self.ending.explanations.extend(cluster.unfinished_recoveries(&missing));
             let nodes = itertools::join(&missing, " ");
-            self.ending
-                .failings
-                .stuck
-                .push(format!("{nodes} did not resume serving clients after the faults were healed"));
+            let refusal = cluster.probes().of(*first).refusal().await;
+            let why = refusal.map_or_else(String::new, |why| format!(" ({first}: {why:.300})"));
+            let sentence =
+                format!("{nodes} did not resume serving clients after the faults were healed{why}");
+            self.ending.failings.stuck.push(sentence);
         }
         Ok(())
     }

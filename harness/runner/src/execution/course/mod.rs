@@ -6,7 +6,7 @@
 //! client programs answer their first op      the time of the schedule begins after that
 //! clients and faults are active              until the time limit, plus the wait for failovers
 //! heal all faults ─ wait until each serves   with a deadline: TCP and elections need a moment
-//! clients continue for half a second         only a later write shows that the system works again
+//! clients continue until all is served       with a deadline: only a later write shows that the system works
 //! wait until the nodes agree                 with a deadline: replicas need a moment
 //! read every key once more                   some workloads: kill all nodes, start them, read again
 //! evaluate the invariants of an application
@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checker::{Verdict, proof};
+use engine::Fact;
 use nemesis::Time;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -38,8 +39,11 @@ use crate::cluster::addresses::Endpoints;
 use crate::cluster::cleanup::Cleanup;
 use crate::cluster::interface::protocol::Protocol;
 use crate::cluster::interface::system::System;
+use crate::cluster::leaders::successions;
+use crate::cluster::outside::left_by_other_runs;
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
+use crate::execution::coverage;
 use crate::execution::drive::{Drive, End};
 use crate::execution::failover::{Failovers, Waiting};
 use crate::execution::findings::{Check, Program, Sent};
@@ -132,6 +136,9 @@ impl Run {
         self.progress.phase(Phase::Checking);
         let excused_from = self.ending.played.excuse.as_ref().map(|(_, from)| *from);
         let mut checked = ops.check(self.online, excused_from, self.ending.agreed_from);
+        if let Some(redeliveries) = checked.redeliveries {
+            self.ending.coverage.add(Fact::REDELIVERY, redeliveries);
+        }
         self.ending.sent =
             explain_contradiction(&mut checked.checks, self.system.protocol(), &self.settings.plan);
         Ok(Outcome { recorder, ending: self.ending, checked })
@@ -144,10 +151,7 @@ impl Run {
             warnings.push("the schedule has no faults".to_owned());
         }
         warnings.extend(layout.warnings.iter().cloned());
-        // What other runs have left may be why this one cannot start.
-        if layout.reaches_outside() {
-            warnings.extend(self.cleanup.of_other_runs());
-        }
+        warnings.extend(left_by_other_runs(layout, &self.cleanup));
         for warning in warnings {
             self.warn(warning);
         }
@@ -181,20 +185,13 @@ impl Run {
 
     /// Says what the run will change outside its own processes, and makes sure that it can be undone.
     async fn record_changes(&mut self, cluster: &Cluster) -> Result<(), Error> {
-        let (_, own_faults) = self.settings.faults();
-        let records_faults = cluster.records_own_faults() && !own_faults.is_empty();
-        if cluster.foreign_data.is_none() && !records_faults {
-            return Ok(());
+        let changes = cluster.record_changes(&self.cleanup, !self.settings.faults.own().is_empty()).await?;
+        for warning in changes.warnings {
+            self.warn(warning);
         }
-        if let Some(data) = &cluster.foreign_data {
-            let addresses: Vec<_> = cluster.addresses().into_values().collect();
-            for warning in data.survey(&addresses).await? {
-                self.warn(warning);
-            }
-            self.cleanup.add_data(data).await?;
-            self.progress.announce(&format!("this run creates {data}, and removes them at its end"));
+        for line in changes.announcements {
+            self.progress.announce(&line);
         }
-        self.progress.announce(&format!("if it is killed, clean up with: {}", self.cleanup.command()));
         Ok(())
     }
 
@@ -241,11 +238,7 @@ impl Run {
     /// Removes what would outlive the run, and stops the nodes. The error says what is left.
     async fn stop(&self, cluster: &mut Cluster) -> Result<(), String> {
         self.progress.phase(Phase::Stopping);
-        // Data in a system of others is removed later, when no proxy holds a connection any more.
-        let cleaned = match cluster.foreign_data {
-            Some(_) => Ok(()),
-            None => self.system.protocol().clean_up(&cluster.addresses(), self.folder.path()).await,
-        };
+        let cleaned = cluster.clean_up(self.folder.path()).await;
         block_in_place(|| cluster.stop());
         cleaned
     }
@@ -259,10 +252,7 @@ impl Run {
         record: &mut RunRecord,
     ) -> Result<(), Error> {
         // Identify the program under test. Reading it may take long, so that happens beside the run.
-        let tested = self.settings.layout.roles.default_role().nodes();
-        let first = cluster.table().find(|started| tested.contains(&started.node));
-        let first = first.filter(|started| cluster.controls(started.node));
-        let program = first.map(|node| self.system.program(node.launch));
+        let program = cluster.tested_launch().map(|launch| self.system.program(launch));
         self.ending.program.path = if is_file(&self.settings.plan.system) {
             Some(PathBuf::from(&self.settings.plan.system))
         } else {
@@ -284,8 +274,10 @@ impl Run {
         self.invariants.watch(recorder);
         let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
         self.invariants.stop().await?;
-        self.ending.leaders = observer.changes.changes();
+        self.ending.leadership = observer.leaders.observations();
         drop(observer);
+        self.count_what_was_tried(&cluster, recorder);
+        self.ending.doubts.extend(recorder.doubt());
 
         // Collect what the cluster has noticed, while its nodes can still be asked.
         self.ending.failings.ended.extend(cluster.unexpected_exits());
@@ -303,6 +295,26 @@ impl Run {
         self.ending.notes.append(&mut cluster.closing_notes);
         record.binary = binary.await.expect("reading a file does not panic");
         record.write(&self.settings, &self.folder)
+    }
+
+    fn count_what_was_tried(&mut self, cluster: &Cluster, recorder: &Recorder) {
+        let Ending { played, leaders, leadership, coverage, doubts, .. } = &mut self.ending;
+        let successions = successions(leadership);
+        *leaders = successions.iter().map(|(_, change)| *change).collect();
+
+        let layout = &self.settings.layout;
+        let supported = self.system.allowed_faults();
+        *coverage = recorder.with_log(|log| coverage::tried(layout, &supported, played, &successions, log));
+        // The user may have chosen fewer clients than nodes.
+        if self.settings.plan.concurrency() >= layout.clients.len() {
+            doubts.extend(recorder.with_log(|log| coverage::silence(layout, played, &successions, log)));
+        }
+        if let Some(checks) = self.invariants.checks() {
+            coverage.add(Fact::INVARIANT_CHECK, checks);
+        }
+        if self.settings.overrides.upgrade_to.is_some() {
+            coverage.add(Fact::UPGRADE, cluster.upgraded_nodes());
+        }
     }
 
     /// The main phase, the heal, and the final reads.
@@ -355,7 +367,7 @@ impl Run {
         let stopped = stop.clone();
         let failovers = self.failovers();
         let other_roles = observer.other_roles.clone();
-        let play = move || player.play_with(failovers, &other_roles, &runtime, &stopped, &cancel);
+        let play = move || player.play_with(failovers, other_roles, &runtime, &stopped, &cancel);
         let mut nemesis = tokio::task::spawn_blocking(play);
 
         // Clients work until the time limit, or until a contradiction is found.
@@ -413,8 +425,8 @@ impl Run {
         let is_silent = counts.ok + counts.fail == 0 && recorder.time().since(Time::default()) >= limit;
         if is_silent {
             self.interrupt(format!(
-                "no client program answered its first op within {limit:?}; it must flush each line that it prints, and \
-                 `timeouts.client` gives it more time to start"
+                "no client program answered its first op within {limit:?}: it starts slowly or the system is not ready \
+                 (see `timeouts.client` and `ready`), or it does not flush each line that it prints"
             ));
         }
         Ok(!is_silent)

@@ -20,7 +20,7 @@ pub(super) struct Observer {
     pub(super) leader: watch::Receiver<Leadership>,
     /// The leaders of the other roles that have one.
     pub(super) other_roles: Vec<(String, watch::Receiver<Leadership>)>,
-    pub(super) changes: Leaders,
+    pub(super) leaders: Leaders,
     _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
@@ -51,8 +51,8 @@ impl Observer {
             drop(cancel.run_until_cancelled(tokio::time::timeout(limit, is_known)).await);
         }
         let clock = Arc::clone(recorder);
-        let changes = Leaders::record(leader.clone(), move || clock.time());
-        Observer { leader, other_roles, changes, _tasks: tasks }
+        let leaders = Leaders::record(leader.clone(), move || clock.time());
+        Observer { leader, other_roles, leaders, _tasks: tasks }
     }
 }
 

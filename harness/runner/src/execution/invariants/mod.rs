@@ -47,6 +47,8 @@ pub(crate) struct Evaluation {
     watchers: JoinSet<Result<(), Error>>,
     /// The time for each invariant at the start and at the end.
     limit: Duration,
+    /// How many were evaluated at the end.
+    final_checks: u64,
 }
 
 /// An invariant, and what has become of it during the run.
@@ -88,6 +90,7 @@ impl Evaluation {
             invariants: invariants.into_iter().map(watched).collect(),
             watchers: JoinSet::new(),
             limit,
+            final_checks: 0,
         }
     }
 
@@ -115,6 +118,12 @@ impl Evaluation {
                 self.watchers.spawn(Arc::clone(watched).watch(*node, Arc::clone(recorder)));
             }
         }
+    }
+
+    /// How often invariants were evaluated. None without any.
+    pub(crate) fn checks(&self) -> Option<u64> {
+        let during_run = self.invariants.iter().map(|watched| watched.evaluations.load(Ordering::Relaxed));
+        (!self.invariants.is_empty()).then(|| during_run.sum::<u64>() + self.final_checks)
     }
 
     /// Ends those queries.
@@ -149,6 +158,7 @@ impl Evaluation {
                     tokio::task::spawn_blocking(check).await.expect("checkers do not panic")
                 }
             };
+            self.final_checks += u64::from(finding.is_ok());
             findings.push(finding.unwrap_or_else(|why| Finding::new(name, Ruling::Unknown, why)));
         }
         if !findings.is_empty() {

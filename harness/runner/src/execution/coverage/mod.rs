@@ -1,0 +1,216 @@
+//! What a run has shown, as clients and the nemesis have observed it from outside.
+//!
+//! One [log of ops](op_log) has three readers: [`service`] says what a valid run must have shown, [`symptoms`] whether
+//! clients have noticed a fault, and this file counts what the run has tried.
+
+pub(crate) mod op_log;
+pub(crate) mod service;
+pub(crate) mod symptoms;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use engine::{Coverage, Fact};
+use nemesis::{Fault, Kind, NodeId, Nodes, Time};
+
+use self::op_log::{Answer, OpLog, Phase};
+use super::play::Played;
+use crate::cluster::leaders::LeaderChange;
+use crate::settings::layout::Layout;
+
+/// An op that ends this long after a time is not taken to have begun before it.
+const LONGEST_OP: Duration = Duration::from_mins(1);
+/// A deposed leader must be asked if it is cut off for this long.
+const LONGEST_SILENCE: Duration = Duration::from_secs(3);
+
+/// A fault of either sort that took effect.
+struct EffectiveFault<'a> {
+    name: &'a str,
+    /// None for a fault of the user.
+    built_in: Option<&'a Fault>,
+    nodes: Nodes,
+    began: Time,
+    heal_requested: Time,
+}
+
+impl EffectiveFault<'_> {
+    fn is_active_at(&self, time: Time) -> bool {
+        (self.began..self.heal_requested).contains(&time)
+    }
+
+    fn ends_nodes(&self) -> bool {
+        self.built_in.and_then(Fault::harm).is_some_and(|(harm, _)| harm.ends_nodes())
+    }
+
+    /// Whether this node may still run, without knowing what the others do.
+    fn isolates(&self, node: NodeId) -> bool {
+        match self.built_in {
+            Some(Fault::Partition { .. }) => true,
+            Some(Fault::Pause { .. }) | None => self.nodes.contains(&node),
+            Some(_) => false,
+        }
+    }
+}
+
+/// Counts the faults that took effect, and what they have led to. The system allows the kinds in `supported`.
+pub(super) fn tried(
+    layout: &Layout,
+    supported: &[Kind],
+    played: &Played,
+    leaders: &[(NodeId, LeaderChange)],
+    log: &OpLog,
+) -> Coverage {
+    let mut coverage = Coverage::default();
+    let faults = effective_faults(played);
+
+    // A fault that the system allows is listed even if it was not requested.
+    let roles = layout.roles.as_slice();
+    let nodes = layout.roles.nodes().len();
+    for kind in supported.iter().copied().filter(|kind| kind.is_fair() && kind.needs_nodes() <= nodes) {
+        if roles.iter().any(|role| role.allows(kind)) {
+            coverage.add_faults(kind.name(), 0);
+        }
+    }
+    for name in layout.roles.own_faults() {
+        coverage.add_faults(name, 0);
+    }
+    for fault in &faults {
+        coverage.add_faults(fault.name, 1);
+    }
+
+    // Count the faults that came together.
+    if coverage.faults().count() > 1 || nodes > 1 {
+        coverage.add(
+            Fact::OVERLAP,
+            count(faults.iter().enumerate(), |(index, fault)| {
+                faults[..*index].iter().any(|earlier| earlier.is_active_at(fault.began))
+            }),
+        );
+    }
+    for role in roles.iter().filter(|role| role.nodes().len() > 1 && role.allows(Kind::Kill)) {
+        coverage.add(Fact::MAJORITY_RESTART, majority_restarts(&faults, role.nodes()));
+    }
+
+    if layout.can_show_failover() {
+        coverage.add(Fact::FAILOVER, failovers(leaders, log));
+    }
+    if asks_deposed_leaders(layout) {
+        let ops = deposed_leaders(&faults, leaders, log).iter().map(|deposed| deposed.ops).sum();
+        coverage.add(Fact::OP_AT_DEPOSED_LEADER, ops);
+    }
+
+    // Count the ops that show that the system worked.
+    let successes = log.all().iter().filter(|op| op.answer == Answer::Success);
+    if let Some((_, healed)) = played.span() {
+        let is_effective = |time| faults.iter().any(|fault| fault.is_active_at(time));
+        let during = count(successes.clone(), |op| op.phase == Phase::Fault && is_effective(op.began));
+        coverage.add(Fact::OP_DURING_FAULT, during);
+        coverage.add(Fact::WRITE_AFTER_FAULTS, count(successes, |op| op.is_write && op.began >= healed));
+    } else {
+        coverage.add(Fact::OP, successes.count() as u64);
+    }
+    coverage
+}
+
+/// Says so if a leader was cut off and replaced, and clients never asked it meanwhile. They would have missed stale reads.
+pub(super) fn silence(
+    layout: &Layout,
+    played: &Played,
+    leaders: &[(NodeId, LeaderChange)],
+    log: &OpLog,
+) -> Option<String> {
+    let mut partitions = effective_faults(played);
+    partitions.retain(|fault| matches!(fault.built_in, Some(Fault::Partition { .. })));
+    let all = deposed_leaders(&partitions, leaders, log);
+    let longest = all.iter().max_by_key(|deposed| deposed.lasted)?;
+    let is_silent = all.iter().all(|deposed| deposed.ops == 0) && longest.lasted >= LONGEST_SILENCE;
+    (is_silent && asks_deposed_leaders(layout)).then(|| {
+        format!(
+            "no client asked {} in the {:.1?} in which it was a deposed leader; lower --op-timeout, or raise --concurrency or --rate",
+            longest.node, longest.lasted
+        )
+    })
+}
+
+/// Whether a run notices a new leader, and its clients stay with the old one.
+fn asks_deposed_leaders(layout: &Layout) -> bool {
+    let asks_every_node = layout.roles.default_role().nodes().is_subset(&layout.clients);
+    layout.can_show_failover() && asks_every_node && !layout.follows_leader
+}
+
+fn count<T>(all: impl Iterator<Item = T>, counts: impl FnMut(&T) -> bool) -> u64 {
+    all.filter(counts).count() as u64
+}
+
+/// In the order of their beginnings.
+fn effective_faults(played: &Played) -> Vec<EffectiveFault<'_>> {
+    let built_in = played.faults.iter().filter(|report| report.took_effect).map(|report| EffectiveFault {
+        name: report.fault.kind().name(),
+        built_in: Some(&report.fault),
+        nodes: report.fault.nodes(),
+        began: report.began,
+        heal_requested: report.heal_requested,
+    });
+    let own = played.own.reports.iter().filter(|report| report.took_effect).map(|report| EffectiveFault {
+        name: &report.fault,
+        built_in: None,
+        nodes: report.nodes.clone(),
+        began: report.began,
+        heal_requested: report.heal_requested,
+    });
+    let mut all: Vec<EffectiveFault<'_>> = built_in.chain(own).collect();
+    all.sort_by_key(|fault| fault.began);
+    all
+}
+
+/// How often a fault has taken the running nodes of a role below a majority.
+fn majority_restarts(faults: &[EffectiveFault<'_>], role: &Nodes) -> u64 {
+    let is_majority = |down: &Nodes| down.intersection(role).count() > role.len() / 2;
+    count(faults.iter().enumerate(), |(index, fault)| {
+        let others =
+            faults[..*index].iter().filter(|other| other.ends_nodes() && other.is_active_at(fault.began));
+        let down_before: Nodes = others.flat_map(|other| other.nodes.iter().copied()).collect();
+        fault.ends_nodes() && !is_majority(&down_before) && is_majority(&(&down_before | &fault.nodes))
+    })
+}
+
+/// The changes of leadership after which a write succeeded, before the next one.
+fn failovers(leaders: &[(NodeId, LeaderChange)], log: &OpLog) -> u64 {
+    count(leaders.iter().enumerate(), |(index, (_, change))| {
+        let next = leaders.get(index + 1).map(|(_, next)| next.at);
+        let (_, later) = log.split_at(change.at);
+        let mut under_leader = later.iter().take_while(|op| next.is_none_or(|next| op.ended < next));
+        under_leader.any(|op| op.has_written() && op.began >= change.at)
+    })
+}
+
+/// The time from the first write of a new leader until the old one is no longer isolated.
+struct DeposedLeader {
+    node: NodeId,
+    lasted: Duration,
+    /// The ops that were sent to the old leader meanwhile.
+    ops: u64,
+}
+
+fn deposed_leaders(
+    faults: &[EffectiveFault<'_>],
+    leaders: &[(NodeId, LeaderChange)],
+    log: &OpLog,
+) -> Vec<DeposedLeader> {
+    let mut all = Vec::new();
+    for (index, &(deposed, change)) in leaders.iter().enumerate() {
+        let isolating =
+            faults.iter().filter(|fault| fault.is_active_at(change.at) && fault.isolates(deposed));
+        let Some(healed) = isolating.map(|fault| fault.heal_requested).max() else { continue };
+        let reelected = leaders[index..].iter().find(|(_, later)| later.leader == deposed);
+        let until = reelected.map_or(healed, |(_, later)| later.at.min(healed));
+
+        let (_, later) = log.split_at(change.at);
+        let later = later.iter().take_while(|op| op.ended < until.after(LONGEST_OP));
+        let Some(write) = later.clone().find(|op| op.has_written() && op.node != deposed) else { continue };
+        let ops = count(later, |op| op.node == deposed && (write.ended..until).contains(&op.began));
+        all.push(DeposedLeader { node: deposed, lasted: until.since(write.ended), ops });
+    }
+    all
+}

@@ -1,0 +1,120 @@
+//! What clients have experienced, in a few bytes for each op and in the same terms for all workloads.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::Duration;
+
+use nemesis::{NodeId, Time};
+
+/// How an op has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Answer {
+    Success,
+    /// The system has refused it because of the data, as when a seat is taken.
+    Refusal,
+    /// It did not happen, for any other reason.
+    Failure(Reason),
+    /// Its outcome is unknown.
+    Unknown,
+}
+
+/// What the nemesis did while an op was open.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Phase {
+    /// No fault was active.
+    Calm,
+    /// A fault was in effect all the time.
+    Fault,
+    /// A fault was being injected or healed.
+    Transition,
+}
+
+/// The text of an error. Texts that differ only in their numbers are the same reason.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Reason(u64);
+
+impl Reason {
+    pub(crate) fn of(text: &str) -> Reason {
+        let mut hasher = DefaultHasher::new();
+        for word in text.split(|letter: char| !letter.is_alphanumeric()) {
+            if !word.contains(|letter: char| letter.is_ascii_digit()) {
+                word.hash(&mut hasher);
+            }
+        }
+        Reason(hasher.finish())
+    }
+}
+
+/// An op that has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LoggedOp {
+    pub(crate) began: Time,
+    pub(crate) ended: Time,
+    pub(crate) node: NodeId,
+    /// Its name, as [`OpLog::number_of`] has numbered it.
+    pub(crate) name: usize,
+    pub(crate) is_write: bool,
+    pub(crate) phase: Phase,
+    pub(crate) answer: Answer,
+}
+
+impl LoggedOp {
+    pub(super) fn latency(&self) -> Duration {
+        self.ended.since(self.began)
+    }
+
+    pub(super) fn is_error(&self) -> bool {
+        matches!(self.answer, Answer::Failure(_) | Answer::Unknown)
+    }
+
+    pub(crate) fn has_written(&self) -> bool {
+        self.is_write && self.answer == Answer::Success
+    }
+}
+
+/// All ops of a run that have ended, in that order.
+#[derive(Default)]
+pub(crate) struct OpLog {
+    ops: Vec<LoggedOp>,
+    names: Vec<Name>,
+}
+
+struct Name {
+    text: String,
+    last_error: String,
+}
+
+impl OpLog {
+    /// The number that stands for this name of ops.
+    pub(crate) fn number_of(&mut self, name: &str) -> usize {
+        self.names.iter().position(|known| known.text == name).unwrap_or_else(|| {
+            self.names.push(Name { text: name.to_owned(), last_error: String::new() });
+            self.names.len() - 1
+        })
+    }
+
+    /// `error` says why the op did not succeed.
+    pub(crate) fn push(&mut self, op: LoggedOp, error: Option<&str>) {
+        if let Some(error) = error.filter(|_| op.is_error()) {
+            error.clone_into(&mut self.names[op.name].last_error);
+        }
+        self.ops.push(op);
+    }
+
+    pub(super) fn all(&self) -> &[LoggedOp] {
+        &self.ops
+    }
+
+    /// The ops that ended before this time, and the later ones.
+    pub(crate) fn split_at(&self, time: Time) -> (&[LoggedOp], &[LoggedOp]) {
+        self.ops.split_at(self.ops.partition_point(|op| op.ended < time))
+    }
+
+    pub(super) fn name(&self, number: usize) -> &str {
+        &self.names[number].text
+    }
+
+    /// The latest error of an op with this name.
+    pub(super) fn last_error(&self, number: usize) -> &str {
+        &self.names[number].last_error
+    }
+}

@@ -1,0 +1,300 @@
+//! Recorded outcomes of systems that work, that stop, and that only seem to notice a fault.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use history::{Kind as LineKind, Observation, Operation as _};
+use nemesis::{Grudge, Sever, cluster};
+use workload::application::OpSpec;
+use workload::registry::{self, Choice, Definition, Visitor};
+use workload::{ClientSlots, Turn, Workload};
+
+use super::op_log::Answer::{Refusal, Success, Unknown};
+use super::op_log::{LoggedOp, Reason};
+use super::service::Requirement;
+use super::symptoms::symptom;
+use super::*;
+use crate::execution::findings::{FaultReport, Standing};
+use crate::settings::layout::Ports;
+
+/// The name of an op, and whether it is a write.
+type Op = (String, bool);
+
+fn write() -> Op {
+    ("book".to_owned(), true)
+}
+
+fn failure(text: &str) -> Answer {
+    Answer::Failure(Reason::of(text))
+}
+
+/// A run in which one op follows another.
+#[derive(Default)]
+struct Recording {
+    log: OpLog,
+    now: Time,
+    /// When its fault began.
+    fault: Option<Time>,
+    healed: Option<Time>,
+}
+
+impl Recording {
+    fn op(&mut self, node: u16, (name, is_write): &Op, answer: Answer) {
+        let began = self.now;
+        self.now = began.after(Duration::from_millis(10));
+        let op = LoggedOp {
+            began,
+            ended: Time(self.now.0 - 1),
+            node: NodeId(node),
+            name: self.log.number_of(name),
+            is_write: *is_write,
+            phase: if self.fault.is_none() || self.healed.is_some() { Phase::Calm } else { Phase::Fault },
+            answer,
+        };
+        self.log.push(op, Some("boom"));
+    }
+
+    /// Writes at n1 with these answers in turn, so many times.
+    fn writes(&mut self, times: usize, answers: &[Answer]) -> &mut Recording {
+        for answer in answers.repeat(times) {
+            self.op(1, &write(), answer);
+        }
+        self
+    }
+
+    fn inject(&mut self) -> &mut Recording {
+        self.fault = Some(self.now);
+        self
+    }
+
+    fn heal(&mut self) -> &mut Recording {
+        self.healed = Some(self.now);
+        self
+    }
+
+    /// Why a run with these nodes is unknown, if it ends now.
+    fn doubt(&self, nodes: u16, has_plain_refusals: bool) -> Option<String> {
+        let faults = self.fault.zip(self.healed);
+        let requirement =
+            Requirement { faults, closing: self.now, nodes: &cluster(nodes), has_plain_refusals };
+        requirement.gaps(&self.log).into_iter().find(|gap| gap.is_decisive).map(|gap| gap.sentence)
+    }
+
+    fn symptom(&self, open: &[(NodeId, Duration)]) -> Option<String> {
+        symptom(&self.log, open, self.fault.unwrap(), &cluster(1))
+    }
+}
+
+/// Collects the ops that a workload sends to a system that does not answer.
+struct Invoked(Choice);
+
+impl Visitor for Invoked {
+    type Out = Vec<Op>;
+
+    fn visit<W: Workload>(self, definition: Definition<W>) -> Vec<Op> {
+        let workload = definition.build(&self.0);
+        let mut clients = ClientSlots::new(6, vec![history::NodeId(1)], workload.generator(1));
+        let mut ops = Vec::new();
+        for second in 0..200 {
+            let time = Time::seconds(second).0;
+            let Turn::Ask { process, node, key, op } = clients.next(time) else { continue };
+            ops.push((op.ask().f, op.is_write()));
+            for kind in [LineKind::Invoke(op), LineKind::Info(String::new())] {
+                clients.observe(&Observation {
+                    index: 0,
+                    time,
+                    process,
+                    node: Some(node),
+                    key: key.clone(),
+                    kind,
+                });
+            }
+        }
+        ops
+    }
+}
+
+fn ops_of_an_application() -> BTreeMap<String, OpSpec> {
+    let spec = |only_reads| {
+        let mut spec = OpSpec::default();
+        spec.weight = 1;
+        spec.only_reads = only_reads;
+        spec
+    };
+    [("book".to_owned(), spec(false)), ("list".to_owned(), spec(true))].into()
+}
+
+#[test]
+fn system_that_does_nothing_from_some_moment_on_is_never_valid() {
+    let behaviours: [(&str, fn(&Op) -> Answer); 4] = [
+        ("works", |_| Success),
+        ("stops answering", |_| Unknown),
+        ("answers only errors", |_| failure("500")),
+        ("answers only reads", |(_, is_write)| if *is_write { failure("read-only") } else { Success }),
+    ];
+    for entry in registry::entries() {
+        let ops = entry.visit(Invoked(Choice::new(entry).with_ops(Arc::new(ops_of_an_application()))));
+        let last_write = ops.iter().rposition(|(_, is_write)| *is_write).expect("every workload writes");
+        for (behaviour, answer) in behaviours {
+            for (moment, has_fault) in itertools::iproduct!([0, last_write / 2, last_write], [false, true]) {
+                let mut run = Recording::default();
+                ops.iter().for_each(|op| run.op(1, op, Success));
+                if has_fault {
+                    run.inject().heal();
+                }
+                ops[..moment].iter().for_each(|op| run.op(1, op, Success));
+                ops[moment..].iter().for_each(|op| run.op(1, op, answer(op)));
+                assert_eq!(
+                    run.doubt(1, true).is_none(),
+                    behaviour == "works",
+                    "{entry} {behaviour} at {moment}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn survived_fault_does_not_excuse_the_last_one() {
+    let mut run = Recording::default();
+    run.writes(5, &[Success]).inject().writes(5, &[Unknown, Success]).heal();
+    assert_eq!(run.doubt(1, false).unwrap(), "no write was invoked after the last fault; raise --rate");
+    run.writes(4, &[Unknown]);
+    let doubt = "no write succeeded after the last fault, in 4 attempts; the last error: boom";
+    assert_eq!(run.doubt(1, false).unwrap(), doubt);
+    assert_eq!(run.writes(1, &[Refusal]).doubt(1, false), None);
+}
+
+#[test]
+fn one_op_that_stops_working_is_a_doubt() {
+    let login = ("login".to_owned(), true);
+    let mut run = Recording::default();
+    run.writes(1, &[Success]);
+    for _ in 0..3 {
+        assert_eq!(run.doubt(1, false), None, "a few errors are normal");
+        run.writes(1, &[Unknown]).op(1, &login, Success);
+    }
+    assert!(run.doubt(1, false).unwrap().starts_with("no `book` succeeded after second 0.0, in 3 attempts"));
+}
+
+#[test]
+fn node_must_serve_again_only_if_all_nodes_did() {
+    let doubt = |at_n2_before| {
+        let mut run = Recording::default();
+        run.writes(1, &[Success]).op(2, &write(), at_n2_before);
+        run.inject().heal();
+        for _ in 0..3 {
+            run.writes(1, &[Unknown]).op(2, &write(), Success);
+        }
+        run.doubt(2, false)
+    };
+    assert!(doubt(Success).unwrap().starts_with("no op at n1 succeeded after the last fault"));
+    assert_eq!(doubt(failure("not the primary")), None);
+}
+
+#[test]
+fn plain_failure_is_a_refusal_if_it_alternated_with_successes() {
+    let mut sold_out = Recording::default();
+    sold_out
+        .writes(1, &[Success, failure("seat 1 is taken"), Success])
+        .writes(9, &[failure("seat 2 is taken")]);
+    assert_eq!(sold_out.doubt(1, true), None);
+    assert!(sold_out.doubt(1, false).is_some(), "other clients know a refusal");
+    assert!(sold_out.writes(3, &[failure("token expired")]).doubt(1, true).is_some());
+
+    // A replica fails from the start, while its primary succeeds.
+    let mut no_primary = Recording::default();
+    for _ in 0..3 {
+        no_primary.writes(1, &[Success]).op(2, &write(), failure("not the primary"));
+    }
+    assert!(no_primary.inject().heal().writes(3, &[failure("not the primary")]).doubt(2, true).is_some());
+}
+
+#[test]
+fn errors_at_their_usual_rate_are_no_symptom() {
+    let mut run = Recording::default();
+    run.writes(50, &[Success, Unknown]).inject().writes(20, &[Success, Unknown, Unknown]);
+    assert_eq!(run.symptom(&[]), None);
+    let symptom = run.writes(40, &[Unknown]).symptom(&[]).unwrap();
+    assert_eq!(symptom, "80 of 100 ops ended with an error, against 50 of 100 in calm phases");
+}
+
+#[test]
+fn ops_that_hang_are_a_symptom() {
+    let mut run = Recording::default();
+    run.writes(50, &[Success, Unknown]).inject();
+    assert_eq!(run.symptom(&[(NodeId(2), Duration::from_millis(20)); 4]), None);
+    let symptom = run.symptom(&[(NodeId(2), Duration::from_secs(1)); 4]).unwrap();
+    assert_eq!(symptom, "4 of 4 ops took more than 300 ms, against 0 of 100 in calm phases");
+}
+
+fn effective(fault: Fault, began: Time, healed: Time) -> FaultReport {
+    let bite = Standing { bit: true, because: String::new() };
+    let because = String::new();
+    FaultReport {
+        fault,
+        began,
+        heal_requested: healed,
+        heal_effective: healed,
+        ops: 1,
+        took_effect: true,
+        because,
+        bite,
+    }
+}
+
+#[test]
+fn leader_is_deposed_once_its_successor_has_taken_a_write() {
+    let mut run = Recording::default();
+    run.writes(2, &[Success]).inject().writes(2, &[Unknown]);
+    let change = LeaderChange { at: run.now, leader: NodeId(2) };
+    run.writes(1, &[Unknown]).op(2, &write(), Success);
+    run.writes(4, &[Unknown]).heal().writes(5, &[Success]);
+
+    let mut played = Played::default();
+    let partition = Fault::Partition { grudge: Grudge::apart(NodeId(1), &cluster(3)), sever: Sever::Hold };
+    played.faults.push(effective(partition, run.fault.unwrap(), run.healed.unwrap()));
+    let layout = Layout::of_one_role(3, Ports::starting_at(1), Duration::ZERO);
+    let supported = [Kind::Partition, Kind::Kill];
+    let coverage = tried(&layout, &supported, &played, &[(NodeId(1), change)], &run.log);
+    assert_eq!(
+        coverage.lines(),
+        [
+            "tried: 1 partition; 1 failover; 4 ops at a deposed leader; 1 successful op during a fault; \
+             5 successful writes after the last fault",
+            "not tried: kills, restarts of a majority, overlapping faults"
+        ]
+    );
+}
+
+#[test]
+fn deposed_leader_must_be_asked() {
+    let doubt = |asks, seconds| {
+        let mut run = Recording::default();
+        run.writes(2, &[Success]).inject();
+        let leaders = [(NodeId(1), LeaderChange { at: run.now, leader: NodeId(2) })];
+        run.op(2, &write(), Success);
+        run.writes(asks, &[Unknown]);
+
+        let mut played = Played::default();
+        let partition =
+            Fault::Partition { grudge: Grudge::apart(NodeId(1), &cluster(3)), sever: Sever::Hold };
+        played.faults.push(effective(partition, run.fault.unwrap(), Time::seconds(seconds)));
+        silence(&Layout::of_one_role(3, Ports::starting_at(1), Duration::ZERO), &played, &leaders, &run.log)
+    };
+    assert!(doubt(0, 5).unwrap().starts_with("no client asked n1 in the 5.0s"));
+    assert_eq!([doubt(1, 5), doubt(0, 1)], [None, None]);
+}
+
+#[test]
+fn kills_that_overlap_can_restart_a_majority() {
+    let kill = |node, from, to| {
+        effective(Fault::Kill { nodes: [NodeId(node)].into() }, Time::seconds(from), Time::seconds(to))
+    };
+    let mut played = Played::default();
+    played.faults = vec![kill(1, 1, 2), kill(2, 3, 6), kill(3, 4, 6), kill(1, 5, 6)];
+    let layout = Layout::of_one_role(3, Ports::starting_at(1), Duration::ZERO);
+    let coverage = tried(&layout, &[Kind::Kill], &played, &[], &OpLog::default());
+    let counts = [Fact::MAJORITY_RESTART, Fact::OVERLAP, Fact::FAILOVER].map(|fact| coverage.count(fact));
+    assert_eq!(counts, [Some(1), Some(2), Some(0)]);
+}
