@@ -8,9 +8,14 @@ case $PWD in *\'*)
     exit 1
 esac
 
+# For the harness's own clients, the lock timeout is the smallest that InnoDB allows. An application gets the defaults.
+if [ "$HARNESS_HAS_CLIENTS" = yes ]; then
+    set -- --max-connections=$((2 * HARNESS_CLIENTS + 10)) --innodb-lock-wait-timeout=1 "$@"
+fi
+
 set -- --no-defaults --datadir="$PWD" --socket=/tmp/socket --pid-file=/tmp/pid --skip-name-resolve \
-    --bind-address="$HARNESS_HOST" --port="$HARNESS_PORT" --max-connections=$((2 * HARNESS_CLIENTS + 10)) \
-    --innodb-buffer-pool-size=64M --innodb-lock-wait-timeout=1 --innodb-log-file-size=8M \
+    --bind-address="$HARNESS_HOST" --port="$HARNESS_PORT" \
+    --innodb-buffer-pool-size=64M --innodb-log-file-size=8M \
     --innodb-autoinc-lock-mode=2 --binlog-format=ROW --wsrep-on=ON --wsrep-provider="$library" \
     --wsrep-cluster-address="gcomm://$HARNESS_MEMBERS" --wsrep-node-address="$HARNESS_HOST" "$@"
 

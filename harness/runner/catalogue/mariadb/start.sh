@@ -10,8 +10,13 @@ if ! [ -e mysql ]; then
     fi
 fi
 
+# For the harness's own clients, the lock timeout is the smallest that InnoDB allows. An application gets the defaults.
+if [ "$HARNESS_HAS_CLIENTS" = yes ]; then
+    set -- --max-connections=$((2 * HARNESS_CLIENTS + 10)) --innodb-lock-wait-timeout=1 "$@"
+fi
+
 # The X Plugin of MySQL ignores --bind-address, and would offer root to the whole network. With `loose`, MariaDB accepts
-# that flag, too. The lock timeout is the smallest that InnoDB allows.
+# that flag, too.
 exec "$HARNESS_PROGRAM" --no-defaults --datadir="$PWD" --init-file="$HARNESS_CONFIG/init.sql" --pid-file=pid \
     --bind-address="$HARNESS_HOST" --port="$HARNESS_PORT" --socket= --loose-mysqlx=OFF \
-    --max-connections=$((2 * HARNESS_CLIENTS + 10)) --innodb-buffer-pool-size=64M --innodb-lock-wait-timeout=1 "$@"
+    --innodb-buffer-pool-size=64M "$@"

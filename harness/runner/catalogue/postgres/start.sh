@@ -7,12 +7,15 @@ if ! [ -e PG_VERSION ]; then
     printf '%s\n' 'local all all trust' 'host all all samenet trust' >pg_hba.conf
 fi
 
-# PostgreSQL merges the read locks of finished transactions when there are ten times as many as connections, so the
-# limit is low. It leaves room for the probes, and for the old connections of clients that have timed out.
-connections=$((HARNESS_CLIENTS + HARNESS_CLIENTS / 2 + 8))
+# Behind an application, all limits are PostgreSQL's own.
+if [ "$HARNESS_HAS_CLIENTS" = yes ]; then
+    # PostgreSQL merges the read locks of finished transactions when there are ten times as many as connections, so the
+    # limit is low. It leaves room for the probes, and for the old connections of clients that have timed out.
+    connections=$((HARNESS_CLIENTS + HARNESS_CLIENTS / 2 + 8))
 
-# statement_timeout ends a statement whose client has given up, except for a commit.
+    # statement_timeout ends a statement whose client has given up, except for a commit.
+    set -- -c max_connections=$connections -c autovacuum_max_workers=1 -c max_worker_processes=0 -c max_wal_senders=0 \
+        -c max_pred_locks_per_transaction=256 -c deadlock_timeout=10ms -c statement_timeout=900ms "$@"
+fi
 exec "$program" -D . -c listen_addresses="$HARNESS_HOST" -c port="$HARNESS_PORT" -c unix_socket_directories= \
-    -c max_connections=$connections -c autovacuum_max_workers=1 -c max_worker_processes=0 -c max_wal_senders=0 \
-    -c max_pred_locks_per_transaction=256 -c shared_buffers=32MB \
-    -c deadlock_timeout=10ms -c statement_timeout=900ms "$@"
+    -c shared_buffers=32MB "$@"

@@ -58,7 +58,7 @@ static ENTRIES: &[Entry] = &[
     entry!("patroni" in "catalogue/patroni": "system.toml", "patroni.yml", "haproxy.cfg", "agree.py"),
     entry!("mongodb" in "catalogue/mongodb": "system.toml", "client.py", "admin.py", "leads.py"),
     entry!("zookeeper" in "catalogue/zookeeper": "system.toml", "zoo.cfg", "client.py", "status.sh", "agree.sh"),
-    entry!("mysql" in "catalogue/mysql": "system.toml", "init.sql"),
+    entry!("mysql" in "catalogue/mysql": "system.toml", "init.sql", "start.sh"),
     entry!("valkey" in "catalogue/valkey": "system.toml", "valkey.conf", "sentinel.conf", "start.sh"),
     entry!("rabbitmq" in "catalogue/rabbitmq": "system.toml", "rabbitmq.conf", "enabled_plugins", "start.sh", "ask.sh", "client.py"),
     entry!("nats" in "catalogue/nats": "system.toml", "start.sh", "client.py", "leads.py"),
@@ -151,8 +151,8 @@ mod tests {
     /// It listens on all addresses. Only MySQL has it, and Debian has no package of MySQL to try this with.
     #[test]
     fn x_plugin_is_switched_off() {
-        for (name, file) in [("mariadb", "start.sh"), ("mysql", "system.toml")] {
-            assert!(find(name).unwrap().files().read(file).unwrap().contains("mysqlx=OFF"), "{name}");
+        for name in ["mariadb", "mysql"] {
+            assert!(find(name).unwrap().files().read("start.sh").unwrap().contains("mysqlx=OFF"), "{name}");
         }
     }
 

@@ -55,6 +55,8 @@ impl Launcher {
             .set("advertised-second-port", map.second_ports.get(&node).unwrap_or(&endpoints.metrics).port());
         values.set("cluster", &map.token);
         values.set("clients", plan.concurrency());
+        let has_clients = roster.roles[roster.client_role].nodes.contains(&node);
+        values.set("has-clients", if has_clients { "yes" } else { "no" });
         values.set("data", endpoints.data().display());
         values.set("config", config_folder(endpoints).display());
         values.set("history", run_folder.join("history.jsonl").display());
