@@ -326,7 +326,12 @@ pub enum Check {
     /// Whether it accepts connections.
     Tcp,
     /// Whether this URL answers with a status from 200 to 299.
-    Http(String),
+    Http {
+        /// It begins with `http://`.
+        url: String,
+        /// A text that the body of the answer must contain.
+        contains: Option<String>,
+    },
     /// Whether this command exits with 0.
     Command(CommandLine),
 }

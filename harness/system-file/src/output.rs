@@ -15,6 +15,11 @@ impl OutputPatterns {
         self.findings.is_empty() && self.notes.is_empty()
     }
 
+    /// Whether any line can make a run invalid.
+    pub fn has_findings(&self) -> bool {
+        !self.findings.is_empty()
+    }
+
     /// The first pattern by which this line makes a run invalid.
     pub fn finding(&self, line: &str) -> Option<&str> {
         first_match(&self.findings, line)

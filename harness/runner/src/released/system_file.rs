@@ -73,7 +73,7 @@ impl SystemFile {
         let role = file.default_client_role().clone();
         let start = role.start().map(|start| start.words.clone()).unwrap_or_default();
         let ready = role.ready.map(|ready| match ready {
-            Check::Http(url) => Ready::Http(url),
+            Check::Http { url, .. } => Ready::Http(url),
             Check::Command(command) => Ready::Command(command.words),
             _ => Ready::Tcp,
         });

@@ -24,10 +24,21 @@ pub(super) type Keys = BTreeMap<Spanned<String>, toml::Value>;
 const MAX_TIMEOUT: Duration = Duration::from_hours(24);
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "expected \"tcp\", an address that begins with http://, or a command")]
+#[serde(
+    untagged,
+    expecting = "expected \"tcp\", an address that begins with http://, { url = \"…\", contains = \"…\" }, or a command"
+)]
 pub(super) enum CheckEntry {
     Text(String),
     Command(Vec<String>),
+    Answer(AnswerEntry),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AnswerEntry {
+    url: String,
+    contains: String,
 }
 
 #[derive(Deserialize)]
@@ -159,7 +170,17 @@ impl Reader<'_> {
         match entry.into_inner() {
             CheckEntry::Text(text) if text == "tcp" => Ok(Check::Tcp),
             CheckEntry::Text(url) if url.starts_with("http://") => {
-                Ok(Check::Http(self.text(Spanned::new(span, url))?))
+                Ok(Check::Http { url: self.text(Spanned::new(span, url))?, contains: None })
+            }
+            CheckEntry::Answer(AnswerEntry { url, .. }) if !url.starts_with("http://") => {
+                Err(self.error(span, format!("`{url}` must be an address that begins with http://")))
+            }
+            CheckEntry::Answer(AnswerEntry { contains, .. }) if contains.is_empty() => {
+                Err(self.error(span, "`contains` is empty, so every answer would pass"))
+            }
+            CheckEntry::Answer(AnswerEntry { url, contains }) => {
+                let url = self.text(Spanned::new(span.clone(), url))?;
+                Ok(Check::Http { url, contains: Some(self.text(Spanned::new(span, contains))?) })
             }
             CheckEntry::Text(text) => {
                 let expected = "`tcp`, an address that begins with http://, or a command given as a list";

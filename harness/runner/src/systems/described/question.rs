@@ -19,11 +19,15 @@ use crate::cluster::programs::Programs;
 
 /// How long a command may take to answer.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many bytes of an answer are searched for a text.
+const MAX_ANSWER: u64 = 1 << 20;
+/// How many characters of an answer without that text are quoted.
+const MAX_QUOTE: usize = 200;
 
 /// A check of a system file, for one node.
 pub(super) enum Question {
     Tcp(SocketAddr),
-    Http { address: String, path: String, output: PathBuf },
+    Http { address: String, path: String, contains: Option<String>, output: PathBuf },
     Command(Box<Launch>, Programs),
 }
 
@@ -39,11 +43,12 @@ impl Question {
         let output = endpoints.folder.join(name);
         match check {
             Check::Tcp => Question::Tcp(endpoints.client),
-            Check::Http(url) => {
+            Check::Http { url, contains } => {
                 let url = launcher.values.fill(url);
                 let rest = url.trim_start_matches("http://");
                 let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
-                Question::Http { address: address.to_owned(), path: format!("/{path}"), output }
+                let contains = contains.as_ref().map(|text| launcher.values.fill(text));
+                Question::Http { address: address.to_owned(), path: format!("/{path}"), contains, output }
             }
             Check::Command(command) => {
                 let launch = Launch { stdout: output.clone(), stderr: output, ..launcher.launch(command) };
@@ -57,12 +62,17 @@ impl Question {
     pub(super) async fn ask(&self) -> Option<bool> {
         match self {
             Question::Tcp(address) => Some(listens(*address).await),
-            Question::Http { address, path, output } => {
-                let status = timeout(PROBE_TIMEOUT, get(address, path)).await.ok()?;
-                let outcome = match status {
-                    Ok(200..=299) => return Some(true),
-                    Ok(status) => format!("status {status}"),
-                    Err(error) => error.to_string(),
+            Question::Http { address, path, contains, output } => {
+                let answer = timeout(PROBE_TIMEOUT, get(address, path, contains.is_some())).await.ok()?;
+                let outcome = match (answer, contains) {
+                    (Ok((200..=299, body)), Some(text)) if !body.contains(text) => {
+                        let one_line = itertools::join(body.split_whitespace(), " ");
+                        let quote: String = one_line.chars().take(MAX_QUOTE).collect();
+                        format!("`{text}` is not in the answer `{}`", history::printable(&quote))
+                    }
+                    (Ok((200..=299, _)), _) => return Some(true),
+                    (Ok((status, _)), _) => format!("status {status}"),
+                    (Err(error), _) => error.to_string(),
                 };
                 // It only explains a start that fails, so the run can do without it.
                 drop(fs::write(output, format!("GET http://{address}{path}: {outcome}\n")));
@@ -76,20 +86,69 @@ impl Question {
     }
 }
 
-/// The HTTP status of a GET request.
-async fn get(address: &str, path: &str) -> io::Result<u16> {
+/// The HTTP status of a GET request, and the body if it is needed.
+async fn get(address: &str, path: &str, needs_body: bool) -> io::Result<(u16, String)> {
     let has_port = address.contains(':');
     let mut stream =
         TcpStream::connect(if has_port { address.to_owned() } else { format!("{address}:80") }).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    // In version 1.0, a body is never sent in chunks.
+    let version = if needs_body { "1.0" } else { "1.1" };
+    let request = format!("GET {path} HTTP/{version}\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
+
     // `HTTP/1.1 200`
     let mut line = [0; 12];
     stream.read_exact(&mut line).await?;
+    let status = str::from_utf8(&line).ok().and_then(|line| line.split(' ').nth(1)?.parse().ok());
+    let mut rest = Vec::new();
+    if needs_body {
+        (&mut stream).take(MAX_ANSWER).read_to_end(&mut rest).await?;
+    }
     // Servers log an error if the connection is reset while they write the rest.
     tokio::spawn(timeout(PROBE_TIMEOUT, async move {
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     }));
-    let status = str::from_utf8(&line).ok().and_then(|line| line.split(' ').nth(1)?.parse().ok());
-    status.ok_or_else(|| io::ErrorKind::InvalidData.into())
+
+    let rest = String::from_utf8_lossy(&rest);
+    let (_, body) = rest.split_once("\r\n\r\n").unwrap_or_default();
+    Ok((status.ok_or(io::ErrorKind::InvalidData)?, body.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn text_must_be_in_the_body_of_the_answer() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut lines = BufReader::new(&mut stream).lines();
+                while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+                stream.write_all(b"HTTP/1.0 200 OK\r\nServer: n1\r\n\r\nleader: n2").await.unwrap();
+            }
+        });
+        let output = tempfile::NamedTempFile::new().unwrap();
+        for (text, expected) in [("n2", true), ("n1", false)] {
+            let question = Question::Http {
+                address: address.clone(),
+                path: "/".to_owned(),
+                contains: Some(text.to_owned()),
+                output: output.path().to_owned(),
+            };
+            // A busy machine can make a question time out.
+            let answer = loop {
+                if let Some(answer) = question.ask().await {
+                    break answer;
+                }
+            };
+            assert_eq!(answer, expected, "{text}");
+        }
+        let said = fs::read_to_string(output.path()).unwrap();
+        assert!(said.ends_with("`n1` is not in the answer `leader: n2`\n"), "{said}");
+    }
 }
