@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use frontend::Board;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, count, did_you_mean, program, quote, seconds};
+use frontend::formats::TestCase;
 use frontend::render;
 use frontend::signals::stop_on_signal;
 use frontend::threads;
@@ -86,6 +87,7 @@ impl SearchResult {
 
 /// Runs `harness model`.
 pub(crate) fn model(args: &ModelArgs) -> Result<Exit, Refusal> {
+    args.output.reports.check()?;
     let time_limit = args.time_limit.map(|limit| seconds("--time-limit", limit, LONGEST)).transpose()?;
     let core: Box<dyn Core> = match args.system.as_str() {
         "raft" => Box::new(raft::Request::from(args)?),
@@ -103,28 +105,10 @@ pub(crate) fn model(args: &ModelArgs) -> Result<Exit, Refusal> {
         return raft::Request::from(args)?.explore(address);
     }
     let search = Search { core: &*core, bounds: &args.bounds, chosen: &args.profile, time_limit };
-    let searched = search.run(args.json)?;
-    let counterexample = searched.last().and_then(|row| row.counterexample.as_ref());
-    let verdict = search.verdict(&searched);
-    if args.json {
-        let mut object = search.object(&searched);
-        object["counterexample"] = json!(counterexample.map(table::Counterexample::object));
-        object["bad"] = json!(counterexample.map(table::Counterexample::former_object));
-        object["repeat"] = json!(search.command());
-        object["verdict"] = json!(verdict);
-        render::json(&object)?;
-    } else {
-        let mut text = table::total(&searched);
-        for row in &searched {
-            if let Some(reason) = &row.result.reason {
-                let _ = writeln!(text, "{}: unknown, {reason}", row.profile);
-            }
-        }
-        text.push_str(&counterexample.map_or_else(String::new, table::Counterexample::text));
-        let _ = write!(text, "repeat: {}\nverdict: {verdict}\n", search.command());
-        render::text(&text)?;
-    }
-    Ok(verdict.into())
+    let searched = search.run(args.output.json);
+    let cases = searched.as_ref().map(|searched| search.cases(searched)).unwrap_or_default();
+    let printed = searched.and_then(|searched| search.print(&searched, args.output.json));
+    args.output.report(&format!("model of {}", core.name()), cases, printed)
 }
 
 /// The requested searches.
@@ -168,6 +152,44 @@ impl Search<'_> {
         }
         board.end();
         Ok(searched)
+    }
+
+    /// Prints the totals, the counterexample and the verdict.
+    fn print(&self, searched: &[Searched], json: bool) -> Result<Exit, Refusal> {
+        let counterexample = searched.last().and_then(|row| row.counterexample.as_ref());
+        let verdict = self.verdict(searched);
+        if json {
+            let mut object = self.object(searched);
+            object["counterexample"] = json!(counterexample.map(table::Counterexample::object));
+            object["bad"] = json!(counterexample.map(table::Counterexample::former_object));
+            object["repeat"] = json!(self.command());
+            object["verdict"] = json!(verdict);
+            render::json(&object)?;
+        } else {
+            let mut text = table::total(searched);
+            for row in searched {
+                if let Some(reason) = &row.result.reason {
+                    let _ = writeln!(text, "{}: unknown, {reason}", row.profile);
+                }
+            }
+            text.push_str(&counterexample.map_or_else(String::new, table::Counterexample::text));
+            let _ = write!(text, "repeat: {}\nverdict: {verdict}\n", self.command());
+            render::text(&text)?;
+        }
+        Ok(verdict.into())
+    }
+
+    /// A test case for each profile that was searched. The search skips profiles only after one that is not valid.
+    fn cases(&self, searched: &[Searched]) -> Vec<TestCase> {
+        let case = |row: &Searched| {
+            let violation = row.counterexample.as_ref().map(table::Counterexample::summary);
+            let reason = violation.or_else(|| row.result.reason.clone());
+            let reason = reason.map(|reason| format!("{reason}\nrepeat: {}", self.command()));
+            let mut case = TestCase::new(row.profile, row.result.verdict, &reason.unwrap_or_default());
+            case.took = row.took;
+            case
+        };
+        searched.iter().map(case).collect()
     }
 
     fn announce(&self) -> String {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use frontend::Output;
 use frontend::flags::in_seconds;
 use frontend::series::PartArgs;
 
@@ -113,7 +114,6 @@ pub(crate) struct ModelArgs {
     #[arg(long, value_name = "ADDR", conflicts_with_all = ["time_limit", "json"])]
     pub(crate) explore: Option<SocketAddr>,
 
-    /// Print the result as one JSON object, with no other text on standard output
-    #[arg(long)]
-    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
 }

@@ -97,6 +97,11 @@ pub(super) struct Counterexample {
 }
 
 impl Counterexample {
+    /// The violated property, and how it is violated.
+    pub(super) fn summary(&self) -> String {
+        format!("{}: {}", self.property, self.message)
+    }
+
     pub(super) fn object(&self) -> Value {
         let step = |step: &Step| json!({ "command": step.command, "effects": step.effects });
         json!({
