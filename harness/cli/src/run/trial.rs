@@ -3,7 +3,7 @@
 //! It starts the nodes, runs clients for a few seconds without faults, and reports each kind of op and each
 //! invariant. It gives no verdict on the history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -13,14 +13,18 @@ use std::time::Duration;
 use frontend::exit::Exit;
 use frontend::flags::count;
 use history::printable;
-use nemesis::Kinds;
-use runner::{Keep, Plan, Results};
+use nemesis::{Faults, Kinds};
+use runner::{Keep, Overrides, Plan, Results};
 use serde_json::Value;
 use workload::application::{Finding, Ruling};
 use workload::registry::Choice;
 
+/// After this many reads of written keys, it is no coincidence if none has found anything.
+const EMPTY_READS: u64 = 3;
+
 /// The plan for a short run without faults.
-pub(super) fn plan(plan: Plan) -> Plan {
+pub(super) fn plan(plan: Plan, overrides: &mut Overrides) -> Plan {
+    overrides.faults = Some(Faults::default());
     let time_limit = Duration::from_secs(4);
     Plan { nemesis: Kinds::default(), schedule: None, time_limit, keep: Keep::Never, ..plan }
 }
@@ -30,8 +34,13 @@ pub(super) fn report(plan: &Plan, workload: &Choice, results: &Results) -> (Stri
     let report = &results.report;
     let nodes = results.roles.values().flatten().count() as u64;
     let mut out = format!("{} of {}: started and ready\n", count(nodes, "node"), report.program);
-    let ops = ops(&report.folder.join("history.jsonl"));
+    let (ops, reads) = ops(&report.folder.join("history.jsonl"));
     for (f, nodes) in &ops {
+        if reads.find_nothing() && ["read", "txn"].contains(&f.as_str()) {
+            let _ =
+                writeln!(out, "{f}: does not work; no read returned a value, even after a write to its key");
+            continue;
+        }
         let works = nodes.values().any(Attempts::works);
         let _ = write!(out, "{f}: {}", if works { "works" } else { "does not work" });
         // A replica may refuse writes, so one node is enough.
@@ -42,6 +51,7 @@ pub(super) fn report(plan: &Plan, workload: &Choice, results: &Results) -> (Stri
         out.push('\n');
     }
     let mut works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
+    works &= !reads.find_nothing();
     // An invariant that finds a violation works, too.
     for Finding { name, verdict, reason, .. } in &results.invariants {
         let is_decided = *verdict != Ruling::Unknown;
@@ -92,16 +102,61 @@ impl Attempts {
     }
 }
 
-/// The results by kind of op and node.
-fn ops(history: &Path) -> BTreeMap<String, BTreeMap<String, Attempts>> {
+/// What the successful reads at all nodes have returned.
+#[derive(Default)]
+struct Reads {
+    written_keys: BTreeSet<String>,
+    has_found_value: bool,
+    /// How many found nothing at a key that had been written.
+    empty_after_write: u64,
+}
+
+impl Reads {
+    /// Counts a line of the history.
+    fn add(&mut self, line: &Value) {
+        if line["type"] != "ok" {
+            return;
+        }
+        match line["f"].as_str() {
+            Some("read") => self.add_step(true, &line["key"], &line["value"]),
+            Some("write" | "add") => self.add_step(false, &line["key"], &line["value"]),
+            Some("txn") => {
+                for step in line["value"].as_array().into_iter().flatten() {
+                    self.add_step(step[0] == "r", &step[1], &step[2]);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn add_step(&mut self, is_read: bool, key: &Value, value: &Value) {
+        let is_empty = value.is_null() || value.as_array().is_some_and(Vec::is_empty);
+        if !is_read {
+            self.written_keys.insert(key.to_string());
+        } else if !is_empty {
+            self.has_found_value = true;
+        } else if self.written_keys.contains(&key.to_string()) {
+            self.empty_after_write += 1;
+        }
+    }
+
+    fn find_nothing(&self) -> bool {
+        !self.has_found_value && self.empty_after_write >= EMPTY_READS
+    }
+}
+
+/// The results by kind of op and node, and those of all reads.
+fn ops(history: &Path) -> (BTreeMap<String, BTreeMap<String, Attempts>>, Reads) {
+    let mut reads = Reads::default();
     let mut ops: BTreeMap<String, BTreeMap<String, Attempts>> = BTreeMap::new();
-    let Ok(file) = File::open(history) else { return ops };
+    let Ok(file) = File::open(history) else { return (ops, reads) };
     for line in BufReader::new(file).lines().map_while(Result::ok) {
         let Ok(line) = serde_json::from_str::<Value>(&line) else { continue };
         let (Some(f), Some(node)) = (line["f"].as_str(), line["node"].as_str()) else { continue };
         ops.entry(f.to_owned()).or_default().entry(node.to_owned()).or_default().add(&line);
+        reads.add(&line);
     }
-    ops
+    (ops, reads)
 }
 
 #[cfg(test)]
@@ -109,6 +164,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn reads_must_find_what_was_written() {
+        let mut reads = Reads::default();
+        let mut after = |f: &str, key: &str, value: Value| {
+            for _ in 0..EMPTY_READS {
+                reads.add(&json!({ "type": "ok", "f": f, "key": key, "value": value }));
+            }
+            reads.find_nothing()
+        };
+        assert!(!after("write", "a", json!(1)));
+        assert!(!after("read", "b", Value::Null));
+        assert!(after("read", "a", Value::Null));
+        assert!(!after("read", "a", json!(1)));
+    }
 
     #[test]
     fn transactions_work_only_if_they_read_and_write() {
