@@ -12,7 +12,7 @@ use frontend::bugs;
 use frontend::exit::Refusal;
 use frontend::flags::{count, in_seconds, seconds, unknown};
 pub(crate) use frontend::series::seeds;
-use nemesis::{Kinds, Roles, Schedule, Targets};
+use nemesis::{AnySchedule, Kinds, Roles, Schedule, Time};
 use workload::registry::{self, Entry};
 
 /// The flags that `run` and `sim` share.
@@ -157,14 +157,14 @@ impl Common {
             )));
         }
         let roles = Roles::single(nemesis::cluster(self.node_count()));
-        let Some((schedule, targets)) = self.schedule_for(&roles)? else { return Ok(None) };
-        if targets.moments().next().is_some() {
+        let Some(schedule) = self.schedule_for(&roles)? else { return Ok(None) };
+        if schedule.steps.iter().any(|step| step.moment.is_some()) {
             return Err(Refusal::wrong("--schedule: the field `on` needs real processes; use `harness run`"));
         }
-        Ok(Some(schedule))
+        Ok(Some(schedule.built_in()))
     }
 
-    pub(crate) fn schedule_for(&self, roles: &Roles) -> Result<Option<(Schedule, Targets)>, Refusal> {
+    pub(crate) fn schedule_for(&self, roles: &Roles) -> Result<Option<AnySchedule>, Refusal> {
         self.schedule.as_deref().map(|path| read_schedule(path, roles)).transpose()
     }
 
@@ -174,9 +174,20 @@ impl Common {
         schedule: Option<&Schedule>,
         most: Duration,
     ) -> Result<Duration, Refusal> {
-        match self.time_limit {
-            Some(limit) => seconds("--time-limit", limit, most),
-            None => Ok(schedule.and_then(until_healed).unwrap_or(TIME_LIMIT)),
+        self.time_limit_for(schedule.and_then(Schedule::last), most)
+    }
+
+    /// The same for a schedule whose last fault is healed at this time, if that is known.
+    pub(crate) fn time_limit_for(
+        &self,
+        last_heal: Option<Time>,
+        most: Duration,
+    ) -> Result<Duration, Refusal> {
+        match (self.time_limit, last_heal) {
+            (Some(limit), _) => seconds("--time-limit", limit, most),
+            // Clients get a second to see the end of that fault.
+            (None, Some(last_heal)) => Ok(last_heal.since(Time::default()) + Duration::from_secs(1)),
+            (None, None) => Ok(TIME_LIMIT),
         }
     }
 
@@ -207,11 +218,11 @@ fn node_count(text: &str) -> Result<(Option<String>, u16), ParseIntError> {
     }
 }
 
-fn read_schedule(path: &Path, roles: &Roles) -> Result<(Schedule, Targets), Refusal> {
+fn read_schedule(path: &Path, roles: &Roles) -> Result<AnySchedule, Refusal> {
     let wrong = |why: &dyn Display| Refusal::wrong(format_args!("--schedule {}: {why}", path.display()));
     let text = history::read_text(path).map_err(|error| wrong(&error))?;
     let nodes = roles.nodes().len();
-    Schedule::parse_with_roles(&text, roles).map_err(|error| {
+    AnySchedule::parse(&text, roles).map_err(|error| {
         let fits_larger_cluster = Schedule::parse(&text, &nemesis::cluster(MAX_NODES)).is_ok();
         if fits_larger_cluster && roles.as_slice().len() == 1 {
             wrong(&format_args!("{error}; the cluster is too small with --nodes {nodes}"))
@@ -219,11 +230,6 @@ fn read_schedule(path: &Path, roles: &Roles) -> Result<(Schedule, Targets), Refu
             wrong(&error)
         }
     })
-}
-
-/// A second after the last fault ends, so that clients see its end; `None` for a schedule without an end.
-fn until_healed(schedule: &Schedule) -> Option<Duration> {
-    Some(schedule.last()?.since(nemesis::Time::default()) + Duration::from_secs(1))
 }
 
 fn clients(text: &str, nodes: u16, most: usize) -> Result<usize, Refusal> {

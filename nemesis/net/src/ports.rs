@@ -10,6 +10,8 @@
 //! (the standard library, tokio, Go and Redis do). While no node listens, connections are refused, as they
 //! should be.
 //!
+//! A server without the flag cannot bind its port, which [`Port::explain`] tells its user.
+//!
 //! Not covered: a program that binds the same number with the same flag succeeds, too. That only happens if
 //! someone configures it.
 
@@ -35,6 +37,19 @@ impl Port {
         let address = socket.local_addr()?.as_socket();
         let address = address.ok_or_else(|| io::Error::other("an IPv4 socket has no IPv4 address"))?;
         Ok(Port { address, _bound: socket })
+    }
+
+    /// The output of a server that has ended, with the remedy if it could not bind a port.
+    pub fn explain(output: &str) -> String {
+        let lower_case = output.to_lowercase();
+        let phrases = ["address already in use", "address in use", "addrinuse"];
+        if !phrases.iter().any(|phrase| lower_case.contains(phrase)) {
+            return output.to_owned();
+        }
+        format!(
+            "{output}\nthe harness keeps the ports of a node reserved, so the server must set SO_REUSEADDR before it binds \
+             them; with --network private, it need not"
+        )
     }
 
     /// Its address.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use frontend::exit::Refusal;
 use frontend::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use itertools::Itertools as _;
-use nemesis::{Kind, Kinds, Rhythm, Targets, UnknownFault};
+use nemesis::{AnySchedule, BadFaults, Faults, Kind, Kinds, Rhythm, UnknownFault};
 use runner::plan::{MOST_CLIENTS, MOST_NODES};
 use runner::system::{Layout, System, catalogue};
 use runner::{Disk, Overrides, Plan};
@@ -57,22 +57,23 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
     args.common.nemesis = with_upgrade(&args)?;
     let common = &args.common;
     let nodes = common.nodes(MOST_NODES)?;
-    let (nemesis, left_out, of_kinds) = faults(&common.nemesis, &*system, &layout)?;
-    let (schedule, of_steps) = common.schedule_for(layout.roles())?.unzip();
-    overrides.targets = of_steps.unwrap_or(of_kinds);
+    let (drawn, left_out) = faults(&common.nemesis, &*system, &layout)?;
+    let nemesis = drawn.kinds();
+    let faults = common.schedule_for(layout.roles())?.map_or(drawn, Faults::from);
+    let schedule = faults.schedule();
 
     // Without a limit, the run is long enough for each fault at each of its targets.
     let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;
-    let mut time_limit = common.time_limit(schedule.as_ref(), LONGEST)?;
+    let mut time_limit = common.time_limit_for(schedule.and_then(AnySchedule::last), LONGEST)?;
     if !common.is_limited() {
         // A step that waits for a moment may end later than its times say.
-        let has_end = schedule.as_ref().is_some_and(|schedule| schedule.until.is_some());
-        if overrides.targets.moments().next().is_some() && !has_end {
+        let has_end = schedule.is_some_and(|schedule| schedule.until.is_some());
+        if faults.moments().next().is_some() && !has_end {
             time_limit = time_limit.max(common.time_limit(None, LONGEST)?);
         }
         let upgrades = if overrides.upgrade_to.is_some() { nodes.into() } else { 0 };
-        let rounds = overrides.targets.rounds().max(upgrades);
-        let for_all = runner::time_for_all(&*system, &nemesis, rhythm).saturating_mul(rounds);
+        let rounds = faults.rounds().max(upgrades);
+        let for_all = runner::time_for_faults(&*system, &faults, rhythm).saturating_mul(rounds);
         time_limit = time_limit.max(for_all.min(LONGEST));
     }
 
@@ -86,10 +87,11 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
     let workload = Choice::new(entry).with_flags(flags.unique_by(|flag| flag.name()));
     overrides.workload = Some(workload.clone());
     let plan = Plan {
-        // Systems and clients of earlier releases read this name.
+        // Systems and clients read this name and the built-in faults here.
         workload: workload.entry().name().parse().unwrap_or(Plan::default().workload),
+        nemesis,
+        schedule: schedule.map(AnySchedule::built_in),
         time_limit,
-        schedule,
         rhythm,
         concurrency: Some(common.concurrency(MOST_CLIENTS)?),
         rate: common.rate(0.0)?,
@@ -104,7 +106,6 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         isolation: args.isolation.unwrap_or(Isolation::Serializable),
         expect,
         stay_open: args.stay_open,
-        nemesis,
         nodes,
         bin,
         settings,
@@ -119,6 +120,7 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         argv,
         ..Plan::default()
     };
+    overrides.faults = Some(faults);
     plan.check_with(&overrides).map_err(Refusal::wrong)?;
     Ok((plan, Settings { workload, overrides, layout, left_out }))
 }
@@ -210,37 +212,39 @@ fn with_upgrade(args: &RunArgs) -> Result<String, Refusal> {
     Ok(names.join(","))
 }
 
-/// The faults of `--nemesis`, those of `all` that need more nodes, and their targets.
-fn faults(text: &str, system: &dyn System, layout: &Layout) -> Result<(Kinds, Kinds, Targets), Refusal> {
+/// The faults of `--nemesis`, and those of `all` that need more nodes.
+fn faults(text: &str, system: &dyn System, layout: &Layout) -> Result<(Faults, Kinds), Refusal> {
     let mut names = text.split(',').filter_map(|entry| entry.split(':').next()?.trim().parse::<Kind>().ok());
     if let Some((kind, why)) = names.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
         return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
     }
-    let (names, targets) = Targets::parse(text, layout.roles()).map_err(of("--nemesis"))?;
-    let has_client_links = targets.names_clients() || layout.has_running_nodes();
+    let is_all = text.split(',').any(|name| name.trim() == "all");
+    let supported = if is_all { system.faults().to_vec() } else { system.allowed_faults() };
+    let mut faults = Faults::parse(text, layout.roles(), &supported).map_err(|error| {
+        let own = layout.roles().own_faults().join(", ");
+        let lists_names = matches!(error, BadFaults::Fault(_)) && !own.is_empty();
+        let own = if lists_names { format!("; the system file adds {own}") } else { String::new() };
+        Refusal::wrong(format_args!("--nemesis: {error}{own}"))
+    })?;
+
+    let has_client_links = faults.names_clients() || layout.has_running_nodes();
     let hosts = layout.roles().nodes().len() + usize::from(has_client_links);
-    if names.trim() == "all" {
-        let (kinds, left_out) = Kinds::parse_for(&names, system.faults(), hosts).map_err(of("--nemesis"))?;
-        let kinds = targets.with_own_faults(&kinds);
+    if is_all {
+        let left_out = faults.leave_out_for(hosts);
         if let Some(why) =
-            system.obstacle(Kind::Kill).filter(|_| kinds.is_empty() && layout.has_running_nodes())
+            system.obstacle(Kind::Kill).filter(|_| faults.is_empty() && layout.has_running_nodes())
         {
             return Err(Refusal::wrong(format_args!(
                 "--nemesis all: there is no fault to inject, except on the links of clients by name, since {why}"
             )));
         }
-        return Ok((kinds, left_out, targets));
+        return Ok((faults, left_out));
     }
-
-    let kinds = Kinds::parse(&names, &system.allowed_faults()).map_err(|error| {
-        let own = layout.roles().own_faults().join(", ");
-        let own = if own.is_empty() { own } else { format!("; the system file adds {own}") };
-        Refusal::wrong(format_args!("--nemesis: {error}{own}"))
-    })?;
     // Only a simulated node stays down after a flipped bit, so that the others must form a majority.
-    match kinds.as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts) {
+    match faults.kinds().as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts)
+    {
         Some(&kind) => Err(of("--nemesis")(UnknownFault::TooFewNodes { kind, nodes: hosts })),
-        None => Ok((targets.with_own_faults(&kinds), Kinds::default(), targets)),
+        None => Ok((faults, Kinds::default())),
     }
 }
 

@@ -56,7 +56,7 @@ impl Member {
 
         // A system that does not make its clocks wrong itself gets them from outside.
         let mut clock = None;
-        if settings.plan.faults().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
+        if settings.faults.kinds().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
             let mut roles = settings.layout.roles.as_slice().iter();
             let is_target = roles.any(|role| role.nodes().contains(&node) && role.allows(Kind::Clock));
             let scope = if is_target { patch_scope(&system.program(&launch)) } else { None };
@@ -88,15 +88,14 @@ impl Cluster {
         folder: &Folder,
     ) -> Result<Cluster, Error> {
         let (cluster, stages) = Cluster::open(system, settings, folder).await?;
-        let starts_nodes = cluster.members.keys().any(|node| cluster.controls(*node));
-        if starts_nodes {
-            log(RunKind::Real, &settings.plan)?;
+        let kind = cluster.run_kind();
+        if matches!(kind, RunKind::Real) {
+            log(kind, &settings.plan)?;
+            return cluster.come_up(stages, folder).await;
         }
-        let cluster = cluster.come_up(stages, folder).await?;
         // A system that refuses the connection has had no run.
-        if !starts_nodes {
-            log(RunKind::Attached, &settings.plan)?;
-        }
+        let cluster = cluster.come_up(stages, folder).await?;
+        log(kind, &settings.plan)?;
         Ok(cluster)
     }
 
@@ -164,7 +163,7 @@ impl Cluster {
 
     async fn start_stages(&mut self, stages: Vec<Stage>, folder: &Folder) -> Result<(), Error> {
         for stage in stages {
-            if stage.nodes.iter().all(|node| self.controls(*node)) {
+            if self.controls_all(&stage.nodes) {
                 self.start_stage(stage, folder).await?;
             } else {
                 self.await_uncontrolled(&stage.nodes).await?;
@@ -194,24 +193,6 @@ impl Cluster {
             self.set_up(&stage, folder).await?;
         }
         self.await_start(nodes, Readiness::Serving).await
-    }
-
-    /// Nodes that the harness does not start must serve at once, unless there is a time limit for the start.
-    async fn await_uncontrolled(&self, nodes: &Nodes) -> Result<(), Error> {
-        let deadline = Instant::now() + self.layout.timeouts.start.unwrap_or_default();
-        while let Some(&node) = self.probes.only(nodes).missing().await.first() {
-            if Instant::now() < deadline {
-                tokio::time::sleep(self.poll_interval(nodes, POLL)).await;
-                continue;
-            }
-            let host = self.place.name(node);
-            let why = match self.probes.of(node).refusal().await {
-                Some(why) => self.place.explain(node, &why),
-                None => format!("it is not ready{}", self.last_answer(node, "ready")),
-            };
-            return Err(Error::Plan(format!("cannot use {host}: {}", history::printable(&why))));
-        }
-        Ok(())
     }
 
     /// Runs the command `setup` of a stage, if it has one.
@@ -274,7 +255,7 @@ impl Cluster {
     }
 
     /// The last output of a node's check `ready` or `leader`, in parentheses; empty if there is none.
-    fn last_answer(&self, node: NodeId, check: &str) -> String {
+    pub(super) fn last_answer(&self, node: NodeId, check: &str) -> String {
         let output = excerpt(&self.members[&node].endpoints.folder.join(check));
         output.lines().last().map_or_else(String::new, |line| format!(" (`{check}` of {node}: {line})"))
     }
@@ -322,7 +303,8 @@ impl Cluster {
         let Some((node, status)) = self.ended().into_iter().next() else { return Ok(()) };
         let log = self.members[&node].log();
         let output = Some(excerpt(log)).filter(|output| !output.is_empty());
-        let output = output.unwrap_or_else(|| "(no output)".to_owned());
+        let output =
+            output.map_or_else(|| "(no output)".to_owned(), |output| self.place.explain(node, &output));
         Err(Error::Start { node, status, stderr: log.to_owned(), output })
     }
 

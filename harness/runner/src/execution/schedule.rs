@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use nemesis::{
-    Aim, End, Fault, Harm, Kind, Kinds, Moment, Nemesis, Nodes, Rhythm, Schedule, Shift, Skew, Start, Step,
-    Targets, Time, Who, ids,
+    Aim, AnyAim, AnySchedule, AnyStep, End, Fault, Faults, Harm, Kind, Kinds, Moment, Nemesis, Nodes, Rhythm,
+    Schedule, Shift, Skew, Start, Time, Who, ids,
 };
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
@@ -18,60 +18,61 @@ const READ_LEASE: &str = "read-lease";
 
 /// The nemesis of a run that ends at `limit`.
 pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) -> Nemesis {
-    let Settings { plan, overrides, layout, .. } = settings;
-    let mut schedule = schedule_of(plan, system, layout.roles.default_role().nodes().len(), limit);
-    if overrides.upgrade_to.is_some() && plan.schedule.is_none() {
+    let Settings { plan, overrides, layout, faults, .. } = settings;
+    let mut schedule = schedule_of(plan, faults, system, layout.roles.default_role().nodes().len(), limit);
+    if overrides.upgrade_to.is_some() && faults.schedule().is_none() {
         schedule = with_rolling_restarts(schedule, &layout.clients);
     }
-    let targets = with_random_moments(overrides.targets.clone(), &schedule, plan);
-    Nemesis::with_roles(schedule, layout.roles.clone(), &targets, plan.seed, limit)
+    faults.aim(&mut schedule.steps);
+    Nemesis::playing(schedule, layout.roles.clone(), plan.seed, limit)
 }
 
 /// The schedule of a run that ends at `limit`. `nodes` is the size of the role that faults go to by default.
-fn schedule_of(plan: &Plan, system: &dyn System, nodes: usize, limit: Time) -> Schedule {
-    let (listed, drawn) = if let Some(mut schedule) = plan.schedule.clone() {
-        let end = schedule.until.map_or(limit, |until| until.min(limit));
-        let random = schedule.random.take();
-        let drawn = random.map(|random| Schedule::from(random.draw(plan.seed, nodes, end)));
-        let drawn = drawn.map(|drawn| drawn.on_connections(plan.seed));
-        (schedule, drawn.unwrap_or_default())
+fn schedule_of(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit: Time) -> AnySchedule {
+    let mut listed = faults.schedule().cloned().unwrap_or_default();
+    let drawn = if faults.schedule().is_some() {
+        let end = listed.until.map_or(limit, |until| until.min(limit));
+        let steps = listed.random.take().map(|random| random.draw(plan.seed, nodes, end));
+        Schedule::from(steps.unwrap_or_default()).on_connections(plan.seed).into()
     } else {
-        let drawn = with_telling_power_failures(drawn(plan, system, nodes, limit));
-        (Schedule::default(), if system.loses_data() { one_at_a_time(drawn) } else { drawn })
+        let drawn = with_telling_power_failures(drawn(plan, faults, system, nodes, limit));
+        if system.loses_data() { one_at_a_time(drawn) } else { drawn }
     };
     let drawn = if plan.is_private() { drawn.on_packets(plan.seed) } else { drawn };
+    let drawn = with_random_moments(within_leases(drawn, allowed_drift(plan, system)), plan.seed);
+
     // What the user lists stays as it is, even if the system need not tolerate it.
-    let drawn = within_leases(drawn, allowed_drift(plan, system));
-    let possible = |step| if plan.is_private() { step } else { on_connections(step) };
-    let steps = listed.steps.into_iter().map(possible).chain(drawn.steps).collect();
-    Schedule { steps, ..listed }
+    if !plan.is_private() {
+        listed.aims_mut().for_each(on_connections);
+    }
+    listed.steps.extend(drawn.steps);
+    listed
 }
 
-/// Lets half of the random power failures begin at a random call. The first one does not wait.
-fn with_random_moments(mut targets: Targets, schedule: &Schedule, plan: &Plan) -> Targets {
-    let listed = plan.schedule.as_ref().map_or(0, |schedule| schedule.steps.len());
-    let drawn = schedule.steps.iter().enumerate().skip(listed);
-    let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
-    for (index, _) in drawn.filter(|(_, step)| step.aim.kind() == Kind::Power).skip(1).step_by(2) {
-        targets.set_moment(index, Moment::random(&mut rng));
+/// Lets half of the power failures begin at a random call. The first one does not wait.
+fn with_random_moments(mut schedule: AnySchedule, seed: u64) -> AnySchedule {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let power_failures = schedule.steps.iter_mut().filter(|step| step.aim.kind() == Some(Kind::Power));
+    for step in power_failures.skip(1).step_by(2) {
+        step.moment = Some(Moment::random(&mut rng));
     }
-    targets
+    schedule
 }
 
 /// The same faults, but the restarts take these nodes in turn, one at a time.
-fn with_rolling_restarts(mut schedule: Schedule, nodes: &Nodes) -> Schedule {
-    let restarts = schedule.steps.iter_mut().filter(|step| step.aim.kind() == Kind::Restart);
-    for (step, node) in restarts.zip(nodes.iter().cycle()) {
-        step.aim = Aim::Exactly(Fault::Restart { nodes: [*node].into() });
+fn with_rolling_restarts(mut schedule: AnySchedule, nodes: &Nodes) -> AnySchedule {
+    let restarts = schedule.aims_mut().filter(|aim| aim.kind() == Kind::Restart);
+    for (aim, node) in restarts.zip(nodes.iter().cycle()) {
+        *aim = Aim::Exactly(Fault::Restart { nodes: [*node].into() });
     }
     schedule
 }
 
 /// The same faults, but power first fails for all nodes: otherwise, replicas hide what one node has lost.
-fn with_telling_power_failures(mut schedule: Schedule) -> Schedule {
+fn with_telling_power_failures(mut schedule: AnySchedule) -> AnySchedule {
     let mut first = [Who::All, Who::Leader, Who::Majority].into_iter();
-    for step in &mut schedule.steps {
-        if let Aim::Harm { who, harm: Harm::Power } = &mut step.aim
+    for aim in schedule.aims_mut() {
+        if let Aim::Harm { who, harm: Harm::Power } = aim
             && let Some(telling) = first.next()
         {
             *who = telling;
@@ -80,24 +81,31 @@ fn with_telling_power_failures(mut schedule: Schedule) -> Schedule {
     schedule
 }
 
-/// The same fault, without conditions of links that connections do not show.
-fn on_connections(mut step: Step) -> Step {
-    if let Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. }) = &mut step.aim {
+/// Removes the conditions of links that connections do not show.
+fn on_connections(aim: &mut Aim) {
+    if let Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. }) = aim {
         (weather.duplicate, weather.reorder) = (0, 0);
     }
-    step
 }
 
 /// Long enough for each kind of fault once, and for the calm after it. Clocks are wrong beside the others.
 pub fn time_for_all(system: &dyn System, kinds: &Kinds, rhythm: Rhythm) -> Duration {
-    let others = kinds.as_slice().iter().filter(|kind| **kind != Kind::Clock).count();
-    let faults = u32::try_from(others.max(usize::from(!kinds.is_empty()))).unwrap_or(u32::MAX);
-    if faults == 0 {
+    time_for_faults(system, &kinds.clone().into(), rhythm)
+}
+
+/// The same for faults of any sort. Zero for a schedule, which has its own times.
+pub fn time_for_faults(system: &dyn System, faults: &Faults, rhythm: Rhythm) -> Duration {
+    if !faults.are_drawn() {
         return Duration::ZERO;
     }
-    let alike = rhythm.on.saturating_add(rhythm.off).saturating_mul(faults).saturating_add(rhythm.calm);
-    let has_replacement = kinds.as_slice().contains(&Kind::Membership);
-    if has_replacement { alike.saturating_add(more_for_replacement(system, kinds, rhythm)) } else { alike }
+    let kinds = faults.kinds();
+    let turns = faults.own().len() + kinds.as_slice().iter().filter(|kind| **kind != Kind::Clock).count();
+    let turns = u32::try_from(turns.max(1)).unwrap_or(u32::MAX);
+    let mut round = rhythm.on.saturating_add(rhythm.off).saturating_mul(turns).saturating_add(rhythm.calm);
+    if kinds.as_slice().contains(&Kind::Membership) {
+        round = round.saturating_add(more_for_replacement(system, &kinds, rhythm));
+    }
+    round
 }
 
 /// How much longer it takes to replace a member than the rhythm allows for. Clocks that run at half speed double the time.
@@ -108,13 +116,13 @@ fn more_for_replacement(system: &dyn System, kinds: &Kinds, rhythm: Rhythm) -> D
 
 /// The same faults, but the next one after a replacement comes this much later. Those that would not end in time are left
 /// out.
-fn with_time_for_replacements(mut steps: Vec<Step>, more: Duration, limit: Time) -> Vec<Step> {
+fn with_time_for_replacements(mut steps: Vec<AnyStep>, more: Duration, limit: Time) -> Vec<AnyStep> {
     let mut shift = Duration::ZERO;
     for step in &mut steps {
         if let (Start::At(start), End::Until(end)) = (&mut step.start, &mut step.end) {
             (*start, *end) = (start.after(shift), end.after(shift));
         }
-        if matches!(step.aim, Aim::Membership { .. }) {
+        if step.aim.kind() == Some(Kind::Membership) {
             shift += more;
         }
     }
@@ -124,37 +132,38 @@ fn with_time_for_replacements(mut steps: Vec<Step>, more: Duration, limit: Time)
 
 /// Random faults. Clocks are wrong beside other faults, and change when the next one begins: a wrong clock alone breaks
 /// little. A leader with a slow clock is also cut off, if there are partitions: then it may trust its lease for too long.
-fn drawn(plan: &Plan, system: &dyn System, nodes: usize, limit: Time) -> Schedule {
-    let more = more_for_replacement(system, &plan.nemesis, plan.rhythm);
-    let draw = |kinds: &Kinds, rhythm, limit| {
-        let steps = Schedule::draw(plan.seed, kinds, nodes, rhythm, limit).steps;
+fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit: Time) -> AnySchedule {
+    let (own, kinds) = (faults.own(), faults.kinds());
+    let more = more_for_replacement(system, &kinds, plan.rhythm);
+    let draw = |own: &[&str], kinds: &Kinds, rhythm, limit| {
+        let steps = AnySchedule::draw(plan.seed, own, kinds, nodes, rhythm, limit).steps;
         with_time_for_replacements(steps, more, limit)
     };
     let (clock, others): (Vec<Kind>, Vec<Kind>) =
-        plan.nemesis.as_slice().iter().partition(|kind| **kind == Kind::Clock);
-    if clock.is_empty() || others.is_empty() {
-        return draw(&plan.nemesis, plan.rhythm, limit).into();
+        kinds.as_slice().iter().partition(|kind| **kind == Kind::Clock);
+    if clock.is_empty() || (others.is_empty() && own.is_empty()) {
+        return draw(&own, &kinds, plan.rhythm, limit).into();
     }
-    let others = draw(&Kinds::of(others), plan.rhythm, limit);
+    let others = draw(&own, &Kinds::of(others), plan.rhythm, limit);
     // As many forms of wrong clocks as there are faults: a step each nanosecond.
     let each = Rhythm { calm: Duration::ZERO, on: Duration::from_nanos(1), off: Duration::ZERO };
-    let mut forms = draw(&Kinds::of(clock), each, Time(others.len() as u64)).into_iter();
+    let mut forms = draw(&[], &Kinds::of(clock), each, Time(others.len() as u64)).into_iter();
     let mut steps = Vec::new();
     for (number, mut fault) in others.iter().cloned().enumerate() {
         let end = match others.get(number + 1).map(|next| next.start) {
             Some(Start::At(next)) => End::Until(next),
             _ => fault.end,
         };
-        let aims = if number.is_multiple_of(2) {
-            if fault.aim.kind() == Kind::Partition {
-                fault.aim = Aim::telling(Kind::Partition);
+        let aims: Vec<AnyAim> = if number.is_multiple_of(2) {
+            if fault.aim.kind() == Some(Kind::Partition) {
+                fault.aim = Aim::telling(Kind::Partition).into();
             }
-            leader_behind(nodes)
+            leader_behind(nodes).into_iter().map(Into::into).collect()
         } else {
             forms.next().map(|step| step.aim).into_iter().collect()
         };
         // Clocks come first, so that they meet the same leader.
-        steps.extend(aims.into_iter().map(|aim| Step { start: fault.start, every: None, end, aim }));
+        steps.extend(aims.into_iter().map(|aim| AnyStep::once(fault.start, end, aim)));
         steps.push(fault);
     }
     steps.into()
@@ -169,9 +178,9 @@ fn leader_behind(nodes: usize) -> Vec<Aim> {
 }
 
 /// The same faults, but none ends several nodes at once.
-fn one_at_a_time(mut schedule: Schedule) -> Schedule {
-    for step in &mut schedule.steps {
-        if let Aim::Harm { who: who @ (Who::Minority | Who::Majority | Who::All), harm } = &mut step.aim
+fn one_at_a_time(mut schedule: AnySchedule) -> AnySchedule {
+    for aim in schedule.aims_mut() {
+        if let Aim::Harm { who: who @ (Who::Minority | Who::Majority | Who::All), harm } = aim
             && harm.ends_nodes()
         {
             *who = Who::One;
@@ -194,10 +203,10 @@ fn allowed_drift(plan: &Plan, system: &dyn System) -> Option<i8> {
 }
 
 /// The same faults, with drifts that leases allow for. If they allow for none, the clock jumps instead.
-fn within_leases(mut schedule: Schedule, most: Option<i8>) -> Schedule {
+fn within_leases(mut schedule: AnySchedule, most: Option<i8>) -> AnySchedule {
     let Some(most) = most else { return schedule };
-    for step in &mut schedule.steps {
-        if let Aim::Harm { harm: Harm::Clock(skew @ Skew::Drift { .. }), .. } = &mut step.aim {
+    for aim in schedule.aims_mut() {
+        if let Aim::Harm { harm: Harm::Clock(skew @ Skew::Drift { .. }), .. } = aim {
             *skew = match *skew {
                 Skew::Drift { percent } if most > 0 => Skew::Drift { percent: percent.clamp(-most, most) },
                 _ => Skew::Jump { by: Shift::millis(10_000) },
@@ -209,24 +218,29 @@ fn within_leases(mut schedule: Schedule, most: Option<i8>) -> Schedule {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::RandomFaults;
+    use nemesis::{RandomFaults, Step};
 
     use super::*;
     use crate::clients::etcd::system::Raft;
     use crate::clients::redis::cache::Cache;
+    use crate::settings::overrides::Overrides;
+
+    fn faults(kinds: &[Kind]) -> Faults {
+        Kinds::of(kinds.iter().copied()).into()
+    }
 
     #[test]
     fn faults_end_one_volatile_node_at_a_time() {
         let kinds = Kinds::of([Kind::Kill, Kind::Restart, Kind::Pause]);
-        let drawn = Schedule::draw(1, &kinds, 5, Rhythm::default(), Time::seconds(2_000));
-        let many = |schedule: &Schedule, ends: bool| {
+        let drawn = AnySchedule::draw(1, &[], &kinds, 5, Rhythm::default(), Time::seconds(2_000));
+        let many = |schedule: &AnySchedule, ends: bool| {
             let meant = |aim: &Aim| match aim {
                 Aim::Harm { who: Who::Minority | Who::Majority | Who::All, harm } => {
                     harm.ends_nodes() == ends
                 }
                 _ => false,
             };
-            schedule.steps.iter().filter(|step| meant(&step.aim)).count()
+            schedule.aims().filter(|aim| meant(aim)).count()
         };
         assert!(many(&drawn, true) > 5 && many(&drawn, false) > 5);
         let careful = one_at_a_time(drawn.clone());
@@ -235,8 +249,8 @@ mod tests {
 
     #[test]
     fn clocks_are_wrong_beside_other_faults() {
-        let plan = |kinds: &[Kind]| Plan { nemesis: Kinds::of(kinds.iter().copied()), ..Plan::default() };
-        let steps = drawn(&plan(&[Kind::Clock, Kind::Partition]), &Raft, 3, Time::seconds(30)).steps;
+        let plan = Plan::default();
+        let steps = drawn(&plan, &faults(&[Kind::Clock, Kind::Partition]), &Raft, 3, Time::seconds(30)).steps;
         let shown = steps.iter().map(|step| format!("{} {} {}", step.start, step.until().unwrap(), step.aim));
         let shown: Vec<String> = shown.collect();
         assert_eq!(
@@ -251,7 +265,7 @@ mod tests {
         );
         assert!(shown.last().unwrap().starts_with("at 22s 27s partition"), "{shown:?}");
         assert_eq!(shown.len(), 8);
-        let alone = drawn(&plan(&[Kind::Clock]), &Raft, 3, Time::seconds(30)).steps;
+        let alone = drawn(&plan, &faults(&[Kind::Clock]), &Raft, 3, Time::seconds(30)).steps;
         assert_eq!(alone.len(), 3, "alone, they alternate with calm phases");
     }
 
@@ -260,8 +274,8 @@ mod tests {
         let starts = |kinds: &[Kind], system: &dyn System| {
             let plan = Plan { nemesis: Kinds::of(kinds.iter().copied()), ..Plan::default() };
             let limit = Time(0).after(time_for_all(system, &plan.nemesis, plan.rhythm));
-            let steps = drawn(&plan, system, 5, limit).steps;
-            let shown = steps.iter().map(|step| format!("{} {}", step.start, step.aim.kind()));
+            let steps = drawn(&plan, &faults(kinds), system, 5, limit).steps;
+            let shown = steps.iter().map(|step| format!("{} {}", step.start, step.aim.name()));
             (limit.to_string(), shown.filter(|shown| !shown.contains("clock")).collect::<Vec<String>>())
         };
         assert_eq!(
@@ -279,11 +293,12 @@ mod tests {
     fn drifts(plan: Plan, leases: &[(&str, &str)]) -> Vec<i8> {
         let settings = leases.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let plan = Plan { settings: settings.collect(), ..plan };
-        let drift = |step: &Step| match &step.aim {
+        let drift = |aim: &Aim| match aim {
             Aim::Harm { harm: Harm::Clock(Skew::Drift { percent }), .. } => Some(*percent),
             _ => None,
         };
-        schedule_of(&plan, &Raft, 3, Time::seconds(5_000)).steps.iter().filter_map(drift).collect()
+        let faults = Overrides::default().requested_faults(&plan);
+        schedule_of(&plan, &faults, &Raft, 3, Time::seconds(5_000)).aims().filter_map(drift).collect()
     }
 
     #[test]

@@ -12,6 +12,7 @@ use system_file::Timeouts;
 use workload::registry::Choice;
 
 use crate::paths::is_file;
+use crate::settings::Settings;
 use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{Disk, Plan, Reads};
@@ -31,11 +32,17 @@ pub struct Commands {
 impl Commands {
     /// The commands for a run of this plan with this folder.
     pub fn of(plan: &Plan, folder: &Path) -> Commands {
-        Commands::with_flags(plan, &flags(plan), folder)
+        Commands::new(plan, !plan.faults().is_empty(), &flags(plan), folder)
     }
 
-    /// The same with these flags, which repeat the run except for its faults.
-    pub(crate) fn with_flags(plan: &Plan, flags: &str, folder: &Path) -> Commands {
+    /// The same for a run with these settings. `requested` is its plan before the system has added to it.
+    pub(crate) fn of_run(requested: &Plan, settings: &Settings, folder: &Path) -> Commands {
+        let flags = flags_with(requested, &settings.overrides, &settings.layout);
+        Commands::new(requested, settings.has_faults(), &flags, folder)
+    }
+
+    /// `flags` repeat the run except for its faults.
+    fn new(plan: &Plan, has_faults: bool, flags: &str, folder: &Path) -> Commands {
         let program = program();
         let path = quote(&folder.to_string_lossy());
         let schedule = quote(&folder.join("schedule.toml").to_string_lossy());
@@ -44,10 +51,9 @@ impl Commands {
         if !plan.argv.iter().any(|word| word == "--seed" || word.starts_with("--seed=")) {
             repeat.extend(["--seed".to_owned(), plan.seed.to_string()]);
         }
-        let faults = !plan.faults().is_empty();
         Commands {
             check: format!("{program} check {path}"),
-            same_faults: faults.then(|| format!("{program} run --schedule {schedule} {flags}")),
+            same_faults: has_faults.then(|| format!("{program} run --schedule {schedule} {flags}")),
             repeat: repeat.join(" "),
         }
     }

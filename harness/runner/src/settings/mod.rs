@@ -10,7 +10,7 @@ pub mod plan;
 
 use std::sync::Arc;
 
-use nemesis::Kinds;
+use nemesis::{Faults, Kinds};
 use workload::registry::Choice;
 
 use self::layout::Layout;
@@ -26,28 +26,30 @@ pub(crate) struct Settings {
     pub(crate) layout: Layout,
     /// With the ops of the system file, if that has any.
     pub(crate) workload: Choice,
+    pub(crate) faults: Faults,
 }
 
 impl Settings {
     pub(crate) fn new(plan: Plan, overrides: Overrides, mut layout: Layout) -> Settings {
         layout.timeouts = overrides.timeouts.or(layout.timeouts);
         let workload = overrides.workload_of(&plan).with_ops(Arc::clone(&layout.ops));
-        Settings { plan, overrides, layout, workload }
+        let faults = overrides.requested_faults(&plan);
+        layout.warnings.extend(faults.note_on_roles(&layout.roles));
+        Settings { plan, overrides, layout, workload, faults }
     }
 
     /// The requested faults: the built-in kinds, and the names of those that the system file defines.
     pub(crate) fn faults(&self) -> (Kinds, Vec<&str>) {
-        self.overrides.targets.split(&self.plan.faults())
+        (self.faults.kinds(), self.faults.own())
     }
 
     /// Whether any fault is requested.
     pub(crate) fn has_faults(&self) -> bool {
-        let (built_in, own) = self.faults();
-        !built_in.is_empty() || !own.is_empty()
+        !self.faults.is_empty()
     }
 
     /// All of them as `--nemesis` names them.
     pub(crate) fn fault_names(&self) -> String {
-        self.overrides.faults_of(&self.plan)
+        self.faults.to_string()
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use nemesis::Targets;
+use nemesis::{Faults, Targets};
 use system_file::Timeouts;
 use system_url::Password;
 use workload::registry::Choice;
@@ -25,7 +25,11 @@ pub struct Overrides {
     pub upgrade_to: Option<PathBuf>,
     /// Time limits.
     pub timeouts: Timeouts,
-    /// The roles that the faults of the plan are aimed at.
+    /// Any faults with their targets, in place of those that the plan names. Systems read the plan, so it must still have
+    /// the built-in kinds.
+    pub faults: Option<Faults>,
+    /// For programs of earlier releases: the targets of the faults that the plan names.
+    #[doc(hidden)]
     pub targets: Targets,
     /// Whether faults last as long as the plan says, even if no failover has happened yet.
     pub keeps_fault_durations: bool,
@@ -47,8 +51,13 @@ impl Overrides {
             .unwrap_or_else(|| Choice::of_plan_fields(plan.workload, plan.fencing, plan.requests_progress))
     }
 
-    /// The faults of a run with this plan, as `--nemesis` names them. Those of the system file have their own names.
+    /// The faults of a run with this plan.
+    pub fn requested_faults(&self, plan: &Plan) -> Faults {
+        self.faults.clone().unwrap_or_else(|| self.targets.faults_with(&plan.nemesis, plan.schedule.as_ref()))
+    }
+
+    /// The same as `--nemesis` names them.
     pub fn faults_of(&self, plan: &Plan) -> String {
-        self.targets.names(&plan.faults())
+        self.requested_faults(plan).to_string()
     }
 }

@@ -16,6 +16,7 @@ use crate::settings::plan::{NetworkKind, Plan};
 
 /// The part of a plan that is not possible with proxies.
 fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
+    let faults = overrides.requested_faults(plan);
     let mut conditions = plan.schedule.iter().flat_map(Schedule::link_conditions);
     if system.has_running_nodes() {
         None
@@ -23,10 +24,9 @@ fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Opt
         Some(system.name().to_owned())
     } else if plan.capture {
         Some("--capture".to_owned())
-    } else if plan.schedule.as_ref().is_some_and(Schedule::names_clients) {
-        Some("--schedule: a fault between clients and nodes".to_owned())
-    } else if overrides.targets.names_clients() {
-        Some("--nemesis: a fault between clients and nodes".to_owned())
+    } else if faults.names_clients() {
+        let flag = if faults.schedule().is_some() { "--schedule" } else { "--nemesis" };
+        Some(format!("{flag}: a fault between clients and nodes"))
     } else if let Some(hidden) = conditions.find(|conditions| conditions.is_fine_on_connections()) {
         Some(format!("--schedule: packets ({hidden})"))
     } else {

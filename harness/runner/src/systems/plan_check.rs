@@ -48,19 +48,18 @@ impl Plan {
     pub fn check_with(&self, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
         let system = find_with(&self.system, overrides)?;
         let turn = self.rhythm.on.saturating_add(self.rhythm.off);
-        let (built_in, _) = overrides.targets.split(&self.faults());
+        let faults = overrides.requested_faults(self);
+        let built_in = faults.kinds();
         let in_the_way = if self.nodes == 0 || self.nodes > MOST_NODES {
             format!("{} nodes: the cluster size must be between 1 and {MOST_NODES}", self.nodes)
         } else if self.concurrency() == 0 || self.concurrency() > MOST_CLIENTS {
             format!("{} clients: the concurrency must be between 1 and {MOST_CLIENTS}", self.concurrency())
-        } else if !self.nemesis.is_empty()
-            && self.time_limit.as_nanos() / turn.as_nanos().max(1) > MOST_FAULTS
-        {
+        } else if faults.are_drawn() && self.time_limit.as_nanos() / turn.as_nanos().max(1) > MOST_FAULTS {
             format!(
                 "a fault every {turn:?} for {:?}: a run is limited to {MOST_FAULTS} faults",
                 self.time_limit
             )
-        } else if self.schedule.as_ref().is_some_and(|schedule| schedule.random.is_some())
+        } else if faults.schedule().is_some_and(|schedule| schedule.random.is_some())
             && self.time_limit > LONGEST_CHANCE
         {
             format!(

@@ -23,10 +23,10 @@ use crate::settings::plan::Plan;
 
 /// The part of a run that needs the file system of the harness, if any.
 pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
-    let faults = plan.faults();
-    if let Some(kind) = faults.as_slice().iter().find(|kind| is_caused_by_mount(system, **kind)) {
+    let faults = overrides.requested_faults(plan);
+    if let Some(kind) = faults.kinds().as_slice().iter().find(|kind| is_caused_by_mount(system, **kind)) {
         Some(format!("fault `{kind}`"))
-    } else if overrides.targets.moments().any(|moment| moment.activity != Activity::Output) {
+    } else if faults.moments().any(|moment| moment.activity != Activity::Output) {
         Some("--schedule: the field `on`".to_owned())
     } else {
         overrides.mounts_disks.then(|| "--disk faulty".to_owned())

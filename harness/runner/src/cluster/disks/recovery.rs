@@ -64,7 +64,7 @@ impl Cluster {
     pub(in crate::cluster) fn refused_starts(&mut self, nodes: &Nodes) -> Vec<Refusal> {
         let ended = self.ended().into_iter().map(|(node, _)| node);
         let refused = ended.filter(|node| nodes.contains(node) && self.mounted.get(*node).is_some());
-        refused.map(|node| Refusal { node, words: self.last_words(node) }).collect()
+        refused.map(|node| Refusal { node, words: self.last_words(node).line }).collect()
     }
 
     /// The flipped bits that these nodes have read. A node that has refused to start gets its bit back.
@@ -106,7 +106,7 @@ impl Cluster {
             is_intact && self.failed_attempts(*node) >= Some(2)
         })?;
         let sentence = format!(
-            "{node} does not start after a power failure ({}); last line of its output: {}",
+            "{node} does not start after a power failure ({}); {}",
             describe(status),
             self.last_words(node)
         );

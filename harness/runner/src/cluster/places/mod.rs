@@ -73,7 +73,7 @@ pub(crate) trait Place: Send + Sync {
         node.to_string()
     }
 
-    /// Why this node does not serve, with the remedy if the place knows one.
+    /// Why this node does not start or serve, with the remedy if the place knows one.
     fn explain(&self, _node: NodeId, refusal: &str) -> String {
         refusal.to_owned()
     }

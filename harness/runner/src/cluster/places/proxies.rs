@@ -76,6 +76,10 @@ impl Place for Proxies {
         self.supervisor.spawn(launch)
     }
 
+    fn explain(&self, _: NodeId, refusal: &str) -> String {
+        Port::explain(refusal)
+    }
+
     fn announce(&self, node: NodeId, pid: u32) {
         self.own.owns(node, pid);
     }

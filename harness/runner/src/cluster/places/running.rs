@@ -55,7 +55,7 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
 
     // Put a proxy in front of each, if the run disturbs links.
     let disturbs_links =
-        plan.faults().as_slice().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
+        settings.faults.kinds().as_slice().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
     if let Some((host, _)) = running.values().find(|(host, _)| disturbs_links && host.socket.is_some()) {
         return Err(Error::Plan(format!("faults of links need TCP, and {host} is a Unix socket")));
     }
@@ -130,7 +130,7 @@ impl Place for Hosts {
     }
 
     fn explain(&self, node: NodeId, refusal: &str) -> String {
-        self.running.get(&node).map_or_else(|| refusal.to_owned(), |(_, remote)| remote.explain(refusal))
+        self.running.get(&node).map_or_else(|| Port::explain(refusal), |(_, remote)| remote.explain(refusal))
     }
 
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {

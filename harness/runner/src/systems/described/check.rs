@@ -95,8 +95,8 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Unfi
     let of_invariants =
         system.file.application.invariants.iter().filter_map(|invariant| invariant.rule.command());
     // A fault that cannot be healed must not begin.
-    let (_, requested) = system.overrides.targets.split(&plan.faults());
-    let faults = requested.into_iter().filter_map(|name| system.file.own_faults.get(name));
+    let requested = system.overrides.requested_faults(plan);
+    let faults = requested.own().into_iter().filter_map(|name| system.file.own_faults.get(name));
     let of_faults = faults.flat_map(|fault| fault.commands.with_keys());
     for (key, command) in of_roles.chain(of_file).chain(of_invariants).chain(of_faults) {
         path.find_program(command).map_err(|why| why.at(format!("`{key}`")))?;

@@ -111,12 +111,8 @@ impl Described {
             .retain(|kind| is_by_name(kind) && is_possible(kind) && !file.unsupported.contains_key(kind));
         faults_by_name.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
 
-        // Only the links from the clients to nodes that already run have proxies, so those faults must be chosen by name.
         let running = RunningRoles::of(&file);
-        if !running.is_empty() {
-            faults.retain(|kind| !running::LINK_FAULTS.contains(kind));
-            faults_by_name.extend(running::LINK_FAULTS);
-        }
+        running.restrict(&mut faults, &mut faults_by_name);
 
         let programs = Programs::default();
         let launchers = Launchers::default();
@@ -229,9 +225,8 @@ impl System for Described {
     fn obstacle(&self, fault: Kind) -> Option<String> {
         let no_disk = self.no_disk.as_ref().filter(|_| DISK_FAULTS.contains(&fault));
         let no_clock = self.no_clock.as_ref().filter(|_| fault == Kind::Clock);
-        let is_not_ours = self.has_running_nodes() && !self.allowed_faults().contains(&fault);
         let reason = self.file.unsupported.get(&fault).or(no_clock).or(no_disk).cloned();
-        reason.or_else(|| is_not_ours.then(|| running::NOT_OURS.to_owned()))
+        reason.or_else(|| self.running.obstacle().filter(|_| !self.allowed_faults().contains(&fault)))
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {

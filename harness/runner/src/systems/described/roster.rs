@@ -11,11 +11,11 @@ use history::meant_by;
 use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Nodes};
 use system_file::{CommandLine, DISK_FAULTS, Description, Files, Need, OptionSpec, RoleSpec, Runs, Timeouts};
-use system_url::{Account, Host};
+use system_url::Account;
 
 use super::error::Unfit;
 use super::installed::SearchPath;
-use super::running::LINK_FAULTS;
+use super::running;
 use crate::cluster::interface::system::System;
 use crate::paths::{is_file, is_program};
 use crate::registry::bundled;
@@ -48,7 +48,7 @@ pub(super) struct Roster {
     pub(super) agree_role: Option<String>,
     pub(super) timeouts: Timeouts,
     /// The name of an included system that needs the private network.
-    needs_private: Option<String>,
+    pub(super) needs_private: Option<String>,
 }
 
 /// A role with its nodes.
@@ -68,12 +68,6 @@ pub(super) struct Role {
 impl Role {
     pub(super) fn first(&self) -> NodeId {
         *self.nodes.first().expect("a role has a node")
-    }
-
-    /// The host of this node, if the file names one. Otherwise the place of the nodes gives it an address.
-    pub(super) fn host(&self, node: NodeId) -> Option<&Host> {
-        let index = self.nodes.range(..node).count();
-        Some(&self.spec.running()?.url.hosts[index])
     }
 
     pub(super) fn faults(&self) -> &[Kind] {
@@ -133,29 +127,10 @@ impl Roster {
         for name in overrides.role_nodes.keys().chain(overrides.role_programs.keys()) {
             roster.check_role(name)?;
         }
-        if roster.has_running_nodes() {
-            roster.without_links()?;
-        }
+        running::restrict_others(&mut roster)?;
         roster.number_nodes(nodes, overrides)?;
         roster.check_settings(settings)?;
         Ok(roster)
-    }
-
-    fn has_running_nodes(&self) -> bool {
-        self.roles.iter().any(|role| role.spec.running().is_some())
-    }
-
-    /// Beside nodes that already run, all others connect directly, so their links cannot have faults.
-    fn without_links(&mut self) -> Result<(), Unfit> {
-        if let Some(name) = &self.needs_private {
-            return Err(Unfit::PrivateBesideRunning { system: name.clone() });
-        }
-        for RoleSpec { faults, faults_by_name, .. } in self.roles.iter_mut().map(|role| &mut role.spec) {
-            for kinds in faults.iter_mut().chain([faults_by_name]) {
-                kinds.retain(|kind| !LINK_FAULTS.contains(kind));
-            }
-        }
-        Ok(())
     }
 
     /// The roles of a file, still without nodes.
@@ -240,9 +215,7 @@ impl Roster {
         let mut inner =
             Roster::of_file(file, &inner_settings, depth + 1).map_err(|why| why.at(file.name.clone()))?;
 
-        if inner.has_running_nodes() {
-            return Err(Unfit::IncludesRunning { system: file.name.clone() });
-        }
+        running::check_included(&inner, file)?;
         if file.network == Some(NetworkKind::Private) {
             self.needs_private = Some(file.name.clone());
         }

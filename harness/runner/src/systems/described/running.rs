@@ -1,15 +1,17 @@
 //! The roles of a file whose nodes already run: how clients reach them, and what a run cannot do to them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use connection::{Login, Remote};
-use nemesis::{Aim, Fault, Kind, Link, NodeId, Nodes};
-use system_file::Description;
+use nemesis::{Kind, Link, NodeId, Nodes};
+use system_file::{Description, RoleSpec};
+use system_url::Host;
 use workload::application::Ops;
 
-use super::roster::Roster;
+use super::error::Unfit;
+use super::roster::{Role, Roster};
 use crate::cluster::foreign_data::{ForeignData, new_prefix};
 use crate::cluster::interface::protocol::Protocol;
 use crate::error::Error;
@@ -18,10 +20,10 @@ use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
 /// The faults that the proxy for clients can cause.
-pub(super) const LINK_FAULTS: [Kind; 2] = [Kind::Partition, Kind::Packets];
+const LINK_FAULTS: [Kind; 2] = [Kind::Partition, Kind::Packets];
 
 /// Why there is no other built-in fault.
-pub(super) const NOT_OURS: &str =
+const NOT_OURS: &str =
     "the harness did not start these nodes; a table [fault.NAME] in a system file can run your own commands";
 
 /// These roles, by name. They are always those of the file itself: an included file cannot have any.
@@ -48,6 +50,19 @@ impl RunningRoles {
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Only the links from the clients to these nodes have proxies, so faults of links must be chosen by name.
+    pub(super) fn restrict(&self, faults: &mut Vec<Kind>, faults_by_name: &mut Vec<Kind>) {
+        if !self.is_empty() {
+            faults.retain(|kind| !LINK_FAULTS.contains(kind));
+            faults_by_name.extend(LINK_FAULTS);
+        }
+    }
+
+    /// Why a fault that no role allows is not possible, if these roles are the reason.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        (!self.is_empty()).then(|| NOT_OURS.to_owned())
     }
 
     /// The login at the nodes of this role, if it is one of them.
@@ -100,6 +115,38 @@ impl RunningRoles {
     }
 }
 
+impl Role {
+    /// The host of this node, if the file names one. Otherwise the place of the nodes gives it an address.
+    pub(super) fn host(&self, node: NodeId) -> Option<&Host> {
+        let index = self.nodes.range(..node).count();
+        Some(&self.spec.running()?.url.hosts[index])
+    }
+}
+
+/// Beside nodes that already run, all others connect directly, so their links cannot have faults.
+pub(super) fn restrict_others(roster: &mut Roster) -> Result<(), Unfit> {
+    if roster.roles.iter().all(|role| role.spec.running().is_none()) {
+        return Ok(());
+    }
+    if let Some(name) = &roster.needs_private {
+        return Err(Unfit::PrivateBesideRunning { system: name.clone() });
+    }
+    for RoleSpec { faults, faults_by_name, .. } in roster.roles.iter_mut().map(|role| &mut role.spec) {
+        for kinds in faults.iter_mut().chain([faults_by_name]) {
+            kinds.retain(|kind| !LINK_FAULTS.contains(kind));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses such roles in the roster of an included file.
+pub(super) fn check_included(roster: &Roster, file: &Description) -> Result<(), Unfit> {
+    if roster.roles.iter().any(|role| role.spec.running().is_some()) {
+        return Err(Unfit::IncludesRunning { system: file.name.clone() });
+    }
+    Ok(())
+}
+
 /// Where the unique arguments of a user's ops begin. Rows of an earlier run must not pass for writes of this one.
 ///
 /// It grows by 1,000 a second, which is more than a modest run uses. It wraps after 23 days, to fit a 32-bit column.
@@ -111,7 +158,9 @@ fn unique_offset(now: SystemTime) -> u64 {
 /// Refuses flags and faults that need control of such nodes.
 pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Result<(), Error> {
     let roles = || roster.roles.iter().filter(|role| role.spec.running().is_some());
-    let Some(first) = roles().next() else { return Ok(()) };
+    if roles().next().is_none() {
+        return Ok(());
+    }
     let nodes: Nodes = roles().flat_map(|role| role.nodes.iter().copied()).collect();
     let has_clients = roster.roles[roster.client_role].spec.running().is_some();
 
@@ -131,46 +180,27 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
 
     let is_proxied =
         |link: &Link| link.has_clients() && (nodes.contains(&link.from) || nodes.contains(&link.to));
-    let (kinds, _) = overrides.targets.split(&plan.faults());
-    for kind in kinds.as_slice() {
+    let faults = overrides.requested_faults(plan);
+    for kind in faults.kinds().as_slice() {
         if !LINK_FAULTS.contains(kind) {
-            if let Some(node) = named_nodes(*kind, plan, overrides).intersection(&nodes).next() {
+            if let Some(node) = faults.named_nodes(*kind).intersection(&nodes).next() {
                 return Err(Error::Plan(format!("fault `{kind}` is not supported on {node}: {NOT_OURS}")));
             }
-        } else if !links(*kind, plan, overrides).is_some_and(|links| links.iter().all(is_proxied)) {
-            let role = &first.spec.name;
+        } else if !faults.links(*kind).is_some_and(|links| links.iter().all(is_proxied)) {
+            // A cut between the clients and a role that they do not use would hit only the probes.
+            let role = &roster.roles[roster.client_role].spec.name;
+            let possible = if has_clients {
+                format!(
+                    "is possible only between the clients and nodes that already run, as in --nemesis \
+                     '{kind}:clients->{role}'"
+                )
+            } else {
+                "is not possible beside nodes that already run".to_owned()
+            };
             return Err(Error::Plan(format!(
-                "fault `{kind}` is possible only between the clients and nodes that already run, as in --nemesis \
-                 '{kind}:clients->{role}'; for links between nodes, a table [fault.NAME] can run your own commands"
+                "fault `{kind}` {possible}; for links between nodes, a table [fault.NAME] can run your own commands"
             )));
         }
     }
     Ok(())
-}
-
-/// All links that faults of this kind act on. None if some are chosen during the run.
-fn links(kind: Kind, plan: &Plan, overrides: &Overrides) -> Option<BTreeSet<Link>> {
-    let Some(schedule) = &plan.schedule else { return overrides.targets.links(kind) };
-    if schedule.random.as_ref().is_some_and(|random| random.kinds.as_slice().contains(&kind)) {
-        return None;
-    }
-    let mut all = BTreeSet::new();
-    for step in schedule.steps.iter().filter(|step| step.aim.kind() == kind) {
-        match &step.aim {
-            Aim::Exactly(Fault::Partition { grudge, .. }) => all.extend(grudge.links()),
-            Aim::Exactly(Fault::Packets { links, .. }) => all.extend(links),
-            _ => return None,
-        }
-    }
-    Some(all)
-}
-
-/// The nodes that a schedule lists for faults of this kind, or for their moments.
-fn named_nodes(kind: Kind, plan: &Plan, overrides: &Overrides) -> BTreeSet<NodeId> {
-    let steps = plan.schedule.iter().flat_map(|schedule| &schedule.steps);
-    let listed = steps.flat_map(|step| match &step.aim {
-        Aim::Exactly(fault) if fault.kind() == kind => fault.nodes(),
-        _ => Nodes::new(),
-    });
-    listed.chain(overrides.targets.moments().filter_map(|moment| moment.node)).collect()
 }
