@@ -123,14 +123,19 @@ impl<'a, O: Operation> Case<'a, O> {
                 && writers.all(|op| op.invoked < self.culprit.invoked)
         };
         let later = self.later_reads();
-        let is_kept = later.iter().any(|(_, shown)| is_missed_write(shown));
-        // One read at the end of a history may just be stale, unless the cluster had recovered by then.
-        let last = later.last().map_or(self.culprit, |(op, _)| op);
-        let has_recovered =
-            self.history.nemesis.iter().any(|op| op.f == "await-health" && op.index < last.invoked.index);
-        let stays_old =
-            later.iter().all(|(_, shown)| *shown == value) && (has_recovered || !later.is_empty());
-        Some(self.missed_write(missed, is_kept, stays_old && self.is_final(last)))
+        let (last, last_shown) = later.last().map_or((self.culprit, &value), |(op, shown)| (*op, shown));
+        // A deposed leader may still show a write that the other nodes have lost.
+        let counts = |op: &Op<O>| op.node == self.culprit.node || op.invoked == last.invoked;
+        let is_kept = later.iter().any(|(op, shown)| counts(op) && is_missed_write(shown));
+
+        // One node may just be stale at the end of a history, unless the cluster had recovered by then.
+        let mut earlier_lines = self.history.nemesis.iter().filter(|op| op.index < last.invoked.index);
+        let has_recovered = earlier_lines.any(|op| op.f == "await-health");
+        let is_second_opinion = |op: &Op<O>| op.node.is_none() || op.node != self.culprit.node;
+        let mut others = self.same_key.iter().copied().filter(|op| op.completed > Some(self.answered));
+        let is_confirmed = others.any(|op| is_second_opinion(op) && read(op).as_ref() == Some(&value));
+        let is_lost = *last_shown == value && (has_recovered || is_confirmed) && self.is_final(last);
+        Some(self.missed_write(missed, is_kept, is_lost))
     }
 
     /// A read of a set that lacks an element which was there before.
@@ -148,22 +153,22 @@ impl<'a, O: Operation> Case<'a, O> {
             |op: &&Op<O>| op.op.is_write() && self.precedes_culprit(op) && op.op.ask().value == element;
         let missed = self.same_key.iter().copied().find(is_its_add).unwrap_or(showing);
 
-        let later = self.later_reads();
-        let is_kept =
-            later.iter().any(|(_, shown)| shown.as_array().is_some_and(|all| all.contains(&element)));
-        let last = later.last().map_or(self.culprit, |(op, _)| op);
+        let last = self.later_reads().pop();
+        let has_element = |shown: &Value| shown.as_array().is_some_and(|all| all.contains(&element));
+        let is_kept = last.as_ref().is_some_and(|(_, shown)| has_element(shown));
+        let last = last.map_or(self.culprit, |(op, _)| op);
         Some(self.missed_write(missed, is_kept, !is_kept && self.is_final(last)))
     }
 
     /// The culprit lacks a write. `missed` is that write, or a read that has shown it.
-    fn missed_write(&self, missed: &Op<O>, is_write_kept: bool, is_lost: bool) -> Anomaly {
+    fn missed_write(&self, missed: &Op<O>, is_kept: bool, is_lost: bool) -> Anomaly {
         let node = self.culprit.node.map_or_else(String::new, |node| format!(" from {node}"));
         let how = if missed.op.is_write() { "acknowledged" } else { "read" };
         let (answered, known) = (self.answered, missed.completed.unwrap_or(missed.invoked));
         let (answered, known) = (self.clock.at(answered), self.clock.at(known));
-        let (name, fate) = match (is_write_kept, is_lost) {
-            (true, _) => ("stale read", "a later read shows that write, so it is not lost"),
-            (false, true) => ("lost write", "the final reads lack it"),
+        let (name, fate) = match (is_kept, is_lost) {
+            (_, true) => ("lost write", "the final reads lack it"),
+            (true, false) => ("stale read", "a later read shows the newer state again"),
             (false, false) => ("stale read", "the history does not show whether that write is lost"),
         };
         let detail = format!("a read{node} {answered} misses a write that had been {how} {known}; {fate}");
@@ -171,7 +176,7 @@ impl<'a, O: Operation> Case<'a, O> {
             name: name.to_owned(),
             detail: Some(detail),
             contradicted: Some(missed.invoked),
-            is_write_kept,
+            is_write_kept: is_kept && !is_lost,
         }
     }
 
@@ -194,9 +199,12 @@ impl<'a, O: Operation> Case<'a, O> {
         later.take(MAX_LATER_READS).chain(last).filter_map(|op| Some((op, read(op)?))).collect()
     }
 
-    /// Whether no write of the history began after this read.
+    /// Whether no write began after this read, and no fault was healed after it, as in a run that was ended early.
     fn is_final(&self, read: &Op<O>) -> bool {
-        !self.history.attempts.iter().any(|op| op.invoked > read.invoked && op.op.is_write())
+        let History { attempts, nemesis, .. } = self.history;
+        let is_healed_later =
+            nemesis.iter().any(|op| op.index > read.invoked.index && op.f.starts_with("heal-"));
+        !is_healed_later && !attempts.iter().any(|op| op.invoked > read.invoked && op.op.is_write())
     }
 }
 

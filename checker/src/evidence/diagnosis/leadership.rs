@@ -84,7 +84,11 @@ impl Leadership {
                 format!("{} had been the leader since {}{asked}", current.leader, clock.time(current.from))
             }
             (None, _, Some(last)) => {
-                format!("none was known at {now}; {} had led until {}", last.leader, clock.time(last.to))
+                format!(
+                    "none was known at {now}; {} had been known as the leader until {}",
+                    last.leader,
+                    clock.time(last.to)
+                )
             }
             (None, _, None) => format!("none was known at {now}"),
         };

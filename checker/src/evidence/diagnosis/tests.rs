@@ -49,6 +49,8 @@ fn anomaly_is_named_only_if_the_history_shows_it() {
         ("write 1, read 2, write 2", None, false),
         ("add 1, add 2, read [2], read [1,2]", Some("stale read"), true),
         ("add 1, add 2, read [2]", Some("lost write"), false),
+        ("add 1, add 2, read [2], read [1,2], read [2]", Some("lost write"), false),
+        ("write 1, write 2, read 1, read 2, read 1", Some("lost write"), false),
         ("add 1, read [], add 2", Some("stale read"), false),
         ("add 1, read [1,7]", None, false),
     ] {
@@ -60,6 +62,16 @@ fn anomaly_is_named_only_if_the_history_shows_it() {
         };
         assert_eq!((found.anomaly(), found.is_write_kept), (name, is_kept), "{ops}");
     }
+}
+
+#[test]
+fn write_is_not_lost_if_a_fault_lasts_beyond_the_last_read() {
+    let mut script = script("add 1, read []");
+    script.fault([5, 30], "partition");
+    assert_eq!(
+        diagnosis(&set::set(), &script.history(), &Leadership::default()).anomaly(),
+        Some("stale read")
+    );
 }
 
 #[test]
@@ -82,7 +94,7 @@ fn leader_is_described_as_it_was_observed() {
         (&[(0, 1), (5, 0), (7, 2)], "n1 had been deposed: it led until 5.000 s, and n2 since 7.000 s"),
         (
             &[(0, 2), (5, 0), (22, 1)],
-            "none was known at 21.000 s; n2 had led until 5.000 s; n1 was seen to lead at 22.000 s",
+            "none was known at 21.000 s; n2 had been known as the leader until 5.000 s; n1 was seen to lead at 22.000 s",
         ),
     ] {
         let seen =
