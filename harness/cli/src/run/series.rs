@@ -9,8 +9,7 @@ use engine::{Finding, Kind, Outcome, Rule, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::render::{self, Lines};
 use frontend::series::{Definition, Engine, Part, Series, Summary};
-use nemesis::Schedule;
-use runner::{Plan, Report};
+use runner::{Plan, Report, Results};
 use serde_json::json;
 
 use super::{Finished, Runs, Settings, case_of_error, describe, left_by};
@@ -91,7 +90,7 @@ impl Engine for Processes<'_> {
         let ops = report.figures.ops;
         let mut outcome = Outcome::default();
         outcome.seed = seed;
-        outcome.finding = finding(report);
+        outcome.finding = finding(results);
         outcome.ops = ops.ok + ops.fail + ops.info;
         outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
         outcome.requested_faults = self.requested_faults();
@@ -105,16 +104,18 @@ impl Engine for Processes<'_> {
 
 impl Processes<'_> {
     fn requested_faults(&self) -> BTreeSet<String> {
-        let (built_in, own) = self.runs.settings.overrides.targets.split(&self.plan.faults());
-        let built_in = built_in.as_slice().iter().map(ToString::to_string);
-        built_in.chain(own.into_iter().map(str::to_owned)).collect()
+        let faults = self.runs.settings.overrides.requested_faults(self.plan);
+        let kinds = faults.kinds();
+        let built_in = kinds.as_slice().iter().map(ToString::to_string);
+        built_in.chain(faults.own().into_iter().map(str::to_owned)).collect()
     }
 }
 
-fn finding(report: &Report) -> Option<Finding> {
+fn finding(results: &Results) -> Option<Finding> {
+    let report = &results.report;
     let (kind, signature) = match report.typed_verdict() {
         Verdict::Valid => return None,
-        Verdict::Invalid => classify_failure(report),
+        Verdict::Invalid => classify_failure(results),
         Verdict::Unknown => classify_doubt(report),
     };
     let mut finding = Finding::new(kind, signature, report.reason.clone().unwrap_or_default());
@@ -122,15 +123,20 @@ fn finding(report: &Report) -> Option<Finding> {
     Some(finding)
 }
 
-fn classify_failure(report: &Report) -> (Kind, String) {
+fn classify_failure(results: &Results) -> (Kind, String) {
+    let report = &results.report;
     if !report.violations.is_empty() {
         return (Kind::History, "invalid response".to_owned());
     }
     for check in &report.checks {
-        if let checker::Verdict::Invalid { witness } = &check.verdict {
-            let name = transactions::anomaly_name(witness).unwrap_or(check.name);
+        if Verdict::from(&check.verdict) == Verdict::Invalid {
+            let anomaly = results.diagnosis.as_ref().and_then(checker::Diagnosis::anomaly);
+            let name = anomaly.unwrap_or(check.name);
             return (Kind::History, format!("history: {name}"));
         }
+    }
+    if let Some(logged) = results.logs.findings().first() {
+        return (Kind::Invariant, format!("log: {}", logged.pattern().unwrap_or_default()));
     }
     (Kind::Invariant, "nodes differ".to_owned())
 }
@@ -189,8 +195,7 @@ fn definition(plan: &Plan, settings: &Settings, seeds: Range<u64>) -> Definition
         .flatten()
         .chain(role_programs.values().map(PathBuf::as_path))
         .map(|path| fs::read(path).unwrap_or_else(|_| path.as_os_str().as_encoded_bytes().into()));
-    let contents = contents.chain(plan.schedule.as_ref().map(Schedule::to_toml).map(String::into_bytes));
-    let contents = contents.chain([overrides.targets.to_string().into_bytes()]);
+    let contents = contents.chain([overrides.requested_faults(plan).fingerprint().into_bytes()]);
     let files = contents.fold(0, |sum, content| crc32c::crc32c_append(sum, &content));
 
     // Real runs are few, and each is reported by itself. So none may prove nothing.
