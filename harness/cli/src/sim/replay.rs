@@ -76,7 +76,7 @@ pub(super) fn replay(
         let text = describe(&file, &result, unproven.is_some());
         let mut tried = render::Lines::default();
         tried.add_coverage(&coverage, verdict);
-        render::text(&format!("{text}repeat: {repeat}\n{reason}{tried}verdict: {verdict}\n"))?;
+        render::text(&format!("{text}repeat: {repeat}\n{tried}{reason}verdict: {verdict}\n"))?;
     }
     Ok(verdict.into())
 }

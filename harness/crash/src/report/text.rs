@@ -1,4 +1,4 @@
-//! The text for a terminal. Its last lines are the reason, the coverage and the verdict.
+//! The text for a terminal. Its last lines are the coverage, the reason and the verdict.
 
 use frontend::flags::quote;
 use frontend::render::Lines;
@@ -39,10 +39,10 @@ impl Report {
         for note in &self.notes {
             out.add(note);
         }
+        out.add_coverage(&self.coverage, self.verdict);
         if let Some(reason) = &self.reason {
             out.add(format_args!("reason: {reason}"));
         }
-        out.add_coverage(&self.coverage, self.verdict);
         out.add(format_args!("verdict: {}", self.verdict));
         out.to_string()
     }
