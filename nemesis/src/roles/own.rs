@@ -108,7 +108,7 @@ mod tests {
             loop {
                 match nemesis.next(now, &SEEN) {
                     Action::Inject(fault) => {
-                        own.extend(nemesis.own_fault().map(|name| format!("{name}: {fault}")))
+                        own.extend(nemesis.own_fault().map(|name| format!("{name}: {fault}")));
                     }
                     Action::Wait(until) => now = until,
                     Action::Done => return (own, nemesis.replay()),

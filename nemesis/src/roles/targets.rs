@@ -78,7 +78,7 @@ impl Target {
         let mut isolated = None;
         match (&mut step.aim.0, who) {
             (Aimed::BuiltIn(Aim::Partition { shape, .. }), Some(Who::Leader)) => {
-                *shape = Shape::IsolateLeader
+                *shape = Shape::IsolateLeader;
             }
             (Aimed::BuiltIn(Aim::Partition { shape, .. }), Some(who)) => {
                 *shape = Shape::One;

@@ -356,14 +356,11 @@ impl Reader<'_> {
     /// A single kind: `all` and `none` are valid only in lists.
     fn kind(&self, field: &Spanned<String>) -> Result<Kind, BadSchedule> {
         let name = field.get_ref();
-        let problem = match name.parse() {
-            Ok(kind) => return Ok(kind),
-            Err(_) => {
-                let known = Kind::ALL.map(Kind::name).into_iter().chain(self.roles.own_faults());
-                format!("unknown fault `{name}`; {}known: {}", guess(name), itertools::join(known, ", "))
-            }
-        };
-        Err(self.error(&field.span(), problem))
+        name.parse().map_err(|_| {
+            let known = Kind::ALL.map(Kind::name).into_iter().chain(self.roles.own_faults());
+            let known = itertools::join(known, ", ");
+            self.error(&field.span(), format!("unknown fault `{name}`; {}known: {known}", guess(name)))
+        })
     }
 
     fn aim(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Aim, BadSchedule> {

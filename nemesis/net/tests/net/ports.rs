@@ -25,6 +25,12 @@ fn reserved_port_refuses_while_no_node_listens() {
 }
 
 #[test]
+fn failed_bind_gets_the_remedy() {
+    assert!(Port::explain("OSError: [Errno 98] Address already in use").contains("SO_REUSEADDR"));
+    assert_eq!(Port::explain("no such file"), "no such file");
+}
+
+#[test]
 fn reserved_port_is_given_to_no_other_socket() {
     let ours: Vec<Port> = (0..50).map(|_| Port::reserve().unwrap()).collect();
     let numbers: BTreeSet<SocketAddr> = ours.iter().map(Port::address).collect();
