@@ -14,8 +14,8 @@ use crate::execution::findings::Check;
 use crate::execution::outcome::{Ending, Outcome};
 use crate::execution::play::{Played, untested, without_effect};
 use crate::execution::recorder::Tally;
-use crate::folder::Folder;
-use crate::logs::Growth;
+use crate::folder::{Folder, KeptData};
+use crate::logs::{Growth, LogReport};
 use crate::report::again::Commands;
 use crate::report::details::{page_details, write_logs};
 use crate::report::verdict::combined_verdict;
@@ -81,9 +81,7 @@ pub(crate) fn conclude(
     }
     report.notes.extend(note_on_leader(&report, layout, &played));
     doubts.extend(never_acknowledged(&tally));
-    let may_hide_findings =
-        |node: &NodeId| layout.output_patterns.get(node).is_some_and(OutputPatterns::has_findings);
-    doubts.extend(logs.unsearched().filter(|(node, _)| may_hide_findings(node)).map(|(_, doubt)| doubt));
+    doubts.extend(unsearched_for_findings(&logs, layout));
     if plan.strict {
         doubts.extend(report.untested.iter().map(|fault| format!("requested but not tested: {fault}")));
     }
@@ -109,12 +107,10 @@ pub(crate) fn conclude(
     if let Some(logged) = logs.findings().first().filter(|_| verdict != Invalid) {
         (verdict, reason) = (Invalid, Some(logged.to_string()));
     }
-    let has_limit = |check: &Check| matches!(check.verdict, Verdict::Unknown { .. });
     let has_other_cause = !doubts.is_empty() || is_excused || disk_failure.is_some();
-    let checker_gave_up = verdict == Unknown && !has_other_cause && checked.checks.iter().any(has_limit);
+    let checker_gave_up = verdict == Unknown && !has_other_cause && is_undecided(&checked.checks);
     if let Some(why) = disk_failure {
-        verdict = Unknown;
-        reason = Some(why);
+        (verdict, reason) = (Unknown, Some(why));
     }
     report.verdict = verdict.word();
     report.reason = reason;
@@ -130,10 +126,7 @@ pub(crate) fn conclude(
     }
 
     // Add the figures and the faults.
-    if !plan.keep.keeps(report.is_valid()) {
-        folder.drop_data()?;
-    }
-    report.data = folder.data();
+    report.data = keep_data(folder, plan.keep.keeps(report.is_valid()))?;
     report.figures = Figures::new(tally, report.leaders.len() as u64, lasted);
     report.figures.check_seconds = checked.took.as_secs_f64();
     report.skipped = played.skipped_lines();
@@ -190,6 +183,24 @@ fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadershi
         (time.since(Time::default()), leader.map(|node| history::NodeId(node.0)))
     };
     leadership.iter().map(convert).collect()
+}
+
+/// A doubt for each node that may have printed a finding in output that was too long to be searched.
+fn unsearched_for_findings(logs: &LogReport, layout: &Layout) -> Vec<String> {
+    let has_findings = |node| layout.output_patterns.get(&node).is_some_and(OutputPatterns::has_findings);
+    logs.unsearched().filter(|(node, _)| has_findings(*node)).map(|(_, doubt)| doubt).collect()
+}
+
+fn is_undecided(checks: &[Check]) -> bool {
+    checks.iter().any(|check| matches!(check.verdict, Verdict::Unknown { .. }))
+}
+
+/// Deletes the data of the nodes unless it is to be kept, and returns what is left.
+fn keep_data(folder: &Folder, is_kept: bool) -> Result<Option<KeptData>, Error> {
+    if !is_kept {
+        folder.drop_data()?;
+    }
+    Ok(folder.data())
 }
 
 /// Says so if faults at the leader have not tested a failover.

@@ -135,7 +135,7 @@ fn findings_about_nodes_make_a_run_invalid() {
 #[test]
 fn logged_line_decides_only_if_it_is_a_finding() {
     let log = |run: &mut Facts, patterns| {
-        (run.printed, run.patterns) = ("ready\nFATAL: page 7 is torn\n", patterns)
+        (run.printed, run.patterns) = ("ready\nFATAL: page 7 is torn\n", patterns);
     };
     let finding = Some("output.findings = ['torn']");
     assert_verdict("valid", "", |run| log(run, None));
