@@ -4,6 +4,8 @@
 //! They are read here, which is faster. All others, and those with a mistake, are left to `serde_json`, which also says
 //! what is wrong.
 
+use std::borrow::Cow;
+
 use serde_json::Value;
 
 use crate::details::{self, Extras};
@@ -57,7 +59,7 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
         time: 0,
         process: process?,
         kind,
-        f: if has_steps { "txn".into() } else { f.to_owned().into() },
+        f: name_of_op(f),
         key,
         value: value.unwrap_or(Value::Null),
         result,
@@ -70,6 +72,12 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
         is_ambiguous: false,
     };
     Some(JsonLine { index, rest })
+}
+
+/// The usual names need no allocation, which is costly if one thread parses a line and another drops it.
+fn name_of_op(name: &str) -> Cow<'static, str> {
+    const USUAL: [&str; 8] = ["txn", "read", "write", "cas", "add", "enqueue", "dequeue", "ack"];
+    USUAL.into_iter().find(|usual| *usual == name).map_or_else(|| name.to_owned().into(), Cow::Borrowed)
 }
 
 /// The names of the fields as numbers, which are compared faster.

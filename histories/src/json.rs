@@ -25,7 +25,7 @@ pub(crate) struct RawLine {
     pub(crate) process: Actor,
     #[serde(rename = "type")]
     pub(crate) kind: Type,
-    /// Borrowed for transactions, which saves an allocation for each of millions of lines.
+    /// Borrowed for the usual names, which saves an allocation for each of millions of lines.
     pub(crate) f: Cow<'static, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key: Option<Key>,

@@ -327,14 +327,17 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     }
 
     fn read_line(&mut self) -> Result<Option<Line<O, O::Ret>>, Flaw> {
-        let raw = self.records.next(self.rules.next())?;
-        raw.map(|raw| self.interpret(raw)).transpose()
+        // A line is large, so it stays in its place.
+        match &mut self.records.next(self.rules.next())? {
+            Some(raw) => self.interpret(raw).map(Some),
+            None => Ok(None),
+        }
     }
 
-    fn interpret(&mut self, mut raw: RawLine) -> Result<Line<O, O::Ret>, Flaw> {
+    fn interpret(&mut self, raw: &mut RawLine) -> Result<Line<O, O::Ret>, Flaw> {
         self.rules.check_index(raw.index, self.records.may_skip_indexes())?;
-        let has_exact_time = self.has_exact_time(&raw);
-        let given = self.time_of(&mut raw).map_err(Flaw::Malformed)?;
+        let has_exact_time = self.has_exact_time(raw);
+        let given = self.time_of(raw).map_err(Flaw::Malformed)?;
         raw.time = match given {
             Some(time) if self.any_order => time,
             None if self.any_order => {
@@ -357,9 +360,9 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         }
         let (index, time) = (raw.index, raw.time);
         let line = match raw.process {
-            Actor::Nemesis => nemesis(raw),
+            Actor::Nemesis => nemesis(raw.clone()),
             Actor::Client(process) => {
-                self.prepare(&mut raw)?;
+                self.prepare(raw)?;
                 Line::Client(if raw.kind == Type::Invoke {
                     self.begin(process, raw, given)?
                 } else {
@@ -456,13 +459,14 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     fn begin(
         &mut self,
         process: Process,
-        mut raw: RawLine,
+        raw: &mut RawLine,
         at: Option<u64>,
     ) -> Result<Observation<O, O::Ret>, Flaw> {
         self.rules.check_invoke(process)?;
-        let (mut op, mut invocation) = Invocation::<O>::read(&mut raw, &mut self.keys)?;
-        let RawLine { index, time, f, key, node, extras, .. } = raw;
-        let modifiers = extras.modifiers;
+        let (mut op, mut invocation) = Invocation::<O>::read(raw, &mut self.keys)?;
+        let RawLine { index, time, node, .. } = *raw;
+        let f = std::mem::take(&mut raw.f);
+        let modifiers = std::mem::take(&mut raw.extras.modifiers);
         for modifier in &modifiers {
             if let Some(modified) = invocation.modify(modifier) {
                 op = modified;
@@ -470,7 +474,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
                 self.unread_modifiers.entry(modifier.clone()).or_insert(index);
             }
         }
-        let key = key.map(|key| self.keys.named(key.as_str()));
+        let key = raw.key.as_ref().map(|key| self.keys.named(key.as_str()));
         // Only the reader of a copy knows which ops need a key.
         if !op.is_about_all_keys() && self.extras.is_none() {
             let first = if key.is_some() { &mut self.keyed } else { &mut self.keyless };
@@ -504,12 +508,12 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     fn end(
         &mut self,
         process: Process,
-        mut raw: RawLine,
+        raw: &mut RawLine,
         at: Option<u64>,
     ) -> Result<Observation<O, O::Ret>, Flaw> {
-        self.add_late_modifiers(process, &mut raw)?;
+        self.add_late_modifiers(process, raw)?;
         let open = self.rules.check_end(process)?;
-        open.check_matches(&raw)?;
+        open.check_matches(raw)?;
         let Begun { invocation, node, key, began, .. } = &open.data;
         let node = node.or(raw.node);
         let key = key.clone();
@@ -518,7 +522,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
                 return Err(Breach::OutOfOrder { other }.into());
             }
             if let Some((op, answered)) =
-                invocation.impossible_answer(&raw).filter(|_| self.takes_impossible_answers)
+                invocation.impossible_answer(raw).filter(|_| self.takes_impossible_answers)
             {
                 let invoked = Moment { index: open.index, time: raw.time };
                 let completed = Some(Moment { index: raw.index, time: raw.time });
@@ -527,11 +531,11 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
                 self.impossible_answer.get_or_insert(attempt);
                 Kind::Fail("its answer is impossible".to_owned())
             } else {
-                Kind::Ok(invocation.read_answer(&mut raw)?)
+                Kind::Ok(invocation.read_answer(raw)?)
             }
         } else {
-            invocation.check_unanswered(&mut raw)?;
-            let why = raw.error.unwrap_or_else(|| "no reason given".to_owned());
+            invocation.check_unanswered(raw)?;
+            let why = raw.error.take().unwrap_or_else(|| "no reason given".to_owned());
             if raw.kind == Type::Fail { Kind::Fail(why) } else { Kind::Info(why) }
         };
         self.rules.ended(raw.index, process, matches!(kind, Kind::Info(_)));

@@ -57,8 +57,8 @@ impl<R: BufRead> Reader<R, Txn> {
             }
         };
         self.prepare(&mut raw)?;
-        pairing.push(Line::Client(self.begin(process, raw.clone(), None)?));
-        pairing.push(Line::Client(self.end(process, raw, None)?));
+        pairing.push(Line::Client(self.begin(process, &mut raw.clone(), None)?));
+        pairing.push(Line::Client(self.end(process, &mut raw, None)?));
         self.rules.added(index, index);
         Ok(())
     }
