@@ -9,7 +9,7 @@
 //!   at most one open op.
 //! * After an op with an unknown outcome (`info`), its process is *retired*. The op may still take effect, and
 //!   a later op of the same process would have to be ordered after it. The next process in the slot has the old
-//!   number plus the number of slots.
+//!   number plus the number of slots, or a multiple of that.
 //! * Process p talks to node p mod n, of the n nodes that clients talk to.
 //! * After `fail` or `info`, a client slot *backs off* before its next op, longer each time in a row. Otherwise
 //!   a dead node, which refuses thousands of ops a second, would fill the history. The process that replaces a
@@ -120,8 +120,13 @@ impl Slots {
         assert!(slot.busy, "{process:?} has no open op that could end");
         slot.busy = false;
         slot.failures = if answered { 0 } else { slot.failures + 1 };
-        let backoff_from = if is_persistent { slot.began } else { time };
-        slot.backoff_until = backoff_from.saturating_add(backoff(slot.failures));
+        slot.backoff_until = if is_persistent {
+            // The shortest backoff remains, so that another client gets an op that must be repeated.
+            let shortest = time.saturating_add(backoff(slot.failures.min(1)));
+            shortest.max(slot.began.saturating_add(backoff(slot.failures)))
+        } else {
+            time.saturating_add(backoff(slot.failures))
+        };
         slot.reads = is_persistent && unknown && !slot.reads;
         if unknown {
             slot.process = Process(process.0 + stride);

@@ -15,7 +15,7 @@ mod returns;
 mod tests;
 mod timeouts;
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use checker::Checker;
@@ -95,7 +95,7 @@ impl Workload for Queue {
     }
 
     fn redeliveries(&self, history: &History<Op, Ret>) -> Option<u64> {
-        let mut delivered = HashSet::new();
+        let mut delivered = BTreeSet::new();
         let mut again = 0;
         for attempt in &history.attempts {
             let Some(Ret::Delivered { batch, .. }) = attempt.ret() else { continue };

@@ -108,7 +108,7 @@ fn verdict(queue: Queue, history: &History<Op, Ret>) -> String {
 
 #[test]
 fn correct_broker_raises_no_alarm() {
-    let mut counted = std::collections::BTreeSet::new();
+    let mut counted = BTreeSet::new();
     for seed in 0..crate::seeds(10_000) {
         let history = history(None, seed, 30);
         assert_eq!(verdict(STRICT, &history), "valid", "seed {seed}");

@@ -229,9 +229,9 @@ fn persistent_clients_keep_reading_at_a_node_that_times_out() {
     let generator = Registers::register().generator(1);
     let mut clients = ClientSlots::new(4, nodes(3), generator).persistent();
     let mut asked: Vec<Vec<(NodeId, bool)>> = vec![Vec::new(); 4];
-    for second in 0..20 {
-        // Every op takes a second, which is longer than any backoff.
-        let time = second * 1000 * MILLISECOND;
+    for round in 0..20 {
+        // Every op takes a second, and only the shortest backoff follows.
+        let time = round * 1050 * MILLISECOND;
         let mut open = Vec::new();
         while let Turn::Ask { process, node, key, op } = clients.next(time) {
             asked[clients.place(process)].push((node, op.is_read()));
