@@ -65,6 +65,13 @@ impl Anomaly {
     }
 }
 
+/// When a register got a value.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Written {
+    Initially,
+    By(Moment),
+}
+
 /// A contradiction on one register or set.
 struct Case<'a, O: Operation> {
     history: &'a History<O, O::Ret>,
@@ -96,19 +103,10 @@ impl<'a, O: Operation> Case<'a, O> {
     fn old_value(&self, is_shortest: bool) -> Option<Anomaly> {
         let value = read(self.culprit)?;
 
-        // Find the moment by which every write of that value had taken effect.
-        let written_by = match self.writers_of(&value)[..] {
-            [] if value.is_null() => None,
-            [] => return None,
-            [only] => {
-                let readers = self.same_key.iter().filter(|op| read(op).as_ref() == Some(&value));
-                Some(readers.filter_map(|op| op.completed).chain(succeeded(only)).min()?)
-            }
-            ref all => all.iter().map(|op| succeeded(op)).collect::<Option<Vec<_>>>()?.into_iter().max(),
-        };
+        let written_by = self.written_by(&value)?;
 
         // An op from after that moment, and from before the read, must show another value.
-        let is_between = |op: &&Op<O>| Some(op.invoked) > written_by && self.precedes_culprit(op);
+        let is_between = |op: &&Op<O>| Written::By(op.invoked) > written_by && self.precedes_culprit(op);
         let between = self.same_key.iter().copied().filter(is_between);
         let shows = |op: &Op<O>| assigned(op).or_else(|| read(op).filter(|_| is_shortest));
         let newer: Vec<(&Op<O>, Value)> = between
@@ -128,14 +126,24 @@ impl<'a, O: Operation> Case<'a, O> {
         let counts = |op: &Op<O>| op.node == self.culprit.node || op.invoked == last.invoked;
         let is_kept = later.iter().any(|(op, shown)| counts(op) && is_missed_write(shown));
 
-        // One node may just be stale at the end of a history, unless the cluster had recovered by then.
-        let mut earlier_lines = self.history.nemesis.iter().filter(|op| op.index < last.invoked.index);
-        let has_recovered = earlier_lines.any(|op| op.f == "await-health");
-        let is_second_opinion = |op: &Op<O>| op.node.is_none() || op.node != self.culprit.node;
-        let mut others = self.same_key.iter().copied().filter(|op| op.completed > Some(self.answered));
-        let is_confirmed = others.any(|op| is_second_opinion(op) && read(op).as_ref() == Some(&value));
-        let is_lost = *last_shown == value && (has_recovered || is_confirmed) && self.is_final(last);
+        let is_lost = *last_shown == value && self.is_lost(last, |shown| *shown == value);
         Some(self.missed_write(missed, is_kept, is_lost))
+    }
+
+    /// By when every write of this value had taken effect. None if that is not known.
+    fn written_by(&self, value: &Value) -> Option<Written> {
+        match self.writers_of(value)[..] {
+            [] => value.is_null().then_some(Written::Initially),
+            [only] => {
+                let readers = self.same_key.iter().filter(|op| read(op).as_ref() == Some(value));
+                let proofs = readers.filter_map(|op| op.completed).chain(succeeded(only));
+                proofs.min().map(Written::By)
+            }
+            ref all => {
+                let ends: Option<Vec<Moment>> = all.iter().map(|op| succeeded(op)).collect();
+                ends?.into_iter().max().map(Written::By)
+            }
+        }
     }
 
     /// A read of a set that lacks an element which was there before.
@@ -157,7 +165,22 @@ impl<'a, O: Operation> Case<'a, O> {
         let has_element = |shown: &Value| shown.as_array().is_some_and(|all| all.contains(&element));
         let is_kept = last.as_ref().is_some_and(|(_, shown)| has_element(shown));
         let last = last.map_or(self.culprit, |(op, _)| op);
-        Some(self.missed_write(missed, is_kept, !is_kept && self.is_final(last)))
+        // A history without nodes has no other opinion than its final read.
+        let is_only_opinion = last.node.is_none() && self.is_final(last);
+        let is_lost = !is_kept && (is_only_opinion || self.is_lost(last, |shown| !has_element(shown)));
+        Some(self.missed_write(missed, is_kept, is_lost))
+    }
+
+    /// Whether a write is gone for good, if the `last` read lacks it. One node may just be stale at the end of a history, so
+    /// the cluster must have recovered by then, or another node must lack the write, too.
+    fn is_lost(&self, last: &Op<O>, lacks_write: impl Fn(&Value) -> bool) -> bool {
+        let mut earlier_lines = self.history.nemesis.iter().filter(|op| op.index < last.invoked.index);
+        let has_recovered = earlier_lines.any(|op| op.f == "await-health");
+
+        let later = self.same_key.iter().copied().filter(|op| op.completed > Some(self.answered));
+        let mut at_other_nodes = later.filter(|op| op.node.is_none() || op.node != self.culprit.node);
+        let is_confirmation = |op: &Op<O>| read(op).is_some_and(|shown| lacks_write(&shown));
+        self.is_final(last) && (has_recovered || at_other_nodes.any(is_confirmation))
     }
 
     /// The culprit lacks a write. `missed` is that write, or a read that has shown it.

@@ -75,6 +75,17 @@ fn write_is_not_lost_if_a_fault_lasts_beyond_the_last_read() {
 }
 
 #[test]
+fn one_stale_replica_of_a_set_has_lost_nothing() {
+    let anomaly = |last_node| {
+        let mut history = script("add 1, read [], read []").history::<set::Op>();
+        history.attempts[1].node = Some(NodeId(2));
+        history.attempts[2].node = Some(NodeId(last_node));
+        diagnosis(&set::set(), &history, &Leadership::default()).anomaly.unwrap()
+    };
+    assert_eq!([anomaly(2), anomaly(3)], ["stale read", "lost write"]);
+}
+
+#[test]
 fn every_fault_after_the_missed_write_is_named() {
     let mut script = script("write 1, write 2, read 1");
     script.fault([2, 4], "clock").fault([12, 14], "kill").fault([18, 25], "pause").fault([30, 31], "wipe");
