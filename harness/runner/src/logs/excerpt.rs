@@ -76,18 +76,21 @@ pub(super) fn choose(path: &Path, window: &RangeInclusive<f64>, moments: &[f64])
     for_each_line(path, window, |line, seconds, node, kind| {
         let node = node.filter(|_| kind != LogKind::Mark);
         let column = columns.entry(node.map(str::to_owned)).or_default();
-        column.burst =
-            (seconds, if column.burst.0.total_cmp(&seconds).is_eq() { column.burst.1 + 1 } else { 0 });
+        let is_same_time = column.burst.0.total_cmp(&seconds).is_eq();
+        let place_in_burst = if is_same_time { column.burst.1 + 1 } else { 0 };
+        column.burst = (seconds, place_in_burst);
+
         let to_moment = distance(moments, seconds);
         let distance = match kind {
             LogKind::Mark => to_moment,
-            LogKind::Reported if column.burst.1 == 0 => 0.0,
-            _ => distance(&anchors, seconds).min(to_moment / 2.0) + BURST_PENALTY * f64::from(column.burst.1),
+            LogKind::Reported if place_in_burst == 0 => 0.0,
+            _ => distance(&anchors, seconds).min(to_moment / 2.0) + BURST_PENALTY * f64::from(place_in_burst),
         };
         let distance_us =
             Duration::from_secs_f64(distance.min(1e9)).as_micros().try_into().unwrap_or(u64::MAX);
         column.kept.push(Candidate { distance_us, number, place: column.count, line: line.to_owned() });
-        if column.kept.len() > if node.is_some() { share } else { MAX_MARKS } {
+        let limit = if node.is_some() { share } else { MAX_MARKS };
+        if column.kept.len() > limit {
             column.kept.pop();
         }
         column.count += 1;

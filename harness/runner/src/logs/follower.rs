@@ -21,11 +21,13 @@ pub(crate) struct Growth {
     pub(super) created: Option<Instant>,
     /// Its lengths, ascending, and when each was first seen.
     pub(super) samples: Vec<(Instant, u64)>,
+    /// How many bytes the node has removed from it.
+    pub(super) removed: u64,
 }
 
 impl Growth {
     pub(crate) fn new(node: NodeId, path: PathBuf) -> Growth {
-        Growth { node, path, created: None, samples: Vec::new() }
+        Growth { node, path, created: None, samples: Vec::new(), removed: 0 }
     }
 
     /// Whether the harness has started the node.
@@ -43,6 +45,7 @@ impl Growth {
         self.created.get_or_insert(seen);
         // A shell's `> /dev/stderr` empties the file.
         if length < self.length() {
+            self.removed += self.length();
             self.samples.clear();
         }
         if length == self.length() {

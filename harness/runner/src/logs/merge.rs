@@ -96,14 +96,18 @@ impl Merge<'_> {
             Some(Source { node: growth.node, reader, position: 0 })
         };
         let mut sources: Vec<Option<Source>> = self.files.iter().map(open).collect();
+        for growth in self.files {
+            sink.report.add_unsearched(growth.node, growth.removed);
+        }
         let mut marks = self.take_marks().into_iter().peekable();
         for chunk in &chunks {
             while let Some(Mark { seconds, node, text }) = marks.next_if(|mark| mark.seconds <= chunk.seconds)
             {
                 sink.write(seconds, node, LogKind::Mark, &text)?;
             }
-            if let Some(source) = &mut sources[chunk.file] {
-                self.copy(chunk, source, &mut sink)?;
+            match &mut sources[chunk.file] {
+                Some(source) => self.copy(chunk, source, &mut sink)?,
+                None => sink.report.add_unsearched(self.files[chunk.file].node, chunk.length),
             }
         }
         for Mark { seconds, node, text } in marks {
@@ -157,7 +161,9 @@ impl Merge<'_> {
         while source.position < chunk.end && source.position - start < sink.searched_per_chunk {
             let length = read_line(&mut source.reader, &mut bytes)?;
             if length == 0 {
-                return Ok(()); // the file has been emptied
+                // The file has been emptied.
+                sink.report.add_unsearched(node, chunk.length.min(chunk.end - source.position));
+                return Ok(());
             }
             source.position += length;
             let line = String::from_utf8_lossy(&bytes);

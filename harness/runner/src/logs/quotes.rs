@@ -23,26 +23,41 @@ const LAST_LINES: usize = 12;
 pub(crate) struct LastWords {
     pub(crate) line: String,
     is_fatal: bool,
+    /// The last line, if the program went on after its fatal one.
+    afterwards: Option<String>,
 }
 
 impl LastWords {
     /// The last fatal line or panic in these files, or else the last line of the first file that has one.
     pub(crate) fn of(files: &[&Path]) -> Option<LastWords> {
         let ends: Vec<String> = files.iter().map(|path| end_of(path).0).collect();
-        let fatal = ends.iter().find_map(|end| last_fatal(&end.lines().collect::<Vec<&str>>()));
-        let last =
-            || ends.iter().find_map(|end| end.lines().map(str::trim_end).rfind(|line| !line.is_empty()));
-        match fatal {
-            Some((_, line)) => Some(LastWords { line, is_fatal: true }),
-            None => Some(LastWords { line: shortened(last()?, MAX_QUOTE), is_fatal: false }),
+        let last_line = |end: &str| {
+            end.lines()
+                .map(str::trim_end)
+                .rfind(|line| !line.is_empty())
+                .map(|line| shortened(line, MAX_QUOTE))
+        };
+        for end in &ends {
+            let Some((_, line)) = last_fatal(&end.lines().collect::<Vec<&str>>()) else { continue };
+            // Some servers survive what they call fatal. A stack trace is no sign of that.
+            let is_trace =
+                |last: &String| last.starts_with(char::is_whitespace) || last.starts_with("note: ");
+            let afterwards = last_line(end).filter(|last| !is_trace(last) && !line.ends_with(last));
+            return Some(LastWords { line, is_fatal: true, afterwards });
         }
+        let line = ends.iter().find_map(|end| last_line(end))?;
+        Some(LastWords { line, is_fatal: false, afterwards: None })
     }
 }
 
 impl fmt::Display for LastWords {
     /// Such as `last line of its output: no such file`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} line of its output: {}", if self.is_fatal { "fatal" } else { "last" }, self.line)
+        write!(f, "{} line of its output: {}", if self.is_fatal { "fatal" } else { "last" }, self.line)?;
+        match &self.afterwards {
+            Some(last) => write!(f, "; last line: {last}"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -110,12 +125,15 @@ mod tests {
         let panic = "thread 'main' panicked at a.rs:2:5:\nno room\nnote: run with a backtrace\n";
         assert_eq!(quoted(panic).0, "fatal line of its output: thread 'main' panicked at a.rs:2:5: no room");
 
+        let survived = quoted("FATAL: no such role\nready\nout of memory\n").0;
+        assert_eq!(survived, "fatal line of its output: FATAL: no such role; last line: out of memory");
+
         let fatal = "F0102 15:04:05 volume.go:7] bad volume 9";
         let (words, excerpt) =
-            quoted(&format!("{}{fatal}\n{}", "starting\n".repeat(9), "frame\n".repeat(50)));
+            quoted(&format!("{}{fatal}\n{}", "starting\n".repeat(9), "\tframe\n".repeat(50)));
         assert_eq!(words, format!("fatal line of its output: {fatal}"));
         assert!(
-            excerpt.contains(&format!("starting\n[44 lines left out, among them: {fatal}]\nframe")),
+            excerpt.contains(&format!("starting\n[44 lines left out, among them: {fatal}]\n\tframe")),
             "{excerpt}"
         );
     }

@@ -22,7 +22,7 @@ pub struct LogReport {
     /// Lines that make the run invalid.
     findings: Vec<ReportedLine>,
     notes: Vec<ReportedLine>,
-    /// For each node that has printed too much, how many bytes were not searched.
+    /// For each node that has printed too much or emptied its file, how many bytes were not searched.
     unsearched_bytes: BTreeMap<NodeId, u64>,
 }
 
@@ -52,13 +52,19 @@ impl LogReport {
     /// Each node whose output was not searched completely, with a sentence that says so.
     pub(crate) fn unsearched(&self) -> impl Iterator<Item = (NodeId, String)> {
         self.unsearched_bytes.iter().map(|(node, bytes)| {
-            let megabytes = bytes.div_ceil(1 << 20);
-            (*node, format!("{node} printed too much: {megabytes} MiB of its output were not searched"))
+            let amount = match bytes {
+                ..0x10_0000 => format!("{bytes} bytes"),
+                _ => format!("{} MiB", bytes.div_ceil(1 << 20)),
+            };
+            let why = "it printed too much, or emptied its file, as `> /dev/stderr` does";
+            (*node, format!("{amount} of the output of {node} were not searched: {why}"))
         })
     }
 
     pub(super) fn add_unsearched(&mut self, node: NodeId, bytes: u64) {
-        *self.unsearched_bytes.entry(node).or_default() += bytes;
+        if bytes > 0 {
+            *self.unsearched_bytes.entry(node).or_default() += bytes;
+        }
     }
 
     /// Counts a line if it is to be reported, and returns how many of its kind there are now. Without `patterns`, its level

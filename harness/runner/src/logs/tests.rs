@@ -105,3 +105,16 @@ fn excerpt_is_bounded_and_keeps_the_lines_near_the_contradiction() {
     );
     assert!(shown.iter().any(|line| line.kind == LogKind::Gap));
 }
+
+#[test]
+fn output_that_a_node_removes_counts_as_not_searched() {
+    let mut nodes = Nodes::new();
+    nodes.print(2000, 1, "FATAL: diverged\n");
+    fs::write(&nodes.files[0].path, "").unwrap();
+    nodes.print(3000, 1, "fine\n");
+    nodes.print(3000, 2, "panic\n");
+    fs::remove_file(&nodes.files[1].path).unwrap();
+    let lines = nodes.merge(1 << 20, 1 << 20).1.lines();
+    assert!(lines[0].starts_with("16 bytes of the output of n1 were not searched"), "{lines:?}");
+    assert!(lines[1].starts_with("6 bytes of the output of n2"), "{lines:?}");
+}
