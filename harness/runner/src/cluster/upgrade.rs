@@ -4,7 +4,8 @@
 //! one, and if its file was opened, as it is when it runs.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::File;
+use std::io::{self, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -31,36 +32,54 @@ pub(super) struct Upgrade {
 struct Switch {
     old: PathBuf,
     new: PathBuf,
-    is_same_file: bool,
-    /// None if the new program cannot be watched, like the name of an image.
-    opened: Option<Inotify>,
+    is_same_program: bool,
+    /// None if the new program is no file, like the name of an image.
+    opened: Option<nix::Result<Inotify>>,
     was_opened: AtomicBool,
 }
 
 impl Switch {
     /// Begins to watch the new program, which has not started yet.
     fn new(old: PathBuf, new: PathBuf) -> Switch {
-        let real_path = |path: &PathBuf| fs::canonicalize(path).unwrap_or_else(|_| path.clone());
-        let is_same_file = real_path(&old) == real_path(&new);
-        let opened = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC).ok();
-        let flags = AddWatchFlags::IN_OPEN | AddWatchFlags::IN_ONESHOT;
-        let opened = opened.filter(|opened| opened.add_watch(&new, flags).is_ok());
-        Switch { old, new, is_same_file, opened, was_opened: AtomicBool::new(false) }
+        let is_same_program = old == new || is_same_program(&old, &new).unwrap_or(false);
+        let watch = || {
+            let opened = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
+            opened.add_watch(&new, AddWatchFlags::IN_OPEN | AddWatchFlags::IN_ONESHOT)?;
+            Ok(opened)
+        };
+        let opened = new.exists().then(watch);
+        Switch { old, new, is_same_program, opened, was_opened: AtomicBool::new(false) }
     }
 
     /// Why it was no upgrade, if so.
     fn objection(&self) -> Option<String> {
         let new = self.new.display();
-        if self.is_same_file {
+        if self.is_same_program {
             return Some(format!("{new} is the program that it ran before"));
         }
+        let is_opened_now = match &self.opened {
+            None => true,
+            Some(Ok(opened)) => opened.read_events().is_ok(),
+            Some(Err(error)) => return Some(format!("it is not known whether {new} ran (inotify: {error})")),
+        };
         // An event can be read only once.
-        if self.opened.as_ref().is_none_or(|opened| opened.read_events().is_ok()) {
-            self.was_opened.store(true, Ordering::Relaxed);
-        }
+        self.was_opened.fetch_or(is_opened_now, Ordering::Relaxed);
         let never_ran = || format!("{new} never ran; `start` must run `{{program}}` or $HARNESS_PROGRAM");
         (!self.was_opened.load(Ordering::Relaxed)).then(never_ran)
     }
+}
+
+/// Whether two paths lead to one file, or to copies of a program. Equal scripts can start the different programs beside them.
+fn is_same_program(old: &Path, new: &Path) -> io::Result<bool> {
+    if old.canonicalize()? == new.canonicalize()? {
+        return Ok(true);
+    }
+    if old.metadata()?.len() != new.metadata()?.len() {
+        return Ok(false);
+    }
+    let bytes = |path| File::open(path).map(|file| BufReader::new(file).bytes().map_while(Result::ok));
+    let is_script = bytes(old)?.take(2).eq(*b"#!");
+    Ok(!is_script && bytes(old)?.eq(bytes(new)?))
 }
 
 impl Upgrade {
@@ -162,6 +181,7 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::symlink;
     use std::process::Command;
 
@@ -171,8 +191,10 @@ mod tests {
     fn upgrade_counts_only_if_another_program_has_run() {
         let folder = tempfile::tempdir().unwrap();
         let [old, new, link] = ["old", "new", "link"].map(|name| folder.path().join(name));
-        fs::write(&old, "").unwrap();
-        fs::write(&new, "").unwrap();
+        fs::write(&old, "true").unwrap();
+        fs::write(&new, "true").unwrap();
+        assert!(Switch::new(old.clone(), new.clone()).objection().unwrap().ends_with("that it ran before"));
+        fs::write(&new, "exit").unwrap();
         symlink(&old, &link).unwrap();
         assert!(Switch::new(old.clone(), link).objection().unwrap().ends_with("that it ran before"));
 
