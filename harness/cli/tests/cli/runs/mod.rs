@@ -24,6 +24,7 @@ mod brokers;
 mod cache;
 mod cleanup;
 mod course;
+mod coverage;
 mod detections;
 mod disks;
 mod etcd;

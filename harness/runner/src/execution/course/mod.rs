@@ -127,7 +127,7 @@ impl Run {
         let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
         let mut ops = ops_of(workload, plan, layout.timeouts.for_op(), &recorder);
         if let Some(cluster) = cluster {
-            self.carry_out_on(cluster, &mut *ops, &recorder, &mut record).await?;
+            Box::pin(self.carry_out_on(cluster, &mut *ops, &recorder, &mut record)).await?;
         } else {
             self.interrupt("interrupted before the cluster had started".to_owned());
         }

@@ -46,7 +46,9 @@ impl EffectiveFault<'_> {
     /// Whether this node may still run, without knowing what the others do.
     fn isolates(&self, node: NodeId) -> bool {
         match self.built_in {
-            Some(Fault::Partition { .. }) => true,
+            Some(Fault::Partition { grudge, .. }) => {
+                grudge.links().iter().any(|link| !link.has_clients() && [link.from, link.to].contains(&node))
+            }
             Some(Fault::Pause { .. }) | None => self.nodes.contains(&node),
             Some(_) => false,
         }

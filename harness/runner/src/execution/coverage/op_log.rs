@@ -1,9 +1,15 @@
 //! What clients have experienced, in a few bytes for each op and in the same terms for all workloads.
 
+use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use nemesis::{NodeId, Time};
+
+/// One or two failures between successes can be accidents of the service.
+const ENOUGH_ALTERNATIONS: u32 = 3;
+/// A number after one of these words, or at the start of an error, tells its kind.
+const BEFORE_STATUS: [&str; 5] = ["", "http", "status", "code", "error"];
 
 /// How an op has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,17 +34,21 @@ pub(crate) enum Phase {
     Transition,
 }
 
-/// The text of an error. Texts that differ only in their numbers are the same reason.
+/// The text of an error. Texts that differ only in their numbers are the same reason, unless the number is a status.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Reason(u64);
 
 impl Reason {
     pub(crate) fn of(text: &str) -> Reason {
         let mut hasher = DefaultHasher::new();
-        for word in text.split(|letter: char| !letter.is_alphanumeric()) {
-            if !word.contains(|letter: char| letter.is_ascii_digit()) {
+        let mut previous = "";
+        for word in text.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty()) {
+            let is_status =
+                word.len() == 3 && BEFORE_STATUS.iter().any(|known| known.eq_ignore_ascii_case(previous));
+            if is_status || !word.contains(|letter: char| letter.is_ascii_digit()) {
                 word.hash(&mut hasher);
             }
+            previous = word;
         }
         Reason(hasher.finish())
     }
@@ -62,12 +72,49 @@ impl LoggedOp {
         self.ended.since(self.began)
     }
 
-    pub(super) fn is_error(&self) -> bool {
+    fn is_error(&self) -> bool {
         matches!(self.answer, Answer::Failure(_) | Answer::Unknown)
     }
 
     pub(crate) fn has_written(&self) -> bool {
         self.is_write && self.answer == Answer::Success
+    }
+}
+
+/// The failures that the data has caused, by the name of the op.
+#[derive(Default)]
+pub(super) struct Refusals(HashSet<(usize, Reason)>);
+
+impl Refusals {
+    /// The failures that alternate with successes of the same op at the same node, while no fault is active.
+    pub(super) fn among(ops: &[LoggedOp]) -> Refusals {
+        // For each op that has succeeded at a node, the reasons for which it has failed there since.
+        let mut failures: HashMap<_, HashSet<Reason>> = HashMap::new();
+        let mut alternations: HashMap<_, u32> = HashMap::new();
+        for op in ops.iter().take_while(|op| op.phase == Phase::Calm) {
+            // Transactions have one name, whether they write or not.
+            let place = (op.name, op.is_write, op.node);
+            if op.answer == Answer::Success {
+                for reason in failures.entry(place).or_default().drain() {
+                    *alternations.entry((op.name, reason)).or_default() += 1;
+                }
+            } else if let Answer::Failure(reason) = op.answer
+                && let Some(reasons) = failures.get_mut(&place)
+            {
+                reasons.insert(reason);
+            }
+        }
+        alternations.retain(|_, count| *count >= ENOUGH_ALTERNATIONS);
+        Refusals(alternations.into_keys().collect())
+    }
+
+    /// Whether an op has succeeded, or was refused because of the data.
+    pub(super) fn is_served(&self, op: &LoggedOp) -> bool {
+        match op.answer {
+            Answer::Success | Answer::Refusal => true,
+            Answer::Failure(reason) => self.0.contains(&(op.name, reason)),
+            Answer::Unknown => false,
+        }
     }
 }
 

@@ -1,16 +1,16 @@
 //! Whether the system still serves at the end of a run.
 //!
 //! A system that stops contradicts nothing, so every checker passes it. A run is therefore valid only if a write was served
-//! after the last fault, and if nothing that once worked has stopped working: no kind of op, and no node of a cluster in
-//! which every node used to serve. An op is *served* if it succeeded, or was refused because of the data.
+//! after the last fault, and if nothing that once worked has stopped working: no kind of op, and neither reads nor writes
+//! at a node, if every node used to serve them. An op is *served* if it succeeded, or was refused because of the data.
 //!
 //! Slow is not stuck: clients go on after the time limit until that is shown, or until a deadline has passed.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 
 use nemesis::{NodeId, Nodes, Time};
 
-use super::op_log::{Answer, LoggedOp, OpLog, Reason};
+use super::op_log::{Answer, LoggedOp, OpLog, Refusals};
 
 /// Fewer errors in a row do not show that a kind of op or a node has stopped working.
 const ENOUGH_ERRORS: u64 = 3;
@@ -32,7 +32,7 @@ pub(crate) struct Requirement<'a> {
 enum Group {
     Writes,
     Name(usize),
-    Node(NodeId),
+    Node { node: NodeId, is_write: bool },
 }
 
 /// What has become of the ops of a group.
@@ -40,10 +40,12 @@ enum Group {
 struct Service {
     /// When the latest op that was served had begun.
     last_served: Option<Time>,
-    /// The errors since then, and since the last fault.
+    /// When the latest op had begun, served or not.
+    last_invoked: Time,
+    /// The errors since the last served op, and since the last fault.
     errors: u64,
-    /// The name of the latest op with an error.
-    last_failed: Option<usize>,
+    /// The latest op with an error.
+    last_failed: Option<LoggedOp>,
 }
 
 /// Something that is not shown to work.
@@ -62,7 +64,9 @@ impl Requirement<'_> {
             let Some(last_served) = service.last_served else { continue };
             let has_stopped = service.errors > 0 && last_served < self.closing;
             let lacks_write = group == Group::Writes && (has_stopped || last_served < healed);
-            if has_stopped || lacks_write {
+            // A rare op needs time to be drawn again. Ops that only set something up will not be.
+            let is_awaited = last_served < healed && service.last_invoked.0 > healed.0 / 2;
+            if has_stopped || lacks_write || is_awaited {
                 let sentence = self.describe(group, &service, log);
                 gaps.push(Gap { sentence, is_decisive: lacks_write || service.errors >= ENOUGH_ERRORS });
             }
@@ -73,31 +77,31 @@ impl Requirement<'_> {
     fn services(&self, log: &OpLog) -> BTreeMap<Group, Service> {
         let (first_fault, healed) = self.faults.unwrap_or((self.closing, Time::default()));
         let (calm, _) = log.split_at(first_fault);
-        let refusals = if self.has_plain_refusals { usual_failures(calm) } else { HashSet::new() };
-        let is_served = |op: &LoggedOp| match op.answer {
-            Answer::Success | Answer::Refusal => true,
-            Answer::Failure(reason) => refusals.contains(&(op.name, reason)),
-            Answer::Unknown => false,
-        };
+        let refusals = if self.has_plain_refusals { Refusals::among(calm) } else { Refusals::default() };
         // Where only some nodes serve, a failover may change which.
-        let all_nodes_serve =
-            self.nodes.iter().all(|node| calm.iter().any(|op| op.node == *node && is_served(op)));
+        let do_all_serve = |is_write: bool| {
+            let served = calm.iter().filter(|op| op.is_write == is_write && refusals.is_served(op));
+            self.nodes.iter().all(|node| served.clone().any(|op| op.node == *node))
+        };
+        let (all_read, all_write) = (do_all_serve(false), do_all_serve(true));
 
         let mut services: BTreeMap<Group, Service> = BTreeMap::new();
         for op in log.all() {
+            let is_node_required = if op.is_write { all_write } else { all_read };
             let groups = [
                 op.is_write.then_some(Group::Writes),
                 Some(Group::Name(op.name)),
-                all_nodes_serve.then_some(Group::Node(op.node)),
+                is_node_required.then_some(Group::Node { node: op.node, is_write: op.is_write }),
             ];
             for group in groups.into_iter().flatten() {
                 let service = services.entry(group).or_default();
-                if is_served(op) {
+                service.last_invoked = service.last_invoked.max(op.began);
+                if refusals.is_served(op) {
                     service.last_served = service.last_served.max(Some(op.began));
                     service.errors = 0;
                 } else {
                     service.errors += u64::from(op.began >= healed);
-                    service.last_failed = Some(op.name);
+                    service.last_failed = Some(*op);
                 }
             }
         }
@@ -108,7 +112,8 @@ impl Requirement<'_> {
         let subject = match group {
             Group::Writes => "no write".to_owned(),
             Group::Name(name) => format!("no `{}`", log.name(name)),
-            Group::Node(node) => format!("no op at {node}"),
+            Group::Node { node, is_write: true } => format!("no write at {node}"),
+            Group::Node { node, is_write: false } => format!("no read at {node}"),
         };
         let last_served = service.last_served.unwrap_or_default();
         let when = if self.faults.is_some_and(|(_, healed)| last_served < healed) {
@@ -116,28 +121,14 @@ impl Requirement<'_> {
         } else {
             format!("second {:.1}", last_served.since(Time::default()).as_secs_f64())
         };
-        let Some(name) = service.last_failed.filter(|_| service.errors > 0) else {
+        let Some(failed) = service.last_failed.filter(|_| service.errors > 0) else {
             return format!("{subject} was invoked after {when}; raise --rate");
         };
         let attempts = engine::words::count(service.errors, "attempt");
-        let error = log.last_error(name);
-        format!("{subject} succeeded after {when}, in {attempts}; the last error: {error:.200}")
+        let error = log.last_error(failed.name);
+        let may_be_refusal = self.has_plain_refusals && matches!(failed.answer, Answer::Failure(_));
+        let hint =
+            if may_be_refusal { " (if the data caused it, the client must add `refused`)" } else { "" };
+        format!("{subject} succeeded after {when}, in {attempts}; the last error: {error:.200}{hint}")
     }
-}
-
-/// The failures that alternate with successes of the same op at the same node. The data must be their cause.
-fn usual_failures(calm: &[LoggedOp]) -> HashSet<(usize, Reason)> {
-    // For each op that has succeeded at a node, the reasons for which it has failed there since.
-    let mut failures: HashMap<_, Vec<Reason>> = HashMap::new();
-    let mut usual = HashSet::new();
-    for op in calm {
-        // Transactions have one name, whether they write or not.
-        let entry = failures.entry((op.name, op.is_write, op.node));
-        match op.answer {
-            Answer::Success => usual.extend(entry.or_default().drain(..).map(|reason| (op.name, reason))),
-            Answer::Failure(reason) => drop(entry.and_modify(|reasons| reasons.push(reason))),
-            Answer::Refusal | Answer::Unknown => {}
-        }
-    }
-    usual
 }

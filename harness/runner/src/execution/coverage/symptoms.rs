@@ -9,7 +9,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use nemesis::{NodeId, Nodes, Time};
 
-use super::op_log::{LoggedOp, OpLog, Phase};
+use super::op_log::{LoggedOp, OpLog, Phase, Refusals};
 
 /// How many calm ops are compared.
 const CALM_OPS: usize = 10_000;
@@ -27,6 +27,8 @@ struct Sample {
     is_error: bool,
 }
 
+type HasSymptom<'a> = &'a dyn Fn(&Sample) -> bool;
+
 /// How many of some ops show a symptom.
 #[derive(Clone, Copy)]
 struct Share {
@@ -42,8 +44,10 @@ pub(crate) fn symptom(
     nodes: &Nodes,
 ) -> Option<String> {
     // Collect both groups. An open op tells nothing until it is slow.
-    let sample = |op: &LoggedOp| Sample { node: op.node, latency: op.latency(), is_error: op.is_error() };
     let (before, since) = log.split_at(began);
+    let refusals = Refusals::among(before);
+    let sample =
+        |op: &LoggedOp| Sample { node: op.node, latency: op.latency(), is_error: !refusals.is_served(op) };
     let calm =
         before.iter().rev().filter(|op| op.phase == Phase::Calm).take(CALM_OPS).map(sample).collect_vec();
     let median = calm.iter().map(|op| op.latency).sorted().nth(calm.len() / 2)?;
@@ -54,7 +58,7 @@ pub(crate) fn symptom(
 
     // Many ops at healthy nodes can hide a few at the nodes of the fault, so those are also compared alone.
     let slow = format!("took more than {} ms", limit.as_millis());
-    let symptoms: [(&str, &dyn Fn(&Sample) -> bool); 2] =
+    let symptoms: [(&str, HasSymptom<'_>); 2] =
         [("ended with an error", &|op| op.is_error), (&slow, &|op| op.latency > limit)];
     for (only, place) in [(None, ""), (Some(nodes), " at its nodes")] {
         for (what, has_symptom) in symptoms {

@@ -20,6 +20,8 @@ use crate::settings::layout::Ports;
 /// The name of an op, and whether it is a write.
 type Op = (String, bool);
 
+type Behaviour = fn(&Op) -> Answer;
+
 fn write() -> Op {
     ("book".to_owned(), true)
 }
@@ -126,7 +128,7 @@ fn ops_of_an_application() -> BTreeMap<String, OpSpec> {
 
 #[test]
 fn system_that_does_nothing_from_some_moment_on_is_never_valid() {
-    let behaviours: [(&str, fn(&Op) -> Answer); 4] = [
+    let behaviours: [(&str, Behaviour); 4] = [
         ("works", |_| Success),
         ("stops answering", |_| Unknown),
         ("answers only errors", |_| failure("500")),
@@ -138,12 +140,18 @@ fn system_that_does_nothing_from_some_moment_on_is_never_valid() {
         for (behaviour, answer) in behaviours {
             for (moment, has_fault) in itertools::iproduct!([0, last_write / 2, last_write], [false, true]) {
                 let mut run = Recording::default();
-                ops.iter().for_each(|op| run.op(1, op, Success));
+                for op in &ops {
+                    run.op(1, op, Success);
+                }
                 if has_fault {
                     run.inject().heal();
                 }
-                ops[..moment].iter().for_each(|op| run.op(1, op, Success));
-                ops[moment..].iter().for_each(|op| run.op(1, op, answer(op)));
+                for op in &ops[..moment] {
+                    run.op(1, op, Success);
+                }
+                for op in &ops[moment..] {
+                    run.op(1, op, answer(op));
+                }
                 assert_eq!(
                     run.doubt(1, true).is_none(),
                     behaviour == "works",
@@ -188,7 +196,7 @@ fn node_must_serve_again_only_if_all_nodes_did() {
         }
         run.doubt(2, false)
     };
-    assert!(doubt(Success).unwrap().starts_with("no op at n1 succeeded after the last fault"));
+    assert!(doubt(Success).unwrap().starts_with("no write at n1 succeeded after the last fault"));
     assert_eq!(doubt(failure("not the primary")), None);
 }
 
@@ -196,7 +204,7 @@ fn node_must_serve_again_only_if_all_nodes_did() {
 fn plain_failure_is_a_refusal_if_it_alternated_with_successes() {
     let mut sold_out = Recording::default();
     sold_out
-        .writes(1, &[Success, failure("seat 1 is taken"), Success])
+        .writes(3, &[Success, failure("seat 1 is taken"), Success])
         .writes(9, &[failure("seat 2 is taken")]);
     assert_eq!(sold_out.doubt(1, true), None);
     assert!(sold_out.doubt(1, false).is_some(), "other clients know a refusal");
@@ -208,6 +216,53 @@ fn plain_failure_is_a_refusal_if_it_alternated_with_successes() {
         no_primary.writes(1, &[Success]).op(2, &write(), failure("not the primary"));
     }
     assert!(no_primary.inject().heal().writes(3, &[failure("not the primary")]).doubt(2, true).is_some());
+}
+
+#[test]
+fn accident_or_another_status_is_no_refusal() {
+    let doubt = |times, earlier, later| {
+        let mut run = Recording::default();
+        run.writes(times, &[Success, failure(earlier), Success]).writes(9, &[failure(later)]).doubt(1, true)
+    };
+    assert_eq!(doubt(3, "HTTP 409 for seat 401", "HTTP 409 for seat 402"), None);
+    assert!(doubt(3, "HTTP 409", "HTTP 401").unwrap().ends_with("must add `refused`)"));
+    assert!(doubt(1, "connection reset", "connection reset").is_some());
+}
+
+#[test]
+fn node_that_answers_only_reads_has_stopped() {
+    let read = ("list".to_owned(), false);
+    let mut run = Recording::default();
+    run.writes(1, &[Success]).op(2, &write(), Success);
+    run.inject().heal();
+    for _ in 0..3 {
+        run.writes(1, &[Success]).op(2, &write(), failure("read-only"));
+        run.op(2, &read, Success);
+    }
+    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded"));
+}
+
+#[test]
+fn rare_op_is_awaited_after_the_last_fault() {
+    let is_awaited = |before, after| {
+        let mut run = Recording::default();
+        run.writes(before, &[Success]).op(1, &("cancel".to_owned(), true), Success);
+        run.writes(after, &[Success]).inject().heal().writes(1, &[Success]);
+        let faults = run.fault.zip(run.healed);
+        let requirement =
+            Requirement { faults, closing: run.now, nodes: &cluster(1), has_plain_refusals: false };
+        !requirement.gaps(&run.log).is_empty()
+    };
+    assert!(is_awaited(20, 5));
+    assert!(!is_awaited(0, 25), "an op from the start of a run may never come again");
+}
+
+#[test]
+fn selling_out_during_a_fault_is_no_symptom() {
+    let mut run = Recording::default();
+    run.writes(20, &[Success, Success, failure("taken")]).inject().writes(60, &[failure("taken")]);
+    assert_eq!(run.symptom(&[]), None);
+    assert!(run.writes(60, &[failure("no database")]).symptom(&[]).is_some());
 }
 
 #[test]

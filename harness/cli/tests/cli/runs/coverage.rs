@@ -1,0 +1,81 @@
+//! Systems that would pass by doing nothing. The rules have tests with recorded outcomes in the crate `runner`.
+
+use tempfile::TempDir;
+
+use super::{decided, folder, has_postgres, run};
+
+const SYSTEM: &str = r#"
+protocol = "command"
+nodes = 1
+start = ["python3", "-m", "http.server", "--bind", "{host}", "{port}"]
+client = ["sh", "client.sh"]
+defaults = { concurrency = 1, rate = 100 }
+op.book.arguments.seat = "unique"
+invariant = [{ name = "holds", command = ["echo", '{"verdict":"valid"}'] }]
+fault.idle = { begin = ["true"], heal = ["true"] }
+"#;
+
+/// A system whose first op succeeds. Its later ops get these answers in turn.
+fn answering(answers: &[&str]) -> TempDir {
+    let later: Vec<String> = answers.iter().map(|answer| format!("echo '{answer}'")).collect();
+    let first = r#"test -e started || { read op; touch started; echo '{"type":"ok"}'; }"#;
+    let client = format!("{first}\nwhile read op; do {}; done\n", later.join("; read op; "));
+    folder(&[("system.toml", SYSTEM), ("client.sh", &client)])
+}
+
+const SHORT_RUN: &str = "--system system.toml --time-limit 1";
+
+#[test]
+fn service_that_stops_serving_is_unknown() {
+    let run = run(&answering(&[r#"{"type":"fail","error":"token expired"}"#]), SHORT_RUN);
+    run.assert_verdict("unknown");
+    assert!(run.reason().starts_with("no write succeeded after second"), "{run}");
+    assert!(run.reason().contains("token expired"), "{run}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn service_that_is_sold_out_is_valid() {
+    let run = decided(&answering(&[r#"{"type":"fail","refused":true}"#]), SHORT_RUN);
+    run.assert_verdict("valid");
+    assert_eq!(run.report["coverage"]["facts"]["successful op"], 1, "{run}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn check_in_a_client_decides_the_verdict() {
+    for verdict in ["invalid", "unknown"] {
+        let answer = format!(r#"{{"type":"info","verdict":"{verdict}","error":"overdrawn"}}"#);
+        let run = run(&answering(&[r#"{"type":"ok"}"#, &answer]), SHORT_RUN);
+        run.assert_verdict(verdict);
+        assert!(run.reason().ends_with("overdrawn"), "{run}");
+    }
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn errors_that_come_anyway_are_no_effect_of_a_fault() {
+    let folder = answering(&[r#"{"type":"ok"}"#, r#"{"type":"info"}"#]);
+    let run = run(&folder, "--system system.toml --nemesis idle --interval 1,1 --time-limit 4");
+    assert!(run.reason().contains("none had an effect"), "{run}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn invariant_that_a_policy_would_blind_is_refused() {
+    const GUARDED: &str = r#"
+        protocol = "postgres"
+        user = "clerk"
+        op.open.sql = "SELECT 1"
+        invariant = [{ name = "no debt", sql = "SELECT * FROM accounts WHERE balance < 0" }]
+        [role.db]
+        system = "postgres"
+        setup = ["psql", "-h", "{host}", "-p", "{port}", "-U", "postgres", "-c", """
+            CREATE USER clerk; CREATE TABLE accounts AS SELECT -1 AS balance;
+            GRANT SELECT ON accounts TO clerk; ALTER TABLE accounts ENABLE ROW LEVEL SECURITY"""]
+    "#;
+    if has_postgres() {
+        let run = run(&folder(&[("system.toml", GUARDED)]), SHORT_RUN);
+        assert!(run.code == Some(254) && run.stderr.contains("row-level security"), "{run}");
+    }
+}
