@@ -48,6 +48,7 @@ pub use ids::{Link, NodeId, Nodes, Time, cluster};
 pub use request::{BadFaults, Faults};
 pub use roles::{BadTarget, Role, Roles};
 pub use schedule::any::{AnySchedule, AnyStep};
+pub use schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 pub use schedule::file::BadSchedule;
 pub use schedule::moment::{Activity, Moment};
 pub use schedule::player::{Action, GivenUp, Nemesis, Seen};

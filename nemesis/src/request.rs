@@ -24,6 +24,8 @@ pub struct Faults {
     pub(crate) text: Option<String>,
     /// Replaces the drawn faults.
     pub(crate) schedule: Option<AnySchedule>,
+    /// If the faults are drawn as a chain, its length.
+    pub(crate) chain: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,6 +118,22 @@ impl Faults {
         left_out
     }
 
+    /// The same faults, drawn as a [chain](Faults::draw_chain) of this length instead of in a rhythm.
+    #[must_use]
+    pub fn in_chain(self, length: Option<u32>) -> Faults {
+        Faults { chain: length.filter(|_| !self.is_empty()), ..self }
+    }
+
+    /// The length of the chain, if the faults are drawn as one.
+    pub fn chain(&self) -> Option<u32> {
+        self.chain
+    }
+
+    /// Whether faults begin in relation to each other, so that it is not known when the last one ends.
+    pub fn follow_system(&self) -> bool {
+        self.chain.is_some() || self.steps().any(|step| step.start_cue.is_some())
+    }
+
     /// The schedule, if the user has given one.
     pub fn schedule(&self) -> Option<&AnySchedule> {
         self.schedule.as_ref()
@@ -142,7 +160,7 @@ impl Faults {
 
     /// Whether there are faults, and they alternate with calm phases in a [rhythm](crate::Rhythm).
     pub fn are_drawn(&self) -> bool {
-        self.schedule.is_none() && !self.is_empty()
+        self.schedule.is_none() && self.chain.is_none() && !self.is_empty()
     }
 
     /// The moments that steps wait for.

@@ -76,7 +76,7 @@ impl Roles {
     pub const ONLY: &str = "node";
 
     /// In a target, all roles that allow the fault, unless a role has this name.
-    pub(crate) const ALL: &str = "all-roles";
+    pub const ALL: &str = "all-roles";
 
     /// A cluster whose nodes are all alike.
     pub fn single(nodes: Nodes) -> Roles {

@@ -12,6 +12,8 @@
 //!   Several faults overlap, and each run differs in its mix: see [`random`].
 
 pub(crate) mod any;
+mod chain;
+pub(crate) mod cue;
 pub mod file;
 pub(crate) mod moment;
 pub mod player;

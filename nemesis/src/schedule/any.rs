@@ -10,6 +10,7 @@ use crate::aim::{Aim, Who};
 use crate::fault::kind::{Kind, Kinds};
 use crate::ids::Time;
 use crate::roles::Scope;
+use crate::schedule::cue::{HealCue, StartCue};
 use crate::schedule::moment::Moment;
 use crate::schedule::random::RandomFaults;
 use crate::schedule::turn::{Aimed, AnyAim};
@@ -30,6 +31,10 @@ pub struct AnyStep {
     pub aim: AnyAim,
     /// What it waits for when it is due.
     pub moment: Option<Moment>,
+    /// Starts it in place of `start`.
+    pub start_cue: Option<StartCue>,
+    /// Heals it before its `end`.
+    pub heal_cue: Option<HealCue>,
     /// None for the role that its fault goes to by default.
     pub(crate) scope: Option<Scope>,
 }
@@ -37,7 +42,21 @@ pub struct AnyStep {
 impl AnyStep {
     /// A single fault in the default role.
     pub fn once(start: Start, end: End, aim: impl Into<AnyAim>) -> AnyStep {
-        AnyStep { start, every: None, end, aim: aim.into(), moment: None, scope: None }
+        AnyStep {
+            start,
+            every: None,
+            end,
+            aim: aim.into(),
+            moment: None,
+            start_cue: None,
+            heal_cue: None,
+            scope: None,
+        }
+    }
+
+    /// Whether it waits for something that only a run of real processes observes.
+    pub fn needs_processes(&self) -> bool {
+        self.moment.is_some() || self.start_cue.is_some() || self.heal_cue.is_some()
     }
 
     /// When it ends, if that is known in advance.

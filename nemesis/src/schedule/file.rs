@@ -45,6 +45,8 @@
 //!
 //! With `on = { sync = "*.wal", nth = 3 }`, a step that is due waits for a [moment](crate::Moment) inside a node.
 //!
+//! With `when = "serving"` and `heal-when = "failover"`, it [follows the system](crate::StartCue) instead of the clock.
+//!
 //! In a cluster with [roles](Roles), `nodes`, `shape` and `links` can name one: `"etcd.majority"`, `"etcd.halves"`,
 //! `["app->db"]`. In lists, a role stands for all of its nodes.
 //!
@@ -69,6 +71,7 @@
 //! that are certain to overlap on one node or link. Where that is not certain, the later fault waits, or is
 //! skipped with a message.
 
+mod cue;
 mod harm;
 mod moment;
 mod reader;
@@ -79,6 +82,7 @@ use std::ops::Range;
 
 use reader::{Field, Reader, RoleOrList};
 use serde::Deserialize;
+use strum::VariantNames as _;
 use toml::Spanned;
 
 use crate::aim::Aim;
@@ -86,6 +90,7 @@ use crate::fault::kind::{Kind, Kinds, guess};
 use crate::ids::{Nodes, Time};
 use crate::roles::Roles;
 use crate::schedule::any::{AnySchedule, AnyStep};
+use crate::schedule::cue::Trigger;
 use crate::schedule::random::{RandomFaults, Weights};
 use crate::schedule::turn::{AnyAim, AnyFault};
 use crate::schedule::{End, Happening, Schedule, Start};
@@ -125,15 +130,18 @@ struct Random {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Entry {
     at: Option<Spanned<String>>,
     after: Option<Spanned<u64>>,
     when: Option<Spanned<String>>,
+    delay: Option<Spanned<String>>,
     on: Option<Spanned<moment::MomentEntry>>,
     every: Option<Spanned<String>>,
     until: Option<Spanned<String>>,
     lasting: Option<Spanned<String>>,
+    heal_when: Option<Spanned<String>>,
+    linger: Option<Spanned<String>>,
     fault: Spanned<String>,
     shape: Option<Spanned<String>>,
     blocks: Option<Spanned<Vec<Vec<String>>>>,
@@ -201,6 +209,9 @@ impl AnySchedule {
                     return Err(reader.error(&on.span(), "`on` needs real processes: use `harness run`"));
                 }
                 None => {}
+            }
+            if step.needs_processes() && !has_moments {
+                return Err(reader.error(&entry.span(), "this step needs real processes: use `harness run`"));
             }
             steps.push(step);
         }
@@ -279,7 +290,9 @@ impl Reader<'_> {
             let kind = self.kind(name)?;
             (self.target(entry, kind)?, self.aim(entry, kind)?.into())
         };
-        let mut step = AnyStep { every, ..AnyStep::once(start, end, aim) };
+        let start_cue = self.start_cue(entry.get_ref())?;
+        let heal_cue = self.heal_cue(entry.get_ref())?;
+        let mut step = AnyStep { every, start_cue, heal_cue, ..AnyStep::once(start, end, aim) };
         if let Some(target) = target {
             target.apply(&mut step);
         }
@@ -292,10 +305,14 @@ impl Reader<'_> {
             (None, None, None) if on.is_some() => Ok(Start::After(0)),
             (Some(at), None, None) => Ok(Start::At(self.read(at)?)),
             (None, Some(after), None) => Ok(Start::After(*after.get_ref())),
+            (None, None, Some(when)) if when.get_ref().parse::<Trigger>().is_ok() => Ok(Start::After(0)),
             (None, None, Some(when)) => {
                 let found = Happening::ALL.into_iter().find(|happening| happening.name() == when.get_ref());
                 found.map(Start::When).ok_or_else(|| {
-                    let known = itertools::join(Happening::ALL.map(Happening::name), ", ");
+                    let known = itertools::join(
+                        Happening::ALL.map(Happening::name).iter().chain(Trigger::VARIANTS),
+                        ", ",
+                    );
                     let problem = format!("unknown event `{}`; known: {known}", when.get_ref());
                     self.error(&when.span(), problem)
                 })
@@ -327,7 +344,7 @@ impl Reader<'_> {
     /// Refuses faults that are certain to overlap on one node or link.
     fn check_overlaps(&self, entries: &[Spanned<Entry>], steps: &[AnyStep]) -> Result<(), BadSchedule> {
         let mut certain = Vec::new();
-        for (entry, step) in entries.iter().zip(steps).filter(|(_, step)| step.moment.is_none()) {
+        for (entry, step) in entries.iter().zip(steps).filter(|(_, step)| !step.needs_processes()) {
             if let (Start::At(at), Some(until), Some(fault)) =
                 (step.start, step.until(), step.aim.exact_fault())
             {

@@ -56,6 +56,11 @@ impl Moment {
         Moment { activity, pattern: "*".to_owned(), nth, node: None, max_wait: Some(RANDOM_WAIT) }
     }
 
+    /// One of the next lines of output. A node prints when it does something unusual.
+    pub(crate) fn random_line(rng: &mut impl Rng) -> Moment {
+        Moment { activity: Activity::Output, nth: magnitude(1, 4, rng), ..Moment::random(rng) }
+    }
+
     /// Whether a line or a path is meant. A pattern without a slash also matches the last part of a path.
     pub fn matches(&self, text: &str) -> bool {
         if self.activity == Activity::Output {

@@ -23,6 +23,7 @@ use crate::released::player::View;
 pub use crate::released::player::{Action, GivenUp};
 use crate::roles::Roles;
 use crate::schedule::any::{AnySchedule, AnyStep};
+use crate::schedule::cue::{AwaitedReaction, Trigger};
 use crate::schedule::moment::Moment;
 use crate::schedule::turn::{AnyAim, AnyClaim, AnyFault, Turn};
 use crate::schedule::{End, Happening, Start};
@@ -102,6 +103,10 @@ pub struct Nemesis {
     claimed: BTreeMap<AnyClaim, usize>,
     /// The step that began or was skipped last.
     latest: Option<Due>,
+    /// The successful writes so far.
+    writes: u64,
+    /// When the latest fault was healed, and the successful writes by then.
+    latest_heal: (Time, u64),
     /// A copy of `steps` and `applied` for the released methods. Each change of these clears it.
     pub(crate) view: OnceLock<View>,
 }
@@ -123,6 +128,10 @@ pub(crate) struct Applied {
     pub(crate) at: Time,
     pub(crate) until: Time,
     pub(crate) fault: AnyFault,
+    /// The number of its step.
+    step: usize,
+    /// Present until the system has reacted.
+    reaction: Option<AwaitedReaction>,
     /// Its aim, as far as a schedule without roles can say it.
     aim: AnyAim,
     /// If it began at a moment: since when it had waited, and for what.
@@ -197,6 +206,8 @@ impl Nemesis {
             active: Vec::new(),
             claimed: BTreeMap::new(),
             latest: None,
+            writes: 0,
+            latest_heal: (Time::default(), 0),
             view: OnceLock::new(),
         };
         for (index, planned) in nemesis.steps.iter().enumerate() {
@@ -217,6 +228,11 @@ impl Nemesis {
         if before != leader {
             self.due.iter_mut().for_each(|due| due.failed_in = None);
         }
+    }
+
+    /// Tells it how many writes have succeeded so far.
+    pub fn observe_writes(&mut self, writes: u64) {
+        self.writes = writes;
     }
 
     /// The moments that steps wait for now, each with the number of its step and the nodes to watch.
@@ -275,6 +291,7 @@ impl Nemesis {
         may_begin: &mut dyn FnMut(&AnyFault) -> bool,
     ) -> Turn {
         self.baseline.get_or_insert(seen.leader_changes);
+        self.follow_cues(now, seen);
         if let Some(turn) = self.active.iter().position(|index| self.applied[*index].until <= now) {
             return Turn::Heal(self.heal(turn, now));
         }
@@ -322,7 +339,7 @@ impl Nemesis {
     ///
     /// When a run on real processes is repeated, another node may lead. So faults that were aimed at the
     /// leader keep that aim, with the original nodes in a comment, and so do those of the same kind on other nodes
-    /// meanwhile. Other random choices are replaced by their results.
+    /// meanwhile. Steps that follow the system keep their cues. Other random choices are replaced by their results.
     pub fn replay(&self) -> String {
         self.replay_from(Time::default())
     }
@@ -335,11 +352,54 @@ impl Nemesis {
             let keeps_aim = done.aim.follows_leader() || done.is_beside_leader;
             let aim = if keeps_aim { done.aim.clone() } else { AnyAim::exactly(done.fault.clone()) };
             let (since, moment) = done.waited.clone().unzip();
-            let step = AnyStep::once(Start::At(since.unwrap_or(done.at)), End::Until(done.until), aim);
+            let mut step = AnyStep::once(Start::At(since.unwrap_or(done.at)), End::Until(done.until), aim);
+            let AnyStep { start, end, start_cue, heal_cue, .. } = self.steps[done.step].step;
+            if start_cue.is_some() {
+                step = AnyStep { start, end, start_cue, heal_cue, ..step };
+            }
             steps.push(AnyStep { moment, ..step });
             comments.push(keeps_aim.then(|| done.fault.to_string()));
         }
         AnySchedule::from(steps).into_toml(begins, &comments)
+    }
+
+    /// Gives a time to each start and each heal whose cue has come.
+    fn follow_cues(&mut self, now: Time, seen: &Seen) {
+        for index in &self.active {
+            let applied = &mut self.applied[*index];
+            let reaction =
+                applied.reaction.take_if(|awaited| awaited.has_come(seen.leader_changes, self.writes));
+            if let Some(reaction) = reaction {
+                applied.until = applied.until.min(now.after(reaction.cue.linger.duration()));
+                self.view.take();
+            }
+        }
+        for index in std::mem::take(&mut self.watched) {
+            match self.steps[index].step.start_cue {
+                Some(cue) if self.has_come(cue.trigger, index, now) => {
+                    self.timed.insert((now.after(cue.delay.duration()), index));
+                }
+                _ => self.watched.push(index),
+            }
+        }
+    }
+
+    /// Whether the trigger of this step has come. A step that was skipped counts as begun and healed.
+    fn has_come(&self, trigger: Trigger, step: usize, now: Time) -> bool {
+        if step > 0 && self.steps[step - 1].settled.is_none() {
+            return false;
+        }
+        let mut active_steps = self.active.iter().map(|index| self.applied[*index].step);
+        let (healed, writes_by_then) = self.latest_heal;
+        match trigger {
+            Trigger::PreviousBegan => true,
+            Trigger::PreviousHealed => !active_steps.any(|active| active + 1 == step),
+            // The end of the run reports a system that does not recover.
+            Trigger::Serving => {
+                let has_served = self.writes > writes_by_then || now >= healed.after(RECOVERY);
+                has_served && !active_steps.any(|active| active < step)
+            }
+        }
     }
 
     /// Makes all steps due whose start has come. If a repeated step is still waiting from the last time, that
@@ -364,6 +424,7 @@ impl Nemesis {
 
     fn is_triggered(&self, index: usize, seen: &Seen) -> bool {
         match self.steps[index].step.start {
+            _ if self.steps[index].step.start_cue.is_some() => false,
             Start::At(_) => false,
             Start::After(ops) => seen.ops >= ops,
             Start::When(Happening::LeaderChanged) => {
@@ -386,6 +447,8 @@ impl Nemesis {
                 let max_wait =
                     planned.step.moment.as_ref().map_or(Some(Duration::ZERO), |moment| moment.max_wait);
                 let wait = max_wait.map_or(Duration::MAX, |more| lasting.max(SHORTEST_WAIT) + more);
+                // A leader may be long in coming, but the later steps of a chain must not wait for ever.
+                let wait = if planned.step.start_cue.is_some() { lasting.max(RECOVERY) } else { wait };
                 (DueEnd::Lasting(lasting), now.after(wait))
             }
         };
@@ -431,7 +494,7 @@ impl Nemesis {
             Ok(fault) if !may_begin(&fault) => Obstacle::NotRecovered,
             Ok(fault) if self.waits_for_moment(turn, now, &fault) => return None,
             Ok(fault) => {
-                self.begin(turn, now, until, fault.clone());
+                self.begin(turn, now, until, fault.clone(), seen);
                 self.settle(turn, seen);
                 return Some(Turn::Inject(fault));
             }
@@ -450,12 +513,13 @@ impl Nemesis {
     }
 
     /// Records that a due step begins with this fault.
-    fn begin(&mut self, turn: usize, at: Time, until: Time, fault: AnyFault) {
+    fn begin(&mut self, turn: usize, at: Time, until: Time, fault: AnyFault, seen: &Seen) {
         let due = &self.due[turn];
         let step = &self.steps[due.index].step;
         let since = due.watch.as_ref().filter(|watch| watch.has_come).map(|watch| watch.since);
         let waited = since.zip(step.moment.clone());
         let aim = self.aim_to_repeat(step, &fault);
+        let reaction = step.heal_cue.map(|cue| AwaitedReaction::new(cue, seen.leader_changes));
 
         let mut is_beside_leader = false;
         for index in &self.active {
@@ -469,7 +533,16 @@ impl Nemesis {
         let index = self.applied.len();
         self.active.push(index);
         self.claimed.extend(fault.claims().into_iter().map(|claim| (claim, index)));
-        self.applied.push(Applied { at, until, fault, aim, waited, is_beside_leader });
+        self.applied.push(Applied {
+            at,
+            until,
+            fault,
+            step: due.index,
+            reaction,
+            aim,
+            waited,
+            is_beside_leader,
+        });
         self.view.take();
     }
 
@@ -527,6 +600,7 @@ impl Nemesis {
 
     fn heal(&mut self, turn: usize, now: Time) -> AnyFault {
         self.view.take();
+        self.latest_heal = (now, self.writes);
         let index = self.active.remove(turn);
         self.claimed.retain(|_, other| *other != index);
         let done = &mut self.applied[index];
@@ -541,7 +615,9 @@ impl Nemesis {
         let start = self.timed.first().map(|(at, _)| *at);
         let is_blocked = |due: &&Due| matches!(due.why, Obstacle::Clash(_));
         let given_up = self.due.iter().filter(is_blocked).map(|due| due.deadline);
-        let must_poll = !self.watched.is_empty() || !self.due.iter().all(|due| is_blocked(&due));
+        let awaits_reaction = self.active.iter().any(|index| self.applied[*index].reaction.is_some());
+        let must_poll =
+            awaits_reaction || !self.watched.is_empty() || !self.due.iter().all(|due| is_blocked(&due));
         let next_poll = must_poll.then(|| now.after(POLL_INTERVAL));
         heals.chain(start).chain(given_up).chain(next_poll).min().map_or(Turn::Done, Turn::Wait)
     }

@@ -18,6 +18,11 @@ impl Schedule {
 }
 
 impl AnySchedule {
+    /// Writes the schedule as TOML. Targets in other roles than the default one must be nodes or links.
+    pub fn to_toml(&self) -> String {
+        self.clone().into_toml(Time::default(), &[])
+    }
+
     /// Writes the schedule, without roles, on a clock by which it `begins` at that time. Steps can have a comment.
     pub(crate) fn into_toml(mut self, begins: Time, comments: &[Option<String>]) -> String {
         self.convert_times(|time| Time(time.0.saturating_add(begins.0)));
@@ -69,17 +74,20 @@ fn section(RandomFaults { kinds, weights, day, night }: &RandomFaults) -> String
 }
 
 fn timing(step: &AnyStep) -> String {
-    let start = match step.start {
-        Start::At(at) => format!("at = \"{at}\""),
-        Start::After(ops) => format!("after = {ops}"),
-        Start::When(happening) => format!("when = \"{}\"", happening.name()),
+    let start = match (step.start_cue, step.start) {
+        (Some(cue), _) => format!("when = \"{}\"\ndelay = \"{}\"", cue.trigger, cue.delay),
+        (None, Start::At(at)) => format!("at = \"{at}\""),
+        (None, Start::After(ops)) => format!("after = {ops}"),
+        (None, Start::When(happening)) => format!("when = \"{}\"", happening.name()),
     };
     let every = step.every.map(|every| format!("\nevery = \"{every}\"")).unwrap_or_default();
     let end = match step.end {
         End::Until(until) => format!("until = \"{until}\""),
         End::Lasting(wait) => format!("lasting = \"{wait}\""),
     };
-    format!("{start}{every}\n{end}")
+    let heal =
+        step.heal_cue.map(|cue| format!("\nheal-when = \"{}\"\nlinger = \"{}\"", cue.reaction, cue.linger));
+    format!("{start}{every}\n{end}{}", heal.unwrap_or_default())
 }
 
 fn fields(aim: &Aim) -> String {

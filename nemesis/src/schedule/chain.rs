@@ -1,0 +1,159 @@
+//! Draws a chain: faults that [follow the system](super::cue), one after the other.
+//!
+//! Bugs of replication need many changes of leader with ops in flight, so a chain has no calm phases to speak of. It
+//! mostly leaves a majority, since a cluster that is down answers nothing, and so nothing wrong.
+//!
+//! Each chain draws its own habits, such as how often it hits a recovery. Chains that all had the average habits would
+//! hardly ever do the same thing five times in a row.
+
+use std::time::Duration;
+
+use rand::seq::IndexedRandom as _;
+use rand::{Rng, RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use super::any::{AnySchedule, AnyStep};
+use super::cue::{HealCue, Reaction, StartCue, Trigger};
+use super::moment::Moment;
+use super::turn::AnyAim;
+use super::{End, Start};
+use crate::aim::random::magnitude;
+use crate::aim::{Aim, Who};
+use crate::fault::kind::Kind;
+use crate::fault::{Harm, Pace, Sever};
+use crate::request::Faults;
+use crate::roles::Roles;
+use crate::span::{Span, Wait};
+
+/// How often a chain does something, in percent.
+struct Habits {
+    /// It aims at the leader.
+    leader: u32,
+    /// It ends all nodes instead of some.
+    blackout: u32,
+    /// It begins a fault while the previous one is active.
+    overlap: u32,
+    /// It begins a fault before the system has recovered from the previous one.
+    rush: u32,
+}
+
+impl Faults {
+    /// Draws so many of these faults as a chain. `failover` is the longest wait for a new leader; none if a run cannot see one.
+    pub fn draw_chain(
+        &self,
+        length: u32,
+        seed: u64,
+        roles: &Roles,
+        failover: Option<Duration>,
+    ) -> AnySchedule {
+        let rng = &mut ChaCha8Rng::seed_from_u64(seed);
+        let habits = Habits {
+            leader: pick(rng, &[50, 70, 90]),
+            blackout: pick(rng, &[10, 30, 60]),
+            overlap: pick(rng, &[0, 15, 40]),
+            rush: pick(rng, &[10, 40, 70]),
+        };
+
+        // Choose the faults and their targets. Flipped bits stay, so they would add up to a majority.
+        let nodes = roles.default_role().nodes().len();
+        let own = self.own().into_iter().map(|name| AnyAim::own(name, Who::Leader));
+        let mut pool: Vec<AnyAim> =
+            self.kinds.as_slice().iter().map(|kind| Aim::telling(*kind).into()).collect();
+        pool.extend(own);
+        let mut steps = Vec::new();
+        for _ in 0..length {
+            let Some(aim) = pool.choose(rng).cloned() else { break };
+            pool.retain(|other| *other != aim || aim.kind() != Some(Kind::BitFlip));
+            let aim = aim.kind().map_or(aim, |kind| habits.aim(kind, nodes, rng).into());
+            steps.push(AnyStep::once(Start::After(0), lasting(1), aim));
+        }
+        self.aim(&mut steps);
+
+        // Decide when each begins and ends.
+        let mut follows_background = false;
+        for (index, step) in steps.iter_mut().enumerate() {
+            let start = match index {
+                0 => StartCue { trigger: Trigger::Serving, delay: Span::millis(magnitude(200, 1_500, rng)) },
+                _ => habits.start(follows_background, rng),
+            };
+            // With two faults at once, there may be no majority that could elect a leader.
+            let may_lack_majority = start.trigger == Trigger::PreviousBegan && !follows_background;
+            let is_watched = *roles.role_for(step.aim.kind(), step.scope.as_ref()) == *roles.default_role();
+            set_end(step, failover.filter(|_| is_watched && !may_lack_majority), rng);
+            if step.aim.kind() == Some(Kind::Kill) && rng.random_ratio(1, 6) {
+                step.moment = Some(Moment::random_line(rng));
+            }
+            step.start_cue = Some(start);
+            follows_background = is_background(&step.aim);
+        }
+        steps.into()
+    }
+}
+
+impl Habits {
+    fn aim(&self, kind: Kind, nodes: usize, rng: &mut impl Rng) -> Aim {
+        let ends_all = matches!(kind, Kind::Kill | Kind::Power) && rng.random_ratio(self.blackout, 100);
+        let is_at_leader = rng.random_ratio(self.leader, 100);
+        match Aim::telling(kind) {
+            Aim::Harm { harm, .. } if ends_all => Aim::Harm { who: Who::All, harm },
+            Aim::Packets { .. } => Aim::random_on_connections(rng),
+            Aim::Partition { shape, .. } if is_at_leader => {
+                Aim::Partition { shape, sever: pick(rng, &[Sever::Hold, Sever::Cut]) }
+            }
+            telling if is_at_leader && !matches!(kind, Kind::Clock | Kind::SlowDisk) => telling,
+            _ => Aim::random(kind, nodes, rng),
+        }
+    }
+
+    fn start(&self, follows_background: bool, rng: &mut impl Rng) -> StartCue {
+        let (trigger, longest_delay) = if follows_background || rng.random_ratio(self.overlap, 100) {
+            (Trigger::PreviousBegan, 500)
+        } else if rng.random_ratio(self.rush, 100) {
+            (Trigger::PreviousHealed, 200)
+        } else {
+            (Trigger::Serving, 800)
+        };
+        StartCue { trigger, delay: Span::millis(magnitude(longest_delay / 40, longest_delay, rng)) }
+    }
+}
+
+/// Decides how long a step lasts. It can wait so long for a `failover`, if it takes the leader away.
+fn set_end(step: &mut AnyStep, failover: Option<Duration>, rng: &mut impl Rng) {
+    let is_background = is_background(&step.aim);
+    let is_replacement = step.aim.kind() == Some(Kind::Membership);
+    let is_blackout = matches!(step.aim.built_in(), Some(Aim::Harm { who: Who::All | Who::Majority, .. }));
+    let takes_leader_away = step.aim.follows_leader() && !is_background && !is_replacement;
+
+    // Some faults end by the clock even so: a leader that returns in the middle of an election is a case of its own.
+    if let Some(limit) = failover.filter(|_| takes_leader_away && rng.random_ratio(5, 6)) {
+        let (reaction, linger) = if rng.random_ratio(2, 3) {
+            (Reaction::Failover, magnitude(50, 1_500, rng))
+        } else {
+            (Reaction::LeaderChanged, magnitude(1, 50, rng))
+        };
+        step.heal_cue = Some(HealCue { reaction, linger: Span::millis(linger) });
+        step.end = lasting(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
+    } else if is_background {
+        step.end = lasting(magnitude(500, 3_000, rng));
+    } else if is_blackout || is_replacement {
+        step.end = lasting(magnitude(20, 400, rng));
+    } else {
+        step.end = lasting(magnitude(100, 2_000, rng));
+    }
+}
+
+/// Whether a fault breaks little by itself, so that the next one should overlap it.
+fn is_background(aim: &AnyAim) -> bool {
+    matches!(
+        aim.built_in(),
+        Some(Aim::Packets { .. } | Aim::Harm { harm: Harm::Clock(_) | Harm::SlowDisk(Pace::Sync(_)), .. })
+    )
+}
+
+fn lasting(millis: u64) -> End {
+    End::Lasting(Wait::Exactly(Span::millis(millis)))
+}
+
+fn pick<T: Copy>(rng: &mut impl Rng, choices: &[T]) -> T {
+    *choices.choose(rng).expect("there are choices")
+}

@@ -1,0 +1,45 @@
+//! Parses the fields by which a step follows the system.
+
+use strum::VariantNames as _;
+use toml::Spanned;
+
+use super::reader::Reader;
+use super::{BadSchedule, Entry};
+use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
+use crate::span::Span;
+
+impl Reader<'_> {
+    pub(super) fn start_cue(&self, entry: &Entry) -> Result<Option<StartCue>, BadSchedule> {
+        let trigger = entry.when.as_ref().and_then(|when| when.get_ref().parse::<Trigger>().ok());
+        match (trigger, &entry.delay, &entry.every) {
+            (None, None, _) => Ok(None),
+            (None, Some(delay), _) => {
+                let known = Trigger::VARIANTS.join(", ");
+                Err(self.error(&delay.span(), format!("`delay` needs `when` with one of {known}")))
+            }
+            (Some(trigger), _, Some(every)) => {
+                Err(self.error(&every.span(), format!("a step with `when = \"{trigger}\"` cannot repeat")))
+            }
+            (Some(trigger), delay, None) => {
+                Ok(Some(StartCue { trigger, delay: self.span_or_zero(delay.as_ref())? }))
+            }
+        }
+    }
+
+    pub(super) fn heal_cue(&self, entry: &Entry) -> Result<Option<HealCue>, BadSchedule> {
+        let Some(name) = &entry.heal_when else {
+            let misplaced = entry.linger.as_ref();
+            return misplaced
+                .map_or(Ok(None), |linger| Err(self.error(&linger.span(), "`linger` needs `heal-when`")));
+        };
+        let reaction = name.get_ref().parse::<Reaction>().map_err(|_| {
+            let known = Reaction::VARIANTS.join(", ");
+            self.error(&name.span(), format!("unknown event `{}`; known: {known}", name.get_ref()))
+        })?;
+        Ok(Some(HealCue { reaction, linger: self.span_or_zero(entry.linger.as_ref())? }))
+    }
+
+    fn span_or_zero(&self, field: Option<&Spanned<String>>) -> Result<Span, BadSchedule> {
+        field.map_or(Ok(Span(0)), |field| self.read(field))
+    }
+}
