@@ -27,6 +27,8 @@ use crate::heal::HealArgs;
 use crate::init::InitArgs;
 use crate::list::ListArgs;
 use crate::script::ScriptArgs;
+#[cfg(feature = "full")]
+use crate::search::{SearchArgs, reduce::ReduceArgs};
 use crate::toxiproxy::ToxiproxyArgs;
 
 pub(crate) use histories::{CheckArgs, ConvertArgs, Target};
@@ -83,6 +85,10 @@ fn with_suggestion(mut error: clap::Error, names: &[String]) -> clap::Error {
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
     Run(Box<RunArgs>),
+    #[cfg(feature = "full")]
+    Search(Box<SearchArgs>),
+    #[cfg(feature = "full")]
+    Reduce(ReduceArgs),
     Heal(HealArgs),
     Init(InitArgs),
     Check(CheckArgs),

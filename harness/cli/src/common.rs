@@ -12,7 +12,7 @@ use frontend::bugs;
 use frontend::exit::Refusal;
 use frontend::flags::{count, in_seconds, seconds, unknown};
 pub(crate) use frontend::series::seeds;
-use nemesis::{AnySchedule, Kinds, Roles, Schedule, Time};
+use nemesis::{AnySchedule, AnyStep, Kinds, Roles, Schedule, Time};
 use workload::registry::{self, Entry};
 
 /// The flags that `run` and `sim` share.
@@ -160,6 +160,11 @@ impl Common {
         let Some(schedule) = self.schedule_for(&roles)? else { return Ok(None) };
         if schedule.steps.iter().any(|step| step.moment.is_some()) {
             return Err(Refusal::wrong("--schedule: the field `on` needs real processes; use `harness run`"));
+        }
+        if schedule.steps.iter().any(AnyStep::needs_processes) {
+            return Err(Refusal::wrong(
+                "--schedule: steps that follow the system need real processes; use `harness run`",
+            ));
         }
         Ok(Some(schedule.built_in()))
     }

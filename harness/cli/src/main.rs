@@ -32,6 +32,8 @@ mod passwords;
 mod run;
 mod script;
 #[cfg(feature = "full")]
+mod search;
+#[cfg(feature = "full")]
 mod sim;
 mod toxiproxy;
 
@@ -74,6 +76,12 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Err(refusal) => return refusal.tell_all(json),
     };
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    #[cfg(feature = "full")]
+    if let [name, flags @ ..] = &words[..]
+        && name == search::process::NAME
+    {
+        return search::process::run_case(flags);
+    }
     #[cfg(not(feature = "full"))]
     if let Some(command) = partial_build::command(&words) {
         return partial_build::build_and_continue(command).tell_all(json);
@@ -83,6 +91,10 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
     let result = match Harness::parse_from_words(arguments) {
         Err(error) => return exit::of_clap(&error, json),
         Ok(Harness { command: Command::Run(args) }) => run::run(*args, words, password),
+        #[cfg(feature = "full")]
+        Ok(Harness { command: Command::Search(args) }) => search::search(&args, &words, password),
+        #[cfg(feature = "full")]
+        Ok(Harness { command: Command::Reduce(args) }) => search::reduce::reduce(&args, password),
         Ok(Harness { command: Command::Heal(args) }) => heal::heal(&args),
         Ok(Harness { command: Command::Check(args) }) => check::check(&args),
         #[cfg(feature = "full")]

@@ -16,7 +16,9 @@ use frontend::exit::Refusal;
 use runner::Plan;
 
 /// The missing commands whose flags are missing too, with their descriptions for `--help`.
-pub(crate) const COMMANDS: [(&str, &str); 7] = [
+pub(crate) const COMMANDS: [(&str, &str); 9] = [
+    ("search", "Look hard for bugs in many short runs, and reduce each finding"),
+    ("reduce", "Reduce a failed run, and write a bug report"),
     ("maelstrom", "Test node programs that were written for Maelstrom, with its command line"),
     ("challenge", "Grade a solution of a Gossip Glomers challenge"),
     ("crash", "Check every state in which a power failure can leave a program's files"),

@@ -1,8 +1,8 @@
 //! `harness run`: runs clients against a real cluster, and prints the verdict.
 
 mod describe;
-mod series;
-mod settings;
+pub(crate) mod series;
+pub(crate) mod settings;
 mod trial;
 
 use std::io::{IsTerminal as _, Write as _};
@@ -15,7 +15,7 @@ use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::render;
 use frontend::signals::on_signal;
-use runner::{Password, Plan, Results};
+use runner::{Password, Plan, Progress, Results};
 use terminal::live::Screen;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -26,41 +26,17 @@ use crate::common::seeds;
 
 /// Runs `harness run`.
 pub(crate) fn run(args: RunArgs, argv: Vec<String>, password: Option<Password>) -> Result<Exit, Refusal> {
-    let output = args.common.output.clone();
-    output.reports.check()?;
+    args.common.output.reports.check()?;
     let seeds = args.seeds.as_deref().map(seeds).transpose()?;
     if seeds.is_none() && args.part.is_given() {
         return Err(Refusal::wrong("--part needs --seeds, such as 0..100"));
     }
     let part = seeds.as_ref().map(|seeds| args.part.part(seeds)).transpose()?.flatten();
     let check = args.check;
-    let (mut plan, mut settings) = settings::of_flags(args, argv)?;
-    settings.overrides.password = password;
-    #[cfg(not(feature = "full"))]
-    if let Some(server) = crate::partial_build::server(&plan) {
-        return Err(crate::partial_build::build_and_continue(server));
-    }
-    #[cfg(not(feature = "full"))]
-    if plan.mounts_disks(&settings.overrides) {
-        return Err(crate::partial_build::build_and_continue("a faulty disk"));
-    }
-    // Before the first thread.
-    if let Some(note) = plan.enter_network_with(&settings.overrides).map_err(|error| refusal(&error))? {
-        let _ = writeln!(std::io::stderr(), "note: {note}");
-    }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .map_err(Refusal::broken)?;
-    log_warnings();
-    let cancel = CancellationToken::new();
-    let stop = cancel.clone();
-    runtime.spawn(on_signal(move || stop.cancel()));
+    let (mut runs, mut plan) = Runs::prepare(args, argv, password)?;
     if check && seeds.is_none() {
-        plan = trial::plan(plan, &mut settings.overrides);
+        plan = trial::plan(plan, &mut runs.settings.overrides);
     }
-    let runs = Runs { runtime, cancel, output, settings };
     match seeds {
         Some(seeds) => series::run(&runs, &plan, seeds, part),
         None if check => runs.trial(&plan),
@@ -69,9 +45,9 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>, password: Option<Password>) 
 }
 
 /// What all runs of one command share.
-struct Runs {
+pub(crate) struct Runs {
     runtime: Runtime,
-    cancel: CancellationToken,
+    pub(crate) cancel: CancellationToken,
     output: Output,
     settings: Settings,
 }
@@ -83,6 +59,52 @@ struct Finished {
 }
 
 impl Runs {
+    /// Prepares this process for the runs of these flags, which were parsed from `argv`. It must have no other thread yet.
+    pub(crate) fn prepare(
+        args: RunArgs,
+        argv: Vec<String>,
+        password: Option<Password>,
+    ) -> Result<(Runs, Plan), Refusal> {
+        let output = args.common.output.clone();
+        let (mut plan, mut settings) = settings::of_flags(args, argv)?;
+        settings.overrides.password = password;
+        #[cfg(not(feature = "full"))]
+        if let Some(server) = crate::partial_build::server(&plan) {
+            return Err(crate::partial_build::build_and_continue(server));
+        }
+        #[cfg(not(feature = "full"))]
+        if plan.mounts_disks(&settings.overrides) {
+            return Err(crate::partial_build::build_and_continue("a faulty disk"));
+        }
+        if let Some(note) = plan.enter_network_with(&settings.overrides).map_err(|error| refusal(&error))? {
+            let _ = writeln!(std::io::stderr(), "note: {note}");
+        }
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()
+            .map_err(Refusal::broken)?;
+        log_warnings();
+        let cancel = CancellationToken::new();
+        let stop = cancel.clone();
+        runtime.spawn(on_signal(move || stop.cancel()));
+        Ok((Runs { runtime, cancel, output, settings }, plan))
+    }
+
+    /// Carries out one run.
+    pub(crate) fn carry_out(
+        &self,
+        plan: Plan,
+        progress: Arc<dyn Progress>,
+    ) -> Result<Results, runner::Error> {
+        self.runtime.block_on(runner::run_with(
+            plan,
+            self.settings.overrides.clone(),
+            progress,
+            self.cancel.clone(),
+        ))
+    }
+
     fn one(&self, plan: Plan) -> Result<Exit, Refusal> {
         self.output.print(&describe::announce(&plan, &self.settings))?;
         let title = describe::title(&plan, &self.settings);
@@ -117,13 +139,11 @@ impl Runs {
         Ok(exit)
     }
 
-    /// Carries out one run.
+    /// The same with its progress on the screen.
     fn run(&self, plan: Plan) -> Result<Finished, Refusal> {
         let began = Instant::now();
         let screen = Arc::new(Screen::new(plan.time_limit));
-        let run =
-            runner::run_with(plan, self.settings.overrides.clone(), screen.clone(), self.cancel.clone());
-        let result = self.runtime.block_on(run);
+        let result = self.carry_out(plan, screen.clone());
         screen.end();
         Ok(Finished { results: result.map_err(|error| refusal(&error))?, took: began.elapsed() })
     }

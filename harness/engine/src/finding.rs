@@ -9,7 +9,7 @@ use crate::coverage::Coverage;
 use crate::verdict::Verdict;
 
 /// Why a run is not valid.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Finding {
     /// What sort of trouble it is.
@@ -57,7 +57,7 @@ impl Finding {
 }
 
 /// The result of one run. An engine fills in what it knows.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Outcome {
     /// The seed of the run.

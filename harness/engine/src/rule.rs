@@ -3,7 +3,7 @@
 //! One invalid run makes a series *invalid*. Otherwise *valid* must be earned, and the series is *unknown* if
 //!
 //! - a run is undecided, since it may hide a violation;
-//! - most runs are inconclusive;
+//! - most runs are inconclusive, or too few are valid;
 //! - no requested fault ever took effect, or after enough runs, one requested kind never did;
 //! - some of its seeds have not run.
 //!
@@ -28,11 +28,13 @@ pub struct Rule {
     pub enough_runs: u64,
     /// Whether a single inconclusive run makes the series unknown.
     pub requires_every_run: bool,
+    /// How many runs of the whole series must be valid.
+    pub min_valid_runs: u64,
 }
 
 impl Default for Rule {
     fn default() -> Rule {
-        Rule { requires_faults: true, enough_runs: ENOUGH_RUNS, requires_every_run: false }
+        Rule { requires_faults: true, enough_runs: ENOUGH_RUNS, requires_every_run: false, min_valid_runs: 0 }
     }
 }
 
@@ -50,6 +52,13 @@ pub enum Doubt {
         of: u64,
         /// The reason of the first one.
         why: Option<String>,
+    },
+    /// Too few runs were valid.
+    TooFewRuns {
+        /// How many were.
+        valid: u64,
+        /// How many are needed.
+        needed: u64,
     },
     /// Some seeds have not run, or their results cannot be used, as this sentence says.
     Incomplete(String),
@@ -110,7 +119,13 @@ impl Rule {
     pub fn doubts(&self, totals: &Totals, is_whole: bool) -> Vec<Doubt> {
         let mut doubts = Vec::new();
         // A series may end at its first failure, so much is missing then, and none of it matters.
-        if totals.runs == 0 || !totals.failures.is_empty() {
+        if !totals.failures.is_empty() {
+            return doubts;
+        }
+        if is_whole && totals.valid_runs() < self.min_valid_runs {
+            doubts.push(Doubt::TooFewRuns { valid: totals.valid_runs(), needed: self.min_valid_runs });
+        }
+        if totals.runs == 0 {
             return doubts;
         }
 
@@ -151,6 +166,9 @@ impl fmt::Display for Doubt {
                     write!(f, "{runs} of {of} runs could not have shown a violation")?;
                 }
                 why.iter().try_for_each(|why| write!(f, ": {why}"))
+            }
+            Doubt::TooFewRuns { valid, needed } => {
+                write!(f, "too few valid runs: {valid} of the {needed} that are needed")
             }
             Doubt::Incomplete(sentence) => f.write_str(sentence),
         }
@@ -217,6 +235,9 @@ mod tests {
             Verdict::Unknown
         );
         assert_eq!(verdict_on(Rule { requires_faults: false, ..Rule::default() }, "nnn"), Verdict::Valid);
+        let verdicts =
+            ["", "bbi", "bbb"].map(|runs| verdict_on(Rule { min_valid_runs: 3, ..Rule::default() }, runs));
+        assert_eq!(verdicts, [Verdict::Unknown, Verdict::Unknown, Verdict::Valid]);
     }
 
     #[test]

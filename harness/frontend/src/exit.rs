@@ -90,6 +90,11 @@ impl Refusal {
         Refusal { exit: Exit::Broken, why: why.to_string() }
     }
 
+    /// Whether arguments or input are to blame.
+    pub fn is_wrong(&self) -> bool {
+        self.exit == Exit::Wrong
+    }
+
     /// The message.
     pub fn why(&self) -> &str {
         &self.why

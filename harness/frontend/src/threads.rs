@@ -3,7 +3,7 @@
 use crate::exit::Refusal;
 
 /// More threads only wait for each other.
-const MOST: usize = 256;
+pub const MOST: usize = 256;
 
 /// Sets the number of threads of this process. The default is one per core.
 pub fn use_threads(threads: Option<usize>) -> Result<(), Refusal> {

@@ -64,4 +64,5 @@ pub use report::again::Commands;
 pub use report::{Report, Results};
 pub use settings::overrides::Overrides;
 pub use settings::plan::{Disk, Keep, NetworkKind, Plan, Reads};
+pub use system_file::Variation;
 pub use system_url::Password;

@@ -13,6 +13,7 @@ use crate::output::OutputPatterns;
 use crate::placeholders::{self, ADVERTISED_SECOND_PORT};
 use crate::templates::Template;
 use crate::timeouts::Timeouts;
+use crate::variation::Variation;
 
 /// The faults that the file system of the harness can cause, on any node that survives a kill.
 pub const DISK_FAULTS: &[Kind] =
@@ -54,6 +55,8 @@ pub struct Description {
     pub timeouts: Timeouts,
     /// Values for flags of `harness run`.
     pub defaults: BTreeMap<String, String>,
+    /// What a search varies.
+    pub variations: Vec<Variation>,
     /// Exits with 0 if the nodes hold the same data.
     pub agree: Option<CommandLine>,
     /// Prints the version of the system.

@@ -22,6 +22,7 @@ mod parse;
 mod placeholders;
 mod templates;
 mod timeouts;
+mod variation;
 
 pub use application::{HTTP, HttpRequest, InvariantSpec, Rule, Scope, fill_arguments};
 pub use description::{
@@ -35,3 +36,4 @@ pub use output::OutputPatterns;
 pub use parse::{ParseContext, parse};
 pub use placeholders::{Placeholders, node_number};
 pub use timeouts::Timeouts;
+pub use variation::Variation;

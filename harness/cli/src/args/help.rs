@@ -9,7 +9,7 @@ use frontend::formats;
 
 /// The commands, by what a user wants.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Test a system", &["run", "init", "crash", "heal"]),
+    ("Test a system", &["run", "search", "reduce", "init", "crash", "heal"]),
     ("Check what you have recorded", &["check", "convert", "merge"]),
     ("Learn by writing a node", &["course", "challenge", "maelstrom"]),
     ("Test our own servers", &["sim", "model", "script", "suite", "bench"]),
@@ -29,17 +29,21 @@ const HEADINGS: &[(&str, &str)] = &[
          online fail-fast",
     ),
     ("Input", "format semantics time-unit together"),
-    ("Faults", "nemesis schedule interval nemesis-interval upgrade-to"),
+    ("Faults", "nemesis schedule chain interval nemesis-interval upgrade-to"),
     ("Disks", "disk crash-model sector sync-delay disk-size"),
     ("Network", "network link-delay latency latency-dist capture toxiproxy"),
     ("Timeouts", "start-timeout setup-timeout op-timeout failover-timeout"),
-    ("Seeds and series", "seed seeds test-count part threads real-time replay no-shrink"),
+    (
+        "Seeds and series",
+        "for seed seeds test-count part threads real-time replay ignore no-shrink reduce-for",
+    ),
     (OUTPUT, "out keep html json trace log-stderr log-net-send log-net-recv"),
 ];
 
 /// The flags of a first run: `-h` of these commands shows no others.
 const FIRST_FLAGS: &[(&str, &str)] = &[
     ("run", "system nodes workload time-limit nemesis seed json"),
+    ("search", "system set workload nemesis for fail-fast ignore no-shrink json"),
     ("sim", "system nodes workload time-limit nemesis bug seeds replay json"),
     ("check", "model model-program isolation time-unit html json"),
     ("crash", "check setup max-states json"),

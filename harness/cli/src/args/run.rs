@@ -45,6 +45,12 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "ON[,OFF]")]
     pub(crate) interval: Option<String>,
 
+    /// Inject N faults that follow the system instead of the clock: until another node has taken a write, at the new leader
+    /// at once, during a recovery. The run ends after the last one
+    #[arg(long, value_name = "N", conflicts_with_all = ["interval", "schedule", "check"],
+        value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub(crate) chain: Option<u32>,
+
     /// What happens to unsynced writes when a node is killed
     #[arg(long, value_name = "DISK", value_enum, default_value_t = DiskArg::Real)]
     pub(crate) disk: DiskArg,

@@ -1,6 +1,5 @@
 //! `harness run --seeds`: real processes as an engine.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -9,7 +8,7 @@ use engine::{Finding, Kind, Outcome, Rule, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::render::{self, Lines};
 use frontend::series::{Definition, Engine, Part, Series, Summary};
-use runner::{Plan, Report, Results};
+use runner::{Overrides, Plan, Report, Results};
 use serde_json::json;
 
 use super::{Finished, Runs, Settings, case_of_error, describe, left_by};
@@ -81,37 +80,35 @@ impl Engine for Processes<'_> {
         self.runs.run(Plan { out: out.to_owned(), ..with_seed(self.plan, seed) })
     }
 
-    fn outcome(&self, seed: u64, Finished { results, .. }: &Finished) -> Option<Outcome> {
-        let report = &results.report;
+    fn outcome(&self, _: u64, Finished { results, .. }: &Finished) -> Option<Outcome> {
         // An interrupted run counts only if it has found something.
-        if self.runs.cancel.is_cancelled() && report.typed_verdict() != Verdict::Invalid {
-            return None;
-        }
-        let ops = report.figures.ops;
-        let mut outcome = Outcome::default();
-        outcome.seed = seed;
-        outcome.finding = finding(results);
-        outcome.ops = ops.ok + ops.fail + ops.info;
-        outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
-        outcome.requested_faults = self.requested_faults();
-        outcome.coverage = results.coverage.clone();
-        outcome.coverage.add_named("leader change", report.figures.leader_changes);
-        outcome.repeat.clone_from(&report.commands.repeat);
-        outcome.folder = Some(report.folder.clone());
-        Some(outcome)
+        let counts = !self.runs.cancel.is_cancelled() || results.report.typed_verdict() == Verdict::Invalid;
+        counts.then(|| outcome(self.runs, self.plan, results))
     }
 }
 
-impl Processes<'_> {
-    fn requested_faults(&self) -> BTreeSet<String> {
-        let faults = self.runs.settings.overrides.requested_faults(self.plan);
-        let kinds = faults.kinds();
-        let built_in = kinds.as_slice().iter().map(ToString::to_string);
-        built_in.chain(faults.own().into_iter().map(str::to_owned)).collect()
-    }
+/// What a run adds to its series.
+pub(crate) fn outcome(runs: &Runs, plan: &Plan, results: &Results) -> Outcome {
+    let report = &results.report;
+    let ops = report.figures.ops;
+    let requested = runs.settings.overrides.requested_faults(plan);
+    let kinds = requested.kinds();
+    let built_in = kinds.as_slice().iter().map(ToString::to_string);
+
+    let mut outcome = Outcome::default();
+    outcome.seed = report.seed;
+    outcome.finding = finding(results);
+    outcome.ops = ops.ok + ops.fail + ops.info;
+    outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
+    outcome.requested_faults = built_in.chain(requested.own().into_iter().map(str::to_owned)).collect();
+    outcome.coverage = results.coverage.clone();
+    outcome.coverage.add_named("leader change", report.figures.leader_changes);
+    outcome.repeat.clone_from(&report.commands.repeat);
+    outcome.folder = Some(report.folder.clone());
+    outcome
 }
 
-fn finding(results: &Results) -> Option<Finding> {
+pub(crate) fn finding(results: &Results) -> Option<Finding> {
     let report = &results.report;
     let (kind, signature) = match report.typed_verdict() {
         Verdict::Valid => return None,
@@ -177,29 +174,35 @@ fn definition(plan: &Plan, settings: &Settings, seeds: Range<u64>) -> Definition
         .map_or_else(|_| plan.system.clone(), |found| found.name().to_owned());
     let same = Plan { system, bin: None, toxiproxy: None, seed: 0, out: Plan::default().out, ..plan.clone() };
     let mut overrides = settings.overrides.clone();
-    let role_programs = std::mem::take(&mut overrides.role_programs);
+    overrides.role_programs.clear();
     let flags = runner::again::flags_with(&same, &overrides, &settings.layout).replacen(" --seed 0", "", 1);
-    let faults = match plan.schedule {
-        Some(_) => "--schedule …".to_owned(),
-        None => format!(
+    let faults = match (&plan.schedule, overrides.requested_faults(plan).chain()) {
+        (Some(_), _) => "--schedule …".to_owned(),
+        (None, Some(length)) => format!("--nemesis {} --chain {length}", overrides.faults_of(plan)),
+        (None, None) => format!(
             "--nemesis {} --interval {},{}",
             overrides.faults_of(plan),
             plan.rhythm.on.as_secs_f64(),
             plan.rhythm.off.as_secs_f64()
         ),
     };
-    let paths =
-        [runner::system::is_file(&plan.system).then_some(Path::new(&plan.system)), plan.bin.as_deref()];
-    let contents = paths
-        .into_iter()
-        .flatten()
-        .chain(role_programs.values().map(PathBuf::as_path))
-        .map(|path| fs::read(path).unwrap_or_else(|_| path.as_os_str().as_encoded_bytes().into()));
-    let contents = contents.chain([overrides.requested_faults(plan).fingerprint().into_bytes()]);
-    let files = contents.fold(0, |sum, content| crc32c::crc32c_append(sum, &content));
+    let files = checksum_of_files(plan, &settings.overrides);
 
     // Real runs are few, and each is reported by itself. So none may prove nothing.
     let mut rule = Rule::default();
     rule.requires_every_run = true;
     Definition::new(format!("run {flags} {faults}"), files, seeds, rule)
+}
+
+/// A checksum of the system file, the programs and the schedule.
+pub(crate) fn checksum_of_files(plan: &Plan, overrides: &Overrides) -> u32 {
+    let paths =
+        [runner::system::is_file(&plan.system).then_some(Path::new(&plan.system)), plan.bin.as_deref()];
+    let contents = paths
+        .into_iter()
+        .flatten()
+        .chain(overrides.role_programs.values().map(PathBuf::as_path))
+        .map(|path| fs::read(path).unwrap_or_else(|_| path.as_os_str().as_encoded_bytes().into()));
+    let contents = contents.chain([overrides.requested_faults(plan).fingerprint().into_bytes()]);
+    contents.fold(0, |sum, content| crc32c::crc32c_append(sum, &content))
 }

@@ -17,16 +17,16 @@ use workload::registry::{Choice, Flag};
 use crate::args::{Command, DiskArg, Harness, RunArgs};
 
 /// All that the runs of one command have in common, beside their plan.
-pub(super) struct Settings {
-    pub(super) workload: Choice,
-    pub(super) overrides: Overrides,
-    pub(super) layout: Layout,
+pub(crate) struct Settings {
+    pub(crate) workload: Choice,
+    pub(crate) overrides: Overrides,
+    pub(crate) layout: Layout,
     /// The faults of `all` that need more nodes.
     pub(super) left_out: Kinds,
 }
 
 /// The plan and the settings for these flags, which were parsed from `argv`.
-pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Settings), Refusal> {
+pub(crate) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Settings), Refusal> {
     let (bin, mut overrides) = overrides(&args)?;
     let system = runner::system::find_with(&args.common.system, &overrides).map_err(|error| {
         let near = did_you_mean(&args.common.system, &catalogue::names());
@@ -58,6 +58,10 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
     let common = &args.common;
     let nodes = common.nodes(MOST_NODES)?;
     let (drawn, left_out) = faults(&common.nemesis, &*system, &layout)?;
+    if args.chain.is_some() && drawn.is_empty() {
+        return Err(Refusal::wrong("--chain needs faults, such as --nemesis partition,kill"));
+    }
+    let drawn = drawn.in_chain(args.chain);
     let nemesis = drawn.kinds();
     let faults = common.schedule_for(layout.roles())?.map_or(drawn, Faults::from);
     let schedule = faults.schedule();
@@ -70,6 +74,12 @@ pub(super) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         let has_end = schedule.is_some_and(|schedule| schedule.until.is_some());
         if faults.moments().next().is_some() && !has_end {
             time_limit = time_limit.max(common.time_limit(None, LONGEST)?);
+        }
+        if faults.follow_system() && !has_end {
+            time_limit = time_limit.max(
+                LONGEST
+                    .min(2 * overrides.timeouts.failover.or(layout.failover_timeout()).unwrap_or_default()),
+            );
         }
         let upgrades = if overrides.upgrade_to.is_some() { nodes.into() } else { 0 };
         let rounds = faults.rounds().max(upgrades);

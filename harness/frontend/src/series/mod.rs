@@ -99,6 +99,11 @@ impl Series {
         self.record.unfinished()
     }
 
+    /// What is left of its [budget](Definition::within). The engine must end the series after that.
+    pub fn time_left(&self) -> Option<Duration> {
+        self.record.time_left()
+    }
+
     /// The totals so far.
     pub fn totals(&self) -> &Totals {
         &self.record.totals
@@ -161,13 +166,19 @@ impl Series {
     }
 
     fn progress(&self) -> String {
-        let done = self.totals().runs;
-        let all = length(&self.record.seeds());
-        let filled = u128::from(done) * u128::from(BAR) / u128::from(all);
+        let runs = self.totals().runs;
+        let (done, all, text) = if let Some(budget) = self.record.definition.budget_millis {
+            let spent = self.record.millis.min(budget);
+            (spent, budget, format!("{}/{} s, {}", spent / 1000, budget / 1000, count(runs, "run")))
+        } else {
+            let all = length(&self.record.seeds());
+            (runs, all, format!("{runs}/{all} runs"))
+        };
+        let filled = u128::from(done) * u128::from(BAR) / u128::from(all.max(1));
         let bar: String = (0..BAR).map(|cell| if u128::from(cell) < filled { '█' } else { '░' }).collect();
         match self.totals().invalid_runs() {
-            0 => format!("{bar} {done}/{all} runs"),
-            invalid => format!("{bar} {done}/{all} runs, {invalid} invalid"),
+            0 => format!("{bar} {text}"),
+            invalid => format!("{bar} {text}, {invalid} invalid"),
         }
     }
 

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::ops::Range;
 use std::path::Path;
+use std::time::Duration;
 
 use engine::{Rule, Totals};
 use itertools::Itertools as _;
@@ -26,13 +27,18 @@ pub struct Definition {
     faults_are_optional: bool,
     #[serde(default)]
     requires_every_run: bool,
+    #[serde(default)]
+    min_valid_runs: u64,
+    /// After this many milliseconds, a part is finished even if seeds are left.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) budget_millis: Option<u64>,
 }
 
 impl Definition {
     /// `command` has the subcommand and all flags that decide what the run of a seed is. `files` is a checksum of the
     /// files that decide it, too.
     pub fn new(command: String, files: u32, seeds: Range<u64>, rule: Rule) -> Definition {
-        let Rule { enough_runs, requires_faults, requires_every_run, .. } = rule;
+        let Rule { enough_runs, requires_faults, requires_every_run, min_valid_runs, .. } = rule;
         Definition {
             command,
             files,
@@ -40,7 +46,15 @@ impl Definition {
             enough_runs,
             faults_are_optional: !requires_faults,
             requires_every_run,
+            min_valid_runs,
+            budget_millis: None,
         }
+    }
+
+    /// The same series, but each part is finished after this time.
+    #[must_use]
+    pub fn within(self, budget: Duration) -> Definition {
+        Definition { budget_millis: u64::try_from(budget.as_millis()).ok(), ..self }
     }
 
     /// Whether both have the same runs. Their rules may differ, since earlier releases stored fewer parameters.
@@ -53,6 +67,7 @@ impl Definition {
         rule.enough_runs = self.enough_runs;
         rule.requires_faults = !self.faults_are_optional;
         rule.requires_every_run = self.requires_every_run;
+        rule.min_valid_runs = self.min_valid_runs;
         rule
     }
 }
@@ -112,7 +127,14 @@ impl Record {
 
     pub(crate) fn unfinished(&self) -> Range<u64> {
         let seeds = self.seeds();
+        if self.time_left() == Some(Duration::ZERO) {
+            return seeds.end..seeds.end;
+        }
         seeds.start + self.totals.runs..seeds.end
+    }
+
+    pub(crate) fn time_left(&self) -> Option<Duration> {
+        self.definition.budget_millis.map(|budget| Duration::from_millis(budget.saturating_sub(self.millis)))
     }
 
     /// Why its results cannot be added to those of the other one, such as `another version (2, not 1)`.

@@ -54,11 +54,11 @@ impl Summary {
         self.ended_at_failure = !left.is_empty() && !record.totals.failures.is_empty();
         if !left.is_empty() && !self.ended_at_failure {
             let all = length(&record.seeds());
-            self.add_gap(format!(
-                "stopped early: {} of {all} seeds did not finish, from seed {}",
-                length(&left),
-                left.start
-            ));
+            let missing = match record.time_left() {
+                Some(time) => format!("{} s of the budget were left", time.as_secs()),
+                None => format!("{} of {all} seeds did not finish, from seed {}", length(&left), left.start),
+            };
+            self.add_gap(format!("stopped early: {missing}"));
         }
         self.add(record);
     }

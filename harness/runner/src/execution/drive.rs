@@ -137,9 +137,22 @@ impl<'a> Drive<'a> {
     /// The same, but as long as a fault is being injected, clients go on after the deadline, and a little longer: the fault
     /// is to meet them. They also go on during the overtime of the run.
     pub async fn run_past(&mut self, deadline: Instant, cancel: &CancellationToken) -> Result<End, Error> {
+        self.run_beside_faults(deadline, false, cancel).await
+    }
+
+    /// The same. If the run `ends_with_schedule`, it ends shortly after the last heal, too.
+    pub(crate) async fn run_beside_faults(
+        &mut self,
+        deadline: Instant,
+        ends_with_schedule: bool,
+        cancel: &CancellationToken,
+    ) -> Result<End, Error> {
         let recorder = self.recorder;
         let mut after_injection = deadline;
         let latest = || {
+            if let Some(healed) = recorder.schedule_end().filter(|_| ends_with_schedule) {
+                return healed + MEET_FAULT;
+            }
             if recorder.is_injecting() {
                 after_injection = Instant::now() + MEET_FAULT;
             }

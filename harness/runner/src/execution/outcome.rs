@@ -34,6 +34,8 @@ pub(crate) struct Ending {
     pub(crate) coverage: engine::Coverage,
     /// Reasons why a history without a contradiction would prove nothing.
     pub(crate) doubts: Vec<String>,
+    /// The doubt that says what the system no longer served at the end.
+    pub(crate) outage: Option<String>,
     /// What is wrong even if the history has no contradiction.
     pub(crate) finding: Option<String>,
     /// Facts that matter only if the run is not valid.

@@ -189,6 +189,7 @@ impl Player {
         while !stop.is_cancelled() {
             self.watch(&mut moments)?;
             let seen = self.seen();
+            self.nemesis.observe_writes(self.recorder.writes());
             for (role, leadership) in &played.other_leaders {
                 self.nemesis.observe_leader(role, leadership.borrow().leader);
             }
@@ -232,7 +233,10 @@ impl Player {
                     runtime.block_on(pause(until, stop));
                 }
                 // The schedule is done.
-                _ => runtime.block_on(stop.cancelled()),
+                _ => {
+                    self.recorder.note_last_heal();
+                    runtime.block_on(stop.cancelled());
+                }
             }
         }
         if cancel.is_cancelled() {

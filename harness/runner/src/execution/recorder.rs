@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use history::{
@@ -104,6 +104,8 @@ pub struct Recorder {
     injects: AtomicBool,
     /// How much later than planned the run ends, in nanoseconds.
     overtime: AtomicU64,
+    /// When the last fault of the schedule was healed.
+    schedule_end: OnceLock<Instant>,
 }
 
 struct Inner {
@@ -180,6 +182,7 @@ impl Recorder {
             start: Instant::now(),
             inner: Mutex::new(inner),
             injects: AtomicBool::new(false),
+            schedule_end: OnceLock::new(),
             overtime: AtomicU64::new(0),
         }
     }
@@ -212,6 +215,21 @@ impl Recorder {
     /// The run ends this much later.
     pub(crate) fn add_overtime(&self, more: Duration) {
         self.overtime.fetch_add(Time::default().after(more).0, Ordering::Relaxed);
+    }
+
+    /// Notes that the schedule has no further fault.
+    pub(crate) fn note_last_heal(&self) {
+        self.schedule_end.get_or_init(Instant::now);
+    }
+
+    /// When that was.
+    pub(crate) fn schedule_end(&self) -> Option<Instant> {
+        self.schedule_end.get().copied()
+    }
+
+    /// How many writes have succeeded.
+    pub(crate) fn writes(&self) -> u64 {
+        self.lock().writes.values().sum()
     }
 
     /// How much later than planned the run ends.

@@ -11,15 +11,19 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::cluster::interface::system::System;
 use crate::settings::Settings;
+use crate::settings::layout::Layout;
 use crate::settings::plan::Plan;
 
 /// The setting by which leaders of `raft-node` trust their clocks: the drift that they allow for, in thousandths.
 const READ_LEASE: &str = "read-lease";
 
+/// How long a chain waits for a failover, unless the system says how long one may take.
+const FAILOVER: Duration = Duration::from_secs(4);
+
 /// The nemesis of a run that ends at `limit`.
 pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) -> Nemesis {
     let Settings { plan, overrides, layout, faults, .. } = settings;
-    let mut schedule = schedule_of(plan, faults, system, layout.roles.default_role().nodes().len(), limit);
+    let mut schedule = schedule_of(plan, faults, system, layout, limit);
     if overrides.upgrade_to.is_some() && faults.schedule().is_none() {
         schedule = with_rolling_restarts(schedule, &layout.clients);
     }
@@ -27,15 +31,26 @@ pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) 
     Nemesis::playing(schedule, layout.roles.clone(), plan.seed, limit)
 }
 
-/// The schedule of a run that ends at `limit`. `nodes` is the size of the role that faults go to by default.
-fn schedule_of(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit: Time) -> AnySchedule {
+/// The schedule of a run that ends at `limit`.
+fn schedule_of(
+    plan: &Plan,
+    faults: &Faults,
+    system: &dyn System,
+    layout: &Layout,
+    limit: Time,
+) -> AnySchedule {
+    let nodes = layout.roles.default_role().nodes().len();
     let mut listed = faults.schedule().cloned().unwrap_or_default();
     let drawn = if faults.schedule().is_some() {
         let end = listed.until.map_or(limit, |until| until.min(limit));
         let steps = listed.random.take().map(|random| random.draw(plan.seed, nodes, end));
         Schedule::from(steps.unwrap_or_default()).on_connections(plan.seed).into()
     } else {
-        let drawn = with_telling_power_failures(drawn(plan, faults, system, nodes, limit));
+        let failover = layout.can_show_failover().then(|| layout.failover_timeout().unwrap_or(FAILOVER));
+        let drawn = match faults.chain() {
+            Some(length) => faults.draw_chain(length, plan.seed, &layout.roles, failover),
+            None => with_telling_power_failures(drawn(plan, faults, system, nodes, limit)),
+        };
         if system.loses_data() { one_at_a_time(drawn) } else { drawn }
     };
     let drawn = if plan.is_private() { drawn.on_packets(plan.seed) } else { drawn };
@@ -298,7 +313,10 @@ mod tests {
             _ => None,
         };
         let faults = Overrides::default().requested_faults(&plan);
-        schedule_of(&plan, &faults, &Raft, 3, Time::seconds(5_000)).aims().filter_map(drift).collect()
+        schedule_of(&plan, &faults, &Raft, &plan.layout(&Raft).unwrap(), Time::seconds(5_000))
+            .aims()
+            .filter_map(drift)
+            .collect()
     }
 
     #[test]

@@ -43,6 +43,7 @@ pub(crate) fn conclude(
         played,
         coverage,
         mut doubts,
+        outage,
         finding,
         mut explanations,
         upgrades,
@@ -138,7 +139,8 @@ pub(crate) fn conclude(
     let results = Results::new(report, layout, writes, checked.invariants);
     let leadership = observed(&leadership, layout);
     let own_faults = played.own.reports;
-    let mut results = Results { own_faults, left, coverage, leadership, logs, checker_gave_up, ..results };
+    let mut results =
+        Results { own_faults, left, coverage, leadership, logs, checker_gave_up, outage, ..results };
     results.report.checks = checked.checks;
     explain(&mut results, &history, fates, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks)?;

@@ -43,6 +43,8 @@ pub struct Results {
     pub logs: LogReport,
     /// Whether the verdict is unknown only because a checker ran out of time or memory.
     pub checker_gave_up: bool,
+    /// What the system no longer served at the end of the run, in a sentence.
+    pub outage: Option<String>,
 }
 
 impl Results {
@@ -61,6 +63,7 @@ impl Results {
             leadership: Leadership::default(),
             logs: LogReport::default(),
             checker_gave_up: false,
+            outage: None,
         }
     }
 
@@ -87,6 +90,7 @@ impl Serialize for Results {
             leadership,
             logs,
             checker_gave_up,
+            outage,
         } = self;
         let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
         if let Some(faults) = all["faults"].as_array_mut() {
@@ -106,6 +110,7 @@ impl Serialize for Results {
         all["leadership"] = json!(leadership);
         all["logs"] = json!(logs);
         all["checker_gave_up"] = json!(checker_gave_up);
+        all["outage"] = json!(outage);
         all.serialize(serializer)
     }
 }

@@ -30,9 +30,10 @@ use crate::files::Files;
 use crate::node_limits::MAX_NODES;
 use crate::placeholders::Known;
 use crate::timeouts::Timeouts;
+use crate::variation::Variation;
 
 /// The keys that describe the whole system.
-const FILE_KEYS: [&str; 23] = [
+const FILE_KEYS: [&str; 24] = [
     "about",
     "agree",
     "client",
@@ -55,6 +56,7 @@ const FILE_KEYS: [&str; 23] = [
     "timeouts",
     "unsupported",
     "user",
+    "vary",
     "version",
 ];
 
@@ -93,6 +95,8 @@ struct Document {
     #[serde(default)]
     defaults: BTreeMap<Spanned<String>, Scalar>,
     #[serde(default)]
+    vary: Vec<BTreeMap<Spanned<String>, Values>>,
+    #[serde(default)]
     options: BTreeMap<Spanned<String>, OptionEntry>,
     #[serde(default)]
     role: BTreeMap<Spanned<String>, RoleEntry>,
@@ -100,6 +104,13 @@ struct Document {
     invariant: Vec<InvariantEntry>,
     #[serde(default)]
     fault: BTreeMap<Spanned<String>, FaultEntry>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a value, or a list of values")]
+enum Values {
+    One(Scalar),
+    Several(Vec<Scalar>),
 }
 
 #[derive(Deserialize)]
@@ -245,6 +256,11 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         options,
         timeouts: reader.timeouts(&document.timeouts)?,
         defaults,
+        variations: document
+            .vary
+            .into_iter()
+            .map(|entry| reader.variation(entry))
+            .collect::<Result<_, _>>()?,
         agree: reader.optional_command(document.agree)?,
         version: reader.optional_command(document.version)?,
         needs: reader.needs(document.needs)?,
@@ -255,6 +271,21 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
 }
 
 impl Reader<'_> {
+    fn variation(&self, entry: BTreeMap<Spanned<String>, Values>) -> Result<Variation, ParseError> {
+        let mut settings = BTreeMap::new();
+        for (name, values) in entry {
+            let values = match values {
+                Values::One(value) => vec![value.to_text()],
+                Values::Several(values) => values.iter().map(Scalar::to_text).collect(),
+            };
+            if values.is_empty() {
+                return Err(self.error(name.span(), format!("`vary` has no value for `{}`", name.get_ref())));
+            }
+            settings.insert(name.into_inner(), values);
+        }
+        Ok(Variation(settings))
+    }
+
     /// Refuses unknown keys, and keys in the wrong table.
     fn check_keys(&self) -> Result<(), ParseError> {
         let RoleKeys { role: roles } = self.toml()?;

@@ -2,6 +2,7 @@
 
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
+use system_file::Variation;
 
 use crate::clients::bundled;
 use crate::cluster::addresses::{ClusterMap, url};
@@ -31,6 +32,27 @@ impl System for Raft {
 
     fn faults(&self) -> &[Kind] {
         &bundled::FAULTS
+    }
+
+    fn variations(&self) -> Vec<Variation> {
+        vec![
+            bundled::larger_cluster(),
+            // More elections fit into a run.
+            Variation::of(&[("heartbeat-interval", &["20"]), ("election-timeout", &["100"])]),
+            // A killed process loses nothing on a real disk. Slow syncs leave more to lose.
+            Variation::of(&[
+                ("disk", &["lossy"]),
+                ("n1:sync-delay", &["0", "80"]),
+                ("n3:sync-delay", &["0", "80"]),
+            ]),
+            Variation::of(&[
+                ("snapshot-count", &["20", "150"]),
+                ("snapshot-catchup-entries", &["5", "20"]),
+                // With small pieces, a small snapshot takes as many messages as a large one.
+                ("snapshot-piece", &["512", "262144"]),
+            ]),
+            Variation::of(&[("read-lease", &["50"])]),
+        ]
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {

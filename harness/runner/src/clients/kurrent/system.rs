@@ -2,6 +2,7 @@
 
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
+use system_file::Variation;
 
 use super::Kurrent;
 use crate::clients::bundled;
@@ -32,6 +33,14 @@ impl System for EventStore {
 
     fn is_bundled(&self) -> bool {
         true
+    }
+
+    fn variations(&self) -> Vec<Variation> {
+        vec![
+            bundled::larger_cluster(),
+            Variation::of(&[("disk", &["lossy"])]),
+            Variation::of(&[("snapshot-count", &["20", "150"]), ("event-file-size", &["4096", "65536"])]),
+        ]
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {

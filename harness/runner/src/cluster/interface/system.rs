@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Nodes};
 use nemesis_net::Launch;
-use system_file::{DISK_FAULTS, Timeouts};
+use system_file::{DISK_FAULTS, Timeouts, Variation};
 use workload::Isolation;
 use workload::registry::Entry;
 
@@ -169,6 +169,11 @@ pub trait System: Send + Sync {
     /// Settings for tests, where the system's own defaults do not fit. Those of the plan take precedence.
     fn settings(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
+    }
+
+    /// The settings that a search varies, to make rare paths of the system common.
+    fn variations(&self) -> Vec<Variation> {
+        Vec::new()
     }
 
     /// Refuses a plan that this system does not support, or a system that is not installed.

@@ -101,6 +101,7 @@ impl Run {
         }
         // The first gap is the most general one.
         let gap = gaps.into_iter().find(|gap| gap.is_decisive);
+        self.ending.outage = gap.as_ref().filter(|gap| gap.has_errors).map(|gap| gap.sentence.clone());
         self.ending.doubts.extend(gap.map(|gap| gap.sentence));
         Ok(())
     }

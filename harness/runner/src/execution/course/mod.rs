@@ -270,7 +270,8 @@ impl Run {
         }
 
         // Run clients and faults, while leaders and invariants are watched.
-        let observer = Observer::start(&cluster, recorder, &self.cancel).await;
+        let observer =
+            Observer::start(&cluster, recorder, self.settings.faults.follow_system(), &self.cancel).await;
         self.invariants.watch(recorder);
         let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
         self.invariants.stop().await?;
@@ -372,10 +373,11 @@ impl Run {
 
         // Clients work until the time limit, or until a contradiction is found.
         let deadline = recorder.schedule_instant(limit);
+        let follows_system = self.settings.faults.follow_system();
         let mut failed = None;
         let mut driven = Ok(End::Done);
         tokio::select! {
-            end = drive.run_past(deadline, self.online.ending()) => driven = end,
+            end = drive.run_beside_faults(deadline, follows_system, self.online.ending()) => driven = end,
             // The nemesis ends by itself only if it fails.
             ended = &mut nemesis => failed = Some(ended),
         }
@@ -435,7 +437,7 @@ impl Run {
     fn failovers(&self) -> Failovers {
         let timeouts = self.settings.layout.timeouts;
         let has_durations =
-            self.settings.plan.schedule.is_some() || self.settings.overrides.keeps_fault_durations;
+            !self.settings.faults.are_drawn() || self.settings.overrides.keeps_fault_durations;
         let failover =
             timeouts.failover.filter(|_| self.settings.layout.can_show_failover() && !has_durations);
         Failovers::new(failover.map(|failover| Waiting {

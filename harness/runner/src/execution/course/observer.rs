@@ -1,6 +1,7 @@
 //! Watches which node of each role leads, for the faults, the clients and the report.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::Role;
@@ -14,6 +15,9 @@ use crate::cluster::probe::{Leadership, ROUND};
 use crate::execution::recorder::Recorder;
 use crate::settings::layout::LeaderSource;
 
+/// How often nodes are asked if a fault may have to hit a new leader at once.
+const QUICK_ROUND: Duration = Duration::from_millis(25);
+
 /// It asks the nodes until it is dropped.
 pub(super) struct Observer {
     /// The leader of the default role, which is the leader of the cluster.
@@ -25,15 +29,19 @@ pub(super) struct Observer {
 }
 
 impl Observer {
+    /// If faults follow the leader, it `is_followed`.
     pub(super) async fn start(
         cluster: &Cluster,
         recorder: &Arc<Recorder>,
+        is_followed: bool,
         cancel: &CancellationToken,
     ) -> Observer {
+        // A command of a system file costs too much to be run more often.
+        let round = if is_followed && !cluster.layout.needs_leader { QUICK_ROUND } else { ROUND };
         let mut tasks = Vec::new();
         let mut watch_role = |role: &Role| {
             let (sender, receiver) = watch::channel(Leadership::default());
-            let interval = cluster.poll_interval(role.nodes(), ROUND);
+            let interval = cluster.poll_interval(role.nodes(), round);
             let watching = cluster.probes().only(role.nodes()).watch_every(interval, sender);
             tasks.push(AbortOnDropHandle::new(tokio::spawn(watching)));
             receiver

@@ -53,6 +53,8 @@ pub(crate) struct Gap {
     pub(crate) sentence: String,
     /// Whether it makes the run unknown if it stays.
     pub(crate) is_decisive: bool,
+    /// Whether enough ops have failed to blame the system for it.
+    pub(crate) has_errors: bool,
 }
 
 impl Requirement<'_> {
@@ -68,7 +70,8 @@ impl Requirement<'_> {
             let is_awaited = last_served < healed && service.last_invoked.0 > healed.0 / 2;
             if has_stopped || lacks_write || is_awaited {
                 let sentence = self.describe(group, &service, log);
-                gaps.push(Gap { sentence, is_decisive: lacks_write || service.errors >= ENOUGH_ERRORS });
+                let has_errors = service.errors >= ENOUGH_ERRORS;
+                gaps.push(Gap { sentence, is_decisive: lacks_write || has_errors, has_errors });
             }
         }
         gaps

@@ -30,7 +30,7 @@ use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Roles};
 use nemesis_net::Launch;
 use nix::sys::signal::Signal;
-use system_file::{CommandLine, DISK_FAULTS, Description, Files, HTTP, Runs, Speaks};
+use system_file::{CommandLine, DISK_FAULTS, Description, Files, HTTP, Runs, Speaks, Variation};
 
 use self::launcher::{Launcher, Launchers};
 use self::probe::{FileProbe, LeaderQuestion};
@@ -324,6 +324,10 @@ impl System for Described {
 
     fn check(&self, plan: &Plan) -> Result<(), Error> {
         check::plan(self, &self.roster_of(plan)?, plan)
+    }
+
+    fn variations(&self) -> Vec<Variation> {
+        self.file.variations.clone()
     }
 
     fn layout(&self, nodes: Option<u16>, settings: &Settings) -> Result<Layout, Error> {

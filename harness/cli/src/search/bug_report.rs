@@ -1,0 +1,212 @@
+//! Writes the folder of a reduced run, which is meant to be sent to the makers of the system.
+//!
+//! All text of the system and of the user stands in code blocks, so that none becomes markup. Paths of this machine and the
+//! values of secret settings are replaced in every file.
+
+use std::collections::VecDeque;
+use std::fmt::Write as _;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
+use std::path::Path;
+
+use engine::{Finding, Folder, Kind};
+use frontend::exit::Refusal;
+use frontend::flags::quote;
+use history::printable;
+use itertools::Itertools as _;
+use nemesis::{AnyStep, End, Start};
+use runner::Plan;
+use serde_json::Value;
+use workload::registry::Choice;
+
+pub(super) const FILE: &str = "README.md";
+/// The files of the failed run that are copied.
+const ATTACHED: [&str; 2] = ["history.jsonl", "nodes.log"];
+/// How many lines of the logs are quoted, and how long after the contradiction they end, in seconds.
+const LOG_LINES: usize = 40;
+const LOG_MARGIN: f64 = 0.1;
+/// A setting is secret if its name has one of these words.
+const SECRET_NAMES: [&str; 5] = ["pass", "secret", "token", "credential", "auth"];
+
+/// A reduced case, and one run in which it has failed.
+pub(super) struct BugReport<'a> {
+    pub(super) plan: &'a Plan,
+    pub(super) workload: &'a Choice,
+    pub(super) flags: &'a [String],
+    pub(super) steps: &'a [String],
+    pub(super) finding: &'a Finding,
+    /// Such as `4 of 5 runs`.
+    pub(super) frequency: &'a str,
+    /// The folder of that run, and its `results.json`.
+    pub(super) run: &'a Path,
+    pub(super) results: &'a Value,
+}
+
+/// Texts that must not leave this machine, the longest first, each with its replacement.
+struct Redactions(Vec<(String, String)>);
+
+impl BugReport<'_> {
+    pub(super) fn write(&self, folder: &Folder) -> Result<(), Refusal> {
+        let redactions = self.redactions(folder.path());
+        for name in ATTACHED {
+            // A cluster that did not start has left neither.
+            let Ok(source) = File::open(self.run.join(name)) else { continue };
+            let copied = redactions.copy(source, folder.create_file(name)?);
+            copied
+                .map_err(|error| Refusal::broken(format_args!("{}: {error}", folder.file(name).display())))?;
+        }
+        Ok(folder.write(FILE, self.text(&redactions))?)
+    }
+
+    fn text(&self, redactions: &Redactions) -> String {
+        let mut text = format!(
+            "# Bug report\n\nA test with injected faults fails in {}. `history.jsonl` has every request and response of one \
+             such run, and `nodes.log` the output of all nodes, on the same clock.\n",
+            self.frequency
+        );
+        let mut section = |heading: &str, lines: Vec<String>| {
+            let _ = write!(text, "\n## {heading}\n\n");
+            for line in lines.iter().flat_map(|lines| lines.lines()) {
+                let _ = writeln!(text, "    {}", printable(&redactions.apply(line)));
+            }
+        };
+        let Finding { signature, sentence, evidence, .. } = self.finding;
+        section("Expected", vec![self.expectation()]);
+        let seen = if evidence.is_empty() { sentence } else { evidence };
+        section("Seen", vec![signature.clone(), seen.clone()]);
+        section("Versions", self.versions());
+        section("Configuration", self.configuration());
+        section("Steps", self.numbered_steps());
+        let logs = self.logs();
+        if !logs.is_empty() {
+            section("Logs before the failure", logs);
+        }
+        let flags = self.flags.iter().map(|word| quote(&redactions.apply(word))).join(" ");
+        section("To repeat it, in this folder", vec![format!("harness run {flags}")]);
+        text
+    }
+
+    fn expectation(&self) -> String {
+        match self.finding.kind {
+            Kind::Crash => "No node ends by itself.".to_owned(),
+            Kind::Liveness => "The cluster serves again after all faults are healed.".to_owned(),
+            Kind::Invariant => "The nodes keep their data, agree on it, and log no violation.".to_owned(),
+            _ => {
+                let level = self.plan.expect.map(|level| format!(" ({level})")).unwrap_or_default();
+                format!("{}{level}", self.workload.entry().description())
+            }
+        }
+    }
+
+    fn versions(&self) -> Vec<String> {
+        let program = &self.results["program"];
+        let system = program["system"].as_str().unwrap_or(&self.plan.system);
+        let version = program["version"].as_str().unwrap_or("(its version is not known)");
+        let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        vec![
+            format!("{system} {version}"),
+            format!("harness {}, Linux {}", env!("CARGO_PKG_VERSION"), kernel.trim()),
+        ]
+    }
+
+    fn configuration(&self) -> Vec<String> {
+        let Plan { nodes, settings, bugs, link_delay, .. } = self.plan;
+        let mut lines = vec![format!("nodes: {nodes}")];
+        lines.extend(settings.iter().map(|(name, value)| format!("{name}: {value}")));
+        lines.extend(bugs.iter().map(|bug| format!("enabled bug: {bug}")));
+        if !link_delay.is_zero() {
+            lines.push(format!("latency between nodes: {link_delay:?} in each direction"));
+        }
+        lines
+    }
+
+    fn numbered_steps(&self) -> Vec<String> {
+        let rate = if self.plan.rate > 0.0 {
+            format!("{} ops a second", self.plan.rate)
+        } else {
+            "full speed".to_owned()
+        };
+        let load =
+            format!("run the workload {} with {} clients at {rate}", self.workload, self.plan.concurrency());
+        let steps = ["start the nodes".to_owned(), load].into_iter().chain(self.steps.iter().cloned());
+        (1..).zip(steps).map(|(number, step)| format!("{number}. {step}")).collect()
+    }
+
+    /// The last lines of `nodes.log` up to the contradiction, or else up to the last heal.
+    fn logs(&self) -> Vec<String> {
+        let Ok(file) = File::open(self.run.join("nodes.log")) else { return Vec::new() };
+        let contradiction = self.results["diagnosis"]["to_s"].as_f64();
+        let end =
+            contradiction.or(self.results["figures"]["seconds"].as_f64()).unwrap_or(f64::MAX) + LOG_MARGIN;
+        let mut lines = VecDeque::new();
+        for line in BufReader::new(file).lines().map_while(Result::ok) {
+            let seconds = line.split_whitespace().next().and_then(|time| time.parse::<f64>().ok());
+            if seconds.is_some_and(|seconds| seconds > end) {
+                break;
+            }
+            if lines.len() == LOG_LINES {
+                lines.pop_front();
+            }
+            lines.push_back(format!("{line:.300}"));
+        }
+        lines.into()
+    }
+
+    fn redactions(&self, report: &Path) -> Redactions {
+        let mut all = Vec::new();
+        let mut add_folder = |folder: &Path, replacement: &str| {
+            let spellings = [std::path::absolute(folder), folder.canonicalize()].into_iter().flatten();
+            for folder in spellings.filter(|folder| folder.parent().is_some()) {
+                all.push((format!("{}/", folder.display()), replacement.to_owned()));
+            }
+        };
+        add_folder(report, "");
+        add_folder(self.run, "run/");
+        add_folder(Path::new("."), "./");
+        for folder in std::env::home_dir().into_iter().chain([std::env::temp_dir()]) {
+            add_folder(&folder, "…/");
+        }
+        // The reader has the system file and the programs in folders of their own.
+        let values = self
+            .flags
+            .iter()
+            .map(|word| word.split_once("=/").map_or(word.clone(), |(_, path)| format!("/{path}")));
+        for path in values.filter(|value| value.starts_with('/') && Path::new(value).is_file()) {
+            add_folder(Path::new(&path).parent().unwrap_or(report), "./");
+        }
+
+        let is_secret = |name: &str| SECRET_NAMES.iter().any(|word| name.to_lowercase().contains(word));
+        let secrets = self.plan.settings.iter().filter(|(name, value)| is_secret(name) && !value.is_empty());
+        all.extend(secrets.map(|(_, value)| (value.clone(), "SECRET".to_owned())));
+        all.sort_by_key(|(text, _)| std::cmp::Reverse(text.len()));
+        Redactions(all)
+    }
+}
+
+impl Redactions {
+    fn apply(&self, text: &str) -> String {
+        self.0.iter().fold(text.to_owned(), |text, (private, replacement)| text.replace(private, replacement))
+    }
+
+    fn copy(&self, from: File, to: File) -> io::Result<()> {
+        let mut to = BufWriter::new(to);
+        for line in BufReader::new(from).lines() {
+            writeln!(to, "{}", self.apply(&line?))?;
+        }
+        to.flush()
+    }
+}
+
+/// Such as `kill all, at 2s, for 1s`.
+pub(super) fn in_words(step: &AnyStep) -> String {
+    let mut parts = vec![step.aim.to_string()];
+    parts.push(step.start_cue.map_or_else(|| step.start.to_string(), |cue| cue.to_string()));
+    parts.extend(step.moment.as_ref().map(|moment| format!("at {moment}")));
+    parts.push(match (step.heal_cue, step.start, step.end) {
+        (Some(cue), ..) => cue.to_string(),
+        (None, _, End::Lasting(wait)) => format!("for {wait}"),
+        (None, Start::At(at), End::Until(until)) => format!("for {:.1?}", until.since(at)),
+        (None, _, End::Until(until)) => format!("until {until}"),
+    });
+    parts.join(", ")
+}

@@ -1,0 +1,365 @@
+//! `harness search` and `harness reduce`: many short runs of real processes, and the smallest run that shows a finding.
+//!
+//! A case is a command line of `harness run`, which a [`Mix`] draws from a seed. Each runs in a [process](process) of its
+//! own, as soon as the machine [has room](admission). A finding is then [reduced](reduce), and gets a [report](bug_report).
+
+mod admission;
+mod bug_report;
+mod mix;
+pub(crate) mod process;
+pub(crate) mod reduce;
+
+use std::fs;
+use std::ops::{ControlFlow, Range};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant, SystemTime};
+
+use clap::Args;
+use engine::{Example, Finding, Folder, Group, Kind, Outcome, Rule, Verdict, stamp};
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{LONGEST, count, in_seconds, quote, seconds, writable_folder};
+use frontend::render::{self, Lines};
+use frontend::series::{Engine, Series, Summary};
+use frontend::signals::is_interrupted;
+use frontend::{Board, threads};
+use itertools::Itertools as _;
+use runner::Password;
+use serde_json::{Value, json};
+
+use self::admission::Admission;
+use self::mix::Mix;
+use self::process::{Ended, Failure, Launcher};
+use self::reduce::Reduction;
+use crate::args::RunArgs;
+use crate::common::seeds;
+
+/// How many seeds a search has without `--seeds`. Its budget ends first.
+const SEEDS: u64 = 1_000_000_000;
+/// Fewer valid runs than these say too little about a system.
+const MIN_VALID_RUNS: u64 = 5;
+/// Runs mostly wait, so several fit on a core.
+const RUNS_PER_CORE: usize = 4;
+/// If so many runs fail to start before any has a result, the system or the flags are wrong.
+const MAX_EARLY_ERRORS: u64 = 3;
+
+/// Look hard for bugs in many short runs, and reduce each finding.
+///
+/// Each run draws its workload, faults, load and settings. A flag of `harness run` fixes what it names; of the faults in
+/// --nemesis, each run takes a few.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Exit code: 0 valid, 1 a finding, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
+Example:   harness search --system etcd --for 10m",
+    mut_arg("fail_fast", |arg| arg.help("Stop at the first finding")),
+    mut_arg("check", |arg| arg.hide(true)),
+    mut_arg("nemesis", |arg| arg.hide_default_value(true).help(
+        "Comma-separated faults to draw from [see: harness list faults] [default: all that the system supports]"
+    )),
+    mut_arg("workload", |arg| arg.help("What the clients do [see: harness list workloads] [default: drawn for each run]")),
+    mut_arg("seed", |arg| arg.help("The seed of the first run [default: chosen at random and printed]")),
+    mut_arg("seeds", |arg| arg.help("Make only the runs with the seeds from A (inclusive) to B (exclusive)")),
+    mut_arg("time_limit", |arg| arg.help("The longest time with faults in one run [default: 30, or two failovers]"))
+)]
+pub(crate) struct SearchArgs {
+    #[command(flatten)]
+    run: RunArgs,
+
+    /// How long to start new runs; with --part, in each part
+    #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = in_seconds)]
+    budget: f64,
+
+    /// The most runs at a time; fewer start if the machine is busy [default: 4 for each core]
+    #[arg(long, value_name = "N")]
+    threads: Option<usize>,
+
+    /// Set aside the findings whose name contains this text, to get to others; repeatable
+    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    ignore: Vec<String>,
+
+    /// Report findings without reducing them
+    #[arg(long)]
+    no_shrink: bool,
+
+    /// How long to reduce each finding
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = in_seconds, conflicts_with = "no_shrink")]
+    reduce_for: f64,
+}
+
+/// The drawn cases of a search, as an engine.
+struct Search<'a> {
+    mix: &'a Mix,
+    launcher: &'a Launcher,
+    admission: Admission,
+    deadline: Instant,
+    ignored: &'a [String],
+    fails_fast: bool,
+    /// Ends the runs in progress.
+    is_over: AtomicBool,
+}
+
+/// Runs `harness search`.
+pub(crate) fn search(
+    args: &SearchArgs,
+    argv: &[String],
+    password: Option<Password>,
+) -> Result<Exit, Refusal> {
+    let RunArgs { common, part, .. } = &args.run;
+    if args.run.check {
+        return Err(Refusal::wrong("--check belongs to `harness run`"));
+    }
+    let output = &common.output;
+    output.reports.check()?;
+    writable_folder("--out", &common.out)?;
+    let budget = seconds("--for", args.budget, LONGEST)?;
+    let reduce_for = seconds("--reduce-for", args.reduce_for, LONGEST)?;
+    let mix = Mix::new(argv)?;
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let usual_threads = (cores * RUNS_PER_CORE).min(threads::MOST);
+    threads::use_threads(Some(if mix.has_running_nodes() {
+        1
+    } else {
+        args.threads.unwrap_or(usual_threads)
+    }))?;
+
+    // Parts must agree on their seeds. Any other search should try new ones each time.
+    let given = args.run.seeds.as_deref().map(seeds).transpose()?;
+    let part = part.part(given.as_ref().unwrap_or(&(0..SEEDS)))?;
+    let first =
+        args.run.seed.unwrap_or_else(|| if part.is_some() { 0 } else { rand::random::<u32>().into() });
+    let seeds = given.unwrap_or(first..first.saturating_add(SEEDS));
+    let mut rule = Rule::default();
+    rule.min_valid_runs = MIN_VALID_RUNS;
+    let definition = mix.definition(seeds.clone(), budget, &args.ignore, rule).within(budget);
+    let out = match part {
+        Some(_) => common.out.clone(),
+        None => Folder::create(&common.out.join("searches"), &stamp(SystemTime::now()))?.path().to_owned(),
+    };
+    let mut series = Series::open(&out, definition, part)?;
+    output.print(&(announcement(&mix, budget, &seeds) + &series.announcement()))?;
+
+    // Search, and then reduce what was found.
+    let launcher = Launcher::new(password);
+    let fails_fast = args.run.fail_fast && !series.is_part();
+    let search = Search {
+        mix: &mix,
+        launcher: &launcher,
+        admission: Admission::new(series.unfinished().start),
+        deadline: Instant::now() + series.time_left().unwrap_or(budget),
+        ignored: &args.ignore,
+        fails_fast,
+        is_over: AtomicBool::new(false),
+    };
+    let searched = search.fill(&mut series);
+    let reduced = match searched {
+        Ok(_) if !args.no_shrink => reduce_findings(&mut series, &launcher, reduce_for),
+        _ => Ok(Vec::new()),
+    };
+    if series.is_part() {
+        return series.conclude_part(searched.and(reduced).map(drop), output);
+    }
+    let summary = series.saved_summary();
+    let printed = searched.and_then(|novelty| print(&summary, &reduced?, &novelty, output.json));
+    output.report(&summary.title(), summary.cases(), printed.map(|()| summary.verdict().into()))
+}
+
+fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {
+    format!("seed {}: searching for {} s, with {mix}\n", seeds.start, budget.as_secs_f64())
+}
+
+/// When a search last reached something that no earlier run had.
+#[derive(Default)]
+struct Novelty {
+    reached: Vec<String>,
+    runs: u64,
+    last_new_run: u64,
+}
+
+impl Novelty {
+    fn add(&mut self, Outcome { coverage, .. }: &Outcome) {
+        self.runs += 1;
+        for (name, times) in coverage.faults().chain(coverage.facts()) {
+            if times > 0 && !self.reached.iter().any(|known| known == name) {
+                self.reached.push(name.to_owned());
+                self.last_new_run = self.runs;
+            }
+        }
+    }
+}
+
+impl Search<'_> {
+    /// Makes the runs of a series.
+    fn fill(&self, series: &mut Series) -> Result<Novelty, Refusal> {
+        let board = Board::new();
+        let mut novelty = Novelty::default();
+        let mut signatures = Vec::new();
+        let mut errors = Vec::new();
+        let has_earlier_results = series.totals().conclusive > 0;
+        series.run(self, &mut |seed, ended| {
+            match ended {
+                Ended::Outcome(outcome) => {
+                    novelty.add(&outcome);
+                    let finding = outcome.finding.filter(|finding| finding.verdict() == Verdict::Invalid);
+                    if let Some(Finding { signature, .. }) =
+                        finding.filter(|new| !signatures.contains(&new.signature))
+                    {
+                        board.line(&format!("found with seed {seed}: {signature}"));
+                        signatures.push(signature);
+                    }
+                }
+                Ended::Failure(failure) if failure.has_left_changes => return Err(self.abort(&failure)),
+                Ended::Failure(failure) => errors.push(failure),
+                Ended::Overtaken | Ended::Interrupted => {}
+            }
+            let is_hopeless = novelty.runs == 0 && errors.len() as u64 >= MAX_EARLY_ERRORS;
+            if is_hopeless && !has_earlier_results {
+                return Err(self.abort(&errors[0]));
+            }
+            let has_enough = self.fails_fast && !signatures.is_empty();
+            Ok(if has_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        match errors.first() {
+            Some(first) if novelty.runs == 0 && !has_earlier_results => Err(first.refusal()),
+            _ => Ok(novelty),
+        }
+    }
+
+    fn abort(&self, failure: &Failure) -> Refusal {
+        self.is_over.store(true, Ordering::Relaxed);
+        failure.refusal()
+    }
+
+    fn must_stop(&self) -> bool {
+        is_interrupted() || self.is_over.load(Ordering::Relaxed)
+    }
+
+    /// Turns a finding that the user has set aside into a note.
+    fn set_aside(&self, outcome: &mut Outcome) {
+        let is_ignored =
+            |finding: &&mut Finding| self.ignored.iter().any(|text| finding.signature.contains(text));
+        if let Some(finding) = outcome.finding.as_mut().filter(is_ignored) {
+            outcome.notes.insert(finding.signature.clone(), format!("set aside: {}", finding.signature));
+            finding.kind = Kind::Inconclusive;
+        }
+    }
+}
+
+impl Engine for Search<'_> {
+    type Run = Ended;
+
+    fn run(&self, seed: u64, out: &Path) -> Result<Ended, Refusal> {
+        let is_too_late = || self.must_stop() || Instant::now() >= self.deadline;
+        let Some(_ticket) = self.admission.admit(seed, &is_too_late) else { return Ok(Ended::Interrupted) };
+        let flags = self.mix.case(seed)?;
+        let folder = out.join(format!("seed-{seed}"));
+        let mut ended = self.launcher.run(&flags, &folder, &|| self.must_stop())?;
+
+        // Only the folder of a finding is worth its space.
+        let mut is_kept = self.mix.keeps_all_runs();
+        match &mut ended {
+            Ended::Outcome(outcome) => {
+                self.set_aside(outcome);
+                is_kept |= outcome.finding.as_ref().is_some_and(|finding| finding.kind != Kind::Inconclusive);
+                outcome.folder = outcome.folder.take().filter(|_| is_kept);
+                let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
+                self.is_over.fetch_or(is_invalid && self.fails_fast, Ordering::Relaxed);
+            }
+            // Results count in the order of the seeds, so this run must not hide a later finding.
+            Ended::Interrupted if !is_interrupted() => ended = Ended::Overtaken,
+            _ => {}
+        }
+        if !is_kept {
+            // What cannot be removed only takes space.
+            drop(fs::remove_dir_all(folder));
+        }
+        Ok(ended)
+    }
+
+    fn outcome(&self, seed: u64, ended: &Ended) -> Option<Outcome> {
+        let mut outcome = Outcome::default();
+        outcome.seed = seed;
+        let why = match ended {
+            Ended::Outcome(outcome) => return Some(Outcome::clone(outcome)),
+            Ended::Interrupted => return None,
+            Ended::Overtaken => "another run has ended the search",
+            Ended::Failure(failure) => {
+                outcome.notes.insert("error".to_owned(), format!("no result: {}", failure.why));
+                &failure.why
+            }
+        };
+        outcome.finding = Some(Finding::new(Kind::Inconclusive, "no result", why));
+        Some(outcome)
+    }
+}
+
+/// Reduces one run of each finding. What is interrupted is not saved, so that a part does it again.
+fn reduce_findings(
+    series: &mut Series,
+    launcher: &Launcher,
+    budget: Duration,
+) -> Result<Vec<Reduction>, Refusal> {
+    let examples = series.totals().failures.values().map(|group| group.smallest.clone()).collect_vec();
+    let mut reductions = Vec::new();
+    for (number, Example { seed, folder, minimized, .. }) in (1..).zip(examples) {
+        let Some(folder) = folder.filter(|_| !minimized && !is_interrupted()) else { continue };
+        let run = if series.is_part() { series.out().join(folder) } else { folder };
+        let report = series.out().join(format!("finding-{number}"));
+        let reduction = reduce::reduce_run(&run, &report, launcher, budget)?;
+        if reduction.failures > 0 && !is_interrupted() {
+            let folder = series.recorded_path(&reduction.folder);
+            series.update_example(seed, |example| reduction.update(example, folder));
+            series.update(|_| {})?;
+        }
+        reductions.push(reduction);
+    }
+    Ok(reductions)
+}
+
+fn print(summary: &Summary, reductions: &[Reduction], novelty: &Novelty, json: bool) -> Result<(), Refusal> {
+    let totals = summary.totals();
+    let reduction_of =
+        |group: &Group| reductions.iter().find(|reduction| reduction.seed == group.smallest.seed);
+    if json {
+        let finding = |(signature, group): (&String, &Group)| {
+            let Example { kind, sentence, repeat, folder, .. } = &group.smallest;
+            json!({
+                "name": signature, "kind": kind, "runs": group.seeds.len(), "sentence": sentence, "repeat": repeat,
+                "folder": folder.as_deref().map(Path::to_string_lossy), "reduction": reduction_of(group).map(Reduction::object),
+            })
+        };
+        return render::json(&json!({
+            "verdict": summary.verdict(),
+            "findings": totals.failures.iter().map(finding).collect::<Vec<Value>>(),
+            "coverage": totals.coverage,
+            "last_new_run": novelty.last_new_run,
+            "series": summary.object(),
+        }));
+    }
+
+    let mut out = Lines::default();
+    for (number, (signature, group)) in (1..).zip(&totals.failures) {
+        let Example { sentence, repeat, folder, .. } = &group.smallest;
+        let runs = format!("in {} of {}", group.seeds.len(), count(totals.runs, "run"));
+        let reduction = reduction_of(group);
+        let reduced = reduction.map(|reduction| format!("; {}", reduction.summary())).unwrap_or_default();
+        out.add(format_args!("finding {number}: {signature}, {runs}{reduced}"));
+        out.add(format_args!("  {sentence}"));
+        if let Some(reduction) = reduction {
+            reduction.add_lines(&mut out);
+        } else {
+            let page = folder.as_ref().map(|folder: &PathBuf| folder.join(Folder::PAGE));
+            if let Some(page) = page {
+                out.add_whole(format_args!("  page: {}", quote(&page.to_string_lossy())));
+            }
+            out.add_whole(format_args!("  repeat: {repeat}"));
+        }
+    }
+    for line in summary.notes().into_iter().chain(summary.reasons_for_unknown()) {
+        out.add(line);
+    }
+    out.add(summary.counts());
+    if novelty.last_new_run > 0 {
+        out.add(format_args!("the last new kind of fault or situation came in run {}", novelty.last_new_run));
+    }
+    render::text(&format!("{out}{}{}", summary.page_line(), summary.last_lines()))
+}
