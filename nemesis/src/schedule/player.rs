@@ -354,7 +354,8 @@ impl Nemesis {
             let (since, moment) = done.waited.clone().unzip();
             let mut step = AnyStep::once(Start::At(since.unwrap_or(done.at)), End::Until(done.until), aim);
             let AnyStep { start, end, start_cue, heal_cue, .. } = self.steps[done.step].step;
-            if start_cue.is_some() {
+            if start_cue.is_some() || heal_cue.is_some() {
+                let start = if start_cue.is_some() { start } else { step.start };
                 step = AnyStep { start, end, start_cue, heal_cue, ..step };
             }
             steps.push(AnyStep { moment, ..step });

@@ -1,5 +1,6 @@
 //! Tests of faults, their effects and their schedules.
 
+mod cues;
 mod effects;
 mod faults;
 mod files;

@@ -74,7 +74,9 @@ fn ticks() -> Option<(u64, u64)> {
 
 /// Whether the machine was so busy in the last minute that a slow system proves nothing.
 pub(super) fn is_overloaded() -> bool {
-    let cores = thread::available_parallelism().map_or(1, usize::from);
+    // The load is that of the whole machine, even in a container that may use only some of its cores.
+    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+    let cores = stat.lines().skip(1).take_while(|line| line.starts_with("cpu")).count().max(1);
     let text = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = text.split(' ').next().and_then(|load| load.parse::<f64>().ok()).unwrap_or_default();
     load > OVERLOAD * f64::from(u16::try_from(cores).unwrap_or(u16::MAX))

@@ -26,7 +26,9 @@ const ATTACHED: [&str; 2] = ["history.jsonl", "nodes.log"];
 const LOG_LINES: usize = 40;
 const LOG_MARGIN: f64 = 0.1;
 /// A setting is secret if its name has one of these words.
-const SECRET_NAMES: [&str; 5] = ["pass", "secret", "token", "credential", "auth"];
+const SECRET_NAMES: [&str; 7] = ["pass", "pwd", "secret", "token", "key", "credential", "auth"];
+/// Shorter values, numbers and switches also occur in other places of the history and the logs.
+const MIN_SECRET_LENGTH: usize = 6;
 
 /// A reduced case, and one run in which it has failed.
 pub(super) struct BugReport<'a> {
@@ -77,7 +79,7 @@ impl BugReport<'_> {
         section("Versions", self.versions());
         section("Configuration", self.configuration());
         section("Steps", self.numbered_steps());
-        let logs = self.logs();
+        let logs = self.logs(redactions);
         if !logs.is_empty() {
             section("Logs before the failure", logs);
         }
@@ -112,7 +114,7 @@ impl BugReport<'_> {
     fn configuration(&self) -> Vec<String> {
         let Plan { nodes, settings, bugs, link_delay, .. } = self.plan;
         let mut lines = vec![format!("nodes: {nodes}")];
-        lines.extend(settings.iter().map(|(name, value)| format!("{name}: {value}")));
+        lines.extend(settings.iter().map(|(name, value)| format!("{name}={value}")));
         lines.extend(bugs.iter().map(|bug| format!("enabled bug: {bug}")));
         if !link_delay.is_zero() {
             lines.push(format!("latency between nodes: {link_delay:?} in each direction"));
@@ -133,7 +135,7 @@ impl BugReport<'_> {
     }
 
     /// The last lines of `nodes.log` up to the contradiction, or else up to the last heal.
-    fn logs(&self) -> Vec<String> {
+    fn logs(&self, redactions: &Redactions) -> Vec<String> {
         let Ok(file) = File::open(self.run.join("nodes.log")) else { return Vec::new() };
         let contradiction = self.results["diagnosis"]["to_s"].as_f64();
         let end =
@@ -147,7 +149,7 @@ impl BugReport<'_> {
             if lines.len() == LOG_LINES {
                 lines.pop_front();
             }
-            lines.push_back(format!("{line:.300}"));
+            lines.push_back(format!("{:.300}", redactions.apply(&line)));
         }
         lines.into()
     }
@@ -175,12 +177,30 @@ impl BugReport<'_> {
             add_folder(Path::new(&path).parent().unwrap_or(report), "./");
         }
 
-        let is_secret = |name: &str| SECRET_NAMES.iter().any(|word| name.to_lowercase().contains(word));
-        let secrets = self.plan.settings.iter().filter(|(name, value)| is_secret(name) && !value.is_empty());
-        all.extend(secrets.map(|(_, value)| (value.clone(), "SECRET".to_owned())));
+        for (name, value) in &self.plan.settings {
+            let has_secret_name = SECRET_NAMES.iter().any(|word| name.to_lowercase().contains(word));
+            if let Some(password) = password_in_url(value) {
+                all.push((format!(":{password}@"), ":SECRET@".to_owned()));
+            } else if has_secret_name && value.len() >= MIN_SECRET_LENGTH {
+                all.push((value.clone(), "SECRET".to_owned()));
+            } else if has_secret_name && !value.is_empty() && !is_switch_or_number(value) {
+                all.push((format!("{name}={value}"), format!("{name}=SECRET")));
+            }
+        }
         all.sort_by_key(|(text, _)| std::cmp::Reverse(text.len()));
         Redactions(all)
     }
+}
+
+/// The password in `scheme://user:password@host`.
+fn password_in_url(value: &str) -> Option<&str> {
+    let (_, rest) = value.split_once("://")?;
+    let (login, _) = rest.rsplit_once('@')?;
+    Some(login.split_once(':')?.1)
+}
+
+fn is_switch_or_number(value: &str) -> bool {
+    ["on", "off", "yes", "no", "true", "false"].contains(&value) || value.parse::<u32>().is_ok()
 }
 
 impl Redactions {

@@ -49,7 +49,7 @@ const MAX_DRAWS: usize = 50;
 
 /// What the cases of a search are drawn from.
 pub(super) struct Mix {
-    /// The user's flags, except `--nemesis`.
+    /// The user's flags, except `--nemesis` and `--chain`.
     fixed: Vec<String>,
     /// The run that these flags alone would make.
     plan: Plan,
@@ -58,6 +58,8 @@ pub(super) struct Mix {
     /// Entries of `--nemesis`.
     faults: Vec<String>,
     has_named_faults: bool,
+    /// The flag `--chain`, if it was given.
+    chain: Option<String>,
     workloads: Vec<&'static str>,
 }
 
@@ -65,6 +67,7 @@ impl Mix {
     /// The mix for this command line of `harness search`. Refuses flags that no run would accept.
     pub(super) fn new(argv: &[String]) -> Result<Mix, Refusal> {
         let mut fixed = flags_of_runs(argv)?;
+        let chain = fixed.extract_if(.., |flag| name_of(flag) == "chain").last();
         let (plan, settings) = planned(&fixed)?;
         let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
         let named = fixed.iter().find_map(|flag| flag.strip_prefix("--nemesis=")).map(str::to_owned);
@@ -77,6 +80,7 @@ impl Mix {
             system,
             faults: Vec::new(),
             has_named_faults: named.is_some(),
+            chain,
             workloads: Vec::new(),
         };
         mix.faults = match named.as_deref().map(str::trim) {
@@ -222,7 +226,8 @@ impl Mix {
         }
         let mut flags = vec![format!("--nemesis={}", entries.join(","))];
         if !self.is_fixed("interval") {
-            flags.push(format!("--chain={}", pick(rng, &[4, 8, 8, 16])));
+            flags
+                .push(self.chain.clone().unwrap_or_else(|| format!("--chain={}", pick(rng, &[4, 8, 8, 16]))));
         }
         flags
     }
@@ -269,7 +274,12 @@ impl Mix {
         // Paths may differ between machines, so files count by their content.
         let flags = self.fixed.iter().filter(|flag| !["system", "bin", "schedule"].contains(&name_of(flag)));
         let ignored = ignored.iter().map(|text| format!("--ignore={text}"));
-        let flags: String = flags.cloned().chain(ignored).map(|flag| format!(" {}", quote(&flag))).join("");
+        let flags: String = flags
+            .chain(&self.chain)
+            .cloned()
+            .chain(ignored)
+            .map(|flag| format!(" {}", quote(&flag)))
+            .join("");
         let faults = if self.faults.is_empty() { "none".to_owned() } else { self.faults.join(",") };
         let (system, seconds) = (quote(self.system.name()), budget.as_secs_f64());
         let command = format!("search --system {system} --nemesis {}{flags} --for {seconds}", quote(&faults));
@@ -362,7 +372,8 @@ mod tests {
 
     #[test]
     fn cases_vary_what_no_flag_fixes() {
-        let values = drawn("--for 1m");
+        let values = drawn("--for 1m --chain 3");
+        assert_eq!(values("--chain="), ["3".to_owned()].into());
         for prefix in
             ["--workload=", "--nemesis=", "--nodes=", "--rate=", "--link-delay=", "--set=snapshot-count="]
         {

@@ -23,7 +23,6 @@ use frontend::render::{self, Lines};
 use frontend::series::{Engine, Series, Summary};
 use frontend::signals::is_interrupted;
 use frontend::{Board, threads};
-use itertools::Itertools as _;
 use runner::Password;
 use serde_json::{Value, json};
 
@@ -92,7 +91,6 @@ struct Search<'a> {
     launcher: &'a Launcher,
     admission: Admission,
     deadline: Instant,
-    ignored: &'a [String],
     fails_fast: bool,
     /// Ends the runs in progress.
     is_over: AtomicBool,
@@ -139,28 +137,38 @@ pub(crate) fn search(
     output.print(&(announcement(&mix, budget, &seeds) + &series.announcement()))?;
 
     // Search, and then reduce what was found.
-    let launcher = Launcher::new(password);
+    let launcher = Launcher::new(password, &args.ignore);
     let fails_fast = args.run.fail_fast && !series.is_part();
     let search = Search {
         mix: &mix,
         launcher: &launcher,
         admission: Admission::new(series.unfinished().start),
         deadline: Instant::now() + series.time_left().unwrap_or(budget),
-        ignored: &args.ignore,
         fails_fast,
         is_over: AtomicBool::new(false),
     };
-    let searched = search.fill(&mut series);
-    let reduced = match searched {
-        Ok(_) if !args.no_shrink => reduce_findings(&mut series, &launcher, reduce_for),
-        _ => Ok(Vec::new()),
-    };
-    if series.is_part() {
-        return series.conclude_part(searched.and(reduced).map(drop), output);
+    let mut novelty = Novelty::default();
+    let mut reductions = Vec::new();
+    let mut ended = search.fill(&mut series, &mut novelty);
+    if ended.is_ok() && !args.no_shrink {
+        ended = reduce_findings(&mut series, &launcher, reduce_for, &mut reductions);
     }
+    if series.is_part() {
+        return series.conclude_part(ended, output);
+    }
+
+    // The findings before an error are reported.
     let summary = series.saved_summary();
-    let printed = searched.and_then(|novelty| print(&summary, &reduced?, &novelty, output.json));
-    output.report(&summary.title(), summary.cases(), printed.map(|()| summary.verdict().into()))
+    let error = match ended {
+        Err(error) if summary.totals().failures.is_empty() => {
+            return output.report(&summary.title(), Vec::new(), Err(error));
+        }
+        ended => ended.err(),
+    };
+    let printed = print(&summary, &reductions, &novelty, output.json);
+    let exit =
+        output.report(&summary.title(), summary.cases(), printed.map(|()| summary.verdict().into()))?;
+    Ok(error.map_or(exit, |error| error.tell().worse(exit)))
 }
 
 fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {
@@ -189,9 +197,8 @@ impl Novelty {
 
 impl Search<'_> {
     /// Makes the runs of a series.
-    fn fill(&self, series: &mut Series) -> Result<Novelty, Refusal> {
+    fn fill(&self, series: &mut Series, novelty: &mut Novelty) -> Result<(), Refusal> {
         let board = Board::new();
-        let mut novelty = Novelty::default();
         let mut signatures = Vec::new();
         let mut errors = Vec::new();
         let has_earlier_results = series.totals().conclusive > 0;
@@ -207,9 +214,10 @@ impl Search<'_> {
                         signatures.push(signature);
                     }
                 }
-                Ended::Failure(failure) if failure.has_left_changes => return Err(self.abort(&failure)),
+                // One of its faults may still be active.
+                Ended::Failure(failure) if self.mix.has_running_nodes() => return Err(self.abort(&failure)),
                 Ended::Failure(failure) => errors.push(failure),
-                Ended::Overtaken | Ended::Interrupted => {}
+                Ended::Interrupted | Ended::NotStarted => {}
             }
             let is_hopeless = novelty.runs == 0 && errors.len() as u64 >= MAX_EARLY_ERRORS;
             if is_hopeless && !has_earlier_results {
@@ -220,7 +228,7 @@ impl Search<'_> {
         })?;
         match errors.first() {
             Some(first) if novelty.runs == 0 && !has_earlier_results => Err(first.refusal()),
-            _ => Ok(novelty),
+            _ => Ok(()),
         }
     }
 
@@ -232,16 +240,6 @@ impl Search<'_> {
     fn must_stop(&self) -> bool {
         is_interrupted() || self.is_over.load(Ordering::Relaxed)
     }
-
-    /// Turns a finding that the user has set aside into a note.
-    fn set_aside(&self, outcome: &mut Outcome) {
-        let is_ignored =
-            |finding: &&mut Finding| self.ignored.iter().any(|text| finding.signature.contains(text));
-        if let Some(finding) = outcome.finding.as_mut().filter(is_ignored) {
-            outcome.notes.insert(finding.signature.clone(), format!("set aside: {}", finding.signature));
-            finding.kind = Kind::Inconclusive;
-        }
-    }
 }
 
 impl Engine for Search<'_> {
@@ -249,7 +247,7 @@ impl Engine for Search<'_> {
 
     fn run(&self, seed: u64, out: &Path) -> Result<Ended, Refusal> {
         let is_too_late = || self.must_stop() || Instant::now() >= self.deadline;
-        let Some(_ticket) = self.admission.admit(seed, &is_too_late) else { return Ok(Ended::Interrupted) };
+        let Some(_ticket) = self.admission.admit(seed, &is_too_late) else { return Ok(Ended::NotStarted) };
         let flags = self.mix.case(seed)?;
         let folder = out.join(format!("seed-{seed}"));
         let mut ended = self.launcher.run(&flags, &folder, &|| self.must_stop())?;
@@ -258,15 +256,14 @@ impl Engine for Search<'_> {
         let mut is_kept = self.mix.keeps_all_runs();
         match &mut ended {
             Ended::Outcome(outcome) => {
-                self.set_aside(outcome);
                 is_kept |= outcome.finding.as_ref().is_some_and(|finding| finding.kind != Kind::Inconclusive);
                 outcome.folder = outcome.folder.take().filter(|_| is_kept);
                 let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
                 self.is_over.fetch_or(is_invalid && self.fails_fast, Ordering::Relaxed);
             }
-            // Results count in the order of the seeds, so this run must not hide a later finding.
-            Ended::Interrupted if !is_interrupted() => ended = Ended::Overtaken,
-            _ => {}
+            // `harness heal` needs the folder.
+            Ended::Failure(_) => is_kept = true,
+            Ended::Interrupted | Ended::NotStarted => {}
         }
         if !is_kept {
             // What cannot be removed only takes space.
@@ -278,41 +275,45 @@ impl Engine for Search<'_> {
     fn outcome(&self, seed: u64, ended: &Ended) -> Option<Outcome> {
         let mut outcome = Outcome::default();
         outcome.seed = seed;
-        let why = match ended {
+        outcome.finding = Some(match ended {
             Ended::Outcome(outcome) => return Some(Outcome::clone(outcome)),
-            Ended::Interrupted => return None,
-            Ended::Overtaken => "another run has ended the search",
-            Ended::Failure(failure) => {
-                outcome.notes.insert("error".to_owned(), format!("no result: {}", failure.why));
-                &failure.why
+            Ended::NotStarted => return None,
+            // Results count in the order of the seeds, so this run must not hide the finding of a later one.
+            Ended::Interrupted => Finding::new(Kind::Inconclusive, "interrupted", "the run was interrupted"),
+            Ended::Failure(Failure { why, is_users: true }) => {
+                outcome.notes.insert("error".to_owned(), format!("no result: {why}"));
+                Finding::new(Kind::Inconclusive, "no result", why)
             }
-        };
-        outcome.finding = Some(Finding::new(Kind::Inconclusive, "no result", why));
+            Ended::Failure(Failure { why, .. }) => {
+                Finding::new(Kind::Undecided, "the harness has failed", why)
+            }
+        });
         Some(outcome)
     }
 }
 
-/// Reduces one run of each finding. What is interrupted is not saved, so that a part does it again.
+/// Reduces one run of each finding, and adds the results to `reductions`. What is interrupted is not saved, so that a part does it again.
 fn reduce_findings(
     series: &mut Series,
     launcher: &Launcher,
     budget: Duration,
-) -> Result<Vec<Reduction>, Refusal> {
-    let examples = series.totals().failures.values().map(|group| group.smallest.clone()).collect_vec();
-    let mut reductions = Vec::new();
-    for (number, Example { seed, folder, minimized, .. }) in (1..).zip(examples) {
+    reductions: &mut Vec<Reduction>,
+) -> Result<(), Refusal> {
+    let groups = series.totals().failures.clone();
+    for (number, (signature, group)) in (1..).zip(groups) {
+        let Example { seed, folder, minimized, .. } = group.smallest;
         let Some(folder) = folder.filter(|_| !minimized && !is_interrupted()) else { continue };
         let run = if series.is_part() { series.out().join(folder) } else { folder };
         let report = series.out().join(format!("finding-{number}"));
-        let reduction = reduce::reduce_run(&run, &report, launcher, budget)?;
-        if reduction.failures > 0 && !is_interrupted() {
+        let reduction = reduce::reduce_run(&run, Some(signature), &report, launcher, budget)?;
+        if !is_interrupted() {
             let folder = series.recorded_path(&reduction.folder);
             series.update_example(seed, |example| reduction.update(example, folder));
             series.update(|_| {})?;
         }
         reductions.push(reduction);
     }
-    Ok(reductions)
+    Ok(())
 }
 
 fn print(summary: &Summary, reductions: &[Reduction], novelty: &Novelty, json: bool) -> Result<(), Refusal> {

@@ -1,6 +1,6 @@
 //! Runs one case in a process of its own, since a private network is one for the whole process.
 //!
-//! The child is this program under the name [`NAME`], with the flags of `harness run`. It reads the password from its
+//! The child is this program under the name [`NAME`], with the flags of `harness run`. It reads its [`Orders`] from its
 //! input, and prints how the run has [`Ended`] as JSON. It stops its run when its input is closed, so no cluster outlives
 //! a search that was killed.
 
@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use super::admission::is_overloaded;
 use crate::args::{Command as Asked, Harness, RunArgs};
-use crate::run::{Runs, series};
+use crate::run::{Runs, refusal, series};
 
 /// The name under which this program runs a case.
 pub(crate) const NAME: &str = "harness-case";
@@ -38,22 +38,20 @@ pub(super) enum Ended {
     Outcome(Box<Outcome>),
     Failure(Failure),
     Interrupted,
-    /// The finding of another run has made it needless.
-    Overtaken,
+    /// The search was over before its turn.
+    NotStarted,
 }
 
 /// Why the harness could not carry out a run.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Failure {
     pub(super) why: String,
-    is_users: bool,
-    /// Whether a system that already runs is not as it was. No other run may follow then.
-    pub(super) has_left_changes: bool,
+    pub(super) is_users: bool,
 }
 
 impl Failure {
     fn new(why: impl Display, is_users: bool) -> Failure {
-        Failure { why: why.to_string(), is_users, has_left_changes: false }
+        Failure { why: why.to_string(), is_users }
     }
 
     pub(super) fn refusal(&self) -> Refusal {
@@ -61,14 +59,23 @@ impl Failure {
     }
 }
 
+/// What a child must know beside its flags. Other users could read a password in its command line.
+#[derive(Serialize, Deserialize)]
+struct Orders {
+    password: Option<String>,
+    /// Findings whose names contain one of these texts are set aside.
+    ignored: Vec<String>,
+}
+
 /// Starts the processes of cases.
 pub(super) struct Launcher {
     password: Option<Password>,
+    ignored: Vec<String>,
 }
 
 impl Launcher {
-    pub(super) fn new(password: Option<Password>) -> Launcher {
-        Launcher { password }
+    pub(super) fn new(password: Option<Password>, ignored: &[String]) -> Launcher {
+        Launcher { password, ignored: ignored.to_vec() }
     }
 
     /// Makes the run with these flags, which writes below `out`. It is interrupted as soon as it `must_stop`.
@@ -103,9 +110,10 @@ impl Launcher {
             .spawn()?;
         let mut input = child.stdin.take();
         if let Some(input) = &mut input {
-            let password = serde_json::to_string(&self.password.as_ref().map(Password::expose))?;
+            let password = self.password.as_ref().map(|password| password.expose().to_owned());
+            let orders = serde_json::to_string(&Orders { password, ignored: self.ignored.clone() })?;
             // If the child has ended already, its output says why.
-            let _ = writeln!(input, "{password}");
+            let _ = writeln!(input, "{orders}");
         }
         let status = loop {
             if let Some(status) = child.try_wait()? {
@@ -157,7 +165,7 @@ pub(crate) fn run_case(flags: &[String]) -> Exit {
 fn carry_out(flags: &[String]) -> Result<Ended, Refusal> {
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(Refusal::broken)?;
-    let password: Option<String> = serde_json::from_str(&line).map_err(Refusal::broken)?;
+    let Orders { password, ignored } = serde_json::from_str(&line).map_err(Refusal::broken)?;
     let (args, argv) = parse(flags)?;
     let (runs, plan) = Runs::prepare(args, argv, password.map(Password::from))?;
     let cancel = runs.cancel.clone();
@@ -166,50 +174,72 @@ fn carry_out(flags: &[String]) -> Result<Ended, Refusal> {
         cancel.cancel();
     });
 
-    let mut outcome = Outcome::default();
-    match runs.carry_out(plan.clone(), Arc::new(Silent)) {
-        Ok(Results { left: Some(left), .. }) => {
-            return Ok(Ended::Failure(Failure { has_left_changes: true, ..Failure::new(left, false) }));
-        }
+    let (outcome, findings) = match runs.carry_out(plan.clone(), Arc::new(Silent)) {
+        Ok(Results { left: Some(left), .. }) => return Err(Refusal::broken(left)),
         // An interrupted run counts only if it has found something.
         Ok(results) if runs.cancel.is_cancelled() && results.report.typed_verdict() != Verdict::Invalid => {
             return Ok(Ended::Interrupted);
         }
-        Ok(results) => {
-            outcome = series::outcome(&runs, &plan, &results);
-            outcome.finding = finding(&results);
+        Ok(results) => (series::outcome(&runs, &plan, &results), findings(&results)),
+        Err(error) => {
+            let mut outcome = Outcome::default();
+            outcome.seed = plan.seed;
+            (outcome, vec![finding_at_start(&error).ok_or_else(|| refusal(&error))?])
         }
-        Err(error) => match finding_at_start(&error) {
-            Some(finding) => (outcome.seed, outcome.finding) = (plan.seed, Some(finding)),
-            None => return Ok(Ended::Failure(Failure::new(&error, error.is_users()))),
-        },
-    }
-    if let Some(finding) =
-        outcome.finding.as_mut().filter(|finding| finding.kind == Kind::Liveness && is_overloaded())
-    {
-        finding.kind = Kind::Inconclusive;
-    }
-    Ok(Ended::Outcome(Box::new(outcome)))
+    };
+    Ok(Ended::Outcome(Box::new(with_finding(outcome, findings, &ignored, is_overloaded()))))
 }
 
-/// What a run has found. A single run calls a node that ends or hangs a doubt, since it contradicts no history. A search
-/// looks for that, too.
-fn finding(results: &Results) -> Option<Finding> {
-    let mut finding = series::finding(results)?;
-    let failings = &results.report.failings;
-    if finding.verdict() == Verdict::Invalid {
-        return Some(finding);
-    }
-    if let Some(report) = failings.ended.first() {
-        return Some(Finding::new(Kind::Crash, crash_signature(report), report));
-    }
-    if let Some(sentence) = failings.stuck.first().or(results.outage.as_ref()) {
-        return Some(Finding::new(Kind::Liveness, "the cluster did not recover", sentence));
-    }
-    if !results.checker_gave_up {
+/// Gives an outcome the first of these findings that counts. Those before it become notes.
+fn with_finding(
+    mut outcome: Outcome,
+    findings: Vec<Finding>,
+    ignored: &[String],
+    is_overloaded: bool,
+) -> Outcome {
+    outcome.finding = None;
+    for mut finding in findings {
+        let is_ignored = ignored.iter().any(|text| finding.signature.contains(text));
+        let excuse = match finding.kind {
+            Kind::Liveness if is_overloaded => "not counted, since the machine was overloaded",
+            _ if is_ignored && finding.verdict() == Verdict::Invalid => "set aside",
+            _ => {
+                outcome.finding = Some(finding);
+                break;
+            }
+        };
+        outcome.notes.insert(finding.signature.clone(), format!("{excuse}: {}", finding.signature));
         finding.kind = Kind::Inconclusive;
+        outcome.finding = Some(finding);
     }
-    Some(finding)
+    outcome
+}
+
+/// All that a run has found, the most serious first. A single run calls a node that ends or hangs a doubt, since it
+/// contradicts no history. A search looks for that, too.
+fn findings(results: &Results) -> Vec<Finding> {
+    let Some(mut first) = series::finding(results) else { return Vec::new() };
+    if let Some(why) = results.harness_failure.as_ref().filter(|_| first.verdict() != Verdict::Invalid) {
+        return vec![Finding::new(Kind::Undecided, "the harness has failed", why)];
+    }
+    let report = &results.report;
+    let crashes =
+        report.failings.ended.iter().map(|exit| Finding::new(Kind::Crash, crash_signature(exit), exit));
+    let mut of_nodes = crashes.collect_vec();
+    // A node that has ended explains an outage.
+    let outage = results.outage.as_ref().filter(|_| of_nodes.is_empty());
+    of_nodes
+        .extend(outage.map(|sentence| Finding::new(Kind::Liveness, "the cluster did not recover", sentence)));
+
+    if first.verdict() == Verdict::Invalid {
+        return [vec![first], of_nodes].concat();
+    }
+    if !of_nodes.is_empty() {
+        return of_nodes;
+    }
+    let is_undecided = report.checks.iter().any(|check| Verdict::from(&check.verdict) == Verdict::Unknown);
+    first.kind = if is_undecided { Kind::Undecided } else { Kind::Inconclusive };
+    vec![first]
 }
 
 /// The servers of this program start without any help, so it is their fault if they do not.
@@ -233,6 +263,22 @@ fn crash_signature(report: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn finding_that_does_not_count_hides_no_other() {
+        let decide = |ignored: &[&str], is_overloaded| {
+            let findings = vec![
+                Finding::new(Kind::History, "lost write", ""),
+                Finding::new(Kind::Liveness, "stuck", ""),
+            ];
+            let ignored = ignored.iter().map(ToString::to_string).collect_vec();
+            let outcome = with_finding(Outcome::default(), findings, &ignored, is_overloaded);
+            (outcome.finding.unwrap().kind, outcome.notes.len())
+        };
+        assert_eq!(decide(&[], true), (Kind::History, 0));
+        assert_eq!(decide(&["lost"], false), (Kind::Liveness, 1));
+        assert_eq!(decide(&["lost"], true), (Kind::Inconclusive, 2));
+    }
 
     #[test]
     fn crashes_are_grouped_without_their_numbers() {

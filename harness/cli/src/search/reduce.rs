@@ -83,7 +83,8 @@ struct Tries<'a> {
     /// How many runs of a batch must fail.
     needed: AtomicU64,
     batches: AtomicU64,
-    deadline: Instant,
+    /// Set when the original case has failed again.
+    deadline: OnceLock<Instant>,
 }
 
 /// The result of reducing a run.
@@ -91,8 +92,8 @@ pub(super) struct Reduction {
     pub(super) seed: u64,
     /// The folder with the report.
     pub(super) folder: PathBuf,
-    /// How many of the final tries have failed.
-    pub(super) failures: u64,
+    /// How many of the final tries have failed, unless they were interrupted.
+    failures: Option<u64>,
     before: Size,
     /// None if the run did not fail again.
     after: Option<(Size, Outcome)>,
@@ -111,7 +112,8 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     let output = &args.output;
     output.reports.check()?;
     let budget = seconds("--for", args.budget, LONGEST)?;
-    let reduction = reduce_run(&args.folder, &args.folder.join("reduced"), &Launcher::new(password), budget)?;
+    let reduction =
+        reduce_run(&args.folder, None, &args.folder.join("reduced"), &Launcher::new(password, &[]), budget)?;
     let finding = reduction.after.as_ref().and_then(|(_, outcome)| outcome.finding.as_ref());
     let verdict = if finding.is_some() { Verdict::Invalid } else { Verdict::Unknown };
     if output.json {
@@ -128,9 +130,11 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     output.report("harness reduce", vec![case], Ok(verdict.into()))
 }
 
-/// Reduces the run in this folder, and writes the folder `report`.
+/// Reduces the run in this folder, and writes the folder `report`, or one with a number if that exists. Without a
+/// `signature`, the first failure that is like the original one names the finding.
 pub(super) fn reduce_run(
     run: &Path,
+    signature: Option<String>,
     report: &Path,
     launcher: &Launcher,
     budget: Duration,
@@ -139,24 +143,24 @@ pub(super) fn reduce_run(
     let (case, settings) = case_of(run, &results)?;
     let board = Board::new();
     board.line(&format!("reducing {}", run.display()));
-    fs::create_dir_all(report)
-        .map_err(|error| Refusal::wrong(format_args!("{}: {error}", report.display())))?;
-    let folder = Folder::open(report)?;
-    let scratch = tempfile::tempdir_in(folder.path()).map_err(Refusal::broken)?;
+    let name = report.file_name().unwrap_or_default().to_string_lossy();
+    let folder = Folder::create(report.parent().unwrap_or(run), &name)?;
+    // After an error, the tries stay: `harness heal` may need one of them.
+    let scratch = folder.file("tries");
     let tries = Tries {
         settings,
         launcher,
-        scratch: scratch.path(),
-        signature: OnceLock::new(),
+        scratch: &scratch,
+        signature: signature.map_or_else(OnceLock::new, OnceLock::from),
         original: Verdict::of_word(results["verdict"].as_str().unwrap_or_default()),
         needed: 1.into(),
         batches: 0.into(),
-        deadline: Instant::now() + budget,
+        deadline: OnceLock::new(),
     };
     let mut reduction = Reduction {
         seed: case.plan.seed,
         folder: run.to_owned(),
-        failures: 0,
+        failures: None,
         before: Size::of(&results),
         after: None,
         steps: Vec::new(),
@@ -168,20 +172,23 @@ pub(super) fn reduce_run(
         |case: &Case, _| board.state(|| format!("fails with {}", count(case.steps.len() as u64, "fault")));
     let Some(mut reducer) = Reducer::start(&tries, case, 2, u64::MAX, &mut progress)? else {
         board.end();
-        drop(scratch);
-        // The folder stays if it has an earlier report.
-        drop(fs::remove_dir(report));
+        drop(fs::remove_dir_all(folder.path()));
         return Ok(reduction);
     };
     tries.needed.store(reducer.run().failed.len().min(2) as u64, Ordering::Relaxed);
+    tries.deadline.get_or_init(|| Instant::now() + budget);
     drop_faults(&mut reducer);
-    drop_settings(&mut reducer);
+    // On a system that already runs, other targets or settings could reach what the user has kept out of the test.
+    if !tries.settings.layout.has_running_nodes() {
+        aim_at_leader(&mut reducer);
+        drop_settings(&mut reducer);
+    }
     let (case, batch) = reducer.finish()?;
 
     // The tries that have chosen the case would flatter it, so new ones measure it.
-    let measured = tries.batch(&case, FINAL_TRIES)?;
+    let measured = tries.batch(&case, if is_interrupted() { 0 } else { FINAL_TRIES })?;
     board.end();
-    reduction.failures = measured.failed.len() as u64;
+    reduction.failures = (!is_interrupted()).then_some(measured.failed.len() as u64);
     let example = measured.failed.into_iter().chain(batch.failed).next().expect("the case has failed");
     let example_folder = example.folder.clone().unwrap_or_default();
     let example_results = results_of(&example_folder).unwrap_or_default();
@@ -191,7 +198,7 @@ pub(super) fn reduce_run(
     reduction.repeat = process::command(&flags);
     folder.path().clone_into(&mut reduction.folder);
     let finding = example.finding.as_ref().expect("it has failed");
-    let frequency = format!("{} of {FINAL_TRIES} runs", reduction.failures);
+    let frequency = reduction.frequency();
     let report = BugReport {
         plan: &case.plan,
         workload: &tries.settings.workload,
@@ -203,6 +210,7 @@ pub(super) fn reduce_run(
         results: &example_results,
     };
     report.write(&folder)?;
+    drop(fs::remove_dir_all(&scratch));
     reduction.after = Some((Size::of(&example_results), example));
     Ok(reduction)
 }
@@ -253,7 +261,16 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
     let steps = reducer.case().steps.clone();
     reducer.drop_items(&steps, |_| 1, Case::set_steps);
 
-    // Another node may lead next time, so a fault that has hit the leader by chance fails more often if it aims there.
+    // Without faults, only the time limit ends a run.
+    while reducer.case().steps.is_empty() && reducer.case().plan.time_limit >= 2 * MAX_GAP {
+        if !reducer.attempt(1, |case| case.plan.time_limit /= 2) {
+            break;
+        }
+    }
+}
+
+/// Another node may lead next time, so a fault that has hit the leader by chance fails more often if it aims there.
+fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>) {
     let mut has_new_aims = false;
     for index in 0..reducer.case().steps.len() {
         let Some(Aim::Exactly(fault)) = reducer.case().steps[index].aim.built_in().cloned() else { continue };
@@ -269,13 +286,6 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
     if has_new_aims && reducer.case().steps.len() > 1 {
         let steps = reducer.case().steps.clone();
         reducer.drop_items(&steps, |_| 1, Case::set_steps);
-    }
-
-    // Without faults, only the time limit ends a run.
-    while reducer.case().steps.is_empty() && reducer.case().plan.time_limit >= 2 * MAX_GAP {
-        if !reducer.attempt(1, |case| case.plan.time_limit /= 2) {
-            break;
-        }
     }
 }
 
@@ -307,6 +317,11 @@ impl Case {
     /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after them.
     fn set_steps(&mut self, steps: &[AnyStep]) {
         self.steps = steps.to_vec();
+        let time_of = |step: &AnyStep| if let Start::At(at) = step.start { Some(at) } else { None };
+        if steps.iter().any(|step| time_of(step).is_none()) {
+            return;
+        }
+        self.steps.sort_by_key(time_of);
         let mut healed = Time::default();
         let mut shift = 0;
         for step in &mut self.steps {
@@ -343,6 +358,7 @@ impl Tries<'_> {
         // Runs on a system that already runs would disturb each other.
         let at_once = if self.settings.layout.has_running_nodes() { 1 } else { usize::MAX };
         let mut failed = Vec::new();
+        let mut errors = Vec::new();
         for numbers in (0..tries).collect_vec().chunks(at_once) {
             let all_ended = thread::scope(|scope| {
                 let threads = numbers.iter().map(|number| scope.spawn(|| run(*number))).collect_vec();
@@ -353,10 +369,17 @@ impl Tries<'_> {
                     Ended::Outcome(outcome) if self.is_alike(outcome.finding.as_ref()) => {
                         failed.push(*outcome);
                     }
-                    Ended::Failure(failure) if failure.has_left_changes => return Err(failure.refusal()),
+                    Ended::Failure(failure) if at_once == 1 => return Err(failure.refusal()),
+                    Ended::Failure(failure) => errors.push(failure),
                     _ => {}
                 }
             }
+        }
+
+        // A smaller case may be impossible, but the original one must start.
+        let is_original = self.deadline.get().is_none();
+        if is_original && errors.len() as u64 == tries {
+            return Err(errors[0].refusal());
         }
         Ok(Batch { failed })
     }
@@ -389,8 +412,7 @@ impl Reducible for Tries<'_> {
     }
 
     fn is_stopped(&self) -> bool {
-        // The first batch counts however long it takes.
-        is_interrupted() || (Instant::now() >= self.deadline && self.batches.load(Ordering::Relaxed) > 1)
+        is_interrupted() || self.deadline.get().is_some_and(|deadline| Instant::now() >= *deadline)
     }
 }
 
@@ -411,13 +433,16 @@ impl Reduction {
     /// Such as `reduced from 11 faults and 40.0 s to 1 fault and 6.0 s, which fails in 5 of 5 runs`.
     pub(super) fn summary(&self) -> String {
         let Some((after, _)) = &self.after else {
-            return "not reduced, since it did not fail again".to_owned();
+            return if is_interrupted() { "not reduced" } else { "not reduced, since it did not fail again" }
+                .to_owned();
         };
         let after = Size { faults: self.steps.len() as u64, ..*after };
-        format!(
-            "reduced from {} to {after}, which fails in {} of {FINAL_TRIES} runs",
-            self.before, self.failures
-        )
+        format!("reduced from {} to {after}, which fails in {}", self.before, self.frequency())
+    }
+
+    fn frequency(&self) -> String {
+        self.failures
+            .map_or_else(|| "some runs".to_owned(), |failures| format!("{failures} of {FINAL_TRIES} runs"))
     }
 
     /// Adds the steps, the report and the command.
@@ -476,7 +501,7 @@ mod tests {
             )
         };
         let mut case = Case { plan: Plan::default(), steps: Vec::new() };
-        case.set_steps(&[step(10, 15), step(12, 13), step(30, 32)]);
+        case.set_steps(&[step(12, 13), step(10, 15), step(30, 32)]);
         assert_eq!(case.steps, [step(1, 6), step(3, 4), step(7, 9)]);
         assert_eq!(case.plan.time_limit, Duration::from_secs(10));
     }

@@ -46,6 +46,8 @@ pub(crate) struct Ending {
     pub(crate) left: Option<String>,
     /// Why a file system of the harness has failed.
     pub(crate) disk_failure: Option<String>,
+    /// The same, or why another part of the harness has not done its job.
+    pub(crate) harness_failure: Option<String>,
     /// Whether the run was cancelled while clients and faults were active.
     pub(crate) interrupted: bool,
     /// Whether some final reads have no answer.

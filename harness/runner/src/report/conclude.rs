@@ -33,34 +33,15 @@ pub(crate) fn conclude(
 ) -> Result<Results, Error> {
     let Outcome { recorder, ending, checked } = outcome;
     let Settings { plan, layout, .. } = settings;
-    let Ending {
-        program,
-        failings,
-        leaders,
-        leadership,
-        notes,
-        sent,
-        played,
-        coverage,
-        mut doubts,
-        outage,
-        finding,
-        mut explanations,
-        upgrades,
-        left,
-        disk_failure,
-        interrupted,
-        lasted,
-        ..
-    } = ending;
+    let Ending { played, finding, disk_failure, mut doubts, mut explanations, .. } = ending;
     let mut report = Report {
-        program,
-        sent,
+        program: ending.program,
+        sent: ending.sent,
         seed: plan.seed,
         folder: folder.path().to_owned(),
-        failings,
-        notes,
-        leaders,
+        failings: ending.failings,
+        notes: ending.notes,
+        leaders: ending.leaders,
         commands,
         ..Report::default()
     };
@@ -72,7 +53,7 @@ pub(crate) fn conclude(
     let tally = recorder.tally();
     doubts.extend(report.failings.ended.iter().chain(&report.failings.stuck).cloned());
     // If the run ended early, faults may be missing or not over.
-    if checked.found_online.is_none() && !interrupted {
+    if checked.found_online.is_none() && !ending.interrupted {
         if settings.has_faults() {
             doubts.extend(without_effect(&played));
         }
@@ -120,7 +101,7 @@ pub(crate) fn conclude(
     if report.is_valid() {
         explanations.clear();
     }
-    explanations.extend(upgrades);
+    explanations.extend(ending.upgrades);
     report.notes.extend(explanations.iter().cloned());
     if verdict == Invalid {
         report.notes.append(&mut doubts); // they did not decide, but may help to explain
@@ -128,7 +109,7 @@ pub(crate) fn conclude(
 
     // Add the figures and the faults.
     report.data = keep_data(folder, plan.keep.keeps(report.is_valid()))?;
-    report.figures = Figures::new(tally, report.leaders.len() as u64, lasted);
+    report.figures = Figures::new(tally, report.leaders.len() as u64, ending.lasted);
     report.figures.check_seconds = checked.took.as_secs_f64();
     report.skipped = played.skipped_lines();
     report.skipped.extend(played.missed_moments);
@@ -136,11 +117,17 @@ pub(crate) fn conclude(
 
     // Write the page and the results.
     let writes = Writes::with_fates(&history, verdict == Invalid, fates);
-    let results = Results::new(report, layout, writes, checked.invariants);
-    let leadership = observed(&leadership, layout);
-    let own_faults = played.own.reports;
-    let mut results =
-        Results { own_faults, left, coverage, leadership, logs, checker_gave_up, outage, ..results };
+    let mut results = Results {
+        own_faults: played.own.reports,
+        left: ending.left,
+        coverage: ending.coverage,
+        leadership: observed(&ending.leadership, layout),
+        logs,
+        checker_gave_up,
+        outage: ending.outage,
+        harness_failure: ending.harness_failure,
+        ..Results::new(report, layout, writes, checked.invariants)
+    };
     results.report.checks = checked.checks;
     explain(&mut results, &history, fates, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks)?;

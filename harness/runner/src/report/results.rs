@@ -45,6 +45,8 @@ pub struct Results {
     pub checker_gave_up: bool,
     /// What the system no longer served at the end of the run, in a sentence.
     pub outage: Option<String>,
+    /// Why a disk or a link of the harness has not done its job. Then the system is not to blame for what it suffered.
+    pub harness_failure: Option<String>,
 }
 
 impl Results {
@@ -64,6 +66,7 @@ impl Results {
             logs: LogReport::default(),
             checker_gave_up: false,
             outage: None,
+            harness_failure: None,
         }
     }
 
@@ -91,6 +94,7 @@ impl Serialize for Results {
             logs,
             checker_gave_up,
             outage,
+            harness_failure,
         } = self;
         let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
         if let Some(faults) = all["faults"].as_array_mut() {
@@ -111,6 +115,7 @@ impl Serialize for Results {
         all["logs"] = json!(logs);
         all["checker_gave_up"] = json!(checker_gave_up);
         all["outage"] = json!(outage);
+        all["harness_failure"] = json!(harness_failure);
         all.serialize(serializer)
     }
 }

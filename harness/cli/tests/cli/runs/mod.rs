@@ -42,6 +42,7 @@ mod private_network;
 mod processes;
 mod raft_node;
 mod running;
+mod search;
 mod searches;
 mod sql;
 mod sql_deployments;

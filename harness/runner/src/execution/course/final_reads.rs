@@ -159,6 +159,7 @@ impl Run {
             let why = refusal.map_or_else(String::new, |why| format!(" ({first}: {why:.300})"));
             let sentence =
                 format!("{nodes} did not resume serving clients after the faults were healed{why}");
+            self.ending.outage = Some(sentence.clone());
             self.ending.failings.stuck.push(sentence);
         }
         Ok(())

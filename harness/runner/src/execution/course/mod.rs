@@ -288,6 +288,8 @@ impl Run {
         self.ending.notes.extend(cluster.mounted.note_on_syncs());
         self.ending.explanations.splice(..0, std::mem::take(&mut cluster.mounted.losses));
         self.ending.disk_failure = cluster.mounted.failure();
+        let overflow = cluster.mounted.overflows().next();
+        self.ending.harness_failure = self.ending.disk_failure.clone().or(overflow).or(cluster.breakdown());
 
         // Stop the nodes, and undo what would outlive them.
         let left = self.stop(&mut cluster).await.err();

@@ -1,0 +1,115 @@
+//! `harness search` and `harness reduce`.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+
+use super::outcome::Run;
+use super::{folder, run};
+
+/// A node that ends by itself if the option `mode` is `brittle`.
+const SYSTEM: &str = r#"
+protocol = "command"
+nodes = 1
+start = ["sh", "node.sh", "{host}", "{port}", "{mode}"]
+client = ["sh", "-c", "while read op; do echo '{\"type\":\"ok\"}'; done"]
+defaults = { concurrency = 1, rate = 50 }
+faults = ["pause"]
+options.mode = { default = "sound", about = "whether the node ends" }
+options.token = { default = "", about = "has no effect" }
+op.book.arguments.seat = "unique"
+invariant = [{ name = "holds", command = ["echo", '{"verdict":"valid"}'] }]
+timeouts = { start = "5s" }
+"#;
+
+const NODE: &str = r#"
+[ "$3" = sound ] && exec python3 -m http.server --bind "$1" "$2"
+python3 -m http.server --bind "$1" "$2" & server=$!
+while ! [ -s "$(echo "$HARNESS_DATA"/../../../history.jsonl)" ]; do sleep 0.1; done
+kill $server; echo "FATAL: entry $$ is missing in $PWD/log" >&2; exit 3
+"#;
+
+fn system() -> TempDir {
+    folder(&[("system.toml", SYSTEM), ("node.sh", NODE)])
+}
+
+fn harness(folder: &TempDir, words: &str) -> Run {
+    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    Run::of(harness.args(words.split_whitespace()).arg("--json").current_dir(folder).stdin(Stdio::null()))
+}
+
+const SHORT: &str = "search --system system.toml --nemesis none --time-limit 1 --out .";
+
+#[test]
+fn one_valid_run_is_too_few() {
+    let search = harness(&system(), &format!("{SHORT} --seeds 0..1"));
+    search.assert_verdict("unknown");
+    assert_eq!(search.report["series"]["runs"], 1, "{search}");
+    assert!(search.report["series"]["doubts"][0].to_string().contains("too few valid runs"), "{search}");
+}
+
+#[test]
+fn wrong_input_is_refused_before_any_run() {
+    let folder =
+        folder(&[("system.toml", &format!("vary = [{{ nodes = [1, 99] }}]{SYSTEM}")), ("node.sh", NODE)]);
+    for (words, why) in [
+        ("search --system system.toml", "`vary`: --nodes 99"),
+        ("search --nemesis wipe", "wipe"),
+        ("search --for 0", "--for"),
+        ("search --threads 0", "--threads"),
+        ("run --chain 3", "--chain needs faults"),
+        ("reduce .", "expected the folder of a run"),
+    ] {
+        let refused = harness(&folder, words);
+        assert!(refused.code == Some(254) && refused.stderr.contains(why), "{words}: {refused}");
+    }
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn parts_have_the_verdict_of_all_their_runs() {
+    let folder = system();
+    for part in ["1/2", "2/2"] {
+        harness(&folder, &format!("{SHORT} --seeds 0..6 --part {part}")).assert_verdict("valid");
+    }
+    let merged = harness(&folder, "merge .");
+    merged.assert_verdict("valid");
+    assert_eq!(merged.report["runs"], 6, "{merged}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn node_that_ends_is_one_finding_and_can_be_set_aside() {
+    let flags = format!("{SHORT} --seeds 0..2 --set mode=brittle --no-shrink");
+    let search = harness(&system(), &flags);
+    search.assert_verdict("invalid");
+    let [finding] = &search.report["findings"].as_array().unwrap()[..] else { panic!("{search}") };
+    assert_eq!((&finding["kind"], &finding["runs"]), (&"crash".into(), &2.into()), "{search}");
+    harness(&system(), &format!("{flags} --ignore missing")).assert_verdict("unknown");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn reduced_run_has_only_what_it_needs_and_no_local_path() {
+    let folder = system();
+    run(
+        &folder,
+        "--system system.toml --set mode=brittle --set token=hunter2 --nemesis pause --interval 1,1 --time-limit 4",
+    );
+    let reduced = harness(&folder, "reduce latest");
+    reduced.assert_verdict("invalid");
+    assert_eq!(reduced.report["reduction"]["faults"], 0, "{reduced}");
+
+    let report = fs::read_to_string(folder.path().join("latest/reduced/README.md")).unwrap();
+    assert!(report.contains("--set mode=brittle") && report.contains("is missing in ./log"), "{report}");
+    assert!(!report.contains("hunter2") && !report.contains(folder.path().to_str().unwrap()), "{report}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn search_finds_and_reduces_a_stale_read() {
+    let search = harness(&folder(&[]), "search --bug skip-read-quorum --for 3m --fail-fast --out .");
+    search.assert_verdict("invalid");
+    assert!(search.report["findings"][0]["reduction"]["faults"].as_u64().unwrap() <= 3, "{search}");
+}

@@ -1,0 +1,108 @@
+//! Steps that follow the system, and chains of them.
+
+use std::time::Duration;
+
+use nemesis::{
+    AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Roles, Schedule, Seen, Time, Turn, cluster,
+};
+
+const TWO_LEADERS: &str = r#"
+[[step]]
+when = "serving"
+delay = "1s"
+lasting = "9s"
+heal-when = "failover"
+linger = "2s"
+fault = "pause"
+nodes = "leader"
+
+[[step]]
+when = "previous-healed"
+lasting = "1s"
+fault = "kill"
+nodes = "leader"
+"#;
+
+fn roles() -> Roles {
+    Roles::single(cluster(3))
+}
+
+/// What happens in each second, if the leader changes and writes succeed at these seconds.
+fn play(text: &str, leader_change: u64, writes: &[u64]) -> (Vec<String>, String) {
+    let mut nemesis = Nemesis::playing(
+        AnySchedule::parse(text, &roles()).expect("it is a schedule"),
+        roles(),
+        1,
+        Time::seconds(99),
+    );
+    let mut turns = Vec::new();
+    for second in 0..40 {
+        let has_changed = second >= leader_change;
+        let seen = Seen {
+            leader: Some(NodeId(1 + u16::from(has_changed))),
+            ops: 0,
+            leader_changes: has_changed.into(),
+        };
+        nemesis.observe_writes(writes.iter().filter(|write| **write <= second).count() as u64);
+        loop {
+            match nemesis.next_turn(Time::seconds(second), &seen, &mut |_| true) {
+                Turn::Inject(fault) => turns.push(format!("{second}: {fault}")),
+                Turn::Heal(_) => turns.push(format!("{second}: heal")),
+                _ => break,
+            }
+        }
+    }
+    (turns, nemesis.replay())
+}
+
+#[test]
+fn fault_lasts_until_a_write_under_the_new_leader() {
+    // The write at 4 came before the change.
+    let (turns, replay) = play(TWO_LEADERS, 5, &[2, 4, 7]);
+    assert_eq!(turns, ["3: pause n1", "9: heal", "9: kill n2", "10: heal"]);
+    assert_eq!(AnySchedule::parse(&replay, &roles()), AnySchedule::parse(TWO_LEADERS, &roles()));
+}
+
+#[test]
+fn system_that_never_reacts_does_not_stall_the_steps() {
+    assert_eq!(play(TWO_LEADERS, 99, &[]).0, ["11: pause n1", "20: heal", "20: kill n1", "21: heal"]);
+}
+
+#[test]
+fn step_can_overlap_the_previous_one() {
+    let text = TWO_LEADERS
+        .replace("previous-healed", "previous-began")
+        .replace("\"kill\"\nnodes = \"leader\"", "\"kill\"\nnodes = [\"n3\"]");
+    assert_eq!(play(&text, 99, &[0]).0, ["1: pause n1", "1: kill n3", "2: heal", "10: heal"]);
+}
+
+#[test]
+fn misplaced_cue_is_refused() {
+    for (old, new, problem) in [
+        ("when = \"serving\"", "at = \"1s\"", "line 4: `delay` needs `when`"),
+        ("heal-when = \"failover\"", "", "line 7: `linger` needs `heal-when`"),
+        ("failover", "election", "line 6: unknown event `election`; known: leader-changed, failover"),
+        ("delay", "every", "cannot repeat"),
+    ] {
+        let error = AnySchedule::parse(&TWO_LEADERS.replace(old, new), &roles()).unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+    assert!(Schedule::parse(TWO_LEADERS, &cluster(3)).unwrap_err().problem.contains("real processes"));
+}
+
+#[test]
+fn chain_waits_only_for_a_leader_that_a_run_can_see() {
+    let faults = Faults::from(Kinds::of([Kind::Partition, Kind::Kill, Kind::BitFlip]));
+    let waits = |failover| {
+        let chains = (0..20).map(|seed| faults.draw_chain(8, seed, &roles(), failover));
+        let mut waits = 0;
+        for chain in chains {
+            assert_eq!(chain.steps.len(), 8);
+            assert!(chain.aims().filter(|aim| aim.kind() == Kind::BitFlip).count() <= 1);
+            waits += chain.steps.iter().filter(|step| step.heal_cue.is_some()).count();
+        }
+        waits
+    };
+    assert!(waits(Some(Duration::from_secs(4))) > 40);
+    assert_eq!(waits(None), 0);
+}
