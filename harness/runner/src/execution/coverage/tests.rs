@@ -236,8 +236,9 @@ fn node_that_answers_only_reads_has_stopped() {
     run.writes(1, &[Success]).op(2, &write(), Success);
     run.inject().heal();
     for _ in 0..3 {
-        run.writes(1, &[Success]).op(2, &write(), failure("read-only"));
+        run.op(2, &write(), failure("read-only"));
         run.op(2, &read, Success);
+        run.writes(1, &[Success]);
     }
     assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded"));
 }
