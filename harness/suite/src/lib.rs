@@ -42,7 +42,7 @@ pub use terminal::simulated;
 /// bugs-raft searches for every bug that can be enabled in raft. Each search tries the same sequence of
 /// workloads, faults and seeds, until a run fails or the budget is spent. As a control, raft is then tested
 /// in the same way with no bug enabled, for many times as long as the longest successful search; no control
-/// run may fail. With real processes, each run takes a few seconds. The model checker explores the scenarios
+/// run may fail. With real processes, each search is one of `harness search`. The model checker explores the scenarios
 /// of `harness model --bounds ci` instead.
 ///
 /// bugs-kv, bugs-event-store and bugs-cache do the same for watches and leases, the event store and the cache,
@@ -69,7 +69,7 @@ pub struct SuiteArgs {
     budget: Option<f64>,
 
     /// Length of the control test, which has no bug enabled: a multiple of the longest successful search;
-    /// with processes, the number of times to run the whole sequence; with the model checker, 0 skips it
+    /// with processes, a multiple of 32 runs; with the model checker, 0 skips it
     /// [default: 20, or 1 with processes; the other suites: 5]
     #[arg(long, value_name = "TIMES")]
     control: Option<u32>,
@@ -95,7 +95,7 @@ pub struct SuiteArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "control_only")]
     table: Option<PathBuf>,
 
-    /// Number of runs or clusters in parallel [default: one per core]
+    /// Number of runs or clusters in parallel [default: one per core; with processes, as many as fit]
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
 
@@ -324,5 +324,5 @@ fn with_processes(bugs: &[Bug], budget: Option<Duration>, args: &SuiteArgs) -> R
     let out = args.out.clone().unwrap_or_else(|| PathBuf::from("histories/runs"));
     let (budget, rounds) = (budget.unwrap_or(real::BUDGET), args.control.unwrap_or(real::ROUNDS));
     let all = args.only.is_empty() && !args.control_only;
-    real::suite(&real::Search { bugs, budget, rounds, out: &out, all })
+    real::suite(&real::Search { bugs, budget, rounds, threads: args.threads, out: &out, all })
 }

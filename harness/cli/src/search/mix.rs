@@ -192,6 +192,7 @@ impl Mix {
         );
         if !self.has_running_nodes() {
             open.extend(self.draw_load(rng));
+            open.extend(self.draw_nodes(rng));
         }
         open.push("--keep=never".to_owned());
 
@@ -230,6 +231,14 @@ impl Mix {
                 .push(self.chain.clone().unwrap_or_else(|| format!("--chain={}", pick(rng, &[4, 8, 8, 16]))));
         }
         flags
+    }
+
+    /// With two more nodes, two faults leave a majority. Fewer than three nodes may not be a cluster at all.
+    fn draw_nodes(&self, rng: &mut impl Rng) -> Option<String> {
+        let variations = self.system.variations();
+        let is_varied = variations.iter().flat_map(Variation::settings).any(|(name, _)| name == "nodes");
+        let is_larger = self.plan.nodes >= 3 && !is_varied && rng.random_ratio(1, 4);
+        is_larger.then(|| format!("--nodes={}", self.plan.nodes + 2))
     }
 
     fn draw_load(&self, rng: &mut impl Rng) -> Vec<String> {
@@ -374,9 +383,8 @@ mod tests {
     fn cases_vary_what_no_flag_fixes() {
         let values = drawn("--for 1m --chain 3");
         assert_eq!(values("--chain="), ["3".to_owned()].into());
-        for prefix in
-            ["--workload=", "--nemesis=", "--nodes=", "--rate=", "--link-delay=", "--set=snapshot-count="]
-        {
+        assert_eq!(values("--nodes="), ["5".to_owned()].into());
+        for prefix in ["--workload=", "--nemesis=", "--rate=", "--link-delay=", "--set=snapshot-count="] {
             assert!(values(prefix).len() > 1, "{prefix}");
         }
         assert_eq!(values("--for").len(), 0);

@@ -6,9 +6,11 @@
 mod admission;
 mod bug_report;
 mod mix;
+mod novelty;
 pub(crate) mod process;
 pub(crate) mod reduce;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -28,6 +30,7 @@ use serde_json::{Value, json};
 
 use self::admission::Admission;
 use self::mix::Mix;
+use self::novelty::{Novelty, line_kinds};
 use self::process::{Ended, Failure, Launcher};
 use self::reduce::Reduction;
 use crate::args::RunArgs;
@@ -175,26 +178,6 @@ fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {
     format!("seed {}: searching for {} s, with {mix}\n", seeds.start, budget.as_secs_f64())
 }
 
-/// When a search last reached something that no earlier run had.
-#[derive(Default)]
-struct Novelty {
-    reached: Vec<String>,
-    runs: u64,
-    last_new_run: u64,
-}
-
-impl Novelty {
-    fn add(&mut self, Outcome { coverage, .. }: &Outcome) {
-        self.runs += 1;
-        for (name, times) in coverage.faults().chain(coverage.facts()) {
-            if times > 0 && !self.reached.iter().any(|known| known == name) {
-                self.reached.push(name.to_owned());
-                self.last_new_run = self.runs;
-            }
-        }
-    }
-}
-
 impl Search<'_> {
     /// Makes the runs of a series.
     fn fill(&self, series: &mut Series, novelty: &mut Novelty) -> Result<(), Refusal> {
@@ -202,10 +185,10 @@ impl Search<'_> {
         let mut signatures = Vec::new();
         let mut errors = Vec::new();
         let has_earlier_results = series.totals().conclusive > 0;
-        series.run(self, &mut |seed, ended| {
+        series.run(self, &mut |seed, (ended, line_kinds)| {
             match ended {
                 Ended::Outcome(outcome) => {
-                    novelty.add(&outcome);
+                    novelty.add(&outcome.coverage, line_kinds);
                     let finding = outcome.finding.filter(|finding| finding.verdict() == Verdict::Invalid);
                     if let Some(Finding { signature, .. }) =
                         finding.filter(|new| !signatures.contains(&new.signature))
@@ -243,19 +226,24 @@ impl Search<'_> {
 }
 
 impl Engine for Search<'_> {
-    type Run = Ended;
+    /// How the run has ended, and the kinds of line in its logs.
+    type Run = (Ended, BTreeSet<String>);
 
-    fn run(&self, seed: u64, out: &Path) -> Result<Ended, Refusal> {
+    fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal> {
         let is_too_late = || self.must_stop() || Instant::now() >= self.deadline;
-        let Some(_ticket) = self.admission.admit(seed, &is_too_late) else { return Ok(Ended::NotStarted) };
+        let Some(_ticket) = self.admission.admit(seed, &is_too_late) else {
+            return Ok((Ended::NotStarted, BTreeSet::new()));
+        };
         let flags = self.mix.case(seed)?;
         let folder = out.join(format!("seed-{seed}"));
         let mut ended = self.launcher.run(&flags, &folder, &|| self.must_stop())?;
 
         // Only the folder of a finding is worth its space.
         let mut is_kept = self.mix.keeps_all_runs();
+        let mut kinds = BTreeSet::new();
         match &mut ended {
             Ended::Outcome(outcome) => {
+                kinds = outcome.folder.as_deref().map(line_kinds).unwrap_or_default();
                 is_kept |= outcome.finding.as_ref().is_some_and(|finding| finding.kind != Kind::Inconclusive);
                 outcome.folder = outcome.folder.take().filter(|_| is_kept);
                 let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
@@ -269,10 +257,10 @@ impl Engine for Search<'_> {
             // What cannot be removed only takes space.
             drop(fs::remove_dir_all(folder));
         }
-        Ok(ended)
+        Ok((ended, kinds))
     }
 
-    fn outcome(&self, seed: u64, ended: &Ended) -> Option<Outcome> {
+    fn outcome(&self, seed: u64, (ended, _): &Self::Run) -> Option<Outcome> {
         let mut outcome = Outcome::default();
         outcome.seed = seed;
         outcome.finding = Some(match ended {
@@ -322,9 +310,9 @@ fn print(summary: &Summary, reductions: &[Reduction], novelty: &Novelty, json: b
         |group: &Group| reductions.iter().find(|reduction| reduction.seed == group.smallest.seed);
     if json {
         let finding = |(signature, group): (&String, &Group)| {
-            let Example { kind, sentence, repeat, folder, .. } = &group.smallest;
+            let Example { seed, kind, sentence, repeat, folder, .. } = &group.smallest;
             json!({
-                "name": signature, "kind": kind, "runs": group.seeds.len(), "sentence": sentence, "repeat": repeat,
+                "name": signature, "kind": kind, "runs": group.seeds.len(), "seed": seed, "sentence": sentence, "repeat": repeat,
                 "folder": folder.as_deref().map(Path::to_string_lossy), "reduction": reduction_of(group).map(Reduction::object),
             })
         };
@@ -332,6 +320,7 @@ fn print(summary: &Summary, reductions: &[Reduction], novelty: &Novelty, json: b
             "verdict": summary.verdict(),
             "findings": totals.failures.iter().map(finding).collect::<Vec<Value>>(),
             "coverage": totals.coverage,
+            "line_kinds": novelty.line_kinds(),
             "last_new_run": novelty.last_new_run,
             "series": summary.object(),
         }));
@@ -360,7 +349,7 @@ fn print(summary: &Summary, reductions: &[Reduction], novelty: &Novelty, json: b
     }
     out.add(summary.counts());
     if novelty.last_new_run > 0 {
-        out.add(format_args!("the last new kind of fault or situation came in run {}", novelty.last_new_run));
+        out.add(novelty);
     }
     render::text(&format!("{out}{}{}", summary.page_line(), summary.last_lines()))
 }

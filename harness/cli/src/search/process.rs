@@ -23,6 +23,7 @@ use runner::{Error, Password, Results, Silent};
 use serde::{Deserialize, Serialize};
 
 use super::admission::is_overloaded;
+use super::novelty::is_stable;
 use crate::args::{Command as Asked, Harness, RunArgs};
 use crate::run::{Runs, refusal, series};
 
@@ -255,8 +256,7 @@ fn finding_at_start(error: &Error) -> Option<Finding> {
 
 /// The last words of the report of an exit, without those that differ between runs.
 fn crash_signature(report: &str) -> String {
-    let is_stable = |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/');
-    let words = report.split_whitespace().filter(is_stable).tail(SIGNATURE_WORDS).join(" ");
+    let words = report.split_whitespace().filter(|word| is_stable(word)).tail(SIGNATURE_WORDS).join(" ");
     format!("a node ended: {words:.120}")
 }
 

@@ -4,7 +4,6 @@ use std::ffi::OsString;
 
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
-use system_file::Variation;
 
 use crate::cluster::addresses::{ClusterMap, Endpoints, url};
 use crate::settings::plan::{Disk, Plan};
@@ -28,11 +27,6 @@ pub(crate) const FAULTS: [Kind; 10] = [
 
 /// The faults that a node carries out on itself, as told by files in a folder.
 const NEED_FOLDER: [Kind; 4] = [Kind::Clock, Kind::SlowDisk, Kind::FullDisk, Kind::FailedSync];
-
-/// A search also tries five nodes.
-pub(crate) fn larger_cluster() -> Variation {
-    Variation::of(&[("nodes", &["3", "5"])])
-}
 
 /// The flags that describe the cluster to a node.
 pub(crate) fn of_cluster(node: NodeId, map: &ClusterMap, plan: &Plan) -> Vec<Flag> {

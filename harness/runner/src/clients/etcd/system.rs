@@ -36,7 +36,6 @@ impl System for Raft {
 
     fn variations(&self) -> Vec<Variation> {
         vec![
-            bundled::larger_cluster(),
             // More elections fit into a run.
             Variation::of(&[("heartbeat-interval", &["20"]), ("election-timeout", &["100"])]),
             // A killed process loses nothing on a real disk. Slow syncs leave more to lose.

@@ -37,7 +37,6 @@ impl System for EventStore {
 
     fn variations(&self) -> Vec<Variation> {
         vec![
-            bundled::larger_cluster(),
             Variation::of(&[("disk", &["lossy"])]),
             Variation::of(&[("snapshot-count", &["20", "150"]), ("event-file-size", &["4096", "65536"])]),
         ]

@@ -14,7 +14,6 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::{Joining, Kind, NodeId, ProcessExit, ProcessStart, Removal};
 use nemesis_net::Launch;
-use system_file::Variation;
 use workload::redis::Dialect;
 use workload::registry::Entry;
 
@@ -83,10 +82,6 @@ impl System for Cache {
             return Err(Error::Plan(why.to_owned()));
         }
         Ok(())
-    }
-
-    fn variations(&self) -> Vec<Variation> {
-        vec![bundled::larger_cluster()]
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {

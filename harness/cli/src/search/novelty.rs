@@ -1,0 +1,102 @@
+//! Tells whether a search still reaches anything new.
+//!
+//! Without instrumentation, the nodes' output is the nearest thing to code coverage: with numbers, addresses and paths left
+//! out, a new kind of line marks a path that no earlier run has taken.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+
+use engine::Coverage;
+use frontend::flags::count;
+use itertools::Itertools as _;
+
+/// How many words tell one kind of line from another.
+const KIND_WORDS: usize = 12;
+/// Lines with random words would each be a kind of their own.
+const MAX_KINDS: usize = 10_000;
+
+/// What the runs of a search have reached so far.
+#[derive(Default)]
+pub(super) struct Novelty {
+    faults_and_facts: BTreeSet<String>,
+    line_kinds: BTreeSet<String>,
+    pub(super) runs: u64,
+    /// The number of the last run that reached something new.
+    pub(super) last_new_run: u64,
+}
+
+impl Novelty {
+    /// Adds a run with this coverage and these [`line_kinds`].
+    pub(super) fn add(&mut self, coverage: &Coverage, line_kinds: BTreeSet<String>) {
+        let before = self.faults_and_facts.len() + self.line_kinds.len();
+        let reached = coverage.faults().chain(coverage.facts()).filter(|(_, times)| *times > 0);
+        self.faults_and_facts.extend(reached.map(|(name, _)| name.to_owned()));
+        if self.line_kinds.len() < MAX_KINDS {
+            self.line_kinds.extend(line_kinds);
+        }
+        self.runs += 1;
+        if self.faults_and_facts.len() + self.line_kinds.len() > before {
+            self.last_new_run = self.runs;
+        }
+    }
+
+    pub(super) fn line_kinds(&self) -> u64 {
+        self.line_kinds.len() as u64
+    }
+}
+
+impl fmt::Display for Novelty {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Novelty { runs, last_new_run, .. } = *self;
+        let kinds = count(self.line_kinds(), "kind");
+        let is_saturated = 2 * last_new_run <= runs;
+        let advice = if is_saturated { "" } else { ", so a longer search may reach more" };
+        write!(
+            f,
+            "{kinds} of log line; the last new fault, situation or kind of line came in run {last_new_run} of {runs}{advice}"
+        )
+    }
+}
+
+/// The kinds of line that the nodes have printed in the run with this folder.
+pub(super) fn line_kinds(run: &Path) -> BTreeSet<String> {
+    // A cluster that did not start has left no log.
+    let Ok(log) = File::open(run.join("nodes.log")) else { return BTreeSet::new() };
+    let lines = BufReader::new(log).lines().map_while(Result::ok);
+    lines.filter_map(|line| kind_of(&line)).unique().take(MAX_KINDS).collect()
+}
+
+/// The first words of a line of `nodes.log` that are the same in every run. None for a mark of the harness.
+fn kind_of(line: &str) -> Option<String> {
+    let is_output = matches!(line.split_whitespace().nth(2), Some("|" | "!"));
+    let words = line.split(|letter: char| !letter.is_alphanumeric() && !"/_-".contains(letter));
+    let mut stable = words.filter(|word| !word.is_empty() && is_stable(word)).take(KIND_WORDS);
+    is_output.then(|| stable.join(" "))
+}
+
+/// Whether a word of a node's output is the same in every run, unlike a number, an address or a path.
+pub(super) fn is_stable(word: &str) -> bool {
+    !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_other_words_make_a_line_new() {
+        let mut novelty = Novelty::default();
+        for (line, last_new_run) in [
+            (r#"1.204 n1  | {"msg":"elected","term":7,"dir":"/tmp/one"}"#, 1),
+            (r#"9.116 n2  | {"msg":"elected","term":12,"dir":"/tmp/two"}"#, 1),
+            ("9.500 -   * fault: kill n1", 1),
+            (r#"9.204 n2  ! {"msg":"diverged","term":12}"#, 4),
+        ] {
+            novelty.add(&Coverage::default(), kind_of(line).into_iter().collect());
+            assert_eq!(novelty.last_new_run, last_new_run, "{line}");
+        }
+    }
+}
