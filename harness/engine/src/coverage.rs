@@ -80,7 +80,7 @@ const FAULTS: &[(&str, Fact)] = &[
     ("failed-sync", fact("failed sync", "failed syncs")),
     ("bit-flip", fact("flipped bit", "flipped bits")),
     ("wipe", fact("wiped disk", "wiped disks")),
-    ("restart", fact("restart", "restarts")),
+    ("restart", fact("orderly restart", "orderly restarts")),
     ("membership", fact("change of members", "changes of members")),
     ("transfer", fact("leadership transfer", "leadership transfers")),
     // Only node programs have these. Faults of messages last for a whole run, so the messages are counted.
@@ -200,7 +200,7 @@ impl Coverage {
         let mut missing: Vec<String> = self.fault_phrases().into_iter().filter_map(if_missing).collect();
         if missing.len() > MAX_KINDS {
             let rest = missing.split_off(FIRST_KINDS);
-            missing.push(format!("{} more kinds of fault", rest.len()));
+            missing.push(format!("{} more kinds of fault (see --json)", rest.len()));
         }
         missing.extend(self.fact_phrases().into_iter().filter_map(if_missing));
 
@@ -293,7 +293,7 @@ mod tests {
         }
         assert_eq!(
             coverage.not_tried().unwrap(),
-            "partitions, kills, pauses, power failures, 6 more kinds of fault, `node fenced`"
+            "partitions, kills, pauses, power failures, 6 more kinds of fault (see --json), `node fenced`"
         );
 
         FAULTS[..10].iter().for_each(|(kind, _)| coverage.add_faults(kind, 2));

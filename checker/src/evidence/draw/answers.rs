@@ -163,8 +163,7 @@ impl<'a> Answers<'a> {
                 "A later read shows the write that the stale read missed. The ops cannot confirm the others.";
             ("plain", "None seen".to_owned(), detail.to_owned())
         } else {
-            let detail =
-                "The ops of this history cannot confirm each write. The workloads set and list-append can.";
+            let detail = "A later write can hide a lost one. To find lost writes, use the workload set or list-append.";
             ("plain", "Cannot tell".to_owned(), detail.to_owned())
         };
         Answer { question: "Was anything lost?", tone, short, detail }
@@ -264,18 +263,24 @@ impl<'a> Answers<'a> {
         };
         let began = faults[0].began;
         let ended = faults.iter().map(|fault| fault.ended.unwrap_or(u64::MAX)).max()?;
-        let subject = if faults.len() == 1 { "It" } else { "They" };
-        let until = if ended == u64::MAX { "the end".to_owned() } else { self.time(ended) };
 
         // An election may end after its fault does, so changes of leader count until the next fault.
         let end = ended.max(to);
         let calm_until = self.injected().map(|fault| fault.began).find(|&began| began > end);
         let leaders = self.leaders_within(began, calm_until.unwrap_or(u64::MAX));
-        let mut detail = format!("{subject} lasted from {} to {until}", self.time(began));
-        if faults.len() > MAX_NAMED {
-            let _ = write!(detail, ", beginning with {}", faults[0].label);
-        }
-        let _ = write!(detail, ".{leaders}");
+        let span = |began, ended| match ended {
+            u64::MAX => format!("from {} to the end", self.time(began)),
+            _ => format!("from {} to {}", self.time(began), self.time(ended)),
+        };
+        let spans = match faults.len() {
+            1 => format!("It lasted {}", span(began, ended)),
+            ..=MAX_NAMED => {
+                let own_span = |fault: &&Fault| span(fault.began, fault.ended.unwrap_or(u64::MAX));
+                format!("They lasted {}", faults.iter().map(own_span).collect::<Vec<_>>().join(", and "))
+            }
+            _ => format!("They lasted {}, beginning with {}", span(began, ended), faults[0].label),
+        };
+        let detail = format!("{spans}.{leaders}");
         answer(format!("{relation}{}", named(&faults)), detail)
     }
 
@@ -311,7 +316,7 @@ impl<'a> Answers<'a> {
             self.leaders.iter().filter(|change| (from..to).contains(&change.time)).collect();
         let mut text = String::new();
         for NewLeader { time, node } in changes.iter().take(MAX_NAMED) {
-            let _ = write!(text, " {node} became leader at {}.", self.time(*time));
+            let _ = write!(text, " {node} was first seen as leader at {}.", self.time(*time));
         }
         if changes.len() > MAX_NAMED {
             let _ = write!(text, " The leader changed {}.", counted(changes.len() - MAX_NAMED, "more time"));

@@ -88,6 +88,9 @@ pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
     drawn.collect()
 }
 
+/// More links than these would not fit into a label, so they are counted.
+const MAX_LINKS: usize = 4;
+
 /// The nodes or links of a fault and how it is done, such as " n4 | n1 n2 n3 n5 (hold)" or " n2".
 fn nodes_of(on: &Value) -> String {
     let names = |value: &Value| {
@@ -103,7 +106,11 @@ fn nodes_of(on: &Value) -> String {
         return if on.is_null() { String::new() } else { format!(" {on}") };
     };
     let node = || on.get("node")?.as_str().map(str::to_owned);
-    let named = blocks().or_else(|| listed("nodes")).or_else(|| listed("links")).or_else(node);
+    let links = || match on.get("links")?.as_array()?.len() {
+        ..=MAX_LINKS => listed("links"),
+        many => Some(format!("on {many} links")),
+    };
+    let named = blocks().or_else(|| listed("nodes")).or_else(links).or_else(node);
     let others =
         fields.iter().filter(|(name, _)| !["blocks", "nodes", "links", "node"].contains(&name.as_str()));
     let details: Vec<String> = others.map(|(name, value)| detail(name, value)).collect();
@@ -153,8 +160,9 @@ mod tests {
         let clock = json!({ "nodes": ["n1"], "skew": { "drift": -50 } });
         assert_eq!(shown("clock", clock), ["clock n1 (drift -50%)", "clock n1"]);
         let packets = json!({ "links": ["n1→n2"], "conditions": { "delay": "5ms", "duplicate": 10 } });
-        let shown = shown("packets", packets);
-        assert_eq!(shown, ["packets n1→n2 (delay 5ms, duplicate 10%)", "packets n1→n2"]);
+        assert_eq!(shown("packets", packets), ["packets n1→n2 (delay 5ms, duplicate 10%)", "packets n1→n2"]);
+        let many = json!({ "links": ["n1→n2", "n1→n3", "n2→n1", "n2→n3", "n3→n1"] });
+        assert_eq!(shown("packets", many), ["packets on 5 links"; 2]);
         assert_eq!((&*beginning("n1→n2", 5), &*beginning("n1→n2", 3)), ("n1→n2", "n1→…"));
     }
 

@@ -147,9 +147,8 @@ fn report_with(
         LeaderSource::Assumed(node) => format!("leader not known ({node} assumed)"),
         _ => count(figures.leader_changes, "leader change"),
     };
-    let lasting = count(figures.ok_under_fault, "ok op");
     let took = figures.check_seconds;
-    out.add(format_args!("{lasting} during faults, {changes}, checked in {took:.2} s"));
+    out.add(format_args!("{changes}, checked in {took:.2} s"));
     for fault in faults {
         out.add(fault);
     }

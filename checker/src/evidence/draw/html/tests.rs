@@ -171,7 +171,7 @@ fn top_says_what_was_lost_for_how_long_and_under_which_fault() {
         ">16.0 s<",
         "From 4.0 s to 20.0 s, during partition n1. Meanwhile 1 read succeeded.",
         "were writes lost?</h2><b>During partition n1<",
-        "It lasted from 2.0 s to 20.0 s. n2 became leader at 19.0 s.</p>",
+        "It lasted from 2.0 s to 20.0 s. n2 was first seen as leader at 19.0 s.</p>",
     ] {
         assert!(page.contains(text), "{text}");
     }
