@@ -27,6 +27,7 @@ use crate::args::{Args, CommandLine, LogFormat, Offline};
 use crate::ignored::Ignored;
 use crate::place::Misplaced;
 use crate::serve::ServeError;
+use crate::storage::StorageFlags;
 use crate::tls::TlsFlags;
 
 pub mod api;
@@ -53,6 +54,7 @@ pub mod request_id;
 pub mod saved;
 pub mod serve;
 mod services;
+mod storage;
 mod tls;
 mod upkeep;
 mod watches;
@@ -71,10 +73,10 @@ const OTHER: u8 = 1;
 pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     node::keep_files_private();
     match parse(arguments.into_iter().collect()) {
-        Ok((CommandLine { command: Some(Offline::Recover(flags)), .. }, ..)) => {
+        Ok((CommandLine { command: Some(Offline::Recover(flags)), .. }, _)) => {
             ExitCode::from(recover_from(&flags))
         }
-        Ok((CommandLine { args, .. }, tls, ignored)) => ExitCode::from(run(&args, &tls, &ignored)),
+        Ok((CommandLine { args, .. }, more)) => ExitCode::from(run(&args, &more)),
         Err(message) => {
             // Help goes to standard output, errors to standard error. If that fails, there is nowhere to
             // report it.
@@ -84,18 +86,28 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-/// Parses all flags. [`CommandLine`] is released, so later flags have types of their own.
-fn parse(arguments: Vec<OsString>) -> Result<(CommandLine, TlsFlags, Ignored), clap::Error> {
+/// [`CommandLine`] is released, so later flags have types of their own.
+#[derive(clap::Args)]
+struct MoreFlags {
+    #[command(flatten)]
+    storage: StorageFlags,
+    #[command(flatten)]
+    tls: TlsFlags,
+    #[command(flatten)]
+    ignored: Ignored,
+}
+
+fn parse(arguments: Vec<OsString>) -> Result<(CommandLine, MoreFlags), clap::Error> {
     let released = CommandLine::command();
     let (about, long_about) = (released.get_about().cloned(), released.get_long_about().cloned());
-    let command = Ignored::augment_args(TlsFlags::augment_args(released));
+    let command = MoreFlags::augment_args(released);
     let command = command.about(about.unwrap_or_default()).long_about(long_about.unwrap_or_default());
     let matches = command.try_get_matches_from(arguments)?;
 
     let mut line = CommandLine::from_arg_matches(&matches)?;
-    let tls = TlsFlags::from_arg_matches(&matches)?;
-    tls.secure_defaults(&mut line.args, &matches);
-    Ok((line, tls, Ignored::from_arg_matches(&matches)?))
+    let more = MoreFlags::from_arg_matches(&matches)?;
+    more.tls.secure_defaults(&mut line.args, &matches);
+    Ok((line, more))
 }
 
 /// Prints a report on standard output. If that fails, the report goes to standard error.
@@ -109,7 +121,7 @@ fn recover_from(flags: &recover::Recover) -> u8 {
     }
 }
 
-fn run(args: &Args, tls: &TlsFlags, ignored: &Ignored) -> u8 {
+fn run(args: &Args, MoreFlags { storage, tls, ignored }: &MoreFlags) -> u8 {
     let plan = match args.plan_of_any_scheme() {
         Ok(plan) => plan,
         Err(why) => return end_with(&why, USAGE),
@@ -129,7 +141,7 @@ fn run(args: &Args, tls: &TlsFlags, ignored: &Ignored) -> u8 {
         .enable_all()
         .build()
         .map_err(ServeError::System)
-        .and_then(|runtime| runtime.block_on(serve::serve_secured(plan, ports)));
+        .and_then(|runtime| runtime.block_on(serve::serve_secured(plan, ports, storage.options())));
     match ended {
         Ok(end @ End::Stopped) => {
             node::logs::flush();

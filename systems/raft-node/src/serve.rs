@@ -88,10 +88,10 @@ pub enum ServeError {
 /// Runs a node without TLS until it is asked to stop, or ends by itself.
 pub async fn serve(plan: Plan) -> Result<End, ServeError> {
     tls::refuse_https(&plan).map_err(io::Error::other)?;
-    serve_secured(plan, Ports::default()).await
+    serve_secured(plan, Ports::default(), wal::Options::default()).await
 }
 
-pub(crate) async fn serve_secured(plan: Plan, ports: Ports) -> Result<End, ServeError> {
+pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -> Result<End, ServeError> {
     let clients: Vec<TcpListener> = plan.client_listen.iter().map(bind).collect::<Result<_, _>>()?;
     let admin = plan.metrics_listen.as_ref().map(bind).transpose()?;
     let folder = plan.data_dir.display().to_string();
@@ -108,7 +108,7 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports) -> Result<End, Serve
     let served = Arc::<OnceLock<Services>>::default();
     let store = Store::new().with_bugs(plan.bugs);
     let hooks = hooks(&watches, &latest, &served);
-    let started = node::start_secured(config(&plan, place), &ports.node, listeners, store, hooks).await;
+    let started = node::start_secured(config(&plan, place, log), &ports.node, listeners, store, hooks).await;
     let handle = started.map_err(|why| match why {
         StartError::Folder(why) => ServeError::Folder(why),
         source => ServeError::Start { folder, source },
@@ -173,7 +173,7 @@ fn bind(listen: &Listen) -> Result<TcpListener, ServeError> {
     bound.map_err(|source| ServeError::Listen { url: listen.url.clone(), source })
 }
 
-fn config(plan: &Plan, place: Place) -> node::Config {
+fn config(plan: &Plan, place: Place, log: wal::Options) -> node::Config {
     let Place { identity, membership, told } = place;
     let mut replica = replica::Config::new(identity, membership, SessionId(rand::random()));
     replica.heartbeat = plan.heartbeat;
@@ -183,6 +183,7 @@ fn config(plan: &Plan, place: Place) -> node::Config {
     replica.snapshots.piece = plan.snapshot_piece;
     replica.tail.usual = plan.tail;
     replica.tail.most = replica.tail.most.max(plan.tail);
+    replica.log = log;
     replica.bugs = plan.bugs;
     let mut config = node::Config::new(replica, plan.data_dir.clone(), told);
     config.detours.clone_from(&plan.detours);
