@@ -50,7 +50,7 @@ impl Faults {
         let habits = Habits {
             leader: pick(rng, &[50, 70, 90]),
             blackout: pick(rng, &[10, 30, 60]),
-            overlap: pick(rng, &[0, 15, 40]),
+            overlap: pick(rng, &[0, 25, 50]),
             rush: pick(rng, &[10, 40, 70]),
         };
 
@@ -70,12 +70,15 @@ impl Faults {
         self.aim(&mut steps);
 
         // Decide when each begins and ends.
-        let mut follows_background = false;
-        for (index, step) in steps.iter_mut().enumerate() {
-            let start = match index {
-                0 => StartCue { trigger: Trigger::Serving, delay: Span::millis(magnitude(200, 1_500, rng)) },
-                _ => habits.start(follows_background, rng),
+        let mut previous: Option<&AnyStep> = None;
+        for step in &mut steps {
+            let start = match previous {
+                None => {
+                    StartCue { trigger: Trigger::Serving, delay: Span::millis(magnitude(200, 1_500, rng)) }
+                }
+                Some(previous) => habits.start(previous, rng),
             };
+            let follows_background = previous.is_some_and(|previous| is_background(&previous.aim));
             // With two faults at once, there may be no majority that could elect a leader.
             let may_lack_majority = start.trigger == Trigger::PreviousBegan && !follows_background;
             let is_watched = *roles.role_for(step.aim.kind(), step.scope.as_ref()) == *roles.default_role();
@@ -84,7 +87,7 @@ impl Faults {
                 step.moment = Some(Moment::random_line(rng));
             }
             step.start_cue = Some(start);
-            follows_background = is_background(&step.aim);
+            previous = Some(step);
         }
         steps.into()
     }
@@ -105,8 +108,11 @@ impl Habits {
         }
     }
 
-    fn start(&self, follows_background: bool, rng: &mut impl Rng) -> StartCue {
-        let (trigger, longest_delay) = if follows_background || rng.random_ratio(self.overlap, 100) {
+    fn start(&self, previous: &AnyStep, rng: &mut impl Rng) -> StartCue {
+        let overlaps = is_background(&previous.aim) || rng.random_ratio(self.overlap, 100);
+        let (trigger, longest_delay) = if overlaps && previous.heal_cue.is_some() && rng.random_ratio(3, 4) {
+            (Trigger::PreviousReacted, 40)
+        } else if overlaps {
             (Trigger::PreviousBegan, 500)
         } else if rng.random_ratio(self.rush, 100) {
             (Trigger::PreviousHealed, 200)

@@ -15,6 +15,8 @@ use crate::span::Span;
 pub enum Trigger {
     /// The previous step has begun, so the two overlap.
     PreviousBegan,
+    /// The system has reacted to the previous step, so this one hits the new leader while the old one is still away.
+    PreviousReacted,
     /// The previous step was healed, so this one hits the recovery.
     PreviousHealed,
     /// All earlier steps were healed, and a write has succeeded since.
@@ -82,6 +84,7 @@ impl fmt::Display for StartCue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let event = match self.trigger {
             Trigger::PreviousBegan => "the previous fault began",
+            Trigger::PreviousReacted => "the system reacted to the previous fault",
             Trigger::PreviousHealed => "the previous fault was healed",
             Trigger::Serving => "a write succeeded without any fault",
         };

@@ -390,15 +390,18 @@ impl Nemesis {
         if step > 0 && self.steps[step - 1].settled.is_none() {
             return false;
         }
-        let mut active_steps = self.active.iter().map(|index| self.applied[*index].step);
+        let mut active = self.active.iter().map(|index| &self.applied[*index]);
         let (healed, writes_by_then) = self.latest_heal;
         match trigger {
             Trigger::PreviousBegan => true,
-            Trigger::PreviousHealed => !active_steps.any(|active| active + 1 == step),
+            Trigger::PreviousReacted => {
+                !active.any(|fault| fault.step + 1 == step && fault.reaction.is_some())
+            }
+            Trigger::PreviousHealed => !active.any(|fault| fault.step + 1 == step),
             // The end of the run reports a system that does not recover.
             Trigger::Serving => {
                 let has_served = self.writes > writes_by_then || now >= healed.after(RECOVERY);
-                has_served && !active_steps.any(|active| active < step)
+                has_served && !active.any(|fault| fault.step < step)
             }
         }
     }

@@ -77,6 +77,12 @@ fn step_can_overlap_the_previous_one() {
 }
 
 #[test]
+fn step_can_hit_the_new_leader_while_the_old_one_is_away() {
+    let text = TWO_LEADERS.replace("previous-healed", "previous-reacted");
+    assert_eq!(play(&text, 5, &[2, 7]).0, ["3: pause n1", "7: kill n2", "8: heal", "9: heal"]);
+}
+
+#[test]
 fn misplaced_cue_is_refused() {
     for (old, new, problem) in [
         ("when = \"serving\"", "at = \"1s\"", "line 4: `delay` needs `when`"),
