@@ -178,18 +178,18 @@ impl Mix {
     }
 
     fn draw(&self, rng: &mut impl Rng) -> Vec<String> {
+        // Most cases are far from the defaults, where rare paths are common.
+        let varied_percent = pick(rng, &[20, 80, 80, 80]);
         let mut drawn = Vec::new();
         for variation in self.system.variations().iter().filter(|variation| self.may_vary(variation)) {
-            if rng.random_ratio(1, 2) {
+            if rng.random_ratio(varied_percent, 100) {
                 drawn.extend(
                     variation.settings().filter_map(|(name, values)| Some(flag(name, values.choose(rng)?))),
                 );
             }
         }
         let mut open = self.draw_faults(rng);
-        open.extend(
-            self.workloads.choose(rng).filter(|_| rng.random_ratio(2, 3)).map(|name| flag("workload", name)),
-        );
+        open.extend(self.draw_workload(rng));
         if !self.has_running_nodes() {
             open.extend(self.draw_load(rng));
             open.extend(self.draw_nodes(rng));
@@ -233,6 +233,19 @@ impl Mix {
         flags
     }
 
+    /// The usual workload needs no flags.
+    fn draw_workload(&self, rng: &mut impl Rng) -> Vec<String> {
+        // In these, no later write hides a lost one.
+        let weight = |name: &&str| if ["set", "list-append"].contains(name) { 4 } else { 1 };
+        let other = self.workloads.choose_weighted(rng, weight).ok();
+        match other.filter(|_| rng.random_ratio(3, 4)).copied() {
+            None => Vec::new(),
+            // Without fencing, a slow client outlasts its lock in every system.
+            Some("lock") => vec![flag("workload", "lock"), "--fencing".to_owned()],
+            Some(name) => vec![flag("workload", name)],
+        }
+    }
+
     /// With two more nodes, two faults leave a majority. Fewer than three nodes may not be a cluster at all.
     fn draw_nodes(&self, rng: &mut impl Rng) -> Option<String> {
         let variations = self.system.variations();
@@ -253,7 +266,8 @@ impl Mix {
             // Anomalies need transactions that overlap.
             pick(rng, &[300.0, 0.0, 0.0])
         } else {
-            pick(rng, &[100.0, 300.0, 300.0, 300.0, 1000.0, 1000.0, 0.0])
+            // Ops cost most of the time of the cores, so lower rates leave room for more faults.
+            pick(rng, &[100.0, 100.0, 100.0, 100.0, 200.0, 200.0, 200.0, 400.0, 1000.0, 0.0])
         };
         flags.push(format!("--rate={rate}"));
 
@@ -388,6 +402,15 @@ mod tests {
             assert!(values(prefix).len() > 1, "{prefix}");
         }
         assert_eq!(values("--for").len(), 0);
+    }
+
+    #[test]
+    fn drawn_locks_are_fenced() {
+        let mix = Mix::new(&["harness".to_owned(), "search".to_owned()]).unwrap();
+        let workloads =
+            (0..100).map(|seed| mix.draw_workload(&mut ChaCha8Rng::seed_from_u64(seed)).join(" "));
+        let locks: BTreeSet<String> = workloads.filter(|flags| flags.contains("lock")).collect();
+        assert_eq!(locks, ["--workload=lock --fencing".to_owned()].into());
     }
 
     #[test]

@@ -38,11 +38,12 @@ impl System for Raft {
         vec![
             // More elections fit into a run.
             Variation::of(&[("heartbeat-interval", &["20"]), ("election-timeout", &["100"])]),
-            // A killed process loses nothing on a real disk. Slow syncs leave more to lose.
+            // A killed process loses nothing on a real disk. Slow syncs leave more to lose, but an election must fit a few.
             Variation::of(&[
                 ("disk", &["lossy"]),
-                ("n1:sync-delay", &["0", "80"]),
-                ("n3:sync-delay", &["0", "80"]),
+                ("n1:sync-delay", &["0", "25"]),
+                ("n2:sync-delay", &["0", "25"]),
+                ("n3:sync-delay", &["0", "25"]),
             ]),
             Variation::of(&[
                 ("snapshot-count", &["20", "150"]),
@@ -50,6 +51,7 @@ impl System for Raft {
                 // With small pieces, a small snapshot takes as many messages as a large one.
                 ("snapshot-piece", &["512", "262144"]),
             ]),
+            Variation::of(&[("wal-segment-size", &["4096", "65536"])]),
             Variation::of(&[("read-lease", &["50"])]),
         ]
     }
