@@ -351,5 +351,7 @@ fn print(summary: &Summary, reductions: &[Reduction], novelty: &Novelty, json: b
     if novelty.last_new_run > 0 {
         out.add(novelty);
     }
-    render::text(&format!("{out}{}{}", summary.page_line(), summary.last_lines()))
+    // Other series leave this out after a failure. A search may have more to find.
+    totals.coverage.lines().iter().for_each(|line| out.add_whole(line));
+    render::text(&format!("{out}{}verdict: {}\n", summary.page_line(), summary.verdict()))
 }

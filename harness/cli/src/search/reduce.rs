@@ -19,7 +19,7 @@ use frontend::render::{self, Lines};
 use frontend::signals::is_interrupted;
 use frontend::{Board, Output};
 use itertools::Itertools as _;
-use nemesis::{Aim, AnySchedule, AnyStep, End, Start, Time, Who};
+use nemesis::{Aim, AnySchedule, AnyStep, End, Start, Time, Trigger, Who};
 use runner::again::flags_with;
 use runner::{Disk, Password, Plan};
 use serde_json::{Value, json};
@@ -317,6 +317,10 @@ impl Case {
     /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after them.
     fn set_steps(&mut self, steps: &[AnyStep]) {
         self.steps = steps.to_vec();
+        // The first step has no previous one to wait for.
+        if let Some(cue) = self.steps.first_mut().and_then(|step| step.start_cue.as_mut()) {
+            cue.trigger = Trigger::Serving;
+        }
         let time_of = |step: &AnyStep| if let Start::At(at) = step.start { Some(at) } else { None };
         if steps.iter().any(|step| time_of(step).is_none()) {
             return;
