@@ -386,7 +386,7 @@ mod tests {
     fn drawn(flags: &str) -> impl Fn(&str) -> BTreeSet<String> + use<> {
         let argv = format!("harness search {flags}").split_whitespace().map(str::to_owned).collect_vec();
         let mix = Mix::new(&argv).unwrap();
-        let cases = (0..40).map(|seed| mix.case(seed).unwrap()).collect_vec();
+        let cases = (0..80).map(|seed| mix.case(seed).unwrap()).collect_vec();
         assert_eq!(cases[7], mix.case(7).unwrap(), "a seed decides its case");
         move |prefix| {
             cases.iter().flatten().filter_map(|flag| flag.strip_prefix(prefix)).map(str::to_owned).collect()

@@ -105,7 +105,7 @@ fn run_page_has_coverage_logs_and_the_clock_of_the_run() {
     for text in [
         "<h1>Anomaly: stale read<",
         "<b>kill n1 and pause n1<",
-        "from 7.0 s to 20.0 s",
+        "They lasted from 7.0 s to 8.0 s, and from 9.0 s to 20.0 s.",
         "<p>Tried: 1 kill.</p>",
     ] {
         assert!(page.contains(text), "{text}");
