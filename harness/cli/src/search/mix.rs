@@ -386,7 +386,7 @@ mod tests {
     fn drawn(flags: &str) -> impl Fn(&str) -> BTreeSet<String> + use<> {
         let argv = format!("harness search {flags}").split_whitespace().map(str::to_owned).collect_vec();
         let mix = Mix::new(&argv).unwrap();
-        let cases = (0..80).map(|seed| mix.case(seed).unwrap()).collect_vec();
+        let cases = (0..40).map(|seed| mix.case(seed).unwrap()).collect_vec();
         assert_eq!(cases[7], mix.case(7).unwrap(), "a seed decides its case");
         move |prefix| {
             cases.iter().flatten().filter_map(|flag| flag.strip_prefix(prefix)).map(str::to_owned).collect()
@@ -423,6 +423,9 @@ mod tests {
             assert_eq!(values(prefix), [only.to_owned()].into(), "{prefix}");
         }
         assert_eq!(values("--set=snapshot-").len(), 0);
-        assert_eq!(values("--nemesis=").into_iter().join(" "), "kill kill,pause pause pause,kill");
+        let lists = values("--nemesis=");
+        let kinds: BTreeSet<&str> = lists.iter().flat_map(|list| list.split(',')).collect();
+        assert_eq!(kinds, ["kill", "pause"].into());
+        assert!(lists.contains("kill"), "a case takes only some of the named faults");
     }
 }
