@@ -266,7 +266,7 @@ impl Mix {
             // Anomalies need transactions that overlap.
             pick(rng, &[300.0, 0.0, 0.0])
         } else {
-            // Ops cost most of the time of the cores, so lower rates leave room for more faults.
+            // Ops use most of the CPU time, so lower rates allow more concurrent runs.
             pick(rng, &[100.0, 100.0, 100.0, 100.0, 200.0, 200.0, 200.0, 400.0, 1000.0, 0.0])
         };
         flags.push(format!("--rate={rate}"));
