@@ -44,6 +44,8 @@ const MIN_VALID_RUNS: u64 = 5;
 const RUNS_PER_CORE: usize = 4;
 /// If so many runs fail to start before any has a result, the system or the flags are wrong.
 const MAX_EARLY_ERRORS: u64 = 3;
+/// How many runs of a finding are tried until one fails again.
+const MAX_REDUCED_RUNS: usize = 3;
 
 /// Look hard for bugs in many short runs, and reduce each finding.
 ///
@@ -235,7 +237,7 @@ impl Engine for Search<'_> {
             return Ok((Ended::NotStarted, BTreeSet::new()));
         };
         let flags = self.mix.case(seed)?;
-        let folder = out.join(format!("seed-{seed}"));
+        let folder = folder_of(out, seed);
         let mut ended = self.launcher.run(&flags, &folder, &|| self.must_stop())?;
 
         // Only the folder of a finding is worth its space.
@@ -280,6 +282,11 @@ impl Engine for Search<'_> {
     }
 }
 
+/// The output folder of the run with this seed.
+fn folder_of(out: &Path, seed: u64) -> PathBuf {
+    out.join(format!("seed-{seed}"))
+}
+
 /// Reduces one run of each finding, and adds the results to `reductions`. What is interrupted is not saved, so that a part does it again.
 fn reduce_findings(
     series: &mut Series,
@@ -293,7 +300,20 @@ fn reduce_findings(
         let Some(folder) = folder.filter(|_| !minimized && !is_interrupted()) else { continue };
         let run = if series.is_part() { series.out().join(folder) } else { folder };
         let report = series.out().join(format!("finding-{number}"));
-        let reduction = reduce::reduce_run(&run, Some(signature), &report, launcher, budget)?;
+        let reduce = |run: &Path| reduce::reduce_run(run, Some(signature.clone()), &report, launcher, budget);
+        let mut reduction = reduce(&run)?;
+
+        // That run may have needed luck that another one did not.
+        let others = group.seeds.iter().filter(|other| **other != seed);
+        let others =
+            others.filter_map(|other| folder_of(series.out(), *other).join("latest").canonicalize().ok());
+        for other in others.take(MAX_REDUCED_RUNS - 1) {
+            if reduction.has_failed_again() || is_interrupted() {
+                break;
+            }
+            reduction = reduce(&other)?;
+            reduction.seed = seed;
+        }
         if !is_interrupted() {
             let folder = series.recorded_path(&reduction.folder);
             series.update_example(seed, |example| reduction.update(example, folder));

@@ -444,6 +444,10 @@ impl Reduction {
         format!("reduced from {} to {after}, which fails in {}", self.before, self.frequency())
     }
 
+    pub(super) fn has_failed_again(&self) -> bool {
+        self.after.is_some()
+    }
+
     fn frequency(&self) -> String {
         self.failures
             .map_or_else(|| "some runs".to_owned(), |failures| format!("{failures} of {FINAL_TRIES} runs"))
