@@ -31,7 +31,7 @@ jobs:
       - uses: actions/checkout@v7
       - run: rustup toolchain install 1.95 --profile minimal --component clippy && rustup default 1.95
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      # Slurm needs root.
+      # Slurm and loop mounts need root.
       - run: |
           as_user=()
           [ "$PART" != interop ] || as_user=(sudo --preserve-env env "PATH=$PATH" "HOME=$HOME")

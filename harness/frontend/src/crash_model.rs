@@ -17,7 +17,7 @@ pub struct CrashModelArgs {
 
 #[derive(ValueEnum, Clone, Copy, Debug)]
 enum Names {
-    /// As with ext4 and XFS: they survive in order, and any sync commits all of them
+    /// As with ext4 and XFS: they survive in order, and a sync commits them up to the last one that concerns its file
     Journal,
     /// Only what POSIX promises: they survive independently, and only a sync of their folder commits them
     Posix,

@@ -6,7 +6,7 @@ use std::ops::Range;
 use nix::errno::Errno;
 use nix::libc;
 
-use crate::model::content::{PAGE, index, pages_of};
+use crate::model::content::{PAGE, index, pages_of, pieces};
 use crate::model::{Inode, Kind, Name, Op};
 use crate::state::State;
 
@@ -68,6 +68,19 @@ pub(crate) fn claim_space_for_write(state: &mut State, inode: Inode, bytes: Rang
     state.claim_space(grows, new_pages * PAGE)
 }
 
+/// Takes over the pages of a mapped file that differ from the model.
+pub(crate) fn store(state: &mut State, inode: Inode, offset: u64, data: &[u8]) -> Result<(), Errno> {
+    state.note_mapped(inode);
+    for page in pieces(offset..offset + data.len() as u64, PAGE) {
+        let stored = &data[index(page.start - offset)..index(page.end - offset)];
+        if state.files.node(inode).content().read(page.start, page.end - page.start) != stored {
+            claim_space_for_write(state, inode, page.clone())?;
+            state.apply(&Op::Write(inode, page.start, stored.into()));
+        }
+    }
+    Ok(())
+}
+
 /// `fallocate`. Reserved space takes no memory.
 pub(crate) fn allocate(state: &mut State, inode: Inode, bytes: Range<u64>, mode: i32) -> Result<(), Errno> {
     let len = state.files.node(inode).content().len();
@@ -86,5 +99,6 @@ pub(crate) fn allocate(state: &mut State, inode: Inode, bytes: Range<u64>, mode:
     if reserves && mode & libc::FALLOC_FL_KEEP_SIZE == 0 {
         state.apply(&Op::Resize(inode, bytes.end));
     }
+    state.apply(&Op::Allocate(inode, bytes));
     Ok(())
 }

@@ -10,7 +10,9 @@ use std::time::Duration;
 use rand::Rng;
 
 use crate::bit_flip::Flip;
+use crate::cause::{Cause, Tracer};
 use crate::model::{FileSystem, Image, Op, Outcome, Pattern, Rules};
+use crate::mount::{TRACED, UNTRACED};
 use crate::server::Server;
 use crate::state::{Faults, Shared};
 use crate::trap::{Call, Trap};
@@ -92,7 +94,14 @@ impl Disk {
     /// The arguments with which [`HELPER`](crate::HELPER) starts `program` under this `name`; those of the program
     /// follow. The program and its children see this disk in place of the folder, and earlier programs lose it.
     pub fn helper_arguments(&self, program: &Path, name: &OsStr) -> Vec<OsString> {
-        vec![self.server.socket().into(), self.folder.clone().into(), program.into(), name.into()]
+        let mode = if self.shared.lock().is_traced { TRACED } else { UNTRACED };
+        vec![
+            self.server.socket().into(),
+            self.folder.clone().into(),
+            mode.into(),
+            program.into(),
+            name.into(),
+        ]
     }
 
     /// The files as programs see them now.
@@ -117,10 +126,34 @@ impl Disk {
 
     /// Shows each op from now on to `observer`, with the state before it and its time. The disk waits meanwhile. Returns
     /// the state to which these ops apply.
-    pub fn observe(&self, observer: impl FnMut(&FileSystem, &Op, Duration) + Send + 'static) -> FileSystem {
+    pub fn observe(
+        &self,
+        mut observer: impl FnMut(&FileSystem, &Op, Duration) + Send + 'static,
+    ) -> FileSystem {
         let mut state = self.shared.lock();
-        state.observer = Some(Box::new(observer));
+        state.observer = Some(Box::new(move |files, op, _, time| observer(files, op, time)));
         state.files.clone()
+    }
+
+    /// Like [`observe`](Disk::observe), with the cause of each op. The observer also sees `sync_file_range`, and before
+    /// each sync the stores into all mapped files. This slows programs down, and must precede
+    /// [`helper_arguments`](Disk::helper_arguments). They must share the process ids of this process.
+    pub fn trace(
+        &self,
+        mut observer: impl FnMut(&FileSystem, &Op, Cause, Duration) + Send + 'static,
+    ) -> FileSystem {
+        let mut tracer = Tracer::new(self.folder.clone());
+        let mut state = self.shared.lock();
+        state.is_traced = true;
+        state.observer = Some(Box::new(move |files, op, origin, time| {
+            observer(files, op, tracer.cause(files, op, origin), time);
+        }));
+        state.files.clone()
+    }
+
+    /// The paths of the files that the latest program has changed through a mapping.
+    pub fn mapped_files(&self) -> Vec<String> {
+        self.shared.lock().mapped.values().cloned().collect()
     }
 
     /// Makes everything durable.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io;
+use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
@@ -22,9 +23,12 @@ use nix::errno::Errno;
 use nix::libc;
 
 use crate::calls::{self, Listing, MAX_NAME};
+use crate::cause::Origin;
 use crate::folder::permissions;
+use crate::mappings::Processes;
 use crate::model::content::PAGE;
-use crate::model::{Inode, Kind, Name, Op};
+use crate::model::{Inode, Kind, Name, Op, WHOLE_FILE};
+use crate::server::spawn;
 use crate::state::{MountId, Shared, State};
 
 const CACHE_TIME: Duration = Duration::from_hours(24);
@@ -32,8 +36,15 @@ const OPEN_FLAGS: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
 const BLOCK: u32 = 4096;
 
 /// Serves a mount until its last process has ended. All files belong to `owner`, a user and a group.
-pub(crate) fn serve(shared: Arc<Shared>, id: MountId, owner: (u32, u32), device: OwnedFd) -> io::Result<()> {
-    let mount = Mount { shared, id, owner, listings: Mutex::default() };
+pub(crate) fn serve(
+    shared: Arc<Shared>,
+    id: MountId,
+    owner: (u32, u32),
+    processes: Arc<Processes>,
+    device: OwnedFd,
+) -> io::Result<()> {
+    let mount =
+        Mount { shared, id, owner, processes, listings: Mutex::default(), syncing_writes: Mutex::default() };
     match Session::from_fd(mount, device, SessionACL::All, Config::default()) {
         Ok(session) => session.run(),
         // A fault has killed the program already.
@@ -46,17 +57,22 @@ struct Mount {
     shared: Arc<Shared>,
     id: MountId,
     owner: (u32, u32),
+    processes: Arc<Processes>,
+    /// The bytes that each thread has just written with `O_DSYNC`. The kernel follows such a write with a sync, but does
+    /// not pass its range.
+    syncing_writes: Mutex<BTreeMap<u32, (FileHandle, Range<u64>)>>,
     /// The entries of each open folder when it was first read, so that offsets stay valid while entries are removed.
     listings: Mutex<BTreeMap<u64, Listing>>,
 }
 
 /// Locks the state for a request, or fails the request if the disk no longer belongs to this mount.
 macro_rules! state_or_fail {
-    ($mount:ident, $reply:ident) => {{
-        let state = $mount.shared.lock();
+    ($mount:ident, $request:ident, $reply:ident) => {{
+        let mut state = $mount.shared.lock();
         if !state.is_connected($mount.id) {
             return $reply.error(fuser::Errno::EIO);
         }
+        state.origin = Origin::Thread($request.pid());
         state
     }};
 }
@@ -91,16 +107,16 @@ impl Mount {
         self.attributes(state, inode)
     }
 
-    fn make(&self, name: Name, kind: Kind, mode: u32, target: &[u8], reply: ReplyEntry) {
-        let mut state = state_or_fail!(self, reply);
+    fn make(&self, request: &Request, name: Name, kind: Kind, mode: u32, target: &[u8], reply: ReplyEntry) {
+        let mut state = state_or_fail!(self, request, reply);
         match calls::create(&mut state, Some(name), kind, permissions(mode), target) {
             Ok(inode) => reply.entry(&CACHE_TIME, &self.introduce(&mut state, inode), Generation(0)),
             Err(error) => reply.error(errno(error)),
         }
     }
 
-    fn make_and_open(&self, name: Option<Name>, mode: u32, reply: ReplyCreate) {
-        let mut state = state_or_fail!(self, reply);
+    fn make_and_open(&self, request: &Request, name: Option<Name>, mode: u32, reply: ReplyCreate) {
+        let mut state = state_or_fail!(self, request, reply);
         match calls::create(&mut state, name, Kind::File, permissions(mode), &[]) {
             Ok(inode) => {
                 let attributes = self.introduce(&mut state, inode);
@@ -116,33 +132,71 @@ impl Mount {
         }
     }
 
-    fn remove(&self, name: Name, reply: ReplyEmpty) {
-        let mut state = state_or_fail!(self, reply);
+    fn remove(&self, request: &Request, name: Name, reply: ReplyEmpty) {
+        let mut state = state_or_fail!(self, request, reply);
         answer(reply, calls::remove(&mut state, name));
     }
 
-    fn sync(&self, inode: INodeNo, handle: FileHandle, reply: ReplyEmpty) {
-        self.shared.change(|state| {
-            if state.is_connected(self.id) {
-                state.request_sync(
-                    Op::Sync(Inode(inode.0)),
-                    Some(handle.0),
-                    Box::new(|result| answer(reply, result)),
-                );
-            } else {
-                reply.error(fuser::Errno::EIO);
+    fn sync(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        handle: FileHandle,
+        is_data_only: bool,
+        reply: ReplyEmpty,
+    ) {
+        let (inode, thread, mount) = (Inode(inode.0), request.pid(), self.id);
+        let written = lock(&self.syncing_writes).remove(&thread);
+        let written = written.filter(|(through, _)| *through == handle).map(|(_, bytes)| bytes);
+        let state = state_or_fail!(self, request, reply);
+        let is_traced = state.is_traced;
+        let may_be_msync = is_data_only && written.is_none() && state.mapped.contains_key(&inode);
+        drop(state);
+
+        let (shared, processes) = (Arc::clone(&self.shared), Arc::clone(&self.processes));
+        let request_sync = move || {
+            // The kernel could have written any mapped page before this sync.
+            if is_traced {
+                processes.collect_stores(&shared, mount);
             }
-        });
+            let bytes = if may_be_msync { processes.bytes_of_msync(thread, inode) } else { written };
+            let op = match bytes {
+                None if !is_data_only => Op::Sync(inode),
+                bytes => Op::PartialSync { inode, bytes: bytes.unwrap_or(WHOLE_FILE), is_data_only },
+            };
+            shared.change(|state| {
+                if state.is_connected(mount) {
+                    state.origin = Origin::Thread(thread);
+                    state.request_sync(op, Some(handle.0), Box::new(|result| answer(reply, result)));
+                } else {
+                    reply.error(fuser::Errno::EIO);
+                }
+            });
+        };
+
+        // This thread must not look at the memory of programs.
+        if !is_traced && !may_be_msync {
+            request_sync();
+        } else if let Err(error) = spawn("disk-sync", request_sync) {
+            self.shared.lock().failure.get_or_insert(error.to_string());
+        }
     }
 
-    fn listings(&self) -> MutexGuard<'_, BTreeMap<u64, Listing>> {
-        self.listings.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Remembers a piece of a write that the kernel is going to sync.
+    fn expect_sync(&self, thread: u32, handle: FileHandle, piece: Range<u64>) {
+        let mut writes = lock(&self.syncing_writes);
+        let earlier = writes.remove(&thread).filter(|(through, _)| *through == handle);
+        let bytes = match earlier {
+            Some((_, bytes)) => bytes.start.min(piece.start)..bytes.end.max(piece.end),
+            None => piece,
+        };
+        writes.insert(thread, (handle, bytes));
     }
 }
 
 impl Filesystem for Mount {
-    fn lookup(&self, _: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let mut state = state_or_fail!(self, reply);
+    fn lookup(&self, request: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let mut state = state_or_fail!(self, request, reply);
         if name.len() > MAX_NAME {
             return reply.error(fuser::Errno::ENAMETOOLONG);
         }
@@ -164,14 +218,14 @@ impl Filesystem for Mount {
         }
     }
 
-    fn getattr(&self, _: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        let state = state_or_fail!(self, reply);
+    fn getattr(&self, request: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
+        let state = state_or_fail!(self, request, reply);
         reply.attr(&CACHE_TIME, &self.attributes(&state, Inode(inode.0)));
     }
 
     fn setattr(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         mode: Option<u32>,
         _user: Option<u32>,
@@ -188,7 +242,7 @@ impl Filesystem for Mount {
         _: bool,
         reply: ReplyAttr,
     ) {
-        let mut state = state_or_fail!(self, reply);
+        let mut state = state_or_fail!(self, request, reply);
         let inode = Inode(inode.0);
         let new_len = size.filter(|len| *len != state.files.node(inode).content().len());
         if let Some(len) = new_len {
@@ -209,14 +263,14 @@ impl Filesystem for Mount {
         reply.attr(&CACHE_TIME, &self.attributes(&state, inode));
     }
 
-    fn readlink(&self, _: &Request, inode: INodeNo, reply: ReplyData) {
-        let state = state_or_fail!(self, reply);
+    fn readlink(&self, request: &Request, inode: INodeNo, reply: ReplyData) {
+        let state = state_or_fail!(self, request, reply);
         reply.data(&state.files.node(Inode(inode.0)).content().read(0, PAGE));
     }
 
     fn mknod(
         &self,
-        _: &Request,
+        request: &Request,
         folder: INodeNo,
         name: &OsStr,
         mode: u32,
@@ -231,12 +285,12 @@ impl Filesystem for Mount {
             libc::S_IFIFO => Kind::Fifo,
             _ => return reply.error(fuser::Errno::EPERM),
         };
-        self.make(named(folder, name), kind, mode, &[], reply);
+        self.make(request, named(folder, name), kind, mode, &[], reply);
     }
 
     fn mkdir(
         &self,
-        _: &Request,
+        request: &Request,
         folder: INodeNo,
         name: &OsStr,
         mode: u32,
@@ -244,24 +298,24 @@ impl Filesystem for Mount {
         _: Owner,
         reply: ReplyEntry,
     ) {
-        self.make(named(folder, name), Kind::Folder, mode, &[], reply);
+        self.make(request, named(folder, name), Kind::Folder, mode, &[], reply);
     }
 
     fn symlink(
         &self,
-        _: &Request,
+        request: &Request,
         folder: INodeNo,
         name: &OsStr,
         target: &Path,
         _: Owner,
         reply: ReplyEntry,
     ) {
-        self.make(named(folder, name), Kind::Symlink, 0o777, target.as_os_str().as_bytes(), reply);
+        self.make(request, named(folder, name), Kind::Symlink, 0o777, target.as_os_str().as_bytes(), reply);
     }
 
     fn create(
         &self,
-        _: &Request,
+        request: &Request,
         folder: INodeNo,
         name: &OsStr,
         mode: u32,
@@ -271,12 +325,12 @@ impl Filesystem for Mount {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        self.make_and_open(Some(named(folder, name)), mode, reply);
+        self.make_and_open(request, Some(named(folder, name)), mode, reply);
     }
 
     fn tmpfile(
         &self,
-        _: &Request,
+        request: &Request,
         _: INodeNo,
         mode: u32,
         _: u32,
@@ -285,26 +339,26 @@ impl Filesystem for Mount {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        self.make_and_open(None, mode, reply);
+        self.make_and_open(request, None, mode, reply);
     }
 
-    fn link(&self, _: &Request, inode: INodeNo, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let mut state = state_or_fail!(self, reply);
+    fn link(&self, request: &Request, inode: INodeNo, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let mut state = state_or_fail!(self, request, reply);
         state.apply(&Op::Link(Inode(inode.0), named(folder, name)));
         reply.entry(&CACHE_TIME, &self.introduce(&mut state, Inode(inode.0)), Generation(0));
     }
 
-    fn unlink(&self, _: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.remove(named(folder, name), reply);
+    fn unlink(&self, request: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.remove(request, named(folder, name), reply);
     }
 
-    fn rmdir(&self, _: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.remove(named(folder, name), reply);
+    fn rmdir(&self, request: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.remove(request, named(folder, name), reply);
     }
 
     fn rename(
         &self,
-        _: &Request,
+        request: &Request,
         folder: INodeNo,
         name: &OsStr,
         new_folder: INodeNo,
@@ -313,7 +367,7 @@ impl Filesystem for Mount {
         _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
-        let mut state = state_or_fail!(self, reply);
+        let mut state = state_or_fail!(self, request, reply);
         let (from, to) = (named(folder, name), named(new_folder, new_name));
         let op = if flags.contains(RenameFlags::RENAME_WHITEOUT) {
             return reply.error(fuser::Errno::EINVAL);
@@ -327,8 +381,8 @@ impl Filesystem for Mount {
         state.apply_and_answer(&op, |result| answer(reply, result));
     }
 
-    fn open(&self, _: &Request, inode: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
-        let mut state = state_or_fail!(self, reply);
+    fn open(&self, request: &Request, inode: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
+        let mut state = state_or_fail!(self, request, reply);
         reply.opened(FileHandle(state.open(Inode(inode.0))), OPEN_FLAGS);
     }
 
@@ -348,7 +402,7 @@ impl Filesystem for Mount {
 
     fn read(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         _: FileHandle,
         offset: u64,
@@ -357,38 +411,51 @@ impl Filesystem for Mount {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        let mut state = state_or_fail!(self, reply);
+        let mut state = state_or_fail!(self, request, reply);
         reply.data(&calls::read(&mut state, Inode(inode.0), offset, size.into()));
     }
 
     fn write(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         offset: u64,
         data: &[u8],
-        _: WriteFlags,
-        _: OpenFlags,
+        write_flags: WriteFlags,
+        OpenFlags(open_flags): OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let mut state = state_or_fail!(self, reply);
+        let mut state = state_or_fail!(self, request, reply);
         let inode = Inode(inode.0);
         let size = u32::try_from(data.len()).expect("a request is small");
-        if let Err(error) = calls::claim_space_for_write(&mut state, inode, offset..offset + u64::from(size))
-        {
-            return reply.error(errno(error));
-        }
-        state.apply_and_answer(&Op::Write(inode, offset, data.into()), move |result| match result {
+        let answer = move |reply: ReplyWrite, result| match result {
             Ok(()) => reply.written(size),
             Err(error) => reply.error(errno(error)),
-        });
+        };
+
+        // Only the pages of mappings come from the kernel's cache.
+        if write_flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
+            state.origin = Origin::Mapping;
+            if state.is_traced {
+                return answer(reply, calls::store(&mut state, inode, offset, data));
+            }
+            state.note_mapped(inode);
+        }
+        let bytes = offset..offset + u64::from(size);
+        if let Err(error) = calls::claim_space_for_write(&mut state, inode, bytes.clone()) {
+            return reply.error(errno(error));
+        }
+        if open_flags & libc::O_DSYNC != 0 && state.origin != Origin::Mapping {
+            self.expect_sync(request.pid(), handle, bytes);
+        }
+        state.apply_and_answer(&Op::Write(inode, offset, data.into()), move |result| answer(reply, result));
     }
 
     fn fallocate(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         _: FileHandle,
         offset: u64,
@@ -396,33 +463,40 @@ impl Filesystem for Mount {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        let mut state = state_or_fail!(self, reply);
+        let mut state = state_or_fail!(self, request, reply);
         answer(reply, calls::allocate(&mut state, Inode(inode.0), offset..offset + len, mode));
     }
 
-    fn fsync(&self, _: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.sync(inode, handle, reply);
+    fn fsync(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        handle: FileHandle,
+        is_data_only: bool,
+        reply: ReplyEmpty,
+    ) {
+        self.sync(request, inode, handle, is_data_only, reply);
     }
 
-    fn fsyncdir(&self, _: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.sync(inode, handle, reply);
+    fn fsyncdir(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+        self.sync(request, inode, handle, false, reply);
     }
 
-    fn opendir(&self, _: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let mut state = state_or_fail!(self, reply);
+    fn opendir(&self, request: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        let mut state = state_or_fail!(self, request, reply);
         reply.opened(FileHandle(state.open(Inode(inode.0))), FopenFlags::empty());
     }
 
     fn readdir(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         handle: FileHandle,
         offset: u64,
         mut reply: ReplyDirectory,
     ) {
-        let state = state_or_fail!(self, reply);
-        let mut listings = self.listings();
+        let state = state_or_fail!(self, request, reply);
+        let mut listings = lock(&self.listings);
         let listing = listings.entry(handle.0).or_default();
         if offset == 0 || listing.is_empty() {
             *listing = calls::list(&state, Inode(inode.0));
@@ -438,19 +512,23 @@ impl Filesystem for Mount {
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
-        self.listings().remove(&handle.0);
+        lock(&self.listings).remove(&handle.0);
         self.shared.lock().close(handle.0);
         reply.ok();
     }
 
-    fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
-        let state = state_or_fail!(self, reply);
+    fn statfs(&self, request: &Request, _: INodeNo, reply: ReplyStatfs) {
+        let state = state_or_fail!(self, request, reply);
         let blocks = state.settings.capacity / PAGE;
         let free =
             if state.faults.is_full { 0 } else { blocks.saturating_sub(state.files.used().div_ceil(PAGE)) };
         let max_name = u32::try_from(MAX_NAME).expect("names are short");
         reply.statfs(blocks, free, free, blocks, free, BLOCK, max_name, BLOCK);
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn named(folder: INodeNo, name: &OsStr) -> Name {

@@ -8,6 +8,7 @@
 //! this process                          the program, in a user and a mount namespace of its own
 //! Disk ─ state ─ model ◀─ fuse ◀─────── calls on files in the folder
 //!                      ◀─ server ◀───── `sync` and `syncfs`, reported by seccomp
+//!                      ◀─ mappings ◀─── stores into mapped files, read from its memory
 //! ```
 //!
 //! A program that uses this crate begins its `main` with [`helper`], opens a [`Disk`], and starts itself as [`HELPER`]
@@ -21,10 +22,12 @@
 
 mod bit_flip;
 mod calls;
+mod cause;
 mod disk;
 mod folder;
 #[cfg(feature = "fuse")]
 mod fuse;
+mod mappings;
 pub mod model;
 mod mount;
 mod server;
@@ -35,6 +38,7 @@ mod trap;
 use std::io;
 
 pub use bit_flip::Flip;
+pub use cause::Cause;
 pub use disk::{Counts, Disk, Guard, Settings};
 pub use mount::{HELPER, check_machine, helper};
 pub use trap::{Call, Trap};
@@ -45,9 +49,16 @@ mod fuse {
     use std::os::fd::OwnedFd;
     use std::sync::Arc;
 
+    use crate::mappings::Processes;
     use crate::state::{MountId, Shared};
 
-    pub(crate) fn serve(_: Arc<Shared>, _: MountId, _: (u32, u32), _: OwnedFd) -> io::Result<()> {
+    pub(crate) fn serve(
+        _: Arc<Shared>,
+        _: MountId,
+        _: (u32, u32),
+        _: Arc<Processes>,
+        _: OwnedFd,
+    ) -> io::Result<()> {
         Err(io::Error::other("this program was built without the feature `fuse` of `faulty-disk`"))
     }
 }

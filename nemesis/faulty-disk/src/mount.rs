@@ -28,6 +28,10 @@ pub const HELPER: &str = "faulty-disk-mount";
 /// The name under which it only tries to mount.
 const TRIAL: &str = "faulty-disk-trial";
 
+/// The arguments of a helper that say whether the disk is [traced](crate::Disk::trace).
+pub(crate) const TRACED: &str = "traced";
+pub(crate) const UNTRACED: &str = "untraced";
+
 /// What the table of mounts shows in place of a device.
 pub(crate) const SOURCE: &str = "faulty-disk";
 
@@ -46,9 +50,9 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     CAN_BE_HELPER.store(true, Ordering::Relaxed);
     let done = match arguments {
         // Any folder will do: no other process sees the mount, and this one does not use it.
-        [name] if name == TRIAL => mount_over(Path::new("/dev")).map(|_| ExitCode::SUCCESS),
-        [name, socket, folder, program, program_name, arguments @ ..] if name == HELPER => {
-            connect(socket.as_ref(), folder.as_ref()).map(|()| {
+        [name] if name == TRIAL => mount_over(Path::new("/dev"), false).map(|_| ExitCode::SUCCESS),
+        [name, socket, folder, mode, program, program_name, arguments @ ..] if name == HELPER => {
+            connect(socket.as_ref(), folder.as_ref(), mode == TRACED).map(|()| {
                 let error = Command::new(program).arg0(program_name).args(arguments).exec();
                 eprintln!("cannot start {}: {error}", program.display());
                 ExitCode::from(NOT_STARTED)
@@ -87,17 +91,19 @@ pub fn check_machine() -> io::Result<()> {
 
 /// Mounts the disk, and hands the mount to its server. The server also learns why that failed, so that it is not taken
 /// for a failure of the program.
-fn connect(socket: &Path, folder: &Path) -> io::Result<()> {
+fn connect(socket: &Path, folder: &Path, is_traced: bool) -> io::Result<()> {
     let mut server = with_short_path(socket, UnixStream::connect).map_err(cannot("connect to the disk"))?;
-    let (device, syncs) = mount_over(folder).inspect_err(|error| {
+    let mounted =
+        mount_over(folder, is_traced).and_then(|mount| Ok((mount, device_number()?, File::open("/proc")?)));
+    let ((device, syncs), number, proc) = mounted.inspect_err(|error| {
         let _ = write!(server, "{error}");
     })?;
-    let owner = [geteuid().as_raw().to_ne_bytes(), getegid().as_raw().to_ne_bytes()];
-    let descriptors = [device.as_raw_fd(), syncs.as_raw_fd()];
+    let message = [geteuid().as_raw(), getegid().as_raw(), number].map(u32::to_ne_bytes);
+    let descriptors = [device.as_raw_fd(), syncs.as_raw_fd(), proc.as_raw_fd()];
     let rights = [ControlMessage::ScmRights(&descriptors)];
     sendmsg::<()>(
         server.as_raw_fd(),
-        &[IoSlice::new(owner.as_flattened())],
+        &[IoSlice::new(message.as_flattened())],
         &rights,
         MsgFlags::empty(),
         None,
@@ -114,8 +120,17 @@ fn connect(socket: &Path, folder: &Path) -> io::Result<()> {
     }
 }
 
+/// The minor number of the new mount's device. `stat` would wait for a server that does not know the mount yet.
+fn device_number() -> io::Result<u32> {
+    let mounts = fs::read("/proc/self/mountinfo")?;
+    let mounts = String::from_utf8_lossy(&mounts);
+    let newest = mounts.lines().rfind(|line| line.contains(&format!(" - fuse {SOURCE} ")));
+    let number = newest.and_then(|line| line.split(' ').nth(2)?.strip_prefix("0:")?.parse().ok());
+    number.ok_or_else(|| io::Error::other("the table of mounts does not list the disk"))
+}
+
 /// Returns the FUSE device of the new mount, and the descriptor at which calls of `sync` are reported.
-fn mount_over(folder: &Path) -> io::Result<(File, OwnedFd)> {
+fn mount_over(folder: &Path, is_traced: bool) -> io::Result<(File, OwnedFd)> {
     let (user, group) = (geteuid(), getegid());
     unshare(CloneFlags::CLONE_NEWUSER).map_err(cannot("create a user namespace"))?;
     // Without the second file, the kernel refuses the third.
@@ -138,6 +153,6 @@ fn mount_over(folder: &Path) -> io::Result<(File, OwnedFd)> {
     mount(Some(SOURCE), folder, Some("fuse"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options.as_str()))
         .map_err(cannot("mount a FUSE file system"))?;
 
-    let syncs = sys::report_global_syncs().map_err(cannot("install a seccomp filter"))?;
+    let syncs = sys::report_syncs(is_traced).map_err(cannot("install a seccomp filter"))?;
     Ok((device, syncs))
 }

@@ -14,14 +14,16 @@ use std::thread;
 use nix::errno::Errno;
 use nix::sys::socket::{Shutdown, shutdown};
 
-use crate::model::Op;
+use crate::cause::Origin;
+use crate::mappings::Processes;
+use crate::model::{Inode, Op, WHOLE_FILE};
 use crate::mount::SOURCE;
 use crate::state::{MountId, Shared};
 use crate::sys::ReportedCall;
 use crate::{cannot, fuse, sys};
 
-/// The size of a helper's message: its user and its group.
-pub(crate) const MESSAGE: usize = 8;
+/// The size of a helper's message: its user, its group, and the number of its mount's device.
+const MESSAGE: usize = 12;
 
 /// Listens until it is dropped.
 pub(crate) struct Server {
@@ -68,36 +70,46 @@ pub(crate) fn with_short_path<T>(path: &Path, open: impl FnOnce(PathBuf) -> io::
 fn serve(shared: &Arc<Shared>, mut helper: UnixStream) -> io::Result<()> {
     let mut message = [0; MESSAGE];
     let (received, descriptors) = sys::receive(&helper, &mut message)?;
-    let Ok([device, syncs]) = <[OwnedFd; 2]>::try_from(descriptors) else {
+    let Ok([device, syncs, proc]) = <[OwnedFd; 3]>::try_from(descriptors) else {
         let mut why = message[..received].to_vec();
         helper.read_to_end(&mut why)?;
         // A helper that says nothing was killed by a fault.
         return if why.is_empty() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&why))) };
     };
-    let ([user, group], _) = message.as_chunks() else { unreachable!("the message has two numbers") };
+    let ([user, group, number], _) = message.as_chunks() else {
+        unreachable!("the message has three numbers")
+    };
     let owner = (u32::from_ne_bytes(*user), u32::from_ne_bytes(*group));
+    let processes = Arc::new(Processes::new(proc, u32::from_ne_bytes(*number)));
+    let same_processes = Arc::clone(&processes);
 
     let mount = shared.lock().connect();
     let (of_files, of_syncs) = (Arc::clone(shared), Arc::clone(shared));
     spawn("disk", move || {
-        if let Err(error) = fuse::serve(Arc::clone(&of_files), mount, owner, device) {
+        if let Err(error) = fuse::serve(Arc::clone(&of_files), mount, owner, same_processes, device) {
             of_files.lock().failure.get_or_insert(error.to_string());
         }
     })?;
     spawn("disk-syncs", move || {
-        if let Err(error) = serve_global_syncs(&of_syncs, mount, syncs) {
+        if let Err(error) = serve_global_syncs(&of_syncs, mount, &processes, syncs) {
             of_syncs.lock().failure.get_or_insert(error.to_string());
         }
     })
 }
 
 /// Carries out `sync` and `syncfs`, which FUSE never passes on, until all processes of the mount have ended.
-fn serve_global_syncs(shared: &Shared, mount: MountId, listener: OwnedFd) -> io::Result<()> {
+fn serve_global_syncs(
+    shared: &Shared,
+    mount: MountId,
+    processes: &Processes,
+    listener: OwnedFd,
+) -> io::Result<()> {
     let listener = Arc::new(listener);
     while let Some(call) =
         sys::next_reported_call(listener.as_fd()).map_err(cannot("receive a call of `sync`"))?
     {
-        let ReportedCall::Waiting { id, file } = call else {
+        let ReportedCall::Waiting { id, thread, descriptor, range } = call else {
+            processes.collect_stores(shared, mount);
             // The program takes the sync for done, so no fault may hold it.
             let mut state = shared.lock();
             if state.is_connected(mount) {
@@ -106,14 +118,20 @@ fn serve_global_syncs(shared: &Shared, mount: MountId, listener: OwnedFd) -> io:
             continue;
         };
         // In doubt the disk is meant, which can only hide a bug.
-        if file.and_then(|(thread, descriptor)| is_on_disk(thread, descriptor)) == Some(false) {
+        let is_elsewhere = descriptor.and_then(|descriptor| is_on_disk(thread, descriptor)) == Some(false);
+        if is_elsewhere || range.is_some() {
+            if let Some((descriptor, range)) = descriptor.zip(range).filter(|_| !is_elsewhere) {
+                note_writeback(shared, mount, thread, descriptor, range);
+            }
             sys::pass_reported_call(listener.as_fd(), id);
             continue;
         }
+        processes.collect_stores(shared, mount);
         let listener = Arc::clone(&listener);
         let reply = move |result| sys::answer_reported_call(listener.as_fd(), id, result);
         shared.change(|state| {
             if state.is_connected(mount) {
+                state.origin = Origin::Thread(thread);
                 state.request_sync(Op::SyncAll, None, Box::new(reply));
             } else {
                 reply(Err(Errno::EIO));
@@ -123,15 +141,33 @@ fn serve_global_syncs(shared: &Shared, mount: MountId, listener: OwnedFd) -> io:
     Ok(())
 }
 
-/// Whether an open file of a thread is on a faulty disk; none if the kernel does not tell. `stat` would call the disk.
-fn is_on_disk(thread: u32, descriptor: u64) -> Option<bool> {
+/// Shows a call of `sync_file_range` to the observer. A length of 0 stands for the rest of the file.
+fn note_writeback(shared: &Shared, mount: MountId, thread: u32, descriptor: u64, (offset, len): (u64, u64)) {
+    let Some(inode) = about_file(thread, descriptor, "ino:").and_then(|number| number.parse().ok()) else {
+        return;
+    };
+    let end = if len == 0 { WHOLE_FILE.end } else { offset.saturating_add(len) };
+    let mut state = shared.lock();
+    if state.content_in_use(mount, Inode(inode)).is_some() {
+        state.origin = Origin::Thread(thread);
+        state.apply(&Op::StartWriteback(Inode(inode), offset..end));
+    }
+}
+
+/// A field of an open file of a thread; none if the kernel does not tell. `stat` would call the disk.
+fn about_file(thread: u32, descriptor: u64, field: &str) -> Option<String> {
     let about = fs::read_to_string(format!("/proc/{thread}/fdinfo/{descriptor}")).ok()?;
-    let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
+    Some(about.lines().find_map(|line| line.strip_prefix(field))?.trim().to_owned())
+}
+
+/// Whether an open file of a thread is on a faulty disk; none if the kernel does not tell.
+fn is_on_disk(thread: u32, descriptor: u64) -> Option<bool> {
+    let id = about_file(thread, descriptor, "mnt_id:")?;
     let mounts = fs::read_to_string(format!("/proc/{thread}/mountinfo")).ok()?;
-    let mount = mounts.lines().find(|line| line.split(' ').next() == Some(id));
+    let mount = mounts.lines().find(|line| line.split(' ').next() == Some(&id));
     Some(mount.is_some_and(|line| line.contains(&format!(" - fuse {SOURCE} "))))
 }
 
-fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     thread::Builder::new().name(name.to_owned()).spawn(work).map(drop).map_err(cannot("start a thread"))
 }

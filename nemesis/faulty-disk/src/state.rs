@@ -10,7 +10,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use nix::errno::Errno;
 
 use crate::bit_flip::Flip;
+use crate::cause::Origin;
 use crate::disk::{Counts, Settings};
+use crate::model::content::Content;
 use crate::model::{FileSystem, Image, Inode, Op};
 use crate::trap::Traps;
 
@@ -22,8 +24,8 @@ const HOUSEKEEPING_BYTES: u64 = 16 << 20;
 /// Answers a call of a program.
 pub(crate) type Reply = Box<dyn FnOnce(Result<(), Errno>) + Send>;
 
-/// Sees each op and its time before it is applied.
-pub(crate) type Observer = Box<dyn FnMut(&FileSystem, &Op, Duration) + Send>;
+/// Sees each op, its origin and its time before it is applied.
+pub(crate) type Observer = Box<dyn FnMut(&FileSystem, &Op, Origin, Duration) + Send>;
 
 /// The state behind its lock.
 pub(crate) struct Shared {
@@ -53,6 +55,12 @@ pub(crate) struct State {
     pub(crate) traps: Traps,
     pub(crate) flips: Vec<Flip>,
     pub(crate) observer: Option<Observer>,
+    /// Whether the observer wants the calls as programs make them, and their stores as early as possible.
+    pub(crate) is_traced: bool,
+    /// Where the next ops come from, until the lock is released.
+    pub(crate) origin: Origin,
+    /// The files that the programs of the latest mount have changed through a mapping, with their paths at that time.
+    pub(crate) mapped: BTreeMap<Inode, String>,
     /// How often the kernel has been told of each inode that it has not forgotten.
     pub(crate) lookups: BTreeMap<Inode, u64>,
     /// When everything was last declared durable.
@@ -91,6 +99,7 @@ struct Waiting {
     sync: Option<Op>,
     /// The open file through which a sync was requested.
     handle: Option<Handle>,
+    origin: Origin,
     reply: Reply,
 }
 
@@ -105,6 +114,9 @@ impl Shared {
             traps: Traps::default(),
             flips: Vec::new(),
             observer: None,
+            is_traced: false,
+            origin: Origin::Unknown,
+            mapped: BTreeMap::new(),
             lookups: BTreeMap::new(),
             settled: Duration::ZERO,
             failure: None,
@@ -122,11 +134,13 @@ impl Shared {
 
     /// After a panic of another thread, the disk has [failed](State::failure).
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(|poisoned| {
+        let mut state = self.state.lock().unwrap_or_else(|poisoned| {
             let mut state = poisoned.into_inner();
             state.failure.get_or_insert_with(|| "one of its threads has panicked".to_owned());
             state
-        })
+        });
+        state.origin = Origin::Unknown;
+        state
     }
 
     /// Makes a change that may release calls or add one, and answers those that are due.
@@ -164,6 +178,7 @@ impl State {
     /// Gives the disk to a new mount.
     pub(crate) fn connect(&mut self) -> MountId {
         self.disconnect();
+        self.mapped.clear();
         self.counts.mounts += 1;
         *self.mount.insert(MountId(self.counts.mounts))
     }
@@ -178,6 +193,16 @@ impl State {
 
     pub(crate) fn is_connected(&self, mount: MountId) -> bool {
         self.mount == Some(mount)
+    }
+
+    /// The data of a file, if the kernel of this mount still knows it.
+    pub(crate) fn content_in_use(&self, mount: MountId, inode: Inode) -> Option<&Content> {
+        let is_in_use = self.is_connected(mount) && self.lookups.contains_key(&inode);
+        is_in_use.then(|| self.files.node(inode).content())
+    }
+
+    pub(crate) fn note_mapped(&mut self, inode: Inode) {
+        self.mapped.entry(inode).or_insert_with(|| self.files.path(inode));
     }
 
     pub(crate) fn open(&mut self, inode: Inode) -> Handle {
@@ -199,7 +224,7 @@ impl State {
     pub(crate) fn apply(&mut self, op: &Op) {
         let now = self.now();
         if let Some(observer) = &mut self.observer {
-            observer(&self.files, op, now);
+            observer(&self.files, op, self.origin, now);
         }
         self.flips.retain(|flip| !flip.is_overwritten_by(op));
         self.files.apply(op, now);
@@ -226,6 +251,7 @@ impl State {
                 since: Instant::now(),
                 sync: None,
                 handle: None,
+                origin: self.origin,
                 reply: Box::new(reply),
             });
             self.answer_due_calls();
@@ -239,7 +265,13 @@ impl State {
         self.counts.syncs += 1;
         self.traps.spring(&self.files, &op);
         self.counts.slowed += u64::from(self.faults.is_stuck || !self.faults.extra_delay.is_zero());
-        self.waiting.push(Waiting { since: Instant::now(), sync: Some(op), handle, reply });
+        self.waiting.push(Waiting {
+            since: Instant::now(),
+            sync: Some(op),
+            handle,
+            origin: self.origin,
+            reply,
+        });
     }
 
     /// Rule 8: refuses a call that needs space if there is none. `bytes` is the memory that it may add.
@@ -284,7 +316,8 @@ impl State {
             self.settings.sync_delay + self.faults.extra_delay
         };
         while self.waiting.first()?.since.elapsed() >= delay {
-            let Waiting { sync, handle, reply, .. } = self.waiting.remove(0);
+            let Waiting { sync, handle, origin, reply, .. } = self.waiting.remove(0);
+            self.origin = origin;
             reply(sync.map_or(Ok(()), |op| self.carry_out_sync(&op, handle)));
         }
         Some(self.waiting.first()?.since + delay)
@@ -292,13 +325,13 @@ impl State {
 
     fn carry_out_sync(&mut self, op: &Op, handle: Option<Handle>) -> Result<(), Errno> {
         // `sync` cannot report an error.
-        if let Op::Sync(inode) = op
+        if let Some(inode) = op.synced_inode()
             && std::mem::take(&mut self.faults.fails_next_sync)
         {
             self.counts.failed_syncs += 1;
-            self.counts.dropped += self.files.unsynced_bytes(*inode);
-            self.apply(&Op::FailedSync(*inode));
-            for (other, file) in self.open_files.iter_mut().filter(|(_, file)| file.inode == *inode) {
+            self.counts.dropped += self.files.unsynced_bytes(inode);
+            self.apply(&Op::FailedSync(inode));
+            for (other, file) in self.open_files.iter_mut().filter(|(_, file)| file.inode == inode) {
                 file.has_error = Some(*other) != handle;
             }
             return Err(Errno::EIO);

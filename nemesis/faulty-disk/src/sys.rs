@@ -20,6 +20,9 @@ const ARCHITECTURE: Option<u32> = Some(0xc000_00b7);
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 const ARCHITECTURE: Option<u32> = None;
 
+/// The number of `sync_file_range`, which `libc` does not have for ARM64.
+const SYNC_FILE_RANGE: u32 = if cfg!(target_arch = "aarch64") { 84 } else { 277 };
+
 mod ioctl {
     use nix::libc::{seccomp_notif, seccomp_notif_resp};
 
@@ -27,9 +30,9 @@ mod ioctl {
     nix::ioctl_readwrite!(send, b'!', 1, seccomp_notif_resp);
 }
 
-/// Receives bytes, and up to two descriptors that are closed on `exec`.
+/// Receives bytes, and up to three descriptors that are closed on `exec`.
 pub(crate) fn receive(socket: &UnixStream, buffer: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
-    let mut control = nix::cmsg_space!([RawFd; 2]);
+    let mut control = nix::cmsg_space!([RawFd; 3]);
     let mut parts = [IoSliceMut::new(buffer)];
     let message = loop {
         match recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut control), MsgFlags::MSG_CMSG_CLOEXEC) {
@@ -48,9 +51,10 @@ pub(crate) fn receive(socket: &UnixStream, buffer: &mut [u8]) -> io::Result<(usi
     Ok((message.bytes, descriptors))
 }
 
-/// Makes `sync` and `syncfs` of this process and its descendants wait for an answer at the returned descriptor.
+/// Makes `sync` and `syncfs` of this process and its descendants wait for an answer at the returned descriptor, and
+/// `sync_file_range` as well if `with_ranges`.
 #[expect(clippy::cast_possible_truncation, reason = "the constants are small")]
-pub(crate) fn report_global_syncs() -> io::Result<OwnedFd> {
+pub(crate) fn report_syncs(with_ranges: bool) -> io::Result<OwnedFd> {
     let architecture = ARCHITECTURE.ok_or_else(|| io::Error::other("only x86-64 and ARM64 are supported"))?;
     let step = |code: u32, k: u32, jt: u8, jf: u8| libc::sock_filter { code: code as u16, jt, jf, k };
     let load = |offset: usize| step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset as u32, 0, 0);
@@ -59,8 +63,9 @@ pub(crate) fn report_global_syncs() -> io::Result<OwnedFd> {
     };
     let mut steps = [
         load(mem::offset_of!(libc::seccomp_data, arch)),
-        skip(architecture, 0, 3),
+        skip(architecture, 0, 4),
         load(mem::offset_of!(libc::seccomp_data, nr)),
+        skip(SYNC_FILE_RANGE, if with_ranges { 3 } else { 2 }, 0),
         skip(libc::SYS_sync as u32, 2, 0),
         skip(libc::SYS_syncfs as u32, 1, 0),
         step(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0, 0),
@@ -84,12 +89,15 @@ pub(crate) fn report_global_syncs() -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(listener) })
 }
 
-/// A call of `sync` or `syncfs`.
+/// A call that the filter has reported.
 pub(crate) enum ReportedCall {
     Waiting {
         id: u64,
-        /// For `syncfs`, the calling thread and its descriptor.
-        file: Option<(u32, u64)>,
+        thread: u32,
+        /// The file that it names, unless it is `sync`.
+        descriptor: Option<u64>,
+        /// For `sync_file_range`, its offset and its length.
+        range: Option<(u64, u64)>,
     },
     /// A signal has ended it before it was received.
     Interrupted,
@@ -107,9 +115,10 @@ pub(crate) fn next_reported_call(listener: BorrowedFd<'_>) -> Result<Option<Repo
         // SAFETY: `call` is valid during the call, and has the type that this request writes.
         match unsafe { ioctl::receive(listener.as_raw_fd(), &raw mut call) } {
             Ok(_) => {
-                let is_syncfs = libc::c_long::from(call.data.nr) == libc::SYS_syncfs;
-                let file = is_syncfs.then_some((call.pid, call.data.args[0]));
-                return Ok(Some(ReportedCall::Waiting { id: call.id, file }));
+                let [first, offset, len, ..] = call.data.args;
+                let descriptor = (libc::c_long::from(call.data.nr) != libc::SYS_sync).then_some(first);
+                let range = (call.data.nr.cast_unsigned() == SYNC_FILE_RANGE).then_some((offset, len));
+                return Ok(Some(ReportedCall::Waiting { id: call.id, thread: call.pid, descriptor, range }));
             }
             Err(Errno::ENOENT) => {
                 let has_ended = events(listener, PollTimeout::ZERO)?.contains(PollFlags::POLLHUP);
@@ -154,6 +163,16 @@ pub(crate) fn pass_reported_call(listener: BorrowedFd<'_>, id: u64) {
 fn send(listener: BorrowedFd<'_>, mut answer: libc::seccomp_notif_resp) {
     // SAFETY: `answer` is valid during the call, and has the type that this request reads.
     let _ = unsafe { ioctl::send(listener.as_raw_fd(), &raw mut answer) };
+}
+
+/// Writes the dirty pages of these bytes to the device and waits for them, but not for the journal.
+#[cfg(test)]
+pub(crate) fn write_range(file: &fs::File, bytes: &std::ops::Range<u64>) -> Result<(), Errno> {
+    let [start, len] = [bytes.start, bytes.end - bytes.start].map(u64::cast_signed);
+    let flags =
+        libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    // SAFETY: the call takes no pointer.
+    Errno::result(unsafe { libc::sync_file_range(file.as_raw_fd(), start, len, flags) }).map(drop)
 }
 
 /// Returns freed memory to the kernel, which glibc does not do by itself for small blocks.

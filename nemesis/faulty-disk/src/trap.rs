@@ -73,7 +73,8 @@ impl Traps {
         let mut is_caught = false;
         for trap in self.set.values_mut().filter(|trap| trap.caught.is_none()) {
             let paths = match (trap.call, op) {
-                (Call::Sync, Op::Sync(inode)) | (Call::Write, Op::Write(inode, ..)) => {
+                (Call::Sync, Op::Sync(inode) | Op::PartialSync { inode, .. })
+                | (Call::Write, Op::Write(inode, ..)) => {
                     vec![files.path(*inode)]
                 }
                 (Call::Rename, Op::Rename(from, to) | Op::Exchange(from, to)) => {

@@ -35,6 +35,11 @@ impl Content {
         self.pages.len() as u64 * PAGE
     }
 
+    /// Whether the page with this number has only zeros.
+    pub(crate) fn is_blank(&self, number: u64) -> bool {
+        !self.pages.contains_key(&number)
+    }
+
     /// The parts in this range that are not all zeros, each with its offset. They begin at the start of a page.
     pub(crate) fn pages(&self, bytes: Range<u64>) -> impl Iterator<Item = (u64, &[u8])> {
         self.pages.range(pages_of(bytes)).map(|(number, page)| {

@@ -4,7 +4,8 @@
 //! names. A choice has the versions that its subject had since the last sync, and a *pick* of `n` keeps the first `n` of
 //! them. So all zeros lose everything, and a greater pick never loses more.
 //!
-//! A journal holds names, permissions and truncations in one order. So its pick limits the picks of the lengths.
+//! A journal holds names, permissions and truncations in one order. So its pick limits the picks of the lengths, and of
+//! the sectors that need a new block.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -174,7 +175,8 @@ impl<'a> Crash<'a> {
                 NameModel::Posix => picked,
             };
             let of_sector = |sector| last_op(Subject::Sector(inode, sector));
-            let left = file.after_crash(length, before.rules.sector.bytes(), of_sector, &mut lost_ops);
+            let left =
+                file.after_crash(length, first_lost, before.rules.sector.bytes(), of_sector, &mut lost_ops);
             if left != file.current {
                 let (path, ranges) = (before.path(inode), file.current.missing_in(&left));
                 lost_data.insert(

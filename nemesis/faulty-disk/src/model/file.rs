@@ -20,12 +20,49 @@ pub(super) struct File {
     pub(super) unsynced: u64,
     /// The pages that a failed sync has marked as clean.
     dropped: BTreeSet<u64>,
+    /// The pages that were written with only zeros. Unlike other blank pages, they have a block on the disk.
+    zeroed: BTreeSet<u64>,
 }
 
 #[derive(Clone, Debug)]
 enum Edit {
-    Write { offset: u64, data: Arc<[u8]> },
-    Resize(u64),
+    Write(Write),
+    Resize {
+        len: u64,
+        /// If it cuts the file within a page, the rest of that page. The kernel fills it with zeros, as a write would.
+        cleared: Range<u64>,
+    },
+}
+
+#[derive(Clone, Debug)]
+struct Write {
+    offset: u64,
+    data: Arc<[u8]>,
+    /// The pages that had no block before it. The journal must record a block before its data can be found.
+    new_pages: Vec<u64>,
+}
+
+impl Write {
+    fn bytes(&self) -> Range<u64> {
+        self.offset..self.offset + self.data.len() as u64
+    }
+
+    fn data_of(&self, bytes: &Range<u64>) -> &[u8] {
+        &self.data[index(bytes.start - self.offset)..index(bytes.end - self.offset)]
+    }
+
+    /// Its part within these limits, if there is one.
+    fn within(&self, limits: Range<u64>) -> Option<Write> {
+        let own = self.bytes();
+        let part = own.start.max(limits.start)..own.end.min(limits.end);
+        if part.is_empty() {
+            return None;
+        }
+        let data = if part == own { Arc::clone(&self.data) } else { self.data_of(&part).into() };
+        let pages = pages_of(part.clone());
+        let new_pages = self.new_pages.iter().copied().filter(|page| pages.contains(page)).collect();
+        Some(Write { offset: part.start, data, new_pages })
+    }
 }
 
 /// The memory that an edit takes beside its data, in bytes.
@@ -47,92 +84,115 @@ impl File {
     }
 
     pub(super) fn write(&mut self, op: u64, now: Duration, offset: u64, data: Arc<[u8]>) {
+        let pages = pages_of(offset..offset + data.len() as u64);
+        let new_pages = pages.clone().filter(|page| !self.has_block(*page)).collect();
         self.current.write(offset, &data);
+        self.zeroed.extend(pages.clone().filter(|page| self.current.is_blank(*page)));
 
         // The kernel writes whole pages, so a dropped page returns as a whole.
-        let pages = pages_of(offset..offset + data.len() as u64);
         let revived = self.dropped.extract_if(pages.clone(), |_| true).count();
-        let edit = if revived == 0 {
-            Edit::Write { offset, data }
+        let write = if revived == 0 {
+            Write { offset, data, new_pages }
         } else {
             let offset = pages.start * PAGE;
-            Edit::Write { offset, data: self.current.read(offset, pages.end * PAGE - offset).into() }
+            Write { offset, data: self.current.read(offset, pages.end * PAGE - offset).into(), new_pages }
         };
-        self.push(op, now, edit);
+        self.push(op, now, Edit::Write(write));
+    }
+
+    fn has_block(&self, page: u64) -> bool {
+        !self.current.is_blank(page) || self.zeroed.contains(&page)
     }
 
     pub(super) fn resize(&mut self, op: u64, now: Duration, len: u64) {
+        let cleared = len..len.next_multiple_of(PAGE).min(self.current.len());
         self.current.resize(len);
         self.dropped.split_off(&len.div_ceil(PAGE));
-        self.push(op, now, Edit::Resize(len));
+        self.zeroed.split_off(&len.div_ceil(PAGE));
+        self.push(op, now, Edit::Resize { len, cleared });
+    }
+
+    /// After `fallocate`, the next write to a blank page needs the journal again.
+    pub(super) fn allocate(&mut self, bytes: Range<u64>) {
+        self.zeroed.extract_if(pages_of(bytes), |_| true).for_each(drop);
     }
 
     fn push(&mut self, op: u64, now: Duration, edit: Edit) {
         self.unsynced += EDIT_OVERHEAD;
-        if let Edit::Write { data, .. } = &edit {
-            self.unsynced += data.len() as u64;
+        if let Edit::Write(write) = &edit {
+            self.unsynced += write.data.len() as u64;
         }
         self.dirty_since.get_or_insert(now);
         self.edits.push((op, edit));
     }
 
-    /// Rule 2. Afterwards, the durable pages take no memory of their own.
-    pub(super) fn sync(&mut self) {
-        let mut touched = BTreeSet::new();
-        for (_, edit) in std::mem::take(&mut self.edits) {
-            match edit {
-                Edit::Write { offset, data } => touched.extend(pages_of(offset..offset + data.len() as u64)),
-                Edit::Resize(len) => self.durable.resize(len),
+    fn writes(&self) -> impl Iterator<Item = (u64, &Write)> {
+        self.edits.iter().filter_map(|(op, edit)| match edit {
+            Edit::Write(write) => Some((*op, write)),
+            Edit::Resize { .. } => None,
+        })
+    }
+
+    /// Rule 2: makes the pages of these bytes durable, with the length that they need. Returns the last op that the
+    /// journal must commit for that, or 0.
+    pub(super) fn sync(&mut self, bytes: Range<u64>) -> u64 {
+        let mut last_journaled = self.resizes().last().map_or(0, |resize| resize.op);
+        self.commit_resizes(last_journaled);
+
+        let bytes = bytes.start / PAGE * PAGE..bytes.end.next_multiple_of(PAGE);
+        let mut len = self.durable.len();
+        let mut written = BTreeSet::new();
+        let mut remaining = Vec::new();
+        for (op, write) in self.writes() {
+            let outside = [write.within(0..bytes.start), write.within(bytes.end..u64::MAX)];
+            remaining.extend(outside.into_iter().flatten().map(|part| (op, Edit::Write(part))));
+            let Some(inside) = write.within(bytes.clone()) else { continue };
+            if inside.bytes().end > len || !inside.new_pages.is_empty() {
+                last_journaled = last_journaled.max(op);
             }
+            len = len.max(inside.bytes().end);
+            written.extend(pages_of(inside.bytes()));
         }
-        for page in touched {
+
+        // Durable pages take no memory of their own.
+        for page in written {
             self.durable.share_page(&self.current, page);
         }
-        self.durable.resize(self.current.len());
-        (self.dirty_since, self.unsynced) = (None, 0);
+        self.durable.resize(len);
+        self.edits = remaining;
+        self.unsynced = self.unsynced_bytes() + EDIT_OVERHEAD * self.edits.len() as u64;
+        self.dirty_since = self.dirty_since.filter(|_| !self.edits.is_empty());
+        last_journaled
     }
 
     /// The bytes that were written since the last sync.
     pub(super) fn unsynced_bytes(&self) -> u64 {
-        let size = |(_, edit): &(u64, Edit)| match edit {
-            Edit::Write { data, .. } => data.len() as u64,
-            Edit::Resize(_) => 0,
-        };
-        self.edits.iter().map(size).sum()
+        self.writes().map(|(_, write)| write.data.len() as u64).sum()
     }
 
     /// Rule 7.
     pub(super) fn fail_sync(&mut self, op: u64, now: Duration) {
-        let mut pages = BTreeSet::new();
-        self.edits.retain(|(_, edit)| {
-            let Edit::Write { offset, data } = edit else { return true };
-            pages.extend(pages_of(*offset..offset + data.len() as u64));
-            false
-        });
+        let pages: BTreeSet<u64> = self.writes().flat_map(|(_, write)| pages_of(write.bytes())).collect();
+        self.edits.retain(|(_, edit)| matches!(edit, Edit::Resize { .. }));
         self.dropped.extend(pages.range(..self.current.len().div_ceil(PAGE)));
 
         // The length is metadata, and reaches the disk nevertheless.
         if !pages.is_empty() {
-            self.push(op, now, Edit::Resize(self.current.len()));
+            self.push(op, now, Edit::Resize { len: self.current.len(), cleared: 0..0 });
         }
     }
 
-    /// Makes truncations durable, as a commit of the journal does. Data stays unsynced.
-    pub(super) fn commit_resizes(&mut self) {
+    /// Makes the truncations up to this op durable, as a commit of the journal does. Data stays unsynced.
+    pub(super) fn commit_resizes(&mut self, last_op: u64) {
         for (op, edit) in std::mem::take(&mut self.edits) {
-            let Edit::Resize(len) = edit else {
-                self.edits.push((op, edit));
-                continue;
-            };
-            self.durable.resize(len);
-            self.edits.retain_mut(|(_, earlier)| {
-                let Edit::Write { offset, data } = earlier else { return true };
-                let kept = len.saturating_sub(*offset);
-                if kept < data.len() as u64 {
-                    *data = data[..index(kept)].into();
+            match edit {
+                Edit::Resize { len, .. } if op <= last_op => {
+                    self.durable.resize(len);
+                    let cut = |(op, write): (u64, &Write)| Some((op, Edit::Write(write.within(0..len)?)));
+                    self.edits = self.writes().filter_map(cut).collect();
                 }
-                !data.is_empty()
-            });
+                _ => self.edits.push((op, edit)),
+            }
         }
     }
 
@@ -154,14 +214,23 @@ impl File {
     pub(super) fn lengths(&self) -> Vec<Version> {
         let mut lengths = Vec::new();
         let mut len = self.durable.len();
+        let written: BTreeSet<u64> = self.writes().flat_map(|(_, write)| pages_of(write.bytes())).collect();
         for (op, edit) in &self.edits {
             match edit {
-                Edit::Resize(to) => {
+                Edit::Resize { len: to, .. } => {
                     len = *to;
                     lengths.push(Version { op: *op, end: len });
                 }
-                Edit::Write { offset, data } => {
-                    let appended = len.max(*offset)..offset + data.len() as u64;
+                Edit::Write(write) => {
+                    // If it leaves a gap, the file can end after any page in there that the kernel has to write.
+                    let gap = len / PAGE..(write.offset / PAGE).max(len / PAGE);
+                    let mut pages: BTreeSet<u64> = written.range(gap.clone()).copied().collect();
+                    if !gap.is_empty() && !len.is_multiple_of(PAGE) {
+                        pages.insert(gap.start);
+                    }
+                    lengths.extend(pages.into_iter().map(|page| Version { op: *op, end: (page + 1) * PAGE }));
+
+                    let appended = len.max(write.offset)..write.bytes().end;
                     for piece in pieces(appended, PAGE) {
                         len = piece.end;
                         lengths.push(Version { op: *op, end: len });
@@ -175,8 +244,8 @@ impl File {
     /// The ops that have set the length since the last sync.
     pub(super) fn resizes(&self) -> impl Iterator<Item = Version> {
         self.edits.iter().filter_map(|(op, edit)| match edit {
-            Edit::Resize(len) => Some(Version { op: *op, end: *len }),
-            Edit::Write { .. } => None,
+            Edit::Resize { len, .. } => Some(Version { op: *op, end: *len }),
+            Edit::Write(_) => None,
         })
     }
 
@@ -184,19 +253,24 @@ impl File {
     pub(super) fn sectors(&self, sector: u64) -> BTreeMap<u64, Vec<Version>> {
         let mut sectors: BTreeMap<u64, Vec<Version>> = BTreeMap::new();
         for (op, edit) in &self.edits {
-            let Edit::Write { offset, data } = edit else { continue };
-            for piece in pieces(*offset..offset + data.len() as u64, sector) {
+            let changed = match edit {
+                Edit::Write(write) => write.bytes(),
+                Edit::Resize { cleared, .. } => cleared.clone(),
+            };
+            for piece in pieces(changed, sector) {
                 sectors.entry(piece.start / sector).or_default().push(Version { op: *op, end: piece.end });
             }
         }
         sectors
     }
 
-    /// The content after a power failure that leaves this version of the length, and of each sector the version of the
-    /// op that `last_op` returns. Adds the ops that are missing, wholly or in part, to `lost`.
+    /// The content after a power failure. It leaves this version of the length, the journal before the op `first_lost`,
+    /// and of each sector the version of the op that `last_op` returns. Adds the ops that are missing, wholly or in
+    /// part, to `lost`.
     pub(super) fn after_crash(
         &self,
         length: Option<Version>,
+        mut first_lost: u64,
         sector: u64,
         last_op: impl Fn(u64) -> u64,
         lost: &mut BTreeSet<u64>,
@@ -204,34 +278,33 @@ impl File {
         let Version { op: last_resize, end: len } =
             length.unwrap_or(Version { op: 0, end: self.durable.len() });
         let mut content = self.durable.clone();
-        let mut written = self.durable.len();
-        let mut edits = self.edits.iter();
-        for (op, edit) in &mut edits {
+        // The pages whose data went to blocks that the file does not have after the power failure.
+        let mut misplaced = BTreeSet::new();
+        for (op, edit) in &self.edits {
+            let has_arrived = |piece: &Range<u64>, misplaced: &BTreeSet<u64>| {
+                *op <= last_op(piece.start / sector) && !misplaced.contains(&(piece.start / PAGE))
+            };
             match edit {
-                Edit::Resize(to) if *op <= last_resize => {
-                    content.resize(*to);
-                    written = *to;
-                }
-                Edit::Resize(to) => {
+                Edit::Resize { len, .. } if *op <= last_resize => content.resize(*len),
+                Edit::Resize { cleared, .. } => {
                     lost.insert(*op);
-                    // Writes after a lost truncation went to other blocks.
-                    if *to < written {
-                        break;
+                    first_lost = first_lost.min(*op);
+                    for piece in
+                        pieces(cleared.clone(), sector).filter(|piece| has_arrived(piece, &misplaced))
+                    {
+                        content.write(piece.start, &vec![0; index(piece.end - piece.start)]);
                     }
-                    written = *to;
                 }
-                Edit::Write { offset, data } => {
-                    let bytes: Range<u64> = *offset..offset + data.len() as u64;
-                    written = written.max(bytes.end);
-                    if bytes.end > len && *op >= last_resize {
+                Edit::Write(write) => {
+                    if *op > first_lost {
+                        misplaced.extend(&write.new_pages);
+                    }
+                    if write.bytes().end > len && *op >= last_resize {
                         lost.insert(*op);
                     }
-                    for piece in pieces(bytes, sector) {
-                        if *op <= last_op(piece.start / sector) {
-                            content.write(
-                                piece.start,
-                                &data[index(piece.start - offset)..index(piece.end - offset)],
-                            );
+                    for piece in pieces(write.bytes(), sector) {
+                        if has_arrived(&piece, &misplaced) {
+                            content.write(piece.start, write.data_of(&piece));
                         } else {
                             lost.insert(*op);
                         }
@@ -239,7 +312,6 @@ impl File {
                 }
             }
         }
-        lost.extend(edits.map(|(op, _)| *op));
         content.resize(len);
         content
     }

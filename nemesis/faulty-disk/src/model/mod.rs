@@ -15,7 +15,11 @@ pub(crate) mod image;
 mod names;
 mod op;
 #[cfg(test)]
+mod real_file_systems;
+mod sync;
+#[cfg(test)]
 mod tests;
+mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -27,19 +31,10 @@ use self::file::File;
 use self::image::Entry;
 pub use self::image::Image;
 use self::names::{Change, Entries, Names, Tree};
-pub use self::op::{Inode, Kind, Name, Op};
-
-/// Rule 9: when Linux, with its usual settings, writes data and names without being asked.
-const MAX_AGE_OF_DATA: Duration = Duration::from_secs(35);
-const MAX_AGE_OF_NAMES: Duration = Duration::from_secs(5);
-/// Rule 9: the memory for unsynced changes, in bytes. Linux also starts to write when too many pages are dirty.
-const MAX_UNSYNCED: u64 = 64 << 20;
+pub use self::op::{Inode, Kind, Name, Op, WHOLE_FILE};
 
 /// The space that a file or folder takes beside its data, in bytes: about its memory in this model.
 const INODE_SIZE: u64 = 1024;
-
-/// The longest chain of folders that a description follows.
-const MAX_DEPTH: usize = 256;
 
 /// The parts of the model that a user can choose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -76,7 +71,7 @@ impl Sector {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum NameModel {
-    /// As with ext4 and XFS: they survive in order, and any sync commits all of them.
+    /// As with ext4 and XFS: they survive in order, and a sync commits them up to the last one that concerns its file.
     #[default]
     Journal,
     /// Only what POSIX promises: they survive independently, and only a sync of their folder commits them.
@@ -119,9 +114,18 @@ pub(crate) struct Node {
     /// The name that it was given last.
     pub(crate) name: Option<Name>,
     file: File,
+    /// The op that created it, or the last `fallocate`. Any sync of it commits the journal up to there.
+    last_allocation: u64,
+    /// The last op that changed its names, entries or permissions, or set its time. `fdatasync` does not wait for that.
+    last_change: u64,
 }
 
 impl Node {
+    fn new(kind: Kind, mode: u16, modified: Duration, content: Content) -> Node {
+        let file = File::of(content);
+        Node { kind, mode, links: 0, modified, name: None, file, last_allocation: 0, last_change: 0 }
+    }
+
     pub(crate) fn content(&self) -> &Content {
         &self.file.current
     }
@@ -130,15 +134,7 @@ impl Node {
 impl FileSystem {
     /// A file system with these files, all of them durable.
     pub fn new(rules: Rules, image: &Image) -> FileSystem {
-        let node = |kind, mode, modified, content| Node {
-            kind,
-            mode,
-            links: 0,
-            modified,
-            name: None,
-            file: File::of(content),
-        };
-        let root = Node { links: 1, ..node(Kind::Folder, 0o700, Duration::ZERO, Content::default()) };
+        let root = Node { links: 1, ..Node::new(Kind::Folder, 0o700, Duration::ZERO, Content::default()) };
         let mut nodes = BTreeMap::from([(Inode::ROOT, root)]);
         let mut tree = Tree::default();
         let mut folders = BTreeMap::from([(Path::new(""), Inode::ROOT)]);
@@ -146,7 +142,8 @@ impl FileSystem {
             let (parent, name) = path.parent().zip(path.file_name()).expect("an entry has a name");
             let name = (folders[parent], name.to_owned());
             tree.set(&name, Some(*inode));
-            let node = nodes.entry(*inode).or_insert_with(|| node(*kind, *mode, *modified, content.clone()));
+            let node =
+                nodes.entry(*inode).or_insert_with(|| Node::new(*kind, *mode, *modified, content.clone()));
             node.links += 1;
             node.name = Some(name);
             if *kind == Kind::Folder {
@@ -181,6 +178,11 @@ impl FileSystem {
     /// What a name refers to now.
     pub fn find(&self, (folder, name): &Name) -> Option<Inode> {
         self.entries(*folder).get(name).copied()
+    }
+
+    /// The length of a file now; 0 if it does not exist.
+    pub fn len_of(&self, inode: Inode) -> u64 {
+        self.nodes.get(&inode).map_or(0, |node| node.content().len())
     }
 
     pub(crate) fn entries(&self, folder: Inode) -> &Entries {
@@ -219,12 +221,10 @@ impl FileSystem {
             Op::Create { name, kind, mode, target } => {
                 let inode = self.next_inode;
                 self.next_inode.0 += 1;
-                let file = File::of(Content::of(target));
-                self.stored += file.current.stored();
-                self.nodes.insert(
-                    inode,
-                    Node { kind: *kind, mode: *mode, links: 0, modified: now, name: None, file },
-                );
+                let node =
+                    Node { last_allocation: number, ..Node::new(*kind, *mode, now, Content::of(target)) };
+                self.stored += node.content().stored();
+                self.nodes.insert(inode, node);
                 if let Some(name) = name {
                     self.change_names(op, now, &[(name, Some(inode))]);
                 }
@@ -244,6 +244,7 @@ impl FileSystem {
             }
             Op::SetMode(inode, mode) => {
                 let former = std::mem::replace(&mut self.node_mut(*inode).mode, *mode);
+                self.node_mut(*inode).last_change = number;
                 if self.rules.names == NameModel::Journal && former != *mode {
                     let (description, former_mode) = (self.describe(op), Some((*inode, former)));
                     let change =
@@ -251,27 +252,23 @@ impl FileSystem {
                     self.names.pending.push(change);
                 }
             }
-            Op::SetTime(inode, time) => self.set_modified(*inode, *time),
-            Op::Sync(inode) => {
-                self.sync_file(*inode);
-                match self.rules.names {
-                    NameModel::Journal => self.commit_journal(),
-                    NameModel::Posix if self.node(*inode).kind == Kind::Folder => {
-                        self.names.commit_folder(*inode);
-                    }
-                    NameModel::Posix => {}
-                }
+            Op::SetTime(inode, time) => {
+                self.set_modified(*inode, *time);
+                self.node_mut(*inode).last_change = number;
             }
+            Op::Allocate(inode, bytes) => {
+                let node = self.node_mut(*inode);
+                node.file.allocate(bytes.clone());
+                node.last_allocation = number;
+            }
+            Op::Sync(inode) => self.sync(*inode, WHOLE_FILE, false),
+            Op::PartialSync { inode, bytes, is_data_only } => self.sync(*inode, bytes.clone(), *is_data_only),
+            Op::StartWriteback(..) => {}
             Op::FailedSync(inode) => {
                 self.change_file(*inode, |file| file.fail_sync(number, now));
                 self.resized.insert(*inode);
             }
-            Op::SyncAll | Op::LateSyncAll => {
-                for inode in self.dirty.clone() {
-                    self.sync_file(inode);
-                }
-                self.names.commit_all();
-            }
+            Op::SyncAll | Op::LateSyncAll => self.sync_all(),
         }
         number
     }
@@ -292,7 +289,11 @@ impl FileSystem {
 
         for &(name, to) in slots {
             self.set_modified(name.0, time);
-            if let Some(former) = self.names.current.set(name, to) {
+            let former = self.names.current.set(name, to);
+            for changed in [Some(name.0), former, to].into_iter().flatten() {
+                self.node_mut(changed).last_change = self.ops;
+            }
+            if let Some(former) = former {
                 self.node_mut(former).links -= 1;
             }
             if let Some(inode) = to {
@@ -316,27 +317,6 @@ impl FileSystem {
         self.dirty.insert(inode);
     }
 
-    fn sync_file(&mut self, inode: Inode) {
-        self.node_mut(inode).file.sync();
-        self.dirty.remove(&inode);
-        self.resized.remove(&inode);
-    }
-
-    fn commit_journal(&mut self) {
-        self.names.commit_all();
-        for inode in std::mem::take(&mut self.resized) {
-            self.node_mut(inode).file.commit_resizes();
-        }
-    }
-
-    /// Makes all names durable, as the kernel does after some time, or when it needs the space of deleted files.
-    pub(crate) fn commit_names(&mut self) {
-        match self.rules.names {
-            NameModel::Journal => self.commit_journal(),
-            NameModel::Posix => self.names.commit_all(),
-        }
-    }
-
     fn set_modified(&mut self, inode: Inode, time: Duration) {
         self.node_mut(inode).modified = time;
     }
@@ -350,30 +330,6 @@ impl FileSystem {
     pub(crate) fn flip(&mut self, inode: Inode, offset: u64, bit: u8) {
         if self.nodes.contains_key(&inode) {
             self.change_file(inode, |file| file.flip(offset, bit));
-        }
-    }
-
-    /// Rule 9: makes durable what the kernel would have written by now without being asked.
-    pub fn write_back(&mut self, now: Duration) {
-        if self.names.pending.first().is_some_and(|oldest| oldest.time + MAX_AGE_OF_NAMES <= now) {
-            self.commit_names();
-        }
-
-        // As in Linux, a file is written as a whole, and the one that has been dirty for longest comes first.
-        let files = self.dirty.iter().map(|inode| (*inode, &self.node(*inode).file));
-        let mut files: Vec<_> = files.map(|(inode, file)| (file.dirty_since, file.unsynced, inode)).collect();
-        files.sort_unstable();
-        let mut unsynced: u64 = files.iter().map(|(_, bytes, _)| bytes).sum();
-        for (since, bytes, inode) in files {
-            if since.is_some_and(|since| now < since + MAX_AGE_OF_DATA) && unsynced <= MAX_UNSYNCED {
-                break;
-            }
-            // A new length reaches the disk through the journal, after all that precedes it there.
-            if self.rules.names == NameModel::Journal && !self.node(inode).file.lengths().is_empty() {
-                self.commit_journal();
-            }
-            self.sync_file(inode);
-            unsynced -= bytes;
         }
     }
 
@@ -417,54 +373,5 @@ impl FileSystem {
             }
         }
         Image { entries }
-    }
-
-    /// The last path of a file or folder, relative to the top.
-    pub fn path(&self, inode: Inode) -> String {
-        match self.nodes.get(&inode).and_then(|node| node.name.as_ref()) {
-            Some(name) => self.path_of(name),
-            None if inode == Inode::ROOT => ".".to_owned(),
-            None => "(unnamed)".to_owned(),
-        }
-    }
-
-    /// The path of a name, relative to the top.
-    pub fn path_of(&self, name: &Name) -> String {
-        let mut parts: Vec<_> = self.upwards(name).map(|(_, name)| name.to_string_lossy()).collect();
-        parts.reverse();
-        parts.join("/")
-    }
-
-    /// A name, and the names of the folders above it.
-    fn upwards<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = &'a Name> {
-        std::iter::successors(Some(name), |(folder, _)| self.nodes.get(folder)?.name.as_ref()).take(MAX_DEPTH)
-    }
-
-    /// An op in words, such as `rename db.new to db`. Call it before the op is applied.
-    pub fn describe(&self, op: &Op) -> String {
-        match op {
-            Op::Create { name: None, .. } => "create an unnamed file".to_owned(),
-            Op::Create { name: Some(name), kind: Kind::Folder, .. } => {
-                format!("mkdir {}", self.path_of(name))
-            }
-            Op::Create { name: Some(name), .. } => format!("create {}", self.path_of(name)),
-            Op::Link(inode, name) => format!("link {} as {}", self.path(*inode), self.path_of(name)),
-            Op::Remove(name) => format!("remove {}", self.path_of(name)),
-            Op::Rename(from, to) => format!("rename {} to {}", self.path_of(from), self.path_of(to)),
-            Op::Exchange(a, b) => format!("exchange {} and {}", self.path_of(a), self.path_of(b)),
-            Op::Write(inode, offset, data) => {
-                format!("write {} bytes to {} at {offset}", data.len(), self.path(*inode))
-            }
-            Op::Resize(inode, len) => format!("truncate {} to {len} bytes", self.path(*inode)),
-            Op::SetMode(inode, mode) => format!("chmod {mode:o} {}", self.path(*inode)),
-            Op::SetTime(inode, _) => format!("set the time of {}", self.path(*inode)),
-            Op::Sync(Inode::ROOT) => "sync the data folder".to_owned(),
-            Op::Sync(inode) if self.node(*inode).kind == Kind::Folder => {
-                format!("sync the folder {}", self.path(*inode))
-            }
-            Op::Sync(inode) => format!("sync {}", self.path(*inode)),
-            Op::FailedSync(inode) => format!("fail to sync {}", self.path(*inode)),
-            Op::SyncAll | Op::LateSyncAll => "sync the whole file system".to_owned(),
-        }
     }
 }

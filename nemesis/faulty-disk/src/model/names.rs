@@ -72,8 +72,10 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn commit_all(&mut self) {
-        for change in self.pending.drain(..) {
+    /// Makes the changes durable up to the op with this number.
+    pub(super) fn commit_until(&mut self, last_op: u64) {
+        let committed = self.pending.partition_point(|change| change.op <= last_op);
+        for change in self.pending.drain(..committed) {
             self.durable.apply(&change);
         }
     }

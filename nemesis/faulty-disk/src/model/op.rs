@@ -1,6 +1,7 @@
 //! The operations that change a file system.
 
 use std::ffi::OsString;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,9 @@ pub enum Kind {
     /// A named pipe.
     Fifo,
 }
+
+/// All bytes that a file can have.
+pub const WHOLE_FILE: Range<u64> = 0..i64::MAX as u64;
 
 /// A name in a folder.
 pub type Name = (Inode, OsString);
@@ -63,9 +67,22 @@ pub enum Op {
     SetMode(Inode, u16),
     /// Sets the time of the last modification, since the Unix epoch. It is durable at once.
     SetTime(Inode, Duration),
-    /// `fsync`, `fdatasync` or `msync` of a file or folder.
+    /// `fallocate`: reserves or frees the blocks of these bytes. Other ops change the data and the length.
+    Allocate(Inode, Range<u64>),
+    /// `fsync` of a file or folder.
     Sync(Inode),
-    /// The same call, if it fails.
+    /// `fdatasync` or `msync`, or the end of a write with `O_DSYNC` or `O_SYNC`.
+    PartialSync {
+        /// The file.
+        inode: Inode,
+        /// The bytes whose pages it writes.
+        bytes: Range<u64>,
+        /// Whether it leaves out the metadata that is not needed to read them.
+        is_data_only: bool,
+    },
+    /// `sync_file_range`, which makes nothing durable.
+    StartWriteback(Inode, Range<u64>),
+    /// A sync of a file or folder that fails.
     FailedSync(Inode),
     /// `sync` or `syncfs`.
     SyncAll,
@@ -77,6 +94,14 @@ pub enum Op {
 impl Op {
     /// Whether it makes earlier ops durable.
     pub fn is_sync(&self) -> bool {
-        matches!(self, Op::Sync(_) | Op::SyncAll | Op::LateSyncAll)
+        self.synced_inode().is_some() || matches!(self, Op::SyncAll | Op::LateSyncAll)
+    }
+
+    /// The file or folder, if it syncs only one.
+    pub fn synced_inode(&self) -> Option<Inode> {
+        match self {
+            Op::Sync(inode) | Op::PartialSync { inode, .. } => Some(*inode),
+            _ => None,
+        }
     }
 }

@@ -4,6 +4,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use super::content::PAGE;
+use super::sync::MAX_UNSYNCED;
 use super::*;
 
 /// A file system, and shorthands for ops on files at its top.
@@ -136,7 +137,18 @@ fn append_ends_at_a_page_and_may_have_holes() {
 }
 
 #[test]
-fn writes_after_a_lost_truncation_are_lost() {
+fn file_can_end_within_the_gap_before_a_write() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"a");
+    disk.write(file, 4 * PAGE, b"b");
+    disk.write(file, 2 * PAGE, b"c");
+    let lengths: BTreeSet<usize> =
+        disk.outcomes().iter().map(|left| left.image.read("f").unwrap().len()).collect();
+    assert_eq!(lengths, [1, 4096, 3 * 4096, 4 * 4096 + 1].into());
+}
+
+#[test]
+fn writes_beyond_a_lost_truncation_are_lost() {
     let mut disk = Scenario::journal();
     let file = disk.existing("f", b"old");
     disk.apply(&Op::Resize(file, 0));
@@ -147,6 +159,65 @@ fn writes_after_a_lost_truncation_are_lost() {
     let other = disk.create("g");
     disk.apply(&Op::Sync(other));
     assert_eq!(disk.states(), ["f= g=", "f=0 g=", "f=n g="]);
+}
+
+#[test]
+fn overwrite_below_a_lost_truncation_can_survive() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", &pages("ab"));
+    disk.apply(&Op::Resize(file, PAGE));
+    disk.write(file, 0, &pages("c"));
+    assert_eq!(disk.states(), ["f=a", "f=ab", "f=c", "f=cb"]);
+}
+
+#[test]
+fn lost_truncation_can_clear_the_rest_of_its_page() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", &pages("ab"));
+    disk.apply(&Op::Resize(file, 10));
+    assert_eq!(disk.states(), ["f=a", "f=a0b", "f=ab"]);
+}
+
+#[test]
+fn write_into_a_hole_survives_only_with_earlier_names() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"");
+    disk.apply(&Op::Resize(file, PAGE));
+    disk.apply(&Op::SyncAll);
+    disk.create("g");
+    disk.write(file, 0, &pages("a"));
+    assert_eq!(disk.states(), ["f=0", "f=0 g=", "f=a g="]);
+}
+
+#[test]
+fn sync_commits_names_up_to_the_last_change_of_its_file() {
+    // The names that survive for certain, if `early` comes before this change of the log and `late` after it.
+    let certain = |change: &dyn Fn(Inode) -> Op, is_data_only| {
+        let mut disk = Scenario::journal();
+        let log = disk.existing("log", &pages("a\0b")[..10_000]);
+        disk.create("early");
+        disk.apply(&change(log));
+        disk.create("late");
+        disk.apply(&Op::PartialSync { inode: log, bytes: WHOLE_FILE, is_data_only });
+        disk.outcomes()[0].image.paths().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ")
+    };
+    let write_at = |offset| move |log| Op::Write(log, offset, [b'x'].into());
+    assert_eq!(certain(&write_at(0), false), "log");
+    assert_eq!(certain(&write_at(PAGE), true), "log", "written zeros are no hole");
+    assert_eq!(certain(&write_at(10_000), true), "early log");
+    assert_eq!(certain(&|log| Op::Resize(log, 1), true), "early log");
+    assert_eq!(certain(&|log| Op::Allocate(log, 0..PAGE), true), "early log");
+    assert_eq!(certain(&|log| Op::SetMode(log, 0o600), true), "log");
+    assert_eq!(certain(&|log| Op::SetMode(log, 0o600), false), "early log");
+}
+
+#[test]
+fn sync_of_a_range_leaves_other_pages_unsynced() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", &pages("a"));
+    disk.write(file, 0, &pages("bcd"));
+    disk.apply(&Op::PartialSync { inode: file, bytes: 5000..5001, is_data_only: true });
+    assert_eq!(disk.states(), ["f=ac", "f=ac0", "f=acd", "f=bc", "f=bc0", "f=bcd"]);
 }
 
 #[test]

@@ -1,0 +1,211 @@
+//! The process and the system call behind an op.
+//!
+//! A request of FUSE names only its thread. That thread waits for the answer, so `/proc` still shows its call.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use nix::libc;
+
+use crate::model::content::PAGE;
+use crate::model::{FileSystem, Inode, Op};
+
+/// How long a thread that has sent a request may need to begin waiting for it, on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_micros(20);
+
+/// Pairs the numbers of system calls with their names.
+macro_rules! named {
+    ($($number:ident),*) => { &[$((libc::$number, stringify!($number))),*] };
+}
+
+/// The calls that lead to ops.
+const CALLS: &[(libc::c_long, &str)] = named!(
+    SYS_write,
+    SYS_pwrite64,
+    SYS_writev,
+    SYS_pwritev,
+    SYS_pwritev2,
+    SYS_copy_file_range,
+    SYS_splice,
+    SYS_io_submit,
+    SYS_io_uring_enter,
+    SYS_openat,
+    SYS_openat2,
+    SYS_mkdirat,
+    SYS_mknodat,
+    SYS_symlinkat,
+    SYS_linkat,
+    SYS_unlinkat,
+    SYS_renameat2,
+    SYS_truncate,
+    SYS_ftruncate,
+    SYS_fallocate,
+    SYS_fchmod,
+    SYS_fchmodat,
+    SYS_utimensat,
+    SYS_bind,
+    SYS_fsync,
+    SYS_fdatasync,
+    SYS_msync,
+    SYS_sync,
+    SYS_syncfs
+);
+#[cfg(target_arch = "x86_64")]
+const OLDER_CALLS: &[(libc::c_long, &str)] = named!(
+    SYS_open,
+    SYS_creat,
+    SYS_mkdir,
+    SYS_rmdir,
+    SYS_symlink,
+    SYS_link,
+    SYS_unlink,
+    SYS_rename,
+    SYS_renameat,
+    SYS_chmod,
+    SYS_sendfile
+);
+#[cfg(not(target_arch = "x86_64"))]
+const OLDER_CALLS: &[(libc::c_long, &str)] = &[];
+
+/// Where the ops that are being applied come from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Origin {
+    /// This thread waits for them.
+    Thread(u32),
+    /// Stores into a mapped file.
+    Mapping,
+    Unknown,
+}
+
+/// What has caused an op, as far as the kernel tells.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Cause {
+    /// The id and the name of the process.
+    pub process: Option<(u32, String)>,
+    /// The system call, such as `fdatasync`.
+    pub call: Option<&'static str>,
+    /// For a file with several names, the path by which the process has opened it.
+    pub path: Option<String>,
+    /// Whether it writes a page with stores into a mapping. They were made earlier, in an order that is not known.
+    pub is_store: bool,
+    /// Whether it is the next piece of the previous write: of a call that the kernel has split, or of mapped pages.
+    pub is_continuation: bool,
+}
+
+/// A call in which a thread waits.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct SystemCall {
+    pub(crate) number: libc::c_long,
+    pub(crate) arguments: [u64; 6],
+}
+
+impl SystemCall {
+    /// The call of the thread with this folder in `/proc`, which must have sent a request that is not answered yet.
+    pub(crate) fn of(thread: &Path) -> Option<SystemCall> {
+        let began = Instant::now();
+        let line = loop {
+            let line = fs::read_to_string(thread.join("syscall")).ok()?;
+            if line.trim() != "running" || began.elapsed() > TIMEOUT {
+                break line;
+            }
+            thread::sleep(POLL);
+        };
+        let mut words = line.split_whitespace();
+        let number = words.next()?.parse().ok()?;
+        let arguments = words.take(6).map(|word| u64::from_str_radix(word.strip_prefix("0x")?, 16).ok());
+        Some(SystemCall { number, arguments: arguments.collect::<Option<Vec<u64>>>()?.try_into().ok()? })
+    }
+
+    fn name(&self) -> Option<&'static str> {
+        let (_, name) = CALLS.iter().chain(OLDER_CALLS).find(|(number, _)| *number == self.number)?;
+        name.strip_prefix("SYS_")
+    }
+
+    /// How many bytes it writes, if its arguments say so.
+    fn size(&self) -> Option<u64> {
+        matches!(self.number, libc::SYS_write | libc::SYS_pwrite64).then_some(self.arguments[2])
+    }
+}
+
+/// Finds the causes of consecutive ops.
+pub(crate) struct Tracer {
+    /// The top of the disk, as programs see it.
+    top: PathBuf,
+    /// The previous op, if it was a write that the next one may continue.
+    unfinished: Option<Unfinished>,
+}
+
+struct Unfinished {
+    writer: (Origin, Option<SystemCall>, Inode),
+    start: u64,
+    end: u64,
+}
+
+impl Tracer {
+    pub(crate) fn new(top: PathBuf) -> Tracer {
+        Tracer { top, unfinished: None }
+    }
+
+    pub(crate) fn cause(&mut self, files: &FileSystem, op: &Op, origin: Origin) -> Cause {
+        let mut cause = Cause { is_store: origin == Origin::Mapping, ..Cause::default() };
+        let mut call = None;
+        if let Origin::Thread(id) = origin {
+            let thread = Path::new("/proc").join(id.to_string());
+            call = SystemCall::of(&thread);
+            cause.process = process_of(&thread);
+            cause.call = match op {
+                Op::StartWriteback(..) => Some("sync_file_range"),
+                _ => call.as_ref().and_then(SystemCall::name),
+            };
+            cause.path = call.as_ref().and_then(|call| self.opened_path(files, op, &thread, call));
+        }
+        cause.is_continuation = self.follow_write(op, origin, call);
+        cause
+    }
+
+    /// Most calls on a file have its descriptor as their first argument.
+    fn opened_path(&self, files: &FileSystem, op: &Op, thread: &Path, call: &SystemCall) -> Option<String> {
+        let inode = match op {
+            Op::Write(inode, ..)
+            | Op::Resize(inode, _)
+            | Op::Allocate(inode, _)
+            | Op::StartWriteback(inode, _) => *inode,
+            _ => op.synced_inode()?,
+        };
+        if files.node(inode).links < 2 {
+            return None;
+        }
+        let opened = fs::read_link(thread.join("fd").join(call.arguments[0].to_string())).ok()?;
+        let path = opened.strip_prefix(&self.top).ok()?;
+        let found = path.iter().try_fold(Inode::ROOT, |folder, name| files.find(&(folder, name.to_owned())));
+        (found == Some(inode)).then(|| path.to_string_lossy().into_owned())
+    }
+
+    /// Returns whether this op continues the previous one. The kernel splits a write only at the end of a page.
+    fn follow_write(&mut self, op: &Op, origin: Origin, call: Option<SystemCall>) -> bool {
+        let previous = self.unfinished.take();
+        let Op::Write(inode, offset, data) = op else { return false };
+        let size = call.as_ref().and_then(SystemCall::size);
+        let writer = (origin, call, *inode);
+        let continued = previous.filter(|previous| previous.writer == writer && previous.end == *offset);
+
+        let start = continued.as_ref().map_or(*offset, |previous| previous.start);
+        let end = offset + data.len() as u64;
+        if end.is_multiple_of(PAGE) && size != Some(end - start) {
+            self.unfinished = Some(Unfinished { writer, start, end });
+        }
+        continued.is_some()
+    }
+}
+
+/// A thread can have a name of its own, so this is the name of the first one.
+fn process_of(thread: &Path) -> Option<(u32, String)> {
+    let status = fs::read(thread.join("status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let id: u32 = status.lines().find_map(|line| line.strip_prefix("Tgid:"))?.trim().parse().ok()?;
+    let name = fs::read(format!("/proc/{id}/comm")).ok()?;
+    Some((id, String::from_utf8_lossy(name.trim_ascii_end()).into_owned()))
+}

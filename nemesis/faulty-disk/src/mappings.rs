@@ -1,0 +1,215 @@
+//! Finds the stores into mapped files that the kernel has not written yet.
+//!
+//! FUSE learns of a store only when its page is written back. So the pages are read from the memory of the processes, and
+//! compared with the model. Making the kernel write them would be simpler, but it would then wait for this process in a
+//! call that SIGKILL does not end.
+//!
+//! Nothing here may hold the state's lock while it reads `/proc`, or run on the thread of FUSE: a process can keep its
+//! memory locked while it waits for the disk.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use nix::libc;
+
+use crate::calls;
+use crate::cause::{Origin, SystemCall};
+use crate::model::Inode;
+use crate::model::content::{Content, index};
+use crate::state::{MountId, Shared};
+
+/// The size of an entry of `pagemap`, and the bit that says that its page is in memory.
+const ENTRY: usize = 8;
+const PRESENT: u64 = 1 << 63;
+/// How many entries are read at once.
+const CHUNK: u64 = 8192;
+
+/// The processes that can map the files of one mount.
+pub(crate) struct Processes {
+    /// Their own `/proc`, whose ids are those in the requests of FUSE.
+    proc: OwnedFd,
+    /// The minor number of the mount's device. The major number is 0.
+    device: u32,
+    /// The processes that do not see the mount. They never will, since it is only inherited.
+    strangers: Mutex<BTreeSet<PathBuf>>,
+}
+
+/// A shared mapping of a file on the disk.
+struct Mapping {
+    addresses: Range<u64>,
+    inode: Inode,
+    offset: u64,
+    /// Only `smaps` has these. All are in bytes.
+    page_size: u64,
+    resident: u64,
+    dirty: u64,
+}
+
+impl Processes {
+    pub(crate) fn new(proc: OwnedFd, device: u32) -> Processes {
+        Processes { proc, device, strangers: Mutex::default() }
+    }
+
+    /// Hands all stores so far to the model, as unsynced writes.
+    pub(crate) fn collect_stores(&self, shared: &Shared, mount: MountId) {
+        for process in self.members() {
+            // `smaps` takes much longer.
+            if self.mappings(&process.join("maps")).is_empty() {
+                continue;
+            }
+            for mapping in self.mappings(&process.join("smaps")).iter().filter(|mapping| mapping.dirty > 0) {
+                // A process that has ended or unmapped the file has made the kernel write its pages.
+                drop(mapping.collect(&process, shared, mount));
+            }
+        }
+    }
+
+    /// The bytes of this file that a thread is syncing with `msync`. None if it is in another call.
+    pub(crate) fn bytes_of_msync(&self, thread: u32, inode: Inode) -> Option<Range<u64>> {
+        let thread = self.top().join(thread.to_string());
+        let call = SystemCall::of(&thread).filter(|call| call.number == libc::SYS_msync)?;
+        let [start, len, ..] = call.arguments;
+        let parts = self.mappings(&thread.join("maps")).into_iter().filter_map(|mapping| {
+            let Range { start: first, end } = mapping.addresses;
+            let synced = start.max(first)..start.saturating_add(len).min(end);
+            let in_file = |address| mapping.offset + (address - first);
+            (mapping.inode == inode && !synced.is_empty()).then(|| in_file(synced.start)..in_file(synced.end))
+        });
+        parts.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))
+    }
+
+    fn top(&self) -> PathBuf {
+        Path::new("/proc/self/fd").join(self.proc.as_raw_fd().to_string())
+    }
+
+    /// The folders of the processes that see the mount.
+    fn members(&self) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.top()).into_iter().flatten().flatten();
+        let is_process = |entry: &fs::DirEntry| entry.file_name().as_encoded_bytes()[0].is_ascii_digit();
+        let all = entries.filter(is_process).map(|entry| entry.path());
+
+        let device = format!("0:{}", self.device);
+        let sees_mount = |process: &Path| {
+            let mounts = read(&process.join("mountinfo"));
+            mounts.lines().any(|line| line.split(' ').nth(2) == Some(&device))
+        };
+        let mut strangers = self.strangers.lock().unwrap_or_else(PoisonError::into_inner);
+        let (members, others): (Vec<_>, Vec<_>) =
+            all.partition(|process| !strangers.contains(process) && sees_mount(process));
+        *strangers = others.into_iter().collect();
+        members
+    }
+
+    /// Reads `maps` or `smaps`. In the second, lines such as `Rss: 8 kB` follow the line of each mapping.
+    fn mappings(&self, list: &Path) -> Vec<Mapping> {
+        let device = format!("00:{:02x}", self.device);
+        let mut mappings: Vec<Option<Mapping>> = Vec::new();
+        for line in read(list).lines() {
+            let words: Vec<&str> = line.split_whitespace().take(5).collect();
+            match (&words[..], mappings.last_mut()) {
+                ([name, kilobytes, "kB"], Some(Some(mapping))) => {
+                    let bytes = kilobytes.parse::<u64>().unwrap_or_default() << 10;
+                    match *name {
+                        "KernelPageSize:" => mapping.page_size = bytes,
+                        "Rss:" => mapping.resident = bytes,
+                        "Shared_Dirty:" | "Private_Dirty:" => mapping.dirty += bytes,
+                        _ => {}
+                    }
+                }
+                ([name, ..], _) if name.ends_with(':') => {}
+                _ => mappings.push(Mapping::parse(&words, &device)),
+            }
+        }
+        mappings.into_iter().flatten().collect()
+    }
+}
+
+impl Mapping {
+    /// None unless it is a shared mapping of a file on this device.
+    fn parse(words: &[&str], of_device: &str) -> Option<Mapping> {
+        let [addresses, access, offset, device, inode] = words else { return None };
+        if !access.ends_with('s') || *device != of_device {
+            return None;
+        }
+        let hex = |digits| u64::from_str_radix(digits, 16).ok();
+        let (start, end) = addresses.split_once('-')?;
+        Some(Mapping {
+            addresses: hex(start)?..hex(end)?,
+            inode: Inode(inode.parse().ok()?),
+            offset: hex(offset)?,
+            page_size: 0,
+            resident: 0,
+            dirty: 0,
+        })
+    }
+
+    fn collect(&self, process: &Path, shared: &Shared, mount: MountId) -> io::Result<()> {
+        let Some(known) = shared.lock().content_in_use(mount, self.inode).cloned() else { return Ok(()) };
+        let changed = self.changed_pages(process, &known)?;
+
+        let mut state = shared.lock();
+        state.origin = Origin::Mapping;
+        for (offset, in_memory) in changed {
+            let Some(content) = state.content_in_use(mount, self.inode) else { break };
+            // What other threads have written meanwhile is newer than what was read from memory.
+            let before = known.read(offset, self.page_size);
+            let now = content.read(offset, self.page_size);
+            let versions = before.iter().zip(now).zip(in_memory);
+            let merged: Vec<u8> =
+                versions.map(|((before, now), stored)| if now == *before { stored } else { now }).collect();
+            // The disk notes if it has no room.
+            let _ = calls::store(&mut state, self.inode, offset, &merged);
+        }
+        Ok(())
+    }
+
+    /// The pages that differ from this content, each with its offset in the file.
+    fn changed_pages(&self, process: &Path, known: &Content) -> io::Result<Vec<(u64, Vec<u8>)>> {
+        let memory = File::open(process.join("mem"))?;
+        let mut changed = Vec::new();
+        for address in self.resident_pages(process)? {
+            let offset = self.offset + (address - self.addresses.start);
+            let before = known.read(offset, self.page_size);
+            let mut page = vec![0; before.len()];
+            // A truncation may have removed the page meanwhile.
+            if memory.read_exact_at(&mut page, address).is_ok() && page != before {
+                changed.push((offset, page));
+            }
+        }
+        Ok(changed)
+    }
+
+    /// The addresses of the pages that are in memory. Reading another one would call the disk.
+    fn resident_pages(&self, process: &Path) -> io::Result<Vec<u64>> {
+        let table = File::open(process.join("pagemap"))?;
+        let mut pages = self.addresses.start / self.page_size..self.addresses.end / self.page_size;
+        let mut resident = Vec::new();
+        // A database may map a terabyte, and use only its beginning. Its other threads may load pages meanwhile, so the
+        // count is only a hint, and the scan goes on for as long as it finds some.
+        let mut has_found = true;
+        while !pages.is_empty() && (has_found || (resident.len() as u64) < self.resident / self.page_size) {
+            let count = CHUNK.min(pages.end - pages.start);
+            let mut entries = vec![0; index(count) * ENTRY];
+            table.read_exact_at(&mut entries, pages.start * ENTRY as u64)?;
+            let numbered = pages.clone().zip(entries.as_chunks::<ENTRY>().0);
+            let present = numbered.filter(|(_, entry)| u64::from_ne_bytes(**entry) & PRESENT != 0);
+
+            let found_before = resident.len();
+            resident.extend(present.map(|(page, _)| page * self.page_size));
+            has_found = resident.len() > found_before;
+            pages.start += count;
+        }
+        Ok(resident)
+    }
+}
+
+/// A file of `/proc`; empty if its process has ended. Paths in it need not be UTF-8.
+fn read(path: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+}

@@ -1,0 +1,86 @@
+//! What becomes durable, and when (rules 2, 5 and 9).
+//!
+//! ext4 and XFS remember the last transaction of their journal that changed an inode, and a sync waits only for that one.
+//! Usually it is still open, and takes all later changes along. But the kernel may have committed it at any time, so
+//! nothing after the inode's last change is certain. An overwrite changes no inode: even its time stays the same within
+//! one tick of the clock.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::{FileSystem, Inode, Kind, NameModel, WHOLE_FILE};
+
+/// Rule 9: when Linux, with its usual settings, writes data and names without being asked.
+const MAX_AGE_OF_DATA: Duration = Duration::from_secs(35);
+const MAX_AGE_OF_NAMES: Duration = Duration::from_secs(5);
+/// Rule 9: the memory for unsynced changes, in bytes. Linux also starts to write when too many pages are dirty.
+pub(super) const MAX_UNSYNCED: u64 = 64 << 20;
+
+impl FileSystem {
+    /// Syncs the pages of these bytes of a file, or the entries of a folder.
+    pub(super) fn sync(&mut self, inode: Inode, bytes: Range<u64>, is_data_only: bool) {
+        let node = self.node_mut(inode);
+        let mut last_needed = node.file.sync(bytes).max(node.last_allocation);
+        if !is_data_only {
+            last_needed = last_needed.max(node.last_change);
+        }
+        let is_folder = node.kind == Kind::Folder;
+        if node.file.dirty_since.is_none() {
+            self.dirty.remove(&inode);
+        }
+        self.resized.remove(&inode);
+
+        match self.rules.names {
+            NameModel::Journal => self.commit_journal(last_needed),
+            NameModel::Posix if is_folder => self.names.commit_folder(inode),
+            NameModel::Posix => {}
+        }
+    }
+
+    pub(super) fn sync_all(&mut self) {
+        for inode in self.dirty.clone() {
+            self.sync(inode, WHOLE_FILE, false);
+        }
+        self.commit_names();
+    }
+
+    /// Makes all names durable, as the kernel does after some time, or when it needs the space of deleted files.
+    pub(crate) fn commit_names(&mut self) {
+        match self.rules.names {
+            NameModel::Journal => self.commit_journal(self.ops),
+            NameModel::Posix => self.names.commit_until(self.ops),
+        }
+    }
+
+    /// Makes the names, permissions and truncations up to this op durable.
+    fn commit_journal(&mut self, last_op: u64) {
+        self.names.commit_until(last_op);
+        for inode in std::mem::take(&mut self.resized) {
+            let file = &mut self.node_mut(inode).file;
+            file.commit_resizes(last_op);
+            if file.resizes().next().is_some() {
+                self.resized.insert(inode);
+            }
+        }
+    }
+
+    /// Rule 9: makes durable what the kernel would have written by now without being asked.
+    pub fn write_back(&mut self, now: Duration) {
+        if self.names.pending.first().is_some_and(|oldest| oldest.time + MAX_AGE_OF_NAMES <= now) {
+            self.commit_names();
+        }
+
+        // As in Linux, a file is written as a whole, and the one that has been dirty for longest comes first.
+        let files = self.dirty.iter().map(|inode| (*inode, &self.node(*inode).file));
+        let mut files: Vec<_> = files.map(|(inode, file)| (file.dirty_since, file.unsynced, inode)).collect();
+        files.sort_unstable();
+        let mut unsynced: u64 = files.iter().map(|(_, bytes, _)| bytes).sum();
+        for (since, bytes, inode) in files {
+            if since.is_some_and(|since| now < since + MAX_AGE_OF_DATA) && unsynced <= MAX_UNSYNCED {
+                break;
+            }
+            self.sync(inode, WHOLE_FILE, true);
+            unsynced -= bytes;
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Paths and ops in words.
+
+use std::ops::Range;
+
+use super::{FileSystem, Inode, Kind, Name, Op, WHOLE_FILE};
+
+/// The longest chain of folders that a description follows.
+const MAX_DEPTH: usize = 256;
+
+impl FileSystem {
+    /// The last path of a file or folder, relative to the top.
+    pub fn path(&self, inode: Inode) -> String {
+        match self.nodes.get(&inode).and_then(|node| node.name.as_ref()) {
+            Some(name) => self.path_of(name),
+            None if inode == Inode::ROOT => ".".to_owned(),
+            None => "(unnamed)".to_owned(),
+        }
+    }
+
+    /// The path of a name, relative to the top.
+    pub fn path_of(&self, name: &Name) -> String {
+        let mut parts: Vec<_> = self.upwards(name).map(|(_, name)| name.to_string_lossy()).collect();
+        parts.reverse();
+        parts.join("/")
+    }
+
+    /// A name, and the names of the folders above it.
+    pub(super) fn upwards<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = &'a Name> {
+        std::iter::successors(Some(name), |(folder, _)| self.nodes.get(folder)?.name.as_ref()).take(MAX_DEPTH)
+    }
+
+    /// An op in words, such as `rename db.new to db`. Call it before the op is applied.
+    pub fn describe(&self, op: &Op) -> String {
+        self.describe_as(op, None)
+    }
+
+    /// The same, with another path for the file that it concerns.
+    pub fn describe_as(&self, op: &Op, other_path: Option<&str>) -> String {
+        let path = |inode: &Inode| other_path.map_or_else(|| self.path(*inode), str::to_owned);
+        match op {
+            Op::Create { name: None, .. } => "create an unnamed file".to_owned(),
+            Op::Create { name: Some(name), kind: Kind::Folder, .. } => {
+                format!("mkdir {}", self.path_of(name))
+            }
+            Op::Create { name: Some(name), .. } => format!("create {}", self.path_of(name)),
+            Op::Link(inode, name) => format!("link {} as {}", path(inode), self.path_of(name)),
+            Op::Remove(name) => format!("remove {}", self.path_of(name)),
+            Op::Rename(from, to) => format!("rename {} to {}", self.path_of(from), self.path_of(to)),
+            Op::Exchange(a, b) => format!("exchange {} and {}", self.path_of(a), self.path_of(b)),
+            Op::Write(inode, offset, data) => {
+                format!("write {} bytes to {} at {offset}", data.len(), path(inode))
+            }
+            Op::Resize(inode, len) => format!("truncate {} to {len} bytes", path(inode)),
+            Op::SetMode(inode, mode) => format!("chmod {mode:o} {}", path(inode)),
+            Op::SetTime(inode, _) => format!("set the time of {}", path(inode)),
+            Op::Allocate(inode, bytes) => format!("allocate or free {}", part_of(&path(inode), bytes)),
+            Op::Sync(Inode::ROOT) => "sync the data folder".to_owned(),
+            Op::Sync(inode) if self.node(*inode).kind == Kind::Folder => {
+                format!("sync the folder {}", path(inode))
+            }
+            Op::Sync(inode) => format!("sync {}", path(inode)),
+            Op::PartialSync { inode, bytes, .. } => format!("sync {}", part_of(&path(inode), bytes)),
+            Op::StartWriteback(inode, bytes) => {
+                format!("start writing {}, which makes nothing durable", part_of(&path(inode), bytes))
+            }
+            Op::FailedSync(inode) => format!("fail to sync {}", path(inode)),
+            Op::SyncAll | Op::LateSyncAll => "sync the whole file system".to_owned(),
+        }
+    }
+}
+
+fn part_of(path: &str, bytes: &Range<u64>) -> String {
+    if *bytes == WHOLE_FILE {
+        path.to_owned()
+    } else if bytes.end >= WHOLE_FILE.end {
+        format!("{path} from byte {}", bytes.start)
+    } else {
+        format!("bytes {} to {} of {path}", bytes.start, bytes.end - 1)
+    }
+}
