@@ -60,6 +60,14 @@ pub struct CrashArgs {
     #[arg(long, value_name = "SECONDS", default_value = "30", allow_negative_numbers = true, value_parser = in_seconds)]
     check_timeout: f64,
 
+    /// Report failures without reducing them, and without looking for the missing sync
+    #[arg(long)]
+    no_shrink: bool,
+
+    /// How long to reduce each failure and to look for its missing sync
+    #[arg(long, value_name = "TIME", default_value = "60", value_parser = in_seconds, conflicts_with = "no_shrink")]
+    reduce_for: f64,
+
     /// Number of checks to run in parallel [default: one per core]
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
@@ -87,6 +95,8 @@ pub(crate) struct Settings {
     pub(crate) seed: u64,
     pub(crate) time_limit: Duration,
     pub(crate) check_timeout: Duration,
+    /// None if failures are not to be explained.
+    pub(crate) reduce_for: Option<Duration>,
     pub(crate) out: PathBuf,
     pub(crate) output: Output,
     /// The command that repeats this run.
@@ -118,7 +128,9 @@ impl CrashArgs {
         }
         repeat.extend(argv.iter().skip(2).map(|word| shell_word(word)));
 
+        let reduce_for = seconds("--reduce-for", self.reduce_for, LONGEST)?;
         Ok(Settings {
+            reduce_for: (!self.no_shrink).then_some(reduce_for),
             rules: self.model.rules(),
             time_limit: seconds("--time-limit", self.time_limit, LONGEST)?,
             check_timeout: seconds("--check-timeout", self.check_timeout, LONGEST)?,

@@ -5,16 +5,21 @@ use std::fs;
 use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use faulty_disk::model::Image;
 use foldhash::quality::FixedState;
 use frontend::exit::Refusal;
 
 use crate::args::{DATA, OUTPUT, Settings};
-use crate::commands::{Commands, Ending, cannot, tail};
+use crate::commands::{Commands, Ending, cannot, end_of, last_lines};
+use crate::title;
 
 /// After this many checks without an answer, no more are started. Each costs the whole timeout.
 const MAX_UNDECIDED: usize = 4;
+
+/// How many characters of a message are kept.
+const MAX_MESSAGE: usize = 4096;
 
 /// Identifies all that the check can see. A collision could only skip a state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -51,12 +56,21 @@ pub(crate) struct Checker<'a> {
     answers: Mutex<HashMap<Fingerprint, Answer>>,
     runs: AtomicUsize,
     undecided: AtomicUsize,
+    deadline: Mutex<Option<Instant>>,
 }
 
 impl<'a> Checker<'a> {
     pub(crate) fn new(settings: &'a Settings, commands: &'a Commands, output: &'a [u8]) -> Checker<'a> {
         let (runs, undecided) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        Checker { settings, commands, output, answers: Mutex::default(), runs, undecided }
+        Checker {
+            settings,
+            commands,
+            output,
+            answers: Mutex::default(),
+            runs,
+            undecided,
+            deadline: Mutex::default(),
+        }
     }
 
     /// Whether the check can see what the program has printed.
@@ -73,9 +87,20 @@ impl<'a> Checker<'a> {
         self.commands.is_interrupted()
     }
 
+    /// Skips all states after this time, until it gets a new budget.
+    pub(crate) fn set_budget(&self, budget: Option<Duration>) {
+        *lock(&self.deadline) = budget.map(|budget| Instant::now() + budget);
+    }
+
+    pub(crate) fn is_out_of_time(&self) -> bool {
+        lock(&self.deadline).is_some_and(|deadline| Instant::now() >= deadline)
+    }
+
     /// Whether all further states are skipped.
     pub(crate) fn is_stopped(&self) -> bool {
-        self.is_interrupted() || self.undecided.load(Ordering::Relaxed) >= MAX_UNDECIDED
+        self.is_interrupted()
+            || self.is_out_of_time()
+            || self.undecided.load(Ordering::Relaxed) >= MAX_UNDECIDED
     }
 
     /// The same files are another state once the program has acknowledged more.
@@ -87,14 +112,14 @@ impl<'a> Checker<'a> {
     /// The answer for these files and this many bytes of output.
     pub(crate) fn check(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
         let fingerprint = self.fingerprint(image, printed);
-        if let Some(known) = self.answers().get(&fingerprint) {
+        if let Some(known) = lock(&self.answers).get(&fingerprint) {
             return Ok(known.clone());
         }
         if self.is_stopped() {
             return Ok(Answer::Skipped);
         }
         let answer = self.check_again(image, printed)?;
-        self.answers().insert(fingerprint, answer.clone());
+        lock(&self.answers).insert(fingerprint, answer.clone());
         Ok(answer)
     }
 
@@ -118,8 +143,8 @@ impl<'a> Checker<'a> {
             Ending::Exited(status) if status.success() => Answer::Passed,
             Ending::Stopped => Answer::Skipped,
             ending => {
-                let said = tail(&log).replace(&*data_path, DATA).replace(&*output_path, OUTPUT);
-                let complaint = Complaint::new(ending, said);
+                let said = end_of(&log).replace(&*data_path, DATA).replace(&*output_path, OUTPUT);
+                let complaint = Complaint::new(ending, &said);
                 self.undecided.fetch_add(usize::from(complaint.is_undecided), Ordering::Relaxed);
                 Answer::Failed(Arc::new(complaint))
             }
@@ -129,31 +154,28 @@ impl<'a> Checker<'a> {
         let _ = (fs::remove_dir_all(&data), fs::remove_file(&output), fs::remove_file(&log));
         Ok(answer)
     }
+}
 
-    fn answers(&self) -> MutexGuard<'_, HashMap<Fingerprint, Answer>> {
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Complaint {
-    fn new(ending: Ending, output: String) -> Complaint {
+    fn new(ending: Ending, output: &str) -> Complaint {
         let is_undecided = !matches!(ending, Ending::Exited(_));
-        let message = main_line(&output).to_owned();
+        let message = title::of(output).chars().take(MAX_MESSAGE).collect::<String>();
 
         // Numbers and paths tell where the damage is, not what it is.
         let is_general =
             |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/');
         let words: Vec<&str> = message.split_whitespace().filter(is_general).collect();
         let kind = if is_undecided { ending.to_string() } else { format!("{ending}: {}", words.join(" ")) };
-        Complaint { ending, is_undecided, output, message, kind }
+        Complaint { ending, is_undecided, output: last_lines(output.as_bytes()), message, kind }
     }
-}
 
-/// The last line, apart from the stack frames and hints that runtimes print after an error.
-fn main_line(output: &str) -> &str {
-    let is_trailer = |line: &str| {
-        line.is_empty() || [" ", "\t", "note: ", "Node.js v"].iter().any(|start| line.starts_with(start))
-    };
-    let last = output.lines().rfind(|line| !is_trailer(line)).or_else(|| output.lines().next_back());
-    last.unwrap_or_default().trim()
+    /// What the check says, and how it ended.
+    pub(crate) fn summary(&self) -> String {
+        let said = if self.message.is_empty() { "the check printed nothing" } else { &self.message };
+        format!("{said} ({})", self.ending)
+    }
 }

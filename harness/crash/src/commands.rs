@@ -19,8 +19,10 @@ use crate::scratch::Scratch;
 
 /// The most bytes that a command may print.
 pub(crate) const MAX_OUTPUT: u64 = 64 << 20;
-/// How much of the end of an output is kept for messages.
-const TAIL_BYTES: u64 = 4096;
+/// How much of the end of an output is read. The stacks of all threads may follow the message of a panic.
+const END_BYTES: u64 = 256 << 10;
+/// How much of it is kept for messages.
+const TAIL_BYTES: usize = 4096;
 const TAIL_LINES: usize = 20;
 
 /// The bounds of the interval at which a running command is looked at.
@@ -155,22 +157,27 @@ impl fmt::Display for Ending {
     }
 }
 
-/// The last lines of a file; empty if it cannot be read, since they only illustrate a message.
-pub(crate) fn tail(path: &Path) -> String {
+/// The end of a file; empty if it cannot be read, since it only illustrates a message.
+pub(crate) fn end_of(path: &Path) -> String {
     let read = || -> io::Result<Vec<u8>> {
         let mut file = File::open(path)?;
-        let start = file.metadata()?.len().saturating_sub(TAIL_BYTES);
+        let start = file.metadata()?.len().saturating_sub(END_BYTES);
         file.seek(SeekFrom::Start(start))?;
         let mut bytes = Vec::new();
-        file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
+        file.take(END_BYTES).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
-    last_lines(&read().unwrap_or_default())
+    String::from_utf8_lossy(&read().unwrap_or_default()).into_owned()
+}
+
+/// The last lines of a file.
+pub(crate) fn tail(path: &Path) -> String {
+    last_lines(end_of(path).as_bytes())
 }
 
 /// The last lines of an output.
 pub(crate) fn last_lines(output: &[u8]) -> String {
-    let start = output.len().saturating_sub(usize::try_from(TAIL_BYTES).unwrap_or(usize::MAX));
+    let start = output.len().saturating_sub(TAIL_BYTES);
     let text = String::from_utf8_lossy(&output[start..]);
     let lines: Vec<&str> = text.trim_end().lines().collect();
     lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")

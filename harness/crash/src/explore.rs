@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use faulty_disk::model::{LostData, Outcome};
 use frontend::Board;
 use frontend::exit::Refusal;
+use frontend::render::abridged;
 use rayon::iter::{ParallelBridge as _, ParallelIterator as _};
 
+use crate::MAX_KINDS;
 use crate::check::{Answer, Checker, Complaint};
 use crate::recording::{Moment, Recording};
-use crate::states::{self, State};
+use crate::states::{self, Moments, State};
 
 /// The width of the progress bar, in characters.
 const BAR_WIDTH: usize = 30;
@@ -31,7 +33,8 @@ pub(crate) struct Explored {
     /// How many of the checked states lack something that the program had written.
     pub(crate) lossy: usize,
     /// At how many moments states were checked.
-    pub(crate) moments: usize,
+    pub(crate) checked_moments: usize,
+    pub(crate) moments: Moments,
     /// Whether every possible state was checked.
     pub(crate) is_complete: bool,
     /// The kinds of failure: those with an answer first, and among them the least loss first.
@@ -135,6 +138,14 @@ impl Explorer<'_> {
                 tally.moments.insert(state.ops);
             }
             if let Answer::Failed(complaint) = answer {
+                let is_new = !tally.groups.contains_key(&complaint.kind);
+                if is_new && wanted.is_none() && tally.groups.len() < MAX_KINDS {
+                    self.board.line(&abridged(&format!(
+                        "found after op {}: {}",
+                        state.ops,
+                        complaint.summary()
+                    )));
+                }
                 let lost_bytes = outcome.lost_data.iter().map(LostData::bytes).sum();
                 let rank = Rank { lost_ops: outcome.lost_ops.len(), lost_bytes, position };
                 tally.add_failure(Group { states: 1, state, complaint, rank });
@@ -151,7 +162,18 @@ impl Explorer<'_> {
         groups.sort_by_key(|group| (group.complaint.is_undecided, group.rank));
         let is_complete = selection.is_complete && checked == selected;
         // A moment may leave only states that an earlier one has left, too.
-        let moments = if is_complete { recording.critical_moments().len() } else { moments.len() };
-        Ok(Explored { selected, checked, failed, lossy, moments, is_complete, groups })
+        let planned = selection.moments;
+        let checked_moments =
+            if checked == selected { planned.total - planned.skipped } else { moments.len() };
+        Ok(Explored {
+            selected,
+            checked,
+            failed,
+            lossy,
+            checked_moments,
+            moments: planned,
+            is_complete,
+            groups,
+        })
     }
 }

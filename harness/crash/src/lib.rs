@@ -3,7 +3,8 @@
 //!
 //! The program runs only once, on a disk that records its ops. Everything else is a replay of that recording:
 //!
-//! 1. `record` runs the program, and `states` chooses the states to check: all of them, or a sample.
+//! 1. `record` runs the program, and `states` chooses the states to check: all of them, or a sample that
+//!    covers the `groups` of similar moments.
 //! 2. `explore` has `check` run the user's command on each state, and groups the failures by their message.
 //! 3. `shrink` reduces an example of each group to the least loss, and `remedy` finds the syncs that prevent it.
 //! 4. `report` turns that into the verdict, the text, the page and the folder.
@@ -16,6 +17,7 @@ mod args;
 mod check;
 mod commands;
 mod explore;
+mod groups;
 mod orphans;
 mod record;
 mod recording;
@@ -24,6 +26,8 @@ mod report;
 mod scratch;
 mod shrink;
 mod states;
+mod steps;
+mod title;
 
 use std::time::{Instant, SystemTime};
 
@@ -83,7 +87,7 @@ fn examine(settings: &Settings, board: &Board) -> Result<Report, Refusal> {
     let explorer = Explorer { checker: &checker, board, seed: settings.seed };
     let findings = if recorded.has_states() {
         require_sound_check(&recorded, &checker)?;
-        find_failures(&recorded, &explorer, settings.max_states)?
+        find_failures(&recorded, &explorer, settings)?
     } else {
         Findings::default()
     };
@@ -123,14 +127,15 @@ fn require_sound_check(recorded: &Recorded, checker: &Checker<'_>) -> Result<(),
 fn find_failures(
     recorded: &Recorded,
     explorer: &Explorer<'_>,
-    max_states: usize,
+    settings: &Settings,
 ) -> Result<Findings, Refusal> {
     let recording = &recorded.recording;
-    let explored = explorer.explore(recording, max_states, None)?;
+    let explored = explorer.explore(recording, settings.max_states, None)?;
     let mut kinds = Vec::new();
     for group in explored.groups.iter().take(MAX_KINDS) {
         explorer.board.phase(&format!("examining failure {}", kinds.len() + 1));
-        kinds.push(examine_failure(recorded, explorer, group, max_states)?);
+        explorer.checker.set_budget(settings.reduce_for);
+        kinds.push(examine_failure(recorded, explorer, group, settings)?);
     }
     Ok(Findings { explored, kinds })
 }
@@ -139,7 +144,7 @@ fn examine_failure(
     recorded: &Recorded,
     explorer: &Explorer<'_>,
     group: &Group,
-    max_states: usize,
+    settings: &Settings,
 ) -> Result<Finding, Refusal> {
     let (recording, checker) = (&recorded.recording, explorer.checker);
     let example = Example::of(group, recording);
@@ -148,7 +153,10 @@ fn examine_failure(
     if group.complaint.is_undecided {
         return Ok(finding);
     }
-    finding.example = shrink::shrink(finding.example, recording, checker)?;
+    let explains = settings.reduce_for.is_some();
+    if explains {
+        finding.example = shrink::shrink(finding.example, recording, checker)?;
+    }
 
     // Checks that run at the same time can disturb each other, so the example must also fail alone.
     let Example { outcome, moment, .. } = &finding.example;
@@ -156,7 +164,9 @@ fn examine_failure(
         Answer::Failed(complaint) if complaint.is_undecided => finding.example.complaint = complaint,
         Answer::Failed(_) => {
             finding.is_certain = true;
-            finding.remedy = remedy::find(&finding.example, recording, explorer, max_states)?;
+            if explains {
+                finding.remedy = remedy::find(&finding.example, recording, explorer, settings.max_states)?;
+            }
         }
         Answer::Passed | Answer::Skipped => {}
     }

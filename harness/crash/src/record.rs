@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use faulty_disk::Disk;
-use faulty_disk::model::{FileSystem, Op};
+use faulty_disk::model::Op;
+use faulty_disk::{Cause, Disk};
 use frontend::exit::Refusal;
 use nemesis_net::Launch;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -19,7 +19,8 @@ use nix::unistd::mkfifo;
 
 use crate::args::{DATA, Settings};
 use crate::commands::{Commands, Ending, MAX_OUTPUT, cannot, last_lines, tail};
-use crate::recording::{Recording, Step};
+use crate::recording::Recording;
+use crate::steps::{self, Reported};
 
 /// The memory for a recording, in bytes.
 const MAX_RECORDED: usize = 512 << 20;
@@ -47,13 +48,14 @@ pub(crate) struct Recorded {
 impl Recorded {
     /// Whether there is anything to check.
     pub(crate) fn has_states(&self) -> bool {
-        self.flaw.is_none() && self.recording.steps.iter().any(|step| !step.op.is_sync())
+        let changes_files = |op: &Op| !op.is_sync() && !matches!(op, Op::StartWriteback(..));
+        self.flaw.is_none() && self.recording.steps.iter().any(|step| changes_files(&step.op))
     }
 }
 
 /// Collects ops. The disk calls it before it answers the program, so no acknowledgement precedes its op.
 struct Recorder {
-    steps: Vec<Step>,
+    ops: Vec<Reported>,
     bytes: usize,
     /// A pipe, since a program could overwrite its earlier output in a file, as `> /dev/stdout` does.
     stdout: File,
@@ -62,7 +64,7 @@ struct Recorder {
 }
 
 impl Recorder {
-    fn add(&mut self, files: &FileSystem, op: &Op, time: Duration) {
+    fn add(&mut self, op: &Op, cause: Cause, time: Duration) {
         if self.is_closed {
             return;
         }
@@ -76,12 +78,7 @@ impl Recorder {
             return;
         }
         self.read_output();
-        self.steps.push(Step {
-            op: op.clone(),
-            description: files.describe(op),
-            time,
-            printed: self.output.len(),
-        });
+        self.ops.push(Reported { op: op.clone(), cause, time, printed: self.output.len() });
     }
 
     fn is_full(&self) -> bool {
@@ -136,14 +133,14 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
 
     let pipe = open_pipe(&stdout).map_err(cannot("create a pipe for the output"))?;
     let recorder = Arc::new(Mutex::new(Recorder {
-        steps: Vec::new(),
+        ops: Vec::new(),
         bytes: 0,
         stdout: pipe,
         output: Vec::new(),
         is_closed: false,
     }));
     let observer = Arc::clone(&recorder);
-    let start = disk.observe(move |files, op, time| lock(&observer).add(files, op, time));
+    let start = disk.trace(move |_, op, cause, time| lock(&observer).add(op, cause, time));
 
     // The recording is closed before the program is killed, so nothing that the kill causes counts.
     let launch = Launch { stdout, stderr: stderr.clone(), ..on_disk(settings, &disk, &data) };
@@ -157,6 +154,7 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
     let was_outlived = matches!(ending, Ending::Exited(_)) && program.was_outlived();
     let overflow = disk.has_overflowed().then(|| format!("{DATA} has outgrown the disk in memory"));
     let flaw = disk.failure().map(|why| format!("the file system of the harness failed: {why}")).or(overflow);
+    let mapped_files = disk.mapped_files();
     drop(program);
 
     let errors = tail(&stderr);
@@ -185,7 +183,8 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
     // A state that refers to this folder by its absolute path must not find the files of the setup there.
     let _ = fs::remove_dir_all(&data);
     let output = std::mem::take(&mut recorder.output);
-    let recording = Recording { start, steps: std::mem::take(&mut recorder.steps), printed: output.len() };
+    let steps = steps::of(&start, &std::mem::take(&mut recorder.ops));
+    let recording = Recording { start, steps, printed: output.len(), mapped_files };
     Ok(Recorded { recording, output, errors, cut, was_outlived, flaw })
 }
 

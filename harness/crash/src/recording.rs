@@ -1,9 +1,10 @@
 //! The ops of one run of a program, and their replay.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use faulty_disk::model::{FileSystem, Op};
+
+use crate::steps::Step;
 
 /// What a program did to its files. Ops are numbered from 1, as in the crash model.
 pub(crate) struct Recording {
@@ -12,17 +13,8 @@ pub(crate) struct Recording {
     pub(crate) steps: Vec<Step>,
     /// The length of the program's output at the end, in bytes.
     pub(crate) printed: usize,
-}
-
-/// One op.
-#[derive(Clone)]
-pub(crate) struct Step {
-    pub(crate) op: Op,
-    pub(crate) description: String,
-    /// Since the Unix epoch.
-    pub(crate) time: Duration,
-    /// The length of the program's output before the op took effect, in bytes.
-    pub(crate) printed: usize,
+    /// The files that it has changed through a mapping. Such stores are seen late, and in no particular order.
+    pub(crate) mapped_files: Vec<String>,
 }
 
 /// A moment between two ops, at which the power can fail.

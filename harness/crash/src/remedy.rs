@@ -3,14 +3,18 @@
 //! The candidate is a sync after the first lost op. It is inserted into the recording, also after all similar ops, as a
 //! change to the program's code would do. Then the states of the new recording are checked. If one still fails alike,
 //! its first lost op gives the next candidate. A sync is suggested only when no such failure is left, and only
-//! if the failure returns without it.
+//! if the failure returns without it. That no sync helps is said only if one after every op does not.
 
-use faulty_disk::model::{Inode, Op};
+use std::collections::HashMap;
+
+use faulty_disk::model::{Inode, Op, WHOLE_FILE};
 use frontend::exit::Refusal;
 
-use crate::explore::{Example, Explored, Explorer};
-use crate::recording::{Recording, Step, position};
+use crate::explore::{Example, Explored, Explorer, Group};
+use crate::groups::without_digits;
+use crate::recording::{Recording, position};
 use crate::shrink::shrink;
+use crate::steps::Action;
 
 /// How many candidates are tried for one kind of failure.
 const MAX_ROUNDS: usize = 5;
@@ -26,10 +30,15 @@ pub(crate) enum Remedy {
         /// Whether a failure of another kind remains with them.
         leaves_failures: bool,
     },
+    /// A sync after every op, but none of the shorter lists that were tried.
+    SyncEverything,
     /// No sync, since the failure needs no loss.
     NothingLost,
-    /// The failure remained with the syncs that were tried.
-    NotFound,
+    /// The failure remained with a sync after every op.
+    NoSync,
+    /// No sync between the recorded ops. One between two stores into a mapping might help.
+    HiddenByMapping,
+    OutOfTime,
     NotSearched,
 }
 
@@ -43,10 +52,20 @@ pub(crate) struct AddedSync {
     pub(crate) similar: usize,
 }
 
-/// The ops that probably come from the same line of the program.
-#[derive(Clone, PartialEq, Eq)]
+/// The ops that probably come from the same line of the program: they do the same, and their files have the same fate.
+#[derive(Clone, Copy, PartialEq, Eq)]
 struct Site {
-    action: &'static str,
+    action: Action,
+    /// The next other action on the file.
+    then: Option<Action>,
+}
+
+/// An op that a power failure can lose.
+#[derive(PartialEq, Eq)]
+struct Losable {
+    site: Site,
+    /// The file or folder whose sync makes it durable.
+    synced: Inode,
     /// The path without its digits. For a file, it is the last path, since a temporary one can be random.
     path: String,
 }
@@ -59,10 +78,19 @@ struct Candidate {
     cause: usize,
     /// Whether it follows each of several consecutive ops, or only the last of them.
     follows_each: bool,
+    /// Whether it follows only the ops on the path of its cause.
+    is_for_one_path: bool,
 }
 
-/// For each op, its site and the file or folder whose sync makes it durable; none if it cannot be lost.
-struct Sites(Vec<Option<(Site, Inode)>>);
+/// The search for the remedy of one kind of failure.
+struct Search<'a> {
+    recording: &'a Recording,
+    /// By position.
+    ops: Vec<Option<Losable>>,
+    explorer: &'a Explorer<'a>,
+    kind: &'a str,
+    max_states: usize,
+}
 
 pub(crate) fn find(
     example: &Example,
@@ -70,127 +98,197 @@ pub(crate) fn find(
     explorer: &Explorer<'_>,
     max_states: usize,
 ) -> Result<Remedy, Refusal> {
-    let Some(first_lost) = example.outcome.lost_ops.first() else { return Ok(Remedy::NothingLost) };
-    let kind = &example.complaint.kind;
-    let mut cause = position(*first_lost);
-    let sites = Sites::of(recording);
-    let explore = |changed: &Recording| explorer.explore(changed, max_states.min(MAX_STATES), Some(kind));
-    let mut candidates: Vec<Candidate> = Vec::new();
-    for _ in 0..MAX_ROUNDS {
-        // If the site has a sync already, the order of its consecutive ops may matter.
-        let Some((site, _)) = &sites.0[cause] else { break };
-        match candidates.iter_mut().find(|candidate| candidate.site == *site) {
-            Some(candidate) if candidate.follows_each => break,
-            Some(candidate) => (candidate.follows_each, candidate.cause) = (true, cause),
-            None => candidates.push(Candidate { site: site.clone(), cause, follows_each: false }),
+    let remedy = match example.outcome.lost_ops.first() {
+        None => Remedy::NothingLost,
+        Some(first_lost) => {
+            let (kind, max_states) = (&example.complaint.kind, max_states.min(MAX_STATES));
+            let search = Search { recording, ops: losable_ops(recording), explorer, kind, max_states };
+            match search.few_syncs(position(*first_lost))? {
+                Some(syncs) => syncs,
+                None => search.sync_everything()?,
+            }
         }
+    };
+    let is_mapped = !recording.mapped_files.is_empty();
+    Ok(if is_mapped && matches!(remedy, Remedy::NothingLost | Remedy::NoSync) {
+        Remedy::HiddenByMapping
+    } else {
+        remedy
+    })
+}
 
-        let (changed, origins) = with_syncs(recording, &sites, &candidates);
-        let explored = explore(&changed)?;
-        if explorer.checker.is_stopped() {
-            return Ok(Remedy::NotSearched);
-        }
-        let Some(group) = explored.groups.iter().find(|group| group.complaint.kind == *kind) else {
-            let explored = drop_needless(&mut candidates, explored, |fewer| {
-                let explored = explore(&with_syncs(recording, &sites, fewer).0)?;
-                let fails = explored.groups.iter().any(|group| group.complaint.kind == *kind);
-                Ok((!fails && !explorer.checker.is_stopped()).then_some(explored))
-            })?;
-            candidates.sort_by_key(|candidate| candidate.cause);
-            let syncs: Vec<AddedSync> =
-                candidates.iter().filter_map(|candidate| candidate.describe(recording, &sites)).collect();
-            // Without a new sync, the smaller sample has merely missed the failure.
-            if syncs.is_empty() {
+impl Search<'_> {
+    /// Adds candidates until the failure is gone, beginning with the op at this position.
+    fn few_syncs(&self, mut cause: usize) -> Result<Option<Remedy>, Refusal> {
+        let mut candidates: Vec<Candidate> = Vec::new();
+        for _ in 0..MAX_ROUNDS {
+            // If the site has a sync already, the order of its consecutive ops may matter. That of stores is not known.
+            let Some(Losable { site, .. }) = self.ops[cause] else { break };
+            match candidates.iter_mut().find(|candidate| candidate.site == site) {
+                Some(candidate) if candidate.follows_each || site.action == Action::Store => break,
+                Some(candidate) => (candidate.follows_each, candidate.cause) = (true, cause),
+                None => {
+                    candidates.push(Candidate { site, cause, follows_each: false, is_for_one_path: false });
+                }
+            }
+
+            let (changed, origins) = self.with_candidates(&candidates);
+            let explored = self.explore(&changed)?;
+            if self.explorer.checker.is_stopped() {
                 break;
             }
-            return Ok(Remedy::Syncs {
-                syncs,
-                is_complete: explored.is_complete,
-                leaves_failures: explored.failed > 0,
-            });
-        };
-
-        let remaining = shrink(Example::of(group, &changed), &changed, explorer.checker)?;
-        let Some(first_lost) = remaining.outcome.lost_ops.first() else { break };
-        cause = origins[position(*first_lost)];
-    }
-    Ok(Remedy::NotFound)
-}
-
-/// Removes the candidates that later ones have made needless, and returns the result for the rest. `verify` returns none
-/// if the failure is back.
-fn drop_needless(
-    candidates: &mut Vec<Candidate>,
-    mut explored: Explored,
-    verify: impl Fn(&[Candidate]) -> Result<Option<Explored>, Refusal>,
-) -> Result<Explored, Refusal> {
-    for index in (0..candidates.len() - 1).rev() {
-        let mut fewer = candidates.clone();
-        fewer.remove(index);
-        if let Some(verified) = verify(&fewer)? {
-            (*candidates, explored) = (fewer, verified);
+            let Some(group) = self.failure_in(&explored) else {
+                return self.least_syncs(candidates, explored);
+            };
+            let remaining = shrink(Example::of(group, &changed), &changed, self.explorer.checker)?;
+            let Some(first_lost) = remaining.outcome.lost_ops.first() else { break };
+            cause = origins[position(*first_lost)];
         }
+        Ok(None)
     }
-    Ok(explored)
-}
 
-/// The recording with these syncs, and for each of its ops the position in the original.
-fn with_syncs(recording: &Recording, sites: &Sites, candidates: &[Candidate]) -> (Recording, Vec<usize>) {
-    let (mut steps, mut origins) = (Vec::new(), Vec::new());
-    for (at, step) in recording.steps.iter().enumerate() {
-        steps.push(step.clone());
-        if let Some(sync) = candidates.iter().find_map(|candidate| candidate.sync_after(at, recording, sites))
-        {
-            // The program would wait for the sync before it prints anything more.
-            steps.push(Step { op: sync, description: String::new(), time: step.time, printed: step.printed });
+    /// The remedy for candidates that prevent the failure, without the syncs that it does not need.
+    fn least_syncs(
+        &self,
+        mut candidates: Vec<Candidate>,
+        mut explored: Explored,
+    ) -> Result<Option<Remedy>, Refusal> {
+        let mut keep_if_enough =
+            |candidates: &mut Vec<Candidate>, fewer: Vec<Candidate>| -> Result<(), Refusal> {
+                let verified = self.explore(&self.with_candidates(&fewer).0)?;
+                if self.failure_in(&verified).is_none() && !self.explorer.checker.is_stopped() {
+                    (*candidates, explored) = (fewer, verified);
+                }
+                Ok(())
+            };
+
+        // Later candidates may have made earlier ones needless.
+        for index in (0..candidates.len() - 1).rev() {
+            let mut fewer = candidates.clone();
+            fewer.remove(index);
+            keep_if_enough(&mut candidates, fewer)?;
         }
-        origins.resize(steps.len(), at);
-    }
-    (Recording { start: recording.start.clone(), steps, printed: recording.printed }, origins)
-}
+        // A site can include files that the check does not care about.
+        for index in 0..candidates.len() {
+            let mut fewer = candidates.clone();
+            fewer[index].is_for_one_path = true;
+            if self.syncs_of(&fewer[index]).len() < self.syncs_of(&candidates[index]).len() {
+                keep_if_enough(&mut candidates, fewer)?;
+            }
+        }
 
-impl Candidate {
-    /// The sync that it adds after the op at this position, if any.
-    fn sync_after(&self, at: usize, recording: &Recording, sites: &Sites) -> Option<Op> {
-        let (_, inode) = sites.0[at].as_ref().filter(|(site, _)| *site == self.site)?;
-        let sync = Op::Sync(*inode);
-        let Some(next) = recording.steps.get(at + 1) else { return Some(sync) };
+        candidates.sort_by_key(|candidate| candidate.cause);
+        let syncs: Vec<AddedSync> =
+            candidates.iter().filter_map(|candidate| self.describe(candidate)).collect();
+        // Without a new sync, the smaller sample has merely missed the failure.
+        if syncs.is_empty() {
+            return Ok(None);
+        }
+        let is_complete = explored.is_complete && self.recording.mapped_files.is_empty();
+        Ok(Some(Remedy::Syncs { syncs, is_complete, leaves_failures: explored.failed > 0 }))
+    }
+
+    fn sync_everything(&self) -> Result<Remedy, Refusal> {
+        let is_store =
+            |at: usize| self.recording.steps.get(at).is_some_and(|step| step.action == Action::Store);
+        let can_sync_after = |at: usize| self.ops[at].is_some() && !(is_store(at) && is_store(at + 1));
+        let (changed, _) = self.with_syncs(|at| can_sync_after(at).then_some(Op::SyncAll));
+        let explored = self.explore(&changed)?;
+        let checker = self.explorer.checker;
+        Ok(match self.failure_in(&explored) {
+            Some(_) => Remedy::NoSync,
+            None if checker.is_out_of_time() => Remedy::OutOfTime,
+            None if checker.is_stopped() => Remedy::NotSearched,
+            None => Remedy::SyncEverything,
+        })
+    }
+
+    fn explore(&self, changed: &Recording) -> Result<Explored, Refusal> {
+        self.explorer.explore(changed, self.max_states, Some(self.kind))
+    }
+
+    fn failure_in<'a>(&self, explored: &'a Explored) -> Option<&'a Group> {
+        explored.groups.iter().find(|group| group.complaint.kind == self.kind)
+    }
+
+    fn with_candidates(&self, candidates: &[Candidate]) -> (Recording, Vec<usize>) {
+        self.with_syncs(|at| candidates.iter().find_map(|candidate| self.sync_after(candidate, at)))
+    }
+
+    /// The recording with syncs after some positions, and for each of its ops the position in the original.
+    fn with_syncs(&self, sync_after: impl Fn(usize) -> Option<Op>) -> (Recording, Vec<usize>) {
+        let (mut steps, mut origins) = (Vec::new(), Vec::new());
+        for (at, step) in self.recording.steps.iter().enumerate() {
+            steps.push(step.clone());
+            steps.extend(sync_after(at).map(|sync| step.followed_by(sync)));
+            origins.resize(steps.len(), at);
+        }
+        let Recording { start, printed, mapped_files, .. } = self.recording;
+        (
+            Recording { start: start.clone(), steps, printed: *printed, mapped_files: mapped_files.clone() },
+            origins,
+        )
+    }
+
+    /// The sync that a candidate adds after the op at this position, if any.
+    fn sync_after(&self, candidate: &Candidate, at: usize) -> Option<Op> {
+        let op = self.ops[at].as_ref().filter(|op| op.site == candidate.site)?;
+        if candidate.is_for_one_path && op.path != self.ops[candidate.cause].as_ref()?.path {
+            return None;
+        }
+        let sync = Op::Sync(op.synced);
+        let Some(next) = self.recording.steps.get(at + 1) else { return Some(sync) };
 
         // A later sync serves as well, unless the program acknowledges something before it.
-        let is_continued = !self.follows_each && sites.0[at + 1] == sites.0[at];
-        let is_silent = next.printed == recording.steps[at].printed;
-        let is_redundant = is_silent && (is_continued || next.op == sync);
+        let is_continued = !candidate.follows_each && self.ops[at + 1] == self.ops[at];
+        let data_sync = Op::PartialSync { inode: op.synced, bytes: WHOLE_FILE, is_data_only: true };
+        let is_synced = next.op == sync || (next.op == data_sync && op.site.action != Action::Chmod);
+        let is_silent = next.printed == self.recording.steps[at].printed;
+        let is_redundant = is_silent && (is_continued || is_synced);
         (!is_redundant).then_some(sync)
     }
 
+    /// The syncs that a candidate adds, each with the position of the op before it.
+    fn syncs_of(&self, candidate: &Candidate) -> Vec<(usize, Op)> {
+        (0..self.ops.len()).filter_map(|at| Some((at, self.sync_after(candidate, at)?))).collect()
+    }
+
     /// None if the program has all its syncs already.
-    fn describe(&self, recording: &Recording, sites: &Sites) -> Option<AddedSync> {
-        let added =
-            (0..recording.steps.len()).filter_map(|at| Some((at, self.sync_after(at, recording, sites)?)));
-        let added: Vec<(usize, Op)> = added.collect();
-        let (after, sync) = added.iter().find(|(at, _)| *at >= self.cause).or(added.last())?;
-        let description = recording.replay().until(after + 1).files.describe(sync);
+    fn describe(&self, candidate: &Candidate) -> Option<AddedSync> {
+        let added = self.syncs_of(candidate);
+        let (after, sync) = added.iter().find(|(at, _)| *at >= candidate.cause).or(added.last())?;
+        let description = self.recording.replay().until(after + 1).files.describe(sync);
         Some(AddedSync { description, after: *after, similar: added.len() - 1 })
     }
 }
 
-impl Sites {
-    fn of(recording: &Recording) -> Sites {
-        let end = recording.replay().until(recording.steps.len()).files;
-        let site = |step: &Step| {
-            let (action, path, synced) = match &step.op {
-                Op::Write(file, ..) | Op::Resize(file, _) => ("write", end.path(*file), *file),
-                Op::SetMode(file, _) => ("chmod", end.path(*file), *file),
-                Op::Create { name: Some(name), .. } | Op::Link(_, name) => {
-                    ("create", end.path_of(name), name.0)
-                }
-                Op::Rename(_, name) | Op::Exchange(_, name) => ("rename", end.path_of(name), name.0),
-                Op::Remove(name) => ("remove", end.path_of(name), name.0),
-                _ => return None,
-            };
-            let path = path.replace(|letter: char| letter.is_ascii_digit(), "");
-            Some((Site { action, path }, synced))
+fn losable_ops(recording: &Recording) -> Vec<Option<Losable>> {
+    let end = recording.replay().until(recording.steps.len()).files;
+    // Going backwards, this holds the site of the following op on each file.
+    let mut following: HashMap<Option<Inode>, Site> = HashMap::new();
+    let mut ops = Vec::new();
+    for step in recording.steps.iter().rev() {
+        // One line of a program can both append and overwrite.
+        let action = if step.action == Action::Append { Action::Overwrite } else { step.action };
+        let site = match following.get(&step.subject) {
+            Some(next) if next.action == action => *next,
+            next => Site { action, then: next.map(|next| next.action) },
         };
-        Sites(recording.steps.iter().map(site).collect())
+        following.insert(step.subject, site);
+
+        let target = match &step.op {
+            Op::Write(file, ..) | Op::Resize(file, _) | Op::SetMode(file, _) => {
+                Some((*file, end.path(*file)))
+            }
+            Op::Create { name: Some(name), .. }
+            | Op::Link(_, name)
+            | Op::Rename(_, name)
+            | Op::Exchange(_, name)
+            | Op::Remove(name) => Some((name.0, end.path_of(name))),
+            _ => None,
+        };
+        ops.push(target.map(|(synced, path)| Losable { site, synced, path: without_digits(&path) }));
     }
+    ops.reverse();
+    ops
 }

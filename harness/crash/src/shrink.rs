@@ -92,10 +92,10 @@ pub(crate) fn shrink(
         });
     }
 
-    // The failure may need no loss at all, but only a program that stops before the first lost op.
-    if let Some(first) =
-        reducer.run().as_ref().and_then(|smallest| smallest.outcome.lost_ops.first().copied())
-    {
+    // The failure may need no loss at all, but only a program that stops before the first lost op. With a mapping,
+    // the program may never have been in that state.
+    let first_lost = reducer.run().as_ref().and_then(|smallest| smallest.outcome.lost_ops.first().copied());
+    if let Some(first) = first_lost.filter(|_| recording.mapped_files.is_empty()) {
         let moment = recording.replay().until(position(first));
         let picks = moment.files.crash().greatest_picks();
         reducer.attempt(1, |state| *state = State { moment, picks });

@@ -1,18 +1,21 @@
 //! Chooses the states to check: all distinct ones if they are few enough, and otherwise a sample.
 //!
 //! A power failure makes one pick for each unsynced sector, length and name, so the combinations grow exponentially. A
-//! sample is spread evenly over the moments. At each, it begins with the extremes; then losses of a single sector or
+//! sample is spread evenly over the [groups] of moments, and then over some moments of each. At each, it begins with the extremes; then losses of a single sector or
 //! name, which leave the holes that recovery code tends to miss, alternate with random losses.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
 use faulty_disk::model::{Crash, Pattern};
+use itertools::Itertools as _;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+use serde::Serialize;
 
 use crate::check::{Checker, Fingerprint};
+use crate::groups::{self, in_turns};
 use crate::recording::{Moment, Recording};
 
 /// How many combinations are built for each state that may be checked, in the hope that most are equal.
@@ -27,6 +30,17 @@ pub(crate) struct Selection {
     pub(crate) states: Vec<State>,
     /// Whether there are no others.
     pub(crate) is_complete: bool,
+    pub(crate) moments: Moments,
+}
+
+/// How many critical moments there are, and how many of them a sample has left out.
+#[derive(Clone, Copy, Default, Serialize)]
+pub(crate) struct Moments {
+    pub(crate) total: usize,
+    pub(crate) skipped: usize,
+    pub(crate) groups: usize,
+    /// The groups of which all moments are left out.
+    pub(crate) skipped_groups: usize,
 }
 
 /// A state that a power failure can leave.
@@ -72,11 +86,18 @@ pub(crate) fn select(
     max_states: usize,
     seed: u64,
 ) -> Selection {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let groups = groups::of(recording, &mut rng);
+    let mut moments =
+        Moments { total: groups.iter().map(Vec::len).sum(), groups: groups.len(), ..Moments::default() };
     if let Some(states) = all(recording, checker, max_states) {
-        return Selection { states, is_complete: true };
+        return Selection { states, is_complete: true, moments };
     }
-    let states = sample(recording, checker, max_states, &mut ChaCha8Rng::seed_from_u64(seed));
-    Selection { states, is_complete: false }
+
+    let shares = shares_of_moments(recording, &groups, max_states);
+    moments.skipped = moments.total - shares.len();
+    moments.skipped_groups = groups.iter().filter(|group| !shares.contains_key(&group[0])).count();
+    Selection { states: sample(recording, checker, shares, &mut rng), is_complete: false, moments }
 }
 
 /// Collects states without duplicates. Of several ways to the same state, it keeps the one that loses the fewest ops.
@@ -143,16 +164,14 @@ fn all(recording: &Recording, checker: &Checker<'_>, max_states: usize) -> Optio
 fn sample(
     recording: &Recording,
     checker: &Checker<'_>,
-    max_states: usize,
+    shares: BTreeMap<usize, usize>,
     rng: &mut ChaCha8Rng,
 ) -> Vec<State> {
-    let (moments, sizes) = sample_moments(recording, max_states, rng);
-
     // What a moment leaves of its share, because its states are equal, goes to the next one.
     let mut distinct = Distinct::new(checker);
     let mut replay = recording.replay();
     let mut total = 0;
-    for (ops, share) in moments.into_iter().zip(shares(&sizes, max_states)) {
+    for (ops, share) in shares {
         let moment = replay.until(ops);
         total += share;
         let wanted = total - distinct.states.len();
@@ -161,33 +180,32 @@ fn sample(
     distinct.states
 }
 
-/// Random moments with enough states for a sample, in order, and the number of combinations of each.
-fn sample_moments(
+/// The moments of a sample, each with its number of states.
+fn shares_of_moments(
     recording: &Recording,
+    groups: &[Vec<usize>],
     max_states: usize,
-    rng: &mut ChaCha8Rng,
-) -> (Vec<usize>, Vec<usize>) {
-    // The end comes first, since everything has been acknowledged by then.
-    let mut shuffled = recording.critical_moments();
-    shuffled.reverse();
-    shuffled[1..].shuffle(rng);
-    shuffled.truncate(max_states);
-
-    let mut sizes: BTreeMap<usize, usize> = shuffled.iter().map(|ops| (*ops, 0)).collect();
+) -> BTreeMap<usize, usize> {
+    // Each moment gets a state at least, so later ones have no chance.
+    let eligible = in_turns(groups.to_vec()).into_iter().take(max_states);
     let mut replay = recording.replay();
-    for (ops, size) in &mut sizes {
-        *size = combinations(&replay.until(*ops));
-    }
+    let sizes: HashMap<usize, usize> =
+        eligible.sorted().map(|ops| (ops, combinations(&replay.until(ops)).min(max_states))).collect();
+    let sizes_in = |group: &[usize]| group.iter().map_while(|ops| sizes.get(ops).copied()).collect_vec();
 
-    let mut states = 0;
-    for ops in shuffled {
-        if states < max_states {
-            states += sizes[&ops].min(MIN_STATES_PER_MOMENT);
-        } else {
-            sizes.remove(&ops);
-        }
+    let groups = groups.iter().take(max_states).map(|group| (group, sizes_in(group))).collect_vec();
+    let sizes_of_groups = groups.iter().map(|(_, sizes)| sizes.iter().sum()).collect_vec();
+    let mut result = BTreeMap::new();
+    for ((group, mut sizes), share) in groups.into_iter().zip(shares(&sizes_of_groups, max_states)) {
+        let mut needed = 0;
+        sizes.retain(|size| {
+            let has_room = needed < share;
+            needed += MIN_STATES_PER_MOMENT.min(*size);
+            has_room
+        });
+        result.extend(group.iter().copied().zip(shares(&sizes, share)));
     }
-    sizes.into_iter().unzip()
+    result
 }
 
 /// Divides `total` evenly, but no share is greater than its size.

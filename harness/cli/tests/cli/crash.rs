@@ -1,5 +1,8 @@
 //! `harness crash`: the states that a power failure leaves of small programs, of `SQLite` and of Redis.
 
+mod explaining;
+mod rules;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -125,6 +128,16 @@ fn save(verdict: &str, mode: &str) -> Value {
     report(verdict, &[], "examples/check.py {data} {output}", &format!("examples/save.py {{data}} {mode}"))
 }
 
+/// A shell command that runs this Python in `{data}`. `opened(name)` opens or creates a file there.
+fn python(script: &str) -> String {
+    let prelude = "import ctypes, mmap, os\ndef opened(name, flags=0): return os.open(name, os.O_RDWR | os.O_CREAT | flags)";
+    format!("cd {{data}} && exec python3 - <<'END'\n{prelude}\n{script}\nEND")
+}
+
+fn has_python() -> bool {
+    has_fuse() && is_installed("python3")
+}
+
 fn sqlite(verdict: &str, synchronous: &str) -> Value {
     let (setup, check) = ("examples/sqlite.sh setup {data}", "examples/sqlite.sh check {data} {output}");
     report(verdict, &["--setup", setup], check, &format!("examples/sqlite.sh insert {{data}} {synchronous}"))
@@ -132,9 +145,6 @@ fn sqlite(verdict: &str, synchronous: &str) -> Value {
 
 #[test]
 fn save_without_sync_damages_the_file() {
-    if !has_fuse() {
-        return;
-    }
     if !has_fuse() || !is_installed("python3") {
         return;
     }
@@ -148,9 +158,6 @@ fn save_without_sync_damages_the_file() {
 
 #[test]
 fn save_with_file_sync_loses_only_the_last_save() {
-    if !has_fuse() {
-        return;
-    }
     if !has_fuse() || !is_installed("python3") {
         return;
     }
@@ -161,9 +168,6 @@ fn save_with_file_sync_loses_only_the_last_save() {
 
 #[test]
 fn save_with_folder_sync_is_valid() {
-    if !has_fuse() {
-        return;
-    }
     if !has_fuse() || !is_installed("python3") {
         return;
     }

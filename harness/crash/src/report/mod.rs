@@ -1,5 +1,6 @@
 //! The verdict and its evidence, as `--json` prints them, and the folder of the run.
 
+mod conclusions;
 mod page;
 mod text;
 mod trace;
@@ -8,13 +9,13 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{Coverage, Fact, Folder, Verdict};
-use faulty_disk::model::{NameModel, Sector};
+use engine::{Coverage, Folder, Verdict};
 use frontend::exit::Refusal;
 use frontend::flags::quote;
 use frontend::render::without_controls;
 use serde::Serialize;
 
+use self::conclusions::{coverage, describe_remedy, notes, verdict};
 pub(crate) use self::text::announcement;
 use self::trace::Row;
 use crate::args::{DATA, OUTPUT, Settings};
@@ -23,6 +24,7 @@ use crate::commands::cannot;
 use crate::explore::{Example, Explored};
 use crate::record::Recorded;
 use crate::remedy::{AddedSync, Remedy};
+use crate::states::Moments;
 
 /// What the checks have found.
 #[derive(Default)]
@@ -53,6 +55,7 @@ pub(crate) struct Report {
     ops: usize,
     syncs: usize,
     states: States,
+    crash_points: Moments,
     /// How often the check ran, including the runs that shrink failures and verify syncs.
     checks: usize,
     failures: Vec<Failure>,
@@ -71,6 +74,9 @@ struct States {
     failed: usize,
     /// Whether every possible state was checked.
     complete: bool,
+    /// Whether the recording has more states than were checked.
+    #[serde(skip)]
+    is_sample: bool,
 }
 
 #[derive(Serialize)]
@@ -96,6 +102,8 @@ struct Failure {
     remedy: Option<String>,
     folder: PathBuf,
     check_again: String,
+    #[serde(skip)]
+    summary: String,
     #[serde(skip)]
     trace: Vec<Row>,
     #[serde(skip)]
@@ -134,8 +142,12 @@ impl Report {
             states: States {
                 checked,
                 failed,
-                complete: is_complete && recorded.recording.uncertain_ops() == 0,
+                complete: is_complete
+                    && recorded.recording.uncertain_ops() == 0
+                    && recorded.recording.mapped_files.is_empty(),
+                is_sample: !is_complete,
             },
+            crash_points: findings.explored.moments,
             checks: checker.runs(),
             failures: (1..).zip(&findings.kinds).map(failure).collect(),
             notes: notes(recorded, findings, checker),
@@ -168,7 +180,7 @@ impl Report {
 
         let mut ops = String::new();
         for (number, step) in (1_usize..).zip(&recorded.recording.steps) {
-            let _ = writeln!(ops, "{number} {}", without_controls(&step.description).replace('\n', r"\n"));
+            let _ = writeln!(ops, "{number} {}", without_controls(&step.line()).replace('\n', r"\n"));
         }
         let page = self.page();
         let files = [
@@ -190,7 +202,8 @@ impl Report {
             (_, 0) => "no states".to_owned(),
             (true, 1) => "the only state".to_owned(),
             (true, _) => format!("all {states}"),
-            (false, _) => format!("a sample of {states}"),
+            (false, _) if self.states.is_sample => format!("a sample of {states}"),
+            (false, _) => states,
         }
     }
 }
@@ -210,6 +223,7 @@ impl Failure {
             message: complaint.message.clone(),
             check_output: complaint.output.clone(),
             ending: complaint.ending.to_string(),
+            summary: complaint.summary(),
             certain: finding.is_certain,
             states: finding.states,
             after_op: moment.ops,
@@ -222,152 +236,6 @@ impl Failure {
             trace: trace::of_failure(recorded, &finding.example, syncs, page::MAX_OPS),
             short_trace: trace::of_failure(recorded, &finding.example, syncs, text::MAX_OPS),
         }
-    }
-
-    /// What the check says, or else how it ended.
-    fn summary(&self) -> String {
-        if self.message.is_empty() {
-            format!("the check printed nothing ({})", self.ending)
-        } else {
-            format!("{} ({})", self.message, self.ending)
-        }
-    }
-}
-
-/// A failure is a violation whatever else went wrong. Without one, all doubts count.
-fn verdict(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> (Verdict, Option<String>) {
-    let explored = &findings.explored;
-    if let Some(finding) = findings.kinds.iter().find(|finding| finding.is_certain) {
-        let complaint = &finding.example.complaint;
-        let said =
-            if complaint.message.is_empty() { &complaint.ending.to_string() } else { &complaint.message };
-        let states = count(explored.checked, "state");
-        let for_example = if explored.groups.len() > 1 { ", for example" } else { "" };
-        return (
-            Verdict::Invalid,
-            Some(format!("the check fails in {} of {states}{for_example}: {said}", explored.failed)),
-        );
-    }
-
-    let doubt = if let Some(flaw) = &recorded.flaw {
-        flaw.clone()
-    } else if checker.is_interrupted() {
-        "interrupted".to_owned()
-    } else if let Some(Finding { example, .. }) = findings.kinds.first() {
-        if example.complaint.is_undecided {
-            format!("the check gave no answer ({}); see --check-timeout", example.complaint.ending)
-        } else {
-            "the check failed, but passed when it was repeated on the same state; if checks share a port or a \
-             file, use --threads 1"
-                .to_owned()
-        }
-    } else if let Some(cut) = &recorded.cut {
-        format!("the program did not finish ({cut})")
-    } else if !recorded.has_states() {
-        format!("the program changed nothing in {DATA}; pass that folder among its arguments")
-    } else {
-        return (Verdict::Valid, None);
-    };
-    (Verdict::Unknown, Some(doubt))
-}
-
-/// What was checked, and what the flags have left out.
-fn coverage(settings: &Settings, explored: &Explored) -> Coverage {
-    let mut coverage = Coverage::default();
-    if explored.checked == 0 {
-        return coverage;
-    }
-    coverage.add(Fact::CRASH_POINT, explored.moments as u64);
-    coverage.add(Fact::CRASH_STATE, explored.checked as u64);
-    coverage.add(Fact::STATE_WITH_LOSS, explored.lossy as u64);
-
-    if !explored.is_complete && explored.checked == explored.selected {
-        coverage.leave_out("states outside of the sample (--max-states)");
-    }
-    if settings.rules.names == NameModel::Journal {
-        coverage.leave_out("names that survive out of order (--crash-model posix)");
-    }
-    if settings.rules.sector == Sector::Page {
-        coverage.leave_out("torn pages (--sector 512)");
-    }
-    coverage
-}
-
-/// What else the verdict does not cover.
-fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Vec<String> {
-    let explored = &findings.explored;
-    let mut notes = Vec::new();
-    if !recorded.has_states() {
-        return notes;
-    }
-    if explored.groups.len() > findings.kinds.len() {
-        let more = count(explored.groups.len() - findings.kinds.len(), "more kind");
-        notes.push(format!("not shown: {more} of failure"));
-    }
-    if explored.checked < explored.selected {
-        let why = if checker.is_interrupted() { "the interrupt" } else { "several checks without an answer" };
-        notes.push(format!(
-            "not tested: {}, after {why}",
-            count(explored.selected - explored.checked, "state")
-        ));
-    }
-    if let Some(cut) = &recorded.cut {
-        let ops = recorded.recording.steps.len();
-        notes.push(format!("not tested: what the program does after op {ops} ({cut})"));
-    }
-    if recorded.was_outlived {
-        notes.push(
-            "not tested: what the program's other processes do after it has exited; they were killed then"
-                .to_owned(),
-        );
-    }
-    let recording = &recorded.recording;
-    if recording.uncertain_ops() > 0 {
-        notes.push(format!(
-            "not tested: power failures before op {}, since a signal interrupted a call of `sync` or `syncfs`",
-            recording.uncertain_ops()
-        ));
-    }
-    let is_silent_until_end = recording.steps.last().is_some_and(|last| last.printed == 0);
-    if !checker.reads_output() {
-        notes.push(format!(
-            "not tested: whether acknowledged writes survive, since the check has no {OUTPUT}"
-        ));
-    } else if recorded.output.is_empty() {
-        notes.push(
-            "not tested: whether acknowledged writes survive, since the program printed nothing".to_owned(),
-        );
-    } else if is_silent_until_end && recorded.output.trim_ascii().contains(&b'\n') {
-        notes.push(
-            "not tested: whether writes are acknowledged too early, since all output came after the last op; flush each line".to_owned(),
-        );
-    }
-    notes
-}
-
-fn describe_remedy(remedy: &Remedy) -> Option<String> {
-    let describe_sync = |sync: &AddedSync| {
-        let similar = match sync.similar {
-            0 => String::new(),
-            similar => format!(" and {}", count(similar, "similar op")),
-        };
-        format!("{} after op {}{similar}", sync.description, sync.after + 1)
-    };
-    match remedy {
-        Remedy::Syncs { syncs, is_complete, leaves_failures } => {
-            let syncs: Vec<String> = syncs.iter().map(describe_sync).collect();
-            let states = if *is_complete { "all states" } else { "a sample of states" };
-            let rest = if *leaves_failures { "; another failure remains" } else { "" };
-            Some(format!("{} (prevents this failure in {states}{rest})", syncs.join(", and ")))
-        }
-        Remedy::NothingLost => {
-            Some("no sync helps, since a kill at this moment leaves the same files; make the change atomic".to_owned())
-        }
-        Remedy::NotFound => Some(
-            "no added sync prevented it; recovery must detect incomplete writes, or the change must be atomic"
-                .to_owned(),
-        ),
-        Remedy::NotSearched => None,
     }
 }
 

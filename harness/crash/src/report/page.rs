@@ -18,7 +18,7 @@ impl Report {
     pub(super) fn page(&self) -> String {
         let headline = match self.verdict {
             Verdict::Valid if self.states.complete => "The check passes after every power failure",
-            Verdict::Valid => "The check passes after each power failure of a sample",
+            Verdict::Valid => "The check passes after each power failure that was tried",
             Verdict::Invalid => "A power failure can leave files that fail the check",
             Verdict::Unknown => "There is no verdict",
         };
@@ -85,7 +85,7 @@ fn failure_section(number: usize, failure: &Failure) -> String {
     let mut out = format!(
         "<h2>Failure {number}: {}</h2>\n<p class=\"facts\">Found in {}; this one loses least.{doubt}</p>\n\
          <div class=\"card failure\">\n<div>{}</div>\n<div class=\"details\">\n",
-        escaped(&failure.summary()),
+        escaped(&failure.summary),
         count(failure.states, "state"),
         table(&failure.trace)
     );

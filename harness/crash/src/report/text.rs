@@ -53,7 +53,7 @@ fn add_failure(out: &mut Lines, number: usize, failure: &Failure) {
     out.add(format_args!(
         "failure {number}, in {}{doubt}: {}",
         count(failure.states, "state"),
-        failure.summary()
+        failure.summary
     ));
 
     let width = failure.after_op.to_string().len();

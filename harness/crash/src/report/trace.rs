@@ -81,7 +81,7 @@ fn rows(
         }
 
         let step = &recording.steps[at];
-        let (description, is_sync) = (step.description.clone(), step.op.is_sync());
+        let (description, is_sync) = (step.line(), step.op.is_sync());
         rows.push(Row::Op { number: at + 1, description, is_sync, is_lost: lost.contains(&at) });
         let missing = syncs.iter().filter(|sync| sync.after == at);
         rows.extend(missing.map(|sync| Row::MissingSync(sync.description.clone())));

@@ -1,0 +1,98 @@
+//! The title of a failure, and its remedy.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::{FILE_SURVIVES, IS_EMPTY, Place, WRITE, assert_contains, has_fuse, of_failures, report};
+
+#[test]
+fn title_is_the_message_of_a_panic_or_exception() {
+    if !has_fuse() {
+        return;
+    }
+    let goroutines = "\ngoroutine 7 [select]:\nmain.wait(0x1)\n\t/db/wait.go:9 +0x1d\n".repeat(100);
+    let of_go = format!("panic: torn\n{goroutines}exit status 2");
+    for (output, title) in [
+        (
+            "thread 'main' (7) panicked at db.rs:1:2:\ntorn\nat page 3\nstack backtrace:\n   0: main\nnote: more",
+            "torn",
+        ),
+        ("Error: cannot open\n\nCaused by:\n    torn\n\nStack backtrace:\n   0: main", "Error: cannot open"),
+        (&of_go, "torn"),
+        (
+            "Traceback (most recent call last):\n  File \"db.py\", line 1\nOSError: torn\nLINE 1",
+            "OSError: torn",
+        ),
+        (
+            "Exception in thread \"main\" java.io.IOException: torn\n\tat Db.open(Db.java:1)",
+            "java.io.IOException: torn",
+        ),
+        ("Error: torn\n    at open (db.js:1:2) {\n  code: 'X'\n}\n\nNode.js v22.1.0", "Error: torn"),
+        (
+            "terminate called after throwing an instance of 'Bad'\n  what():  torn\nAborted (core dumped)",
+            "torn",
+        ),
+        (
+            "Traceback (most recent call last):\n  File \"db.py\", line 1\nOSError: x\n\nkey is lost",
+            "key is lost",
+        ),
+    ] {
+        let place = Place::new();
+        fs::write(place.path("said"), output).unwrap();
+        let check = format!("if {IS_EMPTY}; then cat said; exit 1; fi");
+        let report = place.report("invalid", &["--no-shrink"], &check, WRITE);
+        assert_eq!(of_failures(&report, "message"), json!([title]), "{output}");
+    }
+}
+
+#[test]
+fn one_remedy_serves_files_with_any_names() {
+    if !has_fuse() {
+        return;
+    }
+    let script =
+        "cd {data}; for name in ant bee cat dog eel fox gnu; do echo new > .next; mv .next $name; done";
+    let check = "for file in {data}/*; do ! test -e $file || grep -q new $file || exit 1; done";
+    let report = report("invalid", &["--max-states", "40"], check, script);
+    assert_eq!(report["failures"][0]["missing_syncs"].as_array().unwrap().len(), 1);
+    assert_contains(&report["failures"][0]["remedy"], "and 6 similar ops");
+}
+
+#[test]
+fn remedy_leaves_out_files_that_do_not_matter() {
+    if !has_fuse() {
+        return;
+    }
+    let report = report("invalid", &[], FILE_SURVIVES, &format!("echo x > {{data}}/trace; {WRITE}"));
+    assert_contains(&report["failures"][0]["remedy"], "sync file after op 4 (prevents");
+}
+
+#[test]
+fn syncing_everything_is_tried_last() {
+    if !has_fuse() {
+        return;
+    }
+    // Each of these changes needs a sync of its own, and no two are alike.
+    let setup = "cd {data}; mkdir a b c d; touch a/x b/x; echo old | tee cut grown > file";
+    let script = "cd {data}; rm a/x; mv b/x b/y; touch c/x; truncate -s 0 cut; truncate -s 9 grown; echo new >> file; echo saved";
+    let check = "cd {data}; ! test -s {output} || test $(echo */* $(cat cut grown file | wc -c) | tr -d ' ') = b/yc/x17";
+    let flags = ["--setup", setup, "--crash-model", "posix", "--max-states", "60"];
+    assert_contains(
+        &report("invalid", &flags, check, script)["failures"][0]["remedy"],
+        "a sync after every op prevents it",
+    );
+}
+
+#[test]
+fn failure_is_printed_first_and_explained_within_a_budget() {
+    if !has_fuse() {
+        return;
+    }
+    let output = Place::new().output(&["--no-shrink"], FILE_SURVIVES, WRITE);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("found after op 2: "), "{output:?}");
+    assert!(!String::from_utf8_lossy(&output.stdout).contains("remedy:"), "{output:?}");
+
+    let report = report("invalid", &["--reduce-for", "0.001"], FILE_SURVIVES, WRITE);
+    assert_contains(&report["failures"][0]["remedy"], "see --reduce-for");
+}

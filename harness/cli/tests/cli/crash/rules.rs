@@ -1,0 +1,116 @@
+//! The calls of real programs reach the crash model as what they are.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::{FILE_SURVIVES, Place, assert_contains, has_python, of_failures, python, report};
+
+/// Two files of two pages each.
+const SETUP: [&str; 2] = ["--setup", "yes old | head -c 8192 | tee {data}/file > {data}/other"];
+const MAP: &str = "view = mmap.mmap(opened('file'), 8192)";
+
+#[test]
+fn global_sync_includes_stores_into_mappings() {
+    if !has_python() {
+        return;
+    }
+    // The store is made by a process that has not opened the file, and that keeps its mapping during the sync.
+    let script = format!(
+        "{MAP}\nif os.fork() == 0:\n  view[:3] = b'new'; os.system('sync'); print('saved')\nelse: os.wait()"
+    );
+    let report = report("valid", &SETUP, FILE_SURVIVES, &python(&script));
+    assert_eq!(report["states"]["complete"], false);
+    assert_contains(&report["notes"], "the order of stores into the mapped file file");
+}
+
+#[test]
+fn store_can_reach_the_disk_before_another_file() {
+    if !has_python() {
+        return;
+    }
+    let script = format!(
+        "{MAP}; view[:3] = b'new'; log = opened('other'); os.write(log, b'new'); os.fsync(log); view.flush()"
+    );
+    let report =
+        report("invalid", &SETUP, "! grep -q new {data}/file || grep -q new {data}/other", &python(&script));
+    assert_eq!(of_failures(&report, "lost"), json!([["bytes 0 to 2 of other"]]));
+}
+
+#[test]
+fn lost_store_is_not_said_to_be_beyond_syncs() {
+    if !has_python() {
+        return;
+    }
+    let script = format!("{MAP}; view[:3] = b'new'; print('saved')");
+    let report = report("invalid", &SETUP, FILE_SURVIVES, &python(&script));
+    assert_contains(&report["failures"][0]["remedy"], "stores into a mapped file");
+}
+
+#[test]
+fn sync_of_a_range_covers_only_that_range() {
+    if !has_python() {
+        return;
+    }
+    let by_msync = |offset| format!("{MAP}; view[:3] = b'new'; view[5000] = 0; view.flush({offset}, 4096)");
+    let by_dsync = |offset| {
+        format!("os.write(opened('file'), b'new'); os.pwrite(opened('file', os.O_DSYNC), b'x', {offset} + 9)")
+    };
+    for (verdict, offset) in [("valid", 0), ("invalid", 4096)] {
+        for script in [by_msync(offset), by_dsync(offset)] {
+            report(verdict, &SETUP, FILE_SURVIVES, &python(&format!("{script}; print('saved')")));
+        }
+    }
+}
+
+#[test]
+fn only_fsync_commits_the_rename_of_its_file() {
+    if !has_python() {
+        return;
+    }
+    let check = "! test -s {output} || test -e {data}/renamed";
+    for (verdict, call) in [("valid", "fsync"), ("invalid", "fdatasync")] {
+        let script = format!("os.rename('file', 'renamed'); os.{call}(opened('renamed')); print('saved')");
+        report(verdict, &SETUP, check, &python(&script));
+    }
+}
+
+#[test]
+fn trace_shows_calls_as_the_program_made_them() {
+    if !has_python() {
+        return;
+    }
+    let script = "file = opened('file'); os.link('file', 'link')
+os.lseek(file, 100, 0); os.write(file, b'x' * 8092)
+for _ in range(2): os.write(file, bytes(4096))
+ctypes.CDLL(None).sync_file_range(file, ctypes.c_long(0), ctypes.c_long(0), 7)
+if os.fork() == 0: os.fdatasync(file)
+else: os.wait()";
+    let place = Place::new();
+    place.report("valid", &[&SETUP[..], &["--max-states", "2"]].concat(), "test -d {data}", &python(script));
+    let ops = fs::read_to_string(place.path("runs/latest/ops.txt")).unwrap();
+    let expected = [
+        "2 write 8092 bytes to file at 100  (python3: write)",
+        "3 write 4096 bytes to file at 8192  (python3: write)",
+        "4 write 4096 bytes to file at 12288  (python3: write)",
+        "5 start writing file, which makes nothing durable  (python3: sync_file_range)",
+        "6 sync file  (python3#2: fdatasync)",
+    ];
+    assert_eq!(ops.lines().skip(1).collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn small_sample_includes_the_rare_moment() {
+    if !has_python() {
+        return;
+    }
+    let script = "for number in range(200):
+  file = opened('next'); os.write(file, b'new %d' % number)
+  if number != 77: os.fsync(file)
+  os.rename('next', 'file'); os.fsync(os.open('.', 0))";
+    let flags = ["--max-states", "30", "--no-shrink"];
+    let report =
+        report("invalid", &flags, "! test -e {data}/file || grep -q new {data}/file", &python(script));
+    assert_eq!(report["crash_points"]["skipped_groups"], 0);
+    assert_contains(&report["notes"], " of 400 crash points");
+}

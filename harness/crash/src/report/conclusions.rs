@@ -1,0 +1,175 @@
+//! What a run shows and what it does not: its verdict, coverage, notes and remedies.
+
+use engine::{Coverage, Fact, Verdict};
+use faulty_disk::model::{NameModel, Sector};
+
+use super::{Finding, Findings, count};
+use crate::args::{DATA, OUTPUT, Settings};
+use crate::check::Checker;
+use crate::explore::Explored;
+use crate::record::Recorded;
+use crate::remedy::{AddedSync, Remedy};
+use crate::states::Moments;
+
+/// A failure is a violation whatever else went wrong. Without one, all doubts count.
+pub(super) fn verdict(
+    recorded: &Recorded,
+    findings: &Findings,
+    checker: &Checker<'_>,
+) -> (Verdict, Option<String>) {
+    let explored = &findings.explored;
+    if let Some(finding) = findings.kinds.iter().find(|finding| finding.is_certain) {
+        let complaint = &finding.example.complaint;
+        let said =
+            if complaint.message.is_empty() { &complaint.ending.to_string() } else { &complaint.message };
+        let states = count(explored.checked, "state");
+        let for_example = if explored.groups.len() > 1 { ", for example" } else { "" };
+        return (
+            Verdict::Invalid,
+            Some(format!("the check fails in {} of {states}{for_example}: {said}", explored.failed)),
+        );
+    }
+
+    let doubt = if let Some(flaw) = &recorded.flaw {
+        flaw.clone()
+    } else if checker.is_interrupted() {
+        "interrupted".to_owned()
+    } else if let Some(Finding { example, .. }) = findings.kinds.first() {
+        if example.complaint.is_undecided {
+            format!("the check gave no answer ({}); see --check-timeout", example.complaint.ending)
+        } else {
+            "the check failed, but passed when it was repeated on the same state; if checks share a port or a \
+             file, use --threads 1"
+                .to_owned()
+        }
+    } else if let Some(cut) = &recorded.cut {
+        format!("the program did not finish ({cut})")
+    } else if !recorded.has_states() {
+        format!("the program changed nothing in {DATA}; pass that folder among its arguments")
+    } else {
+        return (Verdict::Valid, None);
+    };
+    (Verdict::Unknown, Some(doubt))
+}
+
+/// What was checked, and what the flags have left out.
+pub(super) fn coverage(settings: &Settings, explored: &Explored) -> Coverage {
+    let mut coverage = Coverage::default();
+    if explored.checked == 0 {
+        return coverage;
+    }
+    coverage.add(Fact::CRASH_POINT, explored.checked_moments as u64);
+    coverage.add(Fact::CRASH_STATE, explored.checked as u64);
+    coverage.add(Fact::STATE_WITH_LOSS, explored.lossy as u64);
+
+    if !explored.is_complete && explored.checked == explored.selected {
+        coverage.leave_out("states outside of the sample (--max-states)");
+    }
+    if settings.rules.names == NameModel::Journal {
+        coverage.leave_out("names that survive out of order (--crash-model posix)");
+    }
+    if settings.rules.sector == Sector::Page {
+        coverage.leave_out("torn pages (--sector 512)");
+    }
+    coverage
+}
+
+/// What else the verdict does not cover.
+pub(super) fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Vec<String> {
+    let explored = &findings.explored;
+    let mut notes = Vec::new();
+    if !recorded.has_states() {
+        return notes;
+    }
+    if explored.groups.len() > findings.kinds.len() {
+        let more = count(explored.groups.len() - findings.kinds.len(), "more kind");
+        notes.push(format!("not shown: {more} of failure"));
+    }
+    if explored.checked < explored.selected {
+        let why = if checker.is_interrupted() { "the interrupt" } else { "several checks without an answer" };
+        notes.push(format!(
+            "not tested: {}, after {why}",
+            count(explored.selected - explored.checked, "state")
+        ));
+    }
+    let Moments { total, skipped, groups, skipped_groups } = explored.moments;
+    if skipped > 0 {
+        notes.push(format!(
+            "not tested: {skipped} of {total} crash points, and {skipped_groups} of their {}; see --max-states",
+            count(groups, "kind")
+        ));
+    }
+    if let [first, others @ ..] = &recorded.recording.mapped_files[..] {
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        notes.push(format!(
+            "not tested: the order of stores into the mapped file {first}{more}; they are seen only at each sync"
+        ));
+    }
+    if let Some(cut) = &recorded.cut {
+        let ops = recorded.recording.steps.len();
+        notes.push(format!("not tested: what the program does after op {ops} ({cut})"));
+    }
+    if recorded.was_outlived {
+        notes.push(
+            "not tested: what the program's other processes do after it has exited; they were killed then"
+                .to_owned(),
+        );
+    }
+    let recording = &recorded.recording;
+    if recording.uncertain_ops() > 0 {
+        notes.push(format!(
+            "not tested: power failures before op {}, since a signal interrupted a call of `sync`, `syncfs` or `sync_file_range`",
+            recording.uncertain_ops()
+        ));
+    }
+    let is_silent_until_end = recording.steps.last().is_some_and(|last| last.printed == 0);
+    if !checker.reads_output() {
+        notes.push(format!(
+            "not tested: whether acknowledged writes survive, since the check has no {OUTPUT}"
+        ));
+    } else if recorded.output.is_empty() {
+        notes.push(
+            "not tested: whether acknowledged writes survive, since the program printed nothing".to_owned(),
+        );
+    } else if is_silent_until_end && recorded.output.trim_ascii().contains(&b'\n') {
+        notes.push(
+            "not tested: whether writes are acknowledged too early, since all output came after the last op; flush each line".to_owned(),
+        );
+    }
+    notes
+}
+
+pub(super) fn describe_remedy(remedy: &Remedy) -> Option<String> {
+    let describe_sync = |sync: &AddedSync| {
+        let similar = match sync.similar {
+            0 => String::new(),
+            similar => format!(" and {}", count(similar, "similar op")),
+        };
+        format!("{} after op {}{similar}", sync.description, sync.after + 1)
+    };
+    match remedy {
+        Remedy::Syncs { syncs, is_complete, leaves_failures } => {
+            let syncs: Vec<String> = syncs.iter().map(describe_sync).collect();
+            let states = if *is_complete { "all states" } else { "a sample of states" };
+            let rest = if *leaves_failures { "; another failure remains" } else { "" };
+            Some(format!("{} (prevents this failure in {states}{rest})", syncs.join(", and ")))
+        }
+        Remedy::NothingLost => {
+            Some("no sync helps, since a kill at this moment leaves the same files; make the change atomic".to_owned())
+        }
+        Remedy::SyncEverything => {
+            Some("a sync after every op prevents it, but no short list of missing syncs was found".to_owned())
+        }
+        Remedy::NoSync => Some(
+            "no added sync prevented it, not even one after every op; recovery must detect incomplete writes, or the \
+             change must be atomic"
+                .to_owned(),
+        ),
+        Remedy::HiddenByMapping => Some(
+            "not found; a sync may be missing before or between stores into a mapped file, whose order is not seen"
+                .to_owned(),
+        ),
+        Remedy::OutOfTime => Some("not found in time; see --reduce-for".to_owned()),
+        Remedy::NotSearched => None,
+    }
+}

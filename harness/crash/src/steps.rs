@@ -1,0 +1,134 @@
+//! Turns the ops of the disk into steps: the calls as the program made them, and what each of them does.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use faulty_disk::Cause;
+use faulty_disk::model::{FileSystem, Inode, Op};
+
+/// An op as the disk has reported it.
+pub(crate) struct Reported {
+    pub(crate) op: Op,
+    pub(crate) cause: Cause,
+    pub(crate) time: Duration,
+    pub(crate) printed: usize,
+}
+
+/// One op.
+#[derive(Clone)]
+pub(crate) struct Step {
+    pub(crate) op: Op,
+    pub(crate) action: Action,
+    /// The file or folder that it changes, names or syncs.
+    pub(crate) subject: Option<Inode>,
+    pub(crate) description: String,
+    /// Such as `git#2: fsync`; empty if that is not known.
+    pub(crate) caller: String,
+    /// Since the Unix epoch.
+    pub(crate) time: Duration,
+    /// The length of the program's output before the op took effect, in bytes.
+    pub(crate) printed: usize,
+}
+
+/// What an op does, whatever its file is called.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Action {
+    Append,
+    Overwrite,
+    /// Stores into a mapping.
+    Store,
+    Truncate,
+    Grow,
+    Chmod,
+    Create,
+    Rename,
+    Remove,
+    Sync,
+    /// Nothing that a power failure can lose.
+    Other,
+}
+
+impl Step {
+    /// A sync that the program would make right after this step. It would wait for it before it prints anything more.
+    pub(crate) fn followed_by(&self, sync: Op) -> Step {
+        Step { action: Action::Sync, subject: sync.synced_inode(), op: sync, ..self.clone() }
+    }
+
+    /// Its description and its caller.
+    pub(crate) fn line(&self) -> String {
+        let Step { description, caller, .. } = self;
+        if caller.is_empty() { description.clone() } else { format!("{description}  ({caller})") }
+    }
+}
+
+/// The steps for these ops, which apply to `start`.
+pub(crate) fn of(start: &FileSystem, reported: &[Reported]) -> Vec<Step> {
+    let mut files = start.clone();
+    let mut callers = Callers::default();
+    let mut steps = Vec::new();
+    for pieces in reported.chunk_by(|_, next| next.cause.is_continuation) {
+        let Reported { cause, time, printed, .. } = &pieces[0];
+        let op = joined(pieces);
+        let (action, subject) = classify(&files, &op, cause);
+        let description = files.describe_as(&op, cause.path.as_deref());
+        files.apply(&op, *time);
+        let caller = callers.describe(cause);
+        steps.push(Step { op, action, subject, description, caller, time: *time, printed: *printed });
+    }
+    steps
+}
+
+/// The one write that the kernel has split into these pieces.
+fn joined(pieces: &[Reported]) -> Op {
+    let (Op::Write(file, offset, _), [_, _, ..]) = (&pieces[0].op, pieces) else {
+        return pieces[0].op.clone();
+    };
+    let mut whole = Vec::new();
+    for piece in pieces {
+        if let Op::Write(_, _, data) = &piece.op {
+            whole.extend_from_slice(data);
+        }
+    }
+    Op::Write(*file, *offset, whole.into())
+}
+
+fn classify(files: &FileSystem, op: &Op, cause: &Cause) -> (Action, Option<Inode>) {
+    match op {
+        Op::Write(file, ..) if cause.is_store => (Action::Store, Some(*file)),
+        Op::Write(file, offset, data) if offset + data.len() as u64 > files.len_of(*file) => {
+            (Action::Append, Some(*file))
+        }
+        Op::Write(file, ..) => (Action::Overwrite, Some(*file)),
+        Op::Resize(file, len) if *len > files.len_of(*file) => (Action::Grow, Some(*file)),
+        Op::Resize(file, _) => (Action::Truncate, Some(*file)),
+        Op::SetMode(file, _) => (Action::Chmod, Some(*file)),
+        Op::Create { .. } => (Action::Create, Some(files.next_inode())),
+        Op::Link(file, _) => (Action::Create, Some(*file)),
+        Op::Rename(name, _) | Op::Exchange(name, _) => (Action::Rename, files.find(name)),
+        Op::Remove(name) => (Action::Remove, files.find(name)),
+        _ if op.is_sync() => (Action::Sync, op.synced_inode()),
+        _ => (Action::Other, None),
+    }
+}
+
+/// Numbers the processes that have the same name. Unlike their ids, these numbers are the same in each run.
+#[derive(Default)]
+struct Callers(HashMap<String, HashMap<u32, usize>>);
+
+impl Callers {
+    fn describe(&mut self, cause: &Cause) -> String {
+        if cause.is_store {
+            return "through a mapping".to_owned();
+        }
+        let process = cause.process.as_ref().map(|(id, name)| {
+            let namesakes = self.0.entry(name.clone()).or_default();
+            let next = namesakes.len() + 1;
+            match *namesakes.entry(*id).or_insert(next) {
+                1 => name.clone(),
+                number => format!("{name}#{number}"),
+            }
+        });
+        let parts: Vec<&str> = process.as_deref().into_iter().chain(cause.call).collect();
+        parts.join(": ")
+    }
+}
