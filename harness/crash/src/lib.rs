@@ -4,7 +4,7 @@
 //! The program runs only once, on a disk that records its ops. Everything else is a replay of that recording:
 //!
 //! 1. `record` runs the program, and `states` chooses the states to check: all of them, or a sample that
-//!    covers the `groups` of similar moments.
+//!    covers each group of similar `moments`.
 //! 2. `explore` has `check` run the user's command on each state, and groups the failures by their message.
 //! 3. `shrink` reduces an example of each group to the least loss, and `remedy` finds the syncs that prevent it.
 //! 4. `report` turns that into the verdict, the text, the page and the folder.
@@ -17,7 +17,7 @@ mod args;
 mod check;
 mod commands;
 mod explore;
-mod groups;
+mod moments;
 mod orphans;
 mod record;
 mod recording;

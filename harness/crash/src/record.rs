@@ -69,7 +69,7 @@ impl Recorder {
             return;
         }
         self.bytes += match op {
-            Op::Write(_, _, data) => OP_COST + data.len(),
+            Op::Write(_, _, data) | Op::Store(_, _, data) => OP_COST + data.len(),
             Op::Create { .. } => OP_COST + FILE_COST,
             _ => OP_COST,
         };
@@ -120,7 +120,22 @@ fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
 }
 
 pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorded, Refusal> {
-    let [data, stdout, stderr] = ["data", "stdout", "stderr"].map(|name| commands.path(name));
+    match record_once(settings, commands, true)? {
+        Some(recorded) => Ok(recorded),
+        None => Ok(record_once(settings, commands, false)?.expect("nothing is in doubt")),
+    }
+}
+
+/// None if it `sees_writeback` and a signal has interrupted a call. That may have been `sync_file_range` as well as `sync`,
+/// and the program has got an error that the real call never returns.
+fn record_once(
+    settings: &Settings,
+    commands: &Commands,
+    sees_writeback: bool,
+) -> Result<Option<Recorded>, Refusal> {
+    let suffix = if sees_writeback { "" } else { "-again" };
+    let [data, stdout, stderr, socket] =
+        ["data", "stdout", "stderr", "disk"].map(|name| commands.path(&format!("{name}{suffix}")));
     fs::create_dir(&data).map_err(cannot("create the data folder"))?;
     set_up(settings, commands, &data)?;
 
@@ -128,8 +143,8 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
     disk_settings.rules = settings.rules;
     disk_settings.sync_delay = Duration::ZERO;
     disk_settings.writes_back = false;
-    let disk =
-        Disk::open(&data, &commands.path("disk"), disk_settings).map_err(cannot("load the data folder"))?;
+    disk_settings.sees_writeback = sees_writeback;
+    let disk = Disk::open(&data, &socket, disk_settings).map_err(cannot("load the data folder"))?;
 
     let pipe = open_pipe(&stdout).map_err(cannot("create a pipe for the output"))?;
     let recorder = Arc::new(Mutex::new(Recorder {
@@ -159,6 +174,9 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
 
     let errors = tail(&stderr);
     let mut recorder = lock(&recorder);
+    if sees_writeback && recorder.ops.iter().any(|reported| reported.op == Op::LateSyncAll) {
+        return Ok(None);
+    }
     let cut = match ending {
         _ if recorder.is_full() => Some(format!("its ops take more than {} MiB", MAX_RECORDED >> 20)),
         _ if recorder.has_too_much_output() => Some(Ending::TooMuchOutput.to_string()),
@@ -185,7 +203,7 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
     let output = std::mem::take(&mut recorder.output);
     let steps = steps::of(&start, &std::mem::take(&mut recorder.ops));
     let recording = Recording { start, steps, printed: output.len(), mapped_files };
-    Ok(Recorded { recording, output, errors, cut, was_outlived, flaw })
+    Ok(Some(Recorded { recording, output, errors, cut, was_outlived, flaw }))
 }
 
 fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), Refusal> {

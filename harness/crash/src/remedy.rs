@@ -11,7 +11,7 @@ use faulty_disk::model::{Inode, Op, WHOLE_FILE};
 use frontend::exit::Refusal;
 
 use crate::explore::{Example, Explored, Explorer, Group};
-use crate::groups::without_digits;
+use crate::moments::without_digits;
 use crate::recording::{Recording, position};
 use crate::shrink::shrink;
 use crate::steps::Action;
@@ -29,11 +29,15 @@ pub(crate) enum Remedy {
         is_complete: bool,
         /// Whether a failure of another kind remains with them.
         leaves_failures: bool,
+        /// Whether stores into a mapping were first seen after one of them, and so may have been made before it.
+        precedes_stores: bool,
     },
     /// A sync after every op, but none of the shorter lists that were tried.
     SyncEverything,
     /// No sync, since the failure needs no loss.
-    NothingLost,
+    NothingLost {
+        has_mappings: bool,
+    },
     /// The failure remained with a sync after every op.
     NoSync,
     /// No sync between the recorded ops. One between two stores into a mapping might help.
@@ -98,22 +102,20 @@ pub(crate) fn find(
     explorer: &Explorer<'_>,
     max_states: usize,
 ) -> Result<Remedy, Refusal> {
-    let remedy = match example.outcome.lost_ops.first() {
-        None => Remedy::NothingLost,
-        Some(first_lost) => {
-            let (kind, max_states) = (&example.complaint.kind, max_states.min(MAX_STATES));
-            let search = Search { recording, ops: losable_ops(recording), explorer, kind, max_states };
-            match search.few_syncs(position(*first_lost))? {
-                Some(syncs) => syncs,
-                None => search.sync_everything()?,
-            }
-        }
+    let lost_ops = &example.outcome.lost_ops;
+    let Some(first_lost) = lost_ops.first() else {
+        return Ok(Remedy::NothingLost { has_mappings: !recording.mapped_files.is_empty() });
     };
-    let is_mapped = !recording.mapped_files.is_empty();
-    Ok(if is_mapped && matches!(remedy, Remedy::NothingLost | Remedy::NoSync) {
-        Remedy::HiddenByMapping
-    } else {
-        remedy
+    let (kind, max_states) = (&example.complaint.kind, max_states.min(MAX_STATES));
+    let search = Search { recording, ops: losable_ops(recording), explorer, kind, max_states };
+    if let Some(syncs) = search.few_syncs(position(*first_lost))? {
+        return Ok(syncs);
+    }
+    let loses_stores =
+        lost_ops.iter().any(|number| recording.steps[position(*number)].action == Action::Store);
+    Ok(match search.sync_everything()? {
+        Remedy::NoSync if loses_stores => Remedy::HiddenByMapping,
+        remedy => remedy,
     })
 }
 
@@ -185,7 +187,15 @@ impl Search<'_> {
             return Ok(None);
         }
         let is_complete = explored.is_complete && self.recording.mapped_files.is_empty();
-        Ok(Some(Remedy::Syncs { syncs, is_complete, leaves_failures: explored.failed > 0 }))
+        let precedes_stores = syncs.iter().any(|sync| self.is_before_stores(sync.after));
+        Ok(Some(Remedy::Syncs { syncs, is_complete, leaves_failures: explored.failed > 0, precedes_stores }))
+    }
+
+    /// Whether stores into a mapping follow this position before the next sync.
+    fn is_before_stores(&self, at: usize) -> bool {
+        let mut unsynced =
+            self.recording.steps[at + 1..].iter().take_while(|step| step.action != Action::Sync);
+        unsynced.any(|step| step.action == Action::Store)
     }
 
     fn sync_everything(&self) -> Result<Remedy, Refusal> {
@@ -277,7 +287,7 @@ fn losable_ops(recording: &Recording) -> Vec<Option<Losable>> {
         following.insert(step.subject, site);
 
         let target = match &step.op {
-            Op::Write(file, ..) | Op::Resize(file, _) | Op::SetMode(file, _) => {
+            Op::Write(file, ..) | Op::Store(file, ..) | Op::Resize(file, _) | Op::SetMode(file, _) => {
                 Some((*file, end.path(*file)))
             }
             Op::Create { name: Some(name), .. }

@@ -1,8 +1,9 @@
 //! Chooses the states to check: all distinct ones if they are few enough, and otherwise a sample.
 //!
 //! A power failure makes one pick for each unsynced sector, length and name, so the combinations grow exponentially. A
-//! sample is spread evenly over the [groups] of moments, and then over some moments of each. At each, it begins with the extremes; then losses of a single sector or
-//! name, which leave the holes that recovery code tends to miss, alternate with random losses.
+//! sample is spread evenly over the groups of similar [moments], and then over some moments of each. At each, it begins
+//! with the extremes; then losses of a single sector or name, which leave the holes that recovery code tends to miss,
+//! alternate with random losses.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -15,14 +16,14 @@ use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 
 use crate::check::{Checker, Fingerprint};
-use crate::groups::{self, in_turns};
+use crate::moments::{self, in_turns};
 use crate::recording::{Moment, Recording};
 
 /// How many combinations are built for each state that may be checked, in the hope that most are equal.
 const COMBINATIONS_PER_STATE: usize = 32;
 /// The same for a sample.
 const DRAWS_PER_STATE: usize = 8;
-/// A sample leaves out moments rather than giving each fewer states than this.
+/// Within a group, a sample leaves out moments rather than giving each fewer states than this.
 const MIN_STATES_PER_MOMENT: usize = 8;
 
 /// The states to check, in the order of their moments. No two look alike to the check.
@@ -87,7 +88,7 @@ pub(crate) fn select(
     seed: u64,
 ) -> Selection {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let groups = groups::of(recording, &mut rng);
+    let groups = moments::of(recording, &mut rng);
     let mut moments =
         Moments { total: groups.iter().map(Vec::len).sum(), groups: groups.len(), ..Moments::default() };
     if let Some(states) = all(recording, checker, max_states) {

@@ -66,13 +66,16 @@ pub(crate) fn of(start: &FileSystem, reported: &[Reported]) -> Vec<Step> {
     let mut files = start.clone();
     let mut callers = Callers::default();
     let mut steps = Vec::new();
-    for pieces in reported.chunk_by(|_, next| next.cause.is_continuation) {
+    for pieces in
+        reported.chunk_by(|previous, next| next.cause.is_continuation && next.printed == previous.printed)
+    {
         let Reported { cause, time, printed, .. } = &pieces[0];
         let op = joined(pieces);
-        let (action, subject) = classify(&files, &op, cause);
+        let (action, subject) = classify(&files, &op);
         let description = files.describe_as(&op, cause.path.as_deref());
         files.apply(&op, *time);
-        let caller = callers.describe(cause);
+        let caller =
+            if action == Action::Store { "through a mapping".to_owned() } else { callers.describe(cause) };
         steps.push(Step { op, action, subject, description, caller, time: *time, printed: *printed });
     }
     steps
@@ -80,21 +83,20 @@ pub(crate) fn of(start: &FileSystem, reported: &[Reported]) -> Vec<Step> {
 
 /// The one write that the kernel has split into these pieces.
 fn joined(pieces: &[Reported]) -> Op {
-    let (Op::Write(file, offset, _), [_, _, ..]) = (&pieces[0].op, pieces) else {
-        return pieces[0].op.clone();
-    };
-    let mut whole = Vec::new();
-    for piece in pieces {
-        if let Op::Write(_, _, data) = &piece.op {
-            whole.extend_from_slice(data);
-        }
+    let mut op = pieces[0].op.clone();
+    if let (Op::Write(_, _, whole) | Op::Store(_, _, whole), [_, _, ..]) = (&mut op, pieces) {
+        let parts = pieces.iter().map(|piece| match &piece.op {
+            Op::Write(_, _, data) | Op::Store(_, _, data) => &data[..],
+            _ => &[],
+        });
+        *whole = parts.collect::<Vec<_>>().concat().into();
     }
-    Op::Write(*file, *offset, whole.into())
+    op
 }
 
-fn classify(files: &FileSystem, op: &Op, cause: &Cause) -> (Action, Option<Inode>) {
+fn classify(files: &FileSystem, op: &Op) -> (Action, Option<Inode>) {
     match op {
-        Op::Write(file, ..) if cause.is_store => (Action::Store, Some(*file)),
+        Op::Store(file, ..) => (Action::Store, Some(*file)),
         Op::Write(file, offset, data) if offset + data.len() as u64 > files.len_of(*file) => {
             (Action::Append, Some(*file))
         }
@@ -117,9 +119,6 @@ struct Callers(HashMap<String, HashMap<u32, usize>>);
 
 impl Callers {
     fn describe(&mut self, cause: &Cause) -> String {
-        if cause.is_store {
-            return "through a mapping".to_owned();
-        }
         let process = cause.process.as_ref().map(|(id, name)| {
             let namesakes = self.0.entry(name.clone()).or_default();
             let next = namesakes.len() + 1;

@@ -3,19 +3,24 @@
 //! That is the last line, unless the check has died of a panic or an exception. Runtimes follow its message with frames
 //! and hints that are the same for every cause.
 
+use crate::moments::without_digits;
+
 /// The beginnings of lines that runtimes and shells print after the message.
-const TRAILERS: [&str; 11] = [
-    "note: ",
+const TRAILERS: [&str; 3] = ["note: ", "Node.js v", "[signal SIG"];
+/// The same for whole lines, without their digits.
+const WHOLE_TRAILERS: [&str; 12] = [
+    "",
+    "}",
+    "Caused by:",
     "stack backtrace:",
     "Stack backtrace:",
     "stack traceback:",
     "Stack trace:",
-    "Node.js v",
-    "goroutine ",
     "runtime stack:",
-    "[signal ",
     "exit status ",
     "Aborted",
+    "Aborted (core dumped)",
+    "# {main}",
 ];
 /// What runtimes put before the message.
 const PREFIXES: [&str; 5] = ["panic: ", "fatal error: ", "Caused by: ", "Unhandled exception. ", "what():  "];
@@ -36,15 +41,16 @@ pub(crate) fn of(output: &str) -> &str {
 }
 
 fn is_trailer(line: &str, next: Option<&str>) -> bool {
+    let general = without_digits(line);
     let is_indented = line.starts_with([' ', '\t']) && !line.trim_start().starts_with("what():");
+    let is_place_in_go =
+        |next: &str| next.starts_with('\t') && (next.contains(".go:") || next.contains(" +0x"));
     let is_frame_of_go =
-        next.is_some_and(|next| next.starts_with('\t') && (next.contains(".go:") || next.contains(" +0x")));
-    let is_frame_of_php =
-        line.strip_prefix('#').is_some_and(|rest| rest.starts_with(|letter: char| letter.is_ascii_digit()));
-    let is_frame = is_indented || is_frame_of_go || is_frame_of_php;
-    is_frame
-        || ["", "}", "Caused by:"].contains(&line)
-        || TRAILERS.iter().any(|start| line.starts_with(start))
+        next.is_some_and(is_place_in_go) || (line.starts_with("goroutine ") && line.ends_with("]:"));
+    let is_frame_of_php = general.starts_with("# ") && general.contains("(): ");
+    let is_hint =
+        WHOLE_TRAILERS.contains(&general.as_str()) || TRAILERS.iter().any(|start| line.starts_with(start));
+    is_indented || is_frame_of_go || is_frame_of_php || is_hint
 }
 
 /// The message of a panic or an exception, if it begins in this line.

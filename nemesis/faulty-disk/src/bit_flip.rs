@@ -39,7 +39,9 @@ impl Flip {
 
     pub(crate) fn is_overwritten_by(&self, op: &Op) -> bool {
         match op {
-            Op::Write(inode, offset, data) => self.is_within(*inode, &(*offset..offset + data.len() as u64)),
+            Op::Write(inode, offset, data) | Op::Store(inode, offset, data) => {
+                self.is_within(*inode, &(*offset..offset + data.len() as u64))
+            }
             Op::Resize(inode, len) => self.is_within(*inode, &(*len..u64::MAX)),
             _ => false,
         }

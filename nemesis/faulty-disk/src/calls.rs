@@ -75,7 +75,7 @@ pub(crate) fn store(state: &mut State, inode: Inode, offset: u64, data: &[u8]) -
         let stored = &data[index(page.start - offset)..index(page.end - offset)];
         if state.files.node(inode).content().read(page.start, page.end - page.start) != stored {
             claim_space_for_write(state, inode, page.clone())?;
-            state.apply(&Op::Write(inode, page.start, stored.into()));
+            state.apply(&Op::Store(inode, page.start, stored.into()));
         }
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! The process and the system call behind an op.
 //!
 //! A request of FUSE names only its thread. That thread waits for the answer, so `/proc` still shows its call.
+//! Unlike the files about its memory, those that are read here take no lock that a waiting program can hold.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -14,6 +15,9 @@ use crate::model::{FileSystem, Inode, Op};
 /// How long a thread that has sent a request may need to begin waiting for it, on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_micros(20);
+
+/// The kernel splits a write after an incomplete first page, and into pieces of at least so many bytes.
+const MIN_SPLIT: usize = 128 << 10;
 
 /// Pairs the numbers of system calls with their names.
 macro_rules! named {
@@ -69,16 +73,6 @@ const OLDER_CALLS: &[(libc::c_long, &str)] = named!(
 #[cfg(not(target_arch = "x86_64"))]
 const OLDER_CALLS: &[(libc::c_long, &str)] = &[];
 
-/// Where the ops that are being applied come from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Origin {
-    /// This thread waits for them.
-    Thread(u32),
-    /// Stores into a mapped file.
-    Mapping,
-    Unknown,
-}
-
 /// What has caused an op, as far as the kernel tells.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
@@ -89,8 +83,6 @@ pub struct Cause {
     pub call: Option<&'static str>,
     /// For a file with several names, the path by which the process has opened it.
     pub path: Option<String>,
-    /// Whether it writes a page with stores into a mapping. They were made earlier, in an order that is not known.
-    pub is_store: bool,
     /// Whether it is the next piece of the previous write: of a call that the kernel has split, or of mapped pages.
     pub is_continuation: bool,
 }
@@ -139,7 +131,7 @@ pub(crate) struct Tracer {
 }
 
 struct Unfinished {
-    writer: (Origin, Option<SystemCall>, Inode),
+    writer: (Option<u32>, Option<SystemCall>, Inode),
     start: u64,
     end: u64,
 }
@@ -149,10 +141,12 @@ impl Tracer {
         Tracer { top, unfinished: None }
     }
 
-    pub(crate) fn cause(&mut self, files: &FileSystem, op: &Op, origin: Origin) -> Cause {
-        let mut cause = Cause { is_store: origin == Origin::Mapping, ..Cause::default() };
+    pub(crate) fn cause(&mut self, files: &FileSystem, op: &Op, caller: Option<u32>) -> Cause {
+        // No thread waits for the writing of mapped pages.
+        let caller = caller.filter(|_| !matches!(op, Op::Store(..)));
+        let mut cause = Cause::default();
         let mut call = None;
-        if let Origin::Thread(id) = origin {
+        if let Some(id) = caller {
             let thread = Path::new("/proc").join(id.to_string());
             call = SystemCall::of(&thread);
             cause.process = process_of(&thread);
@@ -162,7 +156,7 @@ impl Tracer {
             };
             cause.path = call.as_ref().and_then(|call| self.opened_path(files, op, &thread, call));
         }
-        cause.is_continuation = self.follow_write(op, origin, call);
+        cause.is_continuation = self.follow_write(op, caller, call);
         cause
     }
 
@@ -185,16 +179,20 @@ impl Tracer {
     }
 
     /// Returns whether this op continues the previous one. The kernel splits a write only at the end of a page.
-    fn follow_write(&mut self, op: &Op, origin: Origin, call: Option<SystemCall>) -> bool {
+    fn follow_write(&mut self, op: &Op, caller: Option<u32>, call: Option<SystemCall>) -> bool {
         let previous = self.unfinished.take();
-        let Op::Write(inode, offset, data) = op else { return false };
+        let (Op::Write(inode, offset, data) | Op::Store(inode, offset, data)) = op else { return false };
         let size = call.as_ref().and_then(SystemCall::size);
-        let writer = (origin, call, *inode);
+        let writer = (caller, call, *inode);
         let continued = previous.filter(|previous| previous.writer == writer && previous.end == *offset);
 
         let start = continued.as_ref().map_or(*offset, |previous| previous.start);
         let end = offset + data.len() as u64;
-        if end.is_multiple_of(PAGE) && size != Some(end - start) {
+        let may_continue = match size {
+            Some(size) => end - start < size,
+            None => matches!(op, Op::Store(..)) || data.len() >= MIN_SPLIT || !offset.is_multiple_of(PAGE),
+        };
+        if may_continue && end.is_multiple_of(PAGE) {
             self.unfinished = Some(Unfinished { writer, start, end });
         }
         continued.is_some()

@@ -12,7 +12,7 @@ use rand::Rng;
 use crate::bit_flip::Flip;
 use crate::cause::{Cause, Tracer};
 use crate::model::{FileSystem, Image, Op, Outcome, Pattern, Rules};
-use crate::mount::{TRACED, UNTRACED};
+use crate::mount::{WITH_RANGES, WITHOUT_RANGES};
 use crate::server::Server;
 use crate::state::{Faults, Shared};
 use crate::trap::{Call, Trap};
@@ -29,6 +29,8 @@ pub struct Settings {
     pub capacity: u64,
     /// Whether old data becomes durable without a sync.
     pub writes_back: bool,
+    /// Whether `sync_file_range` becomes an op. A signal can then interrupt it, which looks like [`Op::LateSyncAll`].
+    pub sees_writeback: bool,
 }
 
 impl Default for Settings {
@@ -38,6 +40,7 @@ impl Default for Settings {
             sync_delay: Duration::from_millis(1),
             capacity: 2 << 30,
             writes_back: true,
+            sees_writeback: false,
         }
     }
 }
@@ -94,7 +97,7 @@ impl Disk {
     /// The arguments with which [`HELPER`](crate::HELPER) starts `program` under this `name`; those of the program
     /// follow. The program and its children see this disk in place of the folder, and earlier programs lose it.
     pub fn helper_arguments(&self, program: &Path, name: &OsStr) -> Vec<OsString> {
-        let mode = if self.shared.lock().is_traced { TRACED } else { UNTRACED };
+        let mode = if self.shared.lock().settings.sees_writeback { WITH_RANGES } else { WITHOUT_RANGES };
         vec![
             self.server.socket().into(),
             self.folder.clone().into(),
@@ -125,19 +128,23 @@ impl Disk {
     }
 
     /// Shows each op from now on to `observer`, with the state before it and its time. The disk waits meanwhile. Returns
-    /// the state to which these ops apply.
+    /// the state to which these ops apply. Stores into mappings appear as writes.
     pub fn observe(
         &self,
         mut observer: impl FnMut(&FileSystem, &Op, Duration) + Send + 'static,
     ) -> FileSystem {
         let mut state = self.shared.lock();
-        state.observer = Some(Box::new(move |files, op, _, time| observer(files, op, time)));
+        state.observer = Some(Box::new(move |files, op, _, time| match op {
+            Op::Store(inode, offset, data) => {
+                observer(files, &Op::Write(*inode, *offset, Arc::clone(data)), time);
+            }
+            _ => observer(files, op, time),
+        }));
         state.files.clone()
     }
 
-    /// Like [`observe`](Disk::observe), with the cause of each op. The observer also sees `sync_file_range`, and before
-    /// each sync the stores into all mapped files. This slows programs down, and must precede
-    /// [`helper_arguments`](Disk::helper_arguments). They must share the process ids of this process.
+    /// Like [`observe`](Disk::observe), with the cause of each op, and before each sync the stores into all mapped files.
+    /// This slows programs down. They must share the process ids of this process.
     pub fn trace(
         &self,
         mut observer: impl FnMut(&FileSystem, &Op, Cause, Duration) + Send + 'static,
@@ -145,8 +152,8 @@ impl Disk {
         let mut tracer = Tracer::new(self.folder.clone());
         let mut state = self.shared.lock();
         state.is_traced = true;
-        state.observer = Some(Box::new(move |files, op, origin, time| {
-            observer(files, op, tracer.cause(files, op, origin), time);
+        state.observer = Some(Box::new(move |files, op, caller, time| {
+            observer(files, op, tracer.cause(files, op, caller), time);
         }));
         state.files.clone()
     }

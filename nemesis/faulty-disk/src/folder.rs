@@ -1,9 +1,10 @@
 //! Copies between an [`Image`] and a real folder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Seek as _};
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{
     DirBuilderExt as _, FileExt as _, FileTypeExt as _, MetadataExt as _, PermissionsExt as _, symlink,
@@ -12,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use nix::sys::stat::Mode;
-use nix::unistd::mkfifo;
+use nix::unistd::{Whence, lseek, mkfifo};
 
-use crate::model::content::Content;
+use crate::model::content::{Content, pages_of};
 use crate::model::image::Entry;
 use crate::model::{Image, Inode, Kind};
 
@@ -26,6 +27,7 @@ impl Image {
     pub fn load(top: &Path, max_bytes: u64) -> io::Result<Image> {
         let mut entries = Vec::new();
         let mut inodes = BTreeMap::new();
+        let mut zeroed = BTreeMap::new();
         let mut remaining = max_bytes;
         let mut folders = vec![PathBuf::new()];
         while let Some(folder) = folders.pop() {
@@ -33,9 +35,15 @@ impl Image {
             names.sort_by_key(fs::DirEntry::file_name);
             for found in names {
                 let (path, about) = (folder.join(found.file_name()), found.metadata()?);
+                let unused = Inode(Inode::ROOT.0 + 1 + inodes.len() as u64);
+                let inode = *inodes.entry((about.dev(), about.ino())).or_insert(unused);
                 let (kind, content) = match about.file_type() {
                     kind if kind.is_dir() => (Kind::Folder, Content::default()),
-                    kind if kind.is_file() => (Kind::File, read(&found.path(), &mut remaining)?),
+                    kind if kind.is_file() => {
+                        let (content, pages) = read(&found.path(), &mut remaining)?;
+                        zeroed.entry(inode).or_insert(pages);
+                        (Kind::File, content)
+                    }
                     kind if kind.is_fifo() => (Kind::Fifo, Content::default()),
                     kind if kind.is_symlink() => {
                         (Kind::Symlink, Content::of(fs::read_link(found.path())?.as_os_str().as_bytes()))
@@ -45,13 +53,11 @@ impl Image {
                 if kind == Kind::Folder {
                     folders.push(path.clone());
                 }
-                let unused = Inode(Inode::ROOT.0 + 1 + inodes.len() as u64);
-                let inode = *inodes.entry((about.dev(), about.ino())).or_insert(unused);
                 let modified = about.modified()?.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
                 entries.push(Entry { path, inode, kind, mode: permissions(about.mode()), modified, content });
             }
         }
-        Ok(Image { entries })
+        Ok(Image { entries, zeroed })
     }
 
     /// Creates a folder with these files. Sockets are left out, since many programs that copy a folder fail at them.
@@ -100,9 +106,13 @@ pub(crate) fn permissions(mode: u32) -> u16 {
     (mode & 0o7777) as u16
 }
 
-/// Reads a file, and subtracts the memory that it takes from `remaining`.
-fn read(path: &Path, remaining: &mut u64) -> io::Result<Content> {
+/// Reads a file, and subtracts the memory that it takes from `remaining`. Also returns its pages of written zeros.
+fn read(path: &Path, remaining: &mut u64) -> io::Result<(Content, BTreeSet<u64>)> {
     let mut file = File::open(path)?;
+    // This comes first, since reserved space passes for data once it has been read.
+    let with_data = data_ranges(&file);
+    file.rewind()?;
+
     let mut content = Content::default();
     let mut chunk = Vec::new();
     while (&mut file).take(CHUNK).read_to_end(&mut chunk)? > 0 {
@@ -113,5 +123,19 @@ fn read(path: &Path, remaining: &mut u64) -> io::Result<Content> {
         }
     }
     *remaining -= content.stored();
-    Ok(content)
+    let zeroed = with_data.into_iter().flat_map(pages_of).filter(|page| content.is_blank(*page)).collect();
+    Ok((content, zeroed))
+}
+
+/// The parts of a file between its holes.
+fn data_ranges(file: &File) -> Vec<Range<u64>> {
+    let mut ranges = Vec::new();
+    let mut end = 0;
+    while let Ok(start) = lseek(file, end, Whence::SeekData)
+        && let Ok(hole) = lseek(file, start, Whence::SeekHole)
+    {
+        end = hole;
+        ranges.push(start.cast_unsigned()..end.cast_unsigned());
+    }
+    ranges
 }

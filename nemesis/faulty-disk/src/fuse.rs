@@ -23,7 +23,6 @@ use nix::errno::Errno;
 use nix::libc;
 
 use crate::calls::{self, Listing, MAX_NAME};
-use crate::cause::Origin;
 use crate::folder::permissions;
 use crate::mappings::Processes;
 use crate::model::content::PAGE;
@@ -72,7 +71,7 @@ macro_rules! state_or_fail {
         if !state.is_connected($mount.id) {
             return $reply.error(fuser::Errno::EIO);
         }
-        state.origin = Origin::Thread($request.pid());
+        state.caller = Some($request.pid());
         state
     }};
 }
@@ -150,7 +149,8 @@ impl Mount {
         let written = written.filter(|(through, _)| *through == handle).map(|(_, bytes)| bytes);
         let state = state_or_fail!(self, request, reply);
         let is_traced = state.is_traced;
-        let may_be_msync = is_data_only && written.is_none() && state.mapped.contains_key(&inode);
+        let may_be_msync =
+            is_data_only && written.is_none() && (is_traced || state.mapped.contains_key(&inode));
         drop(state);
 
         let (shared, processes) = (Arc::clone(&self.shared), Arc::clone(&self.processes));
@@ -166,7 +166,7 @@ impl Mount {
             };
             shared.change(|state| {
                 if state.is_connected(mount) {
-                    state.origin = Origin::Thread(thread);
+                    state.caller = Some(thread);
                     state.request_sync(op, Some(handle.0), Box::new(|result| answer(reply, result)));
                 } else {
                     reply.error(fuser::Errno::EIO);
@@ -246,6 +246,7 @@ impl Filesystem for Mount {
         let inode = Inode(inode.0);
         let new_len = size.filter(|len| *len != state.files.node(inode).content().len());
         if let Some(len) = new_len {
+            state.note_newer(inode, len..u64::MAX);
             state.apply(&Op::Resize(inode, len));
         }
         if let Some(mode) = mode {
@@ -435,22 +436,27 @@ impl Filesystem for Mount {
             Err(error) => reply.error(errno(error)),
         };
 
-        // Only the pages of mappings come from the kernel's cache.
-        if write_flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
-            state.origin = Origin::Mapping;
-            if state.is_traced {
-                return answer(reply, calls::store(&mut state, inode, offset, data));
-            }
-            state.note_mapped(inode);
-        }
         let bytes = offset..offset + u64::from(size);
+        state.note_newer(inode, bytes.clone());
+
+        // Only the pages of mappings come from the kernel's cache.
+        let is_store = write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
+        if is_store && state.is_traced {
+            return answer(reply, calls::store(&mut state, inode, offset, data));
+        }
         if let Err(error) = calls::claim_space_for_write(&mut state, inode, bytes.clone()) {
             return reply.error(errno(error));
         }
-        if open_flags & libc::O_DSYNC != 0 && state.origin != Origin::Mapping {
-            self.expect_sync(request.pid(), handle, bytes);
-        }
-        state.apply_and_answer(&Op::Write(inode, offset, data.into()), move |result| answer(reply, result));
+        let op = if is_store {
+            state.note_mapped(inode);
+            Op::Store(inode, offset, data.into())
+        } else {
+            if open_flags & libc::O_DSYNC != 0 {
+                self.expect_sync(request.pid(), handle, bytes);
+            }
+            Op::Write(inode, offset, data.into())
+        };
+        state.apply_and_answer(&op, move |result| answer(reply, result));
     }
 
     fn fallocate(
@@ -464,6 +470,7 @@ impl Filesystem for Mount {
         reply: ReplyEmpty,
     ) {
         let mut state = state_or_fail!(self, request, reply);
+        state.note_newer(Inode(inode.0), offset..offset + len);
         answer(reply, calls::allocate(&mut state, Inode(inode.0), offset..offset + len, mode));
     }
 

@@ -12,14 +12,14 @@ use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{DirEntryExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use nix::libc;
 
 use crate::calls;
-use crate::cause::{Origin, SystemCall};
+use crate::cause::SystemCall;
 use crate::model::Inode;
 use crate::model::content::{Content, index};
 use crate::state::{MountId, Shared};
@@ -29,6 +29,8 @@ const ENTRY: usize = 8;
 const PRESENT: u64 = 1 << 63;
 /// How many entries are read at once.
 const CHUNK: u64 = 8192;
+/// How often a page is read that other threads keep writing.
+const MAX_READS: usize = 10;
 
 /// The processes that can map the files of one mount.
 pub(crate) struct Processes {
@@ -36,9 +38,13 @@ pub(crate) struct Processes {
     proc: OwnedFd,
     /// The minor number of the mount's device. The major number is 0.
     device: u32,
-    /// The processes that do not see the mount. They never will, since it is only inherited.
-    strangers: Mutex<BTreeSet<PathBuf>>,
+    /// The processes that do not see the mount. They never will, since it is only inherited. Its lock also lets
+    /// only one thread collect stores at a time.
+    strangers: Mutex<BTreeSet<Process>>,
 }
+
+/// A folder in `/proc`, and its inode, which differs when the id is reused.
+type Process = (PathBuf, u64);
 
 /// A shared mapping of a file on the disk.
 struct Mapping {
@@ -58,7 +64,8 @@ impl Processes {
 
     /// Hands all stores so far to the model, as unsynced writes.
     pub(crate) fn collect_stores(&self, shared: &Shared, mount: MountId) {
-        for process in self.members() {
+        let mut strangers = self.strangers.lock().unwrap_or_else(PoisonError::into_inner);
+        for (process, _) in self.members(&mut strangers) {
             // `smaps` takes much longer.
             if self.mappings(&process.join("maps")).is_empty() {
                 continue;
@@ -78,8 +85,8 @@ impl Processes {
         let parts = self.mappings(&thread.join("maps")).into_iter().filter_map(|mapping| {
             let Range { start: first, end } = mapping.addresses;
             let synced = start.max(first)..start.saturating_add(len).min(end);
-            let in_file = |address| mapping.offset + (address - first);
-            (mapping.inode == inode && !synced.is_empty()).then(|| in_file(synced.start)..in_file(synced.end))
+            (mapping.inode == inode && !synced.is_empty())
+                .then(|| mapping.offset_of(synced.start)..mapping.offset_of(synced.end))
         });
         parts.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))
     }
@@ -88,20 +95,19 @@ impl Processes {
         Path::new("/proc/self/fd").join(self.proc.as_raw_fd().to_string())
     }
 
-    /// The folders of the processes that see the mount.
-    fn members(&self) -> Vec<PathBuf> {
+    /// The processes that see the mount.
+    fn members(&self, strangers: &mut BTreeSet<Process>) -> Vec<Process> {
         let entries = fs::read_dir(self.top()).into_iter().flatten().flatten();
         let is_process = |entry: &fs::DirEntry| entry.file_name().as_encoded_bytes()[0].is_ascii_digit();
-        let all = entries.filter(is_process).map(|entry| entry.path());
+        let all = entries.filter(is_process).map(|entry| (entry.path(), entry.ino()));
 
         let device = format!("0:{}", self.device);
         let sees_mount = |process: &Path| {
             let mounts = read(&process.join("mountinfo"));
             mounts.lines().any(|line| line.split(' ').nth(2) == Some(&device))
         };
-        let mut strangers = self.strangers.lock().unwrap_or_else(PoisonError::into_inner);
         let (members, others): (Vec<_>, Vec<_>) =
-            all.partition(|process| !strangers.contains(process) && sees_mount(process));
+            all.partition(|process| !strangers.contains(process) && sees_mount(&process.0));
         *strangers = others.into_iter().collect();
         members
     }
@@ -150,39 +156,50 @@ impl Mapping {
     }
 
     fn collect(&self, process: &Path, shared: &Shared, mount: MountId) -> io::Result<()> {
-        let Some(known) = shared.lock().content_in_use(mount, self.inode).cloned() else { return Ok(()) };
-        let changed = self.changed_pages(process, &known)?;
+        let memory = File::open(process.join("mem"))?;
+        let mut addresses = self.resident_pages(process)?;
+        for _ in 0..MAX_READS {
+            let mut state = shared.lock();
+            let Some(known) = state.content_in_use(mount, self.inode).cloned() else { break };
+            state.overtaken = Some(Vec::new());
+            drop(state);
+            let changed: Vec<_> =
+                addresses.drain(..).filter_map(|at| Some((at, self.change(&memory, at, &known)?))).collect();
 
-        let mut state = shared.lock();
-        state.origin = Origin::Mapping;
-        for (offset, in_memory) in changed {
-            let Some(content) = state.content_in_use(mount, self.inode) else { break };
-            // What other threads have written meanwhile is newer than what was read from memory.
-            let before = known.read(offset, self.page_size);
-            let now = content.read(offset, self.page_size);
-            let versions = before.iter().zip(now).zip(in_memory);
-            let merged: Vec<u8> =
-                versions.map(|((before, now), stored)| if now == *before { stored } else { now }).collect();
-            // The disk notes if it has no room.
-            let _ = calls::store(&mut state, self.inode, offset, &merged);
+            // A page that the kernel has sent meanwhile may be newer than what was read, so it is read again.
+            let mut state = shared.lock();
+            let overtaken = state.overtaken.take().unwrap_or_default();
+            if state.content_in_use(mount, self.inode).is_none() {
+                break;
+            }
+            for (address, page) in changed {
+                let offset = self.offset_of(address);
+                let overlaps =
+                    |bytes: &Range<u64>| bytes.start < offset + self.page_size && offset < bytes.end;
+                if overtaken.iter().any(|(inode, bytes)| *inode == self.inode && overlaps(bytes)) {
+                    addresses.push(address);
+                } else {
+                    // The disk notes if it has no room.
+                    let _ = calls::store(&mut state, self.inode, offset, &page);
+                }
+            }
+            if addresses.is_empty() {
+                break;
+            }
         }
         Ok(())
     }
 
-    /// The pages that differ from this content, each with its offset in the file.
-    fn changed_pages(&self, process: &Path, known: &Content) -> io::Result<Vec<(u64, Vec<u8>)>> {
-        let memory = File::open(process.join("mem"))?;
-        let mut changed = Vec::new();
-        for address in self.resident_pages(process)? {
-            let offset = self.offset + (address - self.addresses.start);
-            let before = known.read(offset, self.page_size);
-            let mut page = vec![0; before.len()];
-            // A truncation may have removed the page meanwhile.
-            if memory.read_exact_at(&mut page, address).is_ok() && page != before {
-                changed.push((offset, page));
-            }
-        }
-        Ok(changed)
+    fn offset_of(&self, address: u64) -> u64 {
+        self.offset + (address - self.addresses.start)
+    }
+
+    /// The page at this address, if it differs from this content. A truncation may have removed it.
+    fn change(&self, memory: &File, address: u64, known: &Content) -> Option<Vec<u8>> {
+        let before = known.read(self.offset_of(address), self.page_size);
+        let mut page = vec![0; before.len()];
+        memory.read_exact_at(&mut page, address).ok()?;
+        (page != before).then_some(page)
     }
 
     /// The addresses of the pages that are in memory. Reading another one would call the disk.

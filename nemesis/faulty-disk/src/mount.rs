@@ -28,9 +28,9 @@ pub const HELPER: &str = "faulty-disk-mount";
 /// The name under which it only tries to mount.
 const TRIAL: &str = "faulty-disk-trial";
 
-/// The arguments of a helper that say whether the disk is [traced](crate::Disk::trace).
-pub(crate) const TRACED: &str = "traced";
-pub(crate) const UNTRACED: &str = "untraced";
+/// The arguments of a helper that say whether it reports `sync_file_range`.
+pub(crate) const WITH_RANGES: &str = "with-ranges";
+pub(crate) const WITHOUT_RANGES: &str = "without-ranges";
 
 /// What the table of mounts shows in place of a device.
 pub(crate) const SOURCE: &str = "faulty-disk";
@@ -52,7 +52,7 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
         // Any folder will do: no other process sees the mount, and this one does not use it.
         [name] if name == TRIAL => mount_over(Path::new("/dev"), false).map(|_| ExitCode::SUCCESS),
         [name, socket, folder, mode, program, program_name, arguments @ ..] if name == HELPER => {
-            connect(socket.as_ref(), folder.as_ref(), mode == TRACED).map(|()| {
+            connect(socket.as_ref(), folder.as_ref(), mode == WITH_RANGES).map(|()| {
                 let error = Command::new(program).arg0(program_name).args(arguments).exec();
                 eprintln!("cannot start {}: {error}", program.display());
                 ExitCode::from(NOT_STARTED)
@@ -91,10 +91,10 @@ pub fn check_machine() -> io::Result<()> {
 
 /// Mounts the disk, and hands the mount to its server. The server also learns why that failed, so that it is not taken
 /// for a failure of the program.
-fn connect(socket: &Path, folder: &Path, is_traced: bool) -> io::Result<()> {
+fn connect(socket: &Path, folder: &Path, with_ranges: bool) -> io::Result<()> {
     let mut server = with_short_path(socket, UnixStream::connect).map_err(cannot("connect to the disk"))?;
     let mounted =
-        mount_over(folder, is_traced).and_then(|mount| Ok((mount, device_number()?, File::open("/proc")?)));
+        mount_over(folder, with_ranges).and_then(|mount| Ok((mount, device_number()?, File::open("/proc")?)));
     let ((device, syncs), number, proc) = mounted.inspect_err(|error| {
         let _ = write!(server, "{error}");
     })?;
@@ -130,7 +130,7 @@ fn device_number() -> io::Result<u32> {
 }
 
 /// Returns the FUSE device of the new mount, and the descriptor at which calls of `sync` are reported.
-fn mount_over(folder: &Path, is_traced: bool) -> io::Result<(File, OwnedFd)> {
+fn mount_over(folder: &Path, with_ranges: bool) -> io::Result<(File, OwnedFd)> {
     let (user, group) = (geteuid(), getegid());
     unshare(CloneFlags::CLONE_NEWUSER).map_err(cannot("create a user namespace"))?;
     // Without the second file, the kernel refuses the third.
@@ -153,6 +153,6 @@ fn mount_over(folder: &Path, is_traced: bool) -> io::Result<(File, OwnedFd)> {
     mount(Some(SOURCE), folder, Some("fuse"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options.as_str()))
         .map_err(cannot("mount a FUSE file system"))?;
 
-    let syncs = sys::report_syncs(is_traced).map_err(cannot("install a seccomp filter"))?;
+    let syncs = sys::report_syncs(with_ranges).map_err(cannot("install a seccomp filter"))?;
     Ok((device, syncs))
 }

@@ -14,7 +14,6 @@ use std::thread;
 use nix::errno::Errno;
 use nix::sys::socket::{Shutdown, shutdown};
 
-use crate::cause::Origin;
 use crate::mappings::Processes;
 use crate::model::{Inode, Op, WHOLE_FILE};
 use crate::mount::SOURCE;
@@ -131,7 +130,7 @@ fn serve_global_syncs(
         let reply = move |result| sys::answer_reported_call(listener.as_fd(), id, result);
         shared.change(|state| {
             if state.is_connected(mount) {
-                state.origin = Origin::Thread(thread);
+                state.caller = Some(thread);
                 state.request_sync(Op::SyncAll, None, Box::new(reply));
             } else {
                 reply(Err(Errno::EIO));
@@ -149,7 +148,7 @@ fn note_writeback(shared: &Shared, mount: MountId, thread: u32, descriptor: u64,
     let end = if len == 0 { WHOLE_FILE.end } else { offset.saturating_add(len) };
     let mut state = shared.lock();
     if state.content_in_use(mount, Inode(inode)).is_some() {
-        state.origin = Origin::Thread(thread);
+        state.caller = Some(thread);
         state.apply(&Op::StartWriteback(Inode(inode), offset..end));
     }
 }

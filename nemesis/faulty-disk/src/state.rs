@@ -4,13 +4,13 @@
 //! program never learns of a sync that has not happened.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use nix::errno::Errno;
 
 use crate::bit_flip::Flip;
-use crate::cause::Origin;
 use crate::disk::{Counts, Settings};
 use crate::model::content::Content;
 use crate::model::{FileSystem, Image, Inode, Op};
@@ -24,8 +24,8 @@ const HOUSEKEEPING_BYTES: u64 = 16 << 20;
 /// Answers a call of a program.
 pub(crate) type Reply = Box<dyn FnOnce(Result<(), Errno>) + Send>;
 
-/// Sees each op, its origin and its time before it is applied.
-pub(crate) type Observer = Box<dyn FnMut(&FileSystem, &Op, Origin, Duration) + Send>;
+/// Sees each op, its caller and its time before it is applied.
+pub(crate) type Observer = Box<dyn FnMut(&FileSystem, &Op, Option<u32>, Duration) + Send>;
 
 /// The state behind its lock.
 pub(crate) struct Shared {
@@ -57,10 +57,12 @@ pub(crate) struct State {
     pub(crate) observer: Option<Observer>,
     /// Whether the observer wants the calls as programs make them, and their stores as early as possible.
     pub(crate) is_traced: bool,
-    /// Where the next ops come from, until the lock is released.
-    pub(crate) origin: Origin,
+    /// The thread that waits for the next ops, until the lock is released.
+    pub(crate) caller: Option<u32>,
     /// The files that the programs of the latest mount have changed through a mapping, with their paths at that time.
     pub(crate) mapped: BTreeMap<Inode, String>,
+    /// While stores are read from memory: the bytes that the kernel has written or cut off since that began.
+    pub(crate) overtaken: Option<Vec<(Inode, Range<u64>)>>,
     /// How often the kernel has been told of each inode that it has not forgotten.
     pub(crate) lookups: BTreeMap<Inode, u64>,
     /// When everything was last declared durable.
@@ -99,7 +101,7 @@ struct Waiting {
     sync: Option<Op>,
     /// The open file through which a sync was requested.
     handle: Option<Handle>,
-    origin: Origin,
+    caller: Option<u32>,
     reply: Reply,
 }
 
@@ -115,8 +117,9 @@ impl Shared {
             flips: Vec::new(),
             observer: None,
             is_traced: false,
-            origin: Origin::Unknown,
+            caller: None,
             mapped: BTreeMap::new(),
+            overtaken: None,
             lookups: BTreeMap::new(),
             settled: Duration::ZERO,
             failure: None,
@@ -139,7 +142,7 @@ impl Shared {
             state.failure.get_or_insert_with(|| "one of its threads has panicked".to_owned());
             state
         });
-        state.origin = Origin::Unknown;
+        state.caller = None;
         state
     }
 
@@ -201,6 +204,13 @@ impl State {
         is_in_use.then(|| self.files.node(inode).content())
     }
 
+    /// The kernel has sent a newer version of these bytes than any that is being read from memory.
+    pub(crate) fn note_newer(&mut self, inode: Inode, bytes: Range<u64>) {
+        if let Some(overtaken) = &mut self.overtaken {
+            overtaken.push((inode, bytes));
+        }
+    }
+
     pub(crate) fn note_mapped(&mut self, inode: Inode) {
         self.mapped.entry(inode).or_insert_with(|| self.files.path(inode));
     }
@@ -224,12 +234,12 @@ impl State {
     pub(crate) fn apply(&mut self, op: &Op) {
         let now = self.now();
         if let Some(observer) = &mut self.observer {
-            observer(&self.files, op, self.origin, now);
+            observer(&self.files, op, self.caller, now);
         }
         self.flips.retain(|flip| !flip.is_overwritten_by(op));
         self.files.apply(op, now);
 
-        if let Op::Write(_, _, data) = op {
+        if let Op::Write(_, _, data) | Op::Store(_, _, data) = op {
             self.counts.written += data.len() as u64;
             self.written_since_housekeeping += data.len() as u64;
             if self.written_since_housekeeping >= HOUSEKEEPING_BYTES {
@@ -251,7 +261,7 @@ impl State {
                 since: Instant::now(),
                 sync: None,
                 handle: None,
-                origin: self.origin,
+                caller: self.caller,
                 reply: Box::new(reply),
             });
             self.answer_due_calls();
@@ -269,7 +279,7 @@ impl State {
             since: Instant::now(),
             sync: Some(op),
             handle,
-            origin: self.origin,
+            caller: self.caller,
             reply,
         });
     }
@@ -316,8 +326,8 @@ impl State {
             self.settings.sync_delay + self.faults.extra_delay
         };
         while self.waiting.first()?.since.elapsed() >= delay {
-            let Waiting { sync, handle, origin, reply, .. } = self.waiting.remove(0);
-            self.origin = origin;
+            let Waiting { sync, handle, caller, reply, .. } = self.waiting.remove(0);
+            self.caller = caller;
             reply(sync.map_or(Ok(()), |op| self.carry_out_sync(&op, handle)));
         }
         Some(self.waiting.first()?.since + delay)

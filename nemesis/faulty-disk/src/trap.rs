@@ -74,7 +74,7 @@ impl Traps {
         for trap in self.set.values_mut().filter(|trap| trap.caught.is_none()) {
             let paths = match (trap.call, op) {
                 (Call::Sync, Op::Sync(inode) | Op::PartialSync { inode, .. })
-                | (Call::Write, Op::Write(inode, ..)) => {
+                | (Call::Write, Op::Write(inode, ..) | Op::Store(inode, ..)) => {
                     vec![files.path(*inode)]
                 }
                 (Call::Rename, Op::Rename(from, to) | Op::Exchange(from, to)) => {

@@ -94,9 +94,10 @@ pub(super) fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<
     }
     let Moments { total, skipped, groups, skipped_groups } = explored.moments;
     if skipped > 0 {
+        let covered = groups - skipped_groups;
         notes.push(format!(
-            "not tested: {skipped} of {total} crash points, and {skipped_groups} of their {}; see --max-states",
-            count(groups, "kind")
+            "not tested: {skipped} of {total} crash points; the sample covers {covered} of {} of similar points",
+            count(groups, "group")
         ));
     }
     if let [first, others @ ..] = &recorded.recording.mapped_files[..] {
@@ -118,7 +119,7 @@ pub(super) fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<
     let recording = &recorded.recording;
     if recording.uncertain_ops() > 0 {
         notes.push(format!(
-            "not tested: power failures before op {}, since a signal interrupted a call of `sync`, `syncfs` or `sync_file_range`",
+            "not tested: power failures before op {}, since a signal interrupted a call of `sync` or `syncfs`",
             recording.uncertain_ops()
         ));
     }
@@ -148,17 +149,21 @@ pub(super) fn describe_remedy(remedy: &Remedy) -> Option<String> {
         format!("{} after op {}{similar}", sync.description, sync.after + 1)
     };
     match remedy {
-        Remedy::Syncs { syncs, is_complete, leaves_failures } => {
+        Remedy::Syncs { syncs, is_complete, leaves_failures, precedes_stores } => {
             let syncs: Vec<String> = syncs.iter().map(describe_sync).collect();
             let states = if *is_complete { "all states" } else { "a sample of states" };
             let rest = if *leaves_failures { "; another failure remains" } else { "" };
-            Some(format!("{} (prevents this failure in {states}{rest})", syncs.join(", and ")))
+            let order = if *precedes_stores { ", and make the next stores into mappings only after that" } else { "" };
+            Some(format!("{}{order} (prevents this failure in {states}{rest})", syncs.join(", and ")))
         }
-        Remedy::NothingLost => {
+        Remedy::NothingLost { has_mappings: true } => {
+            Some("no sync helps, since the failure needs no loss; make the change atomic".to_owned())
+        }
+        Remedy::NothingLost { has_mappings: false } => {
             Some("no sync helps, since a kill at this moment leaves the same files; make the change atomic".to_owned())
         }
         Remedy::SyncEverything => {
-            Some("a sync after every op prevents it, but no short list of missing syncs was found".to_owned())
+            Some("a sync after every op prevents it in the states that were tried, but no short list of syncs was found".to_owned())
         }
         Remedy::NoSync => Some(
             "no added sync prevented it, not even one after every op; recovery must detect incomplete writes, or the \

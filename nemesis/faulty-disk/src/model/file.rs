@@ -21,7 +21,7 @@ pub(super) struct File {
     /// The pages that a failed sync has marked as clean.
     dropped: BTreeSet<u64>,
     /// The pages that were written with only zeros. Unlike other blank pages, they have a block on the disk.
-    zeroed: BTreeSet<u64>,
+    pub(super) zeroed: BTreeSet<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -40,6 +40,7 @@ struct Write {
     data: Arc<[u8]>,
     /// The pages that had no block before it. The journal must record a block before its data can be found.
     new_pages: Vec<u64>,
+    is_store: bool,
 }
 
 impl Write {
@@ -61,7 +62,7 @@ impl Write {
         let data = if part == own { Arc::clone(&self.data) } else { self.data_of(&part).into() };
         let pages = pages_of(part.clone());
         let new_pages = self.new_pages.iter().copied().filter(|page| pages.contains(page)).collect();
-        Some(Write { offset: part.start, data, new_pages })
+        Some(Write { offset: part.start, data, new_pages, is_store: self.is_store })
     }
 }
 
@@ -83,7 +84,7 @@ impl File {
         File { current: content.clone(), durable: content, ..File::default() }
     }
 
-    pub(super) fn write(&mut self, op: u64, now: Duration, offset: u64, data: Arc<[u8]>) {
+    pub(super) fn write(&mut self, op: u64, now: Duration, offset: u64, data: Arc<[u8]>, is_store: bool) {
         let pages = pages_of(offset..offset + data.len() as u64);
         let new_pages = pages.clone().filter(|page| !self.has_block(*page)).collect();
         self.current.write(offset, &data);
@@ -92,16 +93,28 @@ impl File {
         // The kernel writes whole pages, so a dropped page returns as a whole.
         let revived = self.dropped.extract_if(pages.clone(), |_| true).count();
         let write = if revived == 0 {
-            Write { offset, data, new_pages }
+            Write { offset, data, new_pages, is_store }
         } else {
             let offset = pages.start * PAGE;
-            Write { offset, data: self.current.read(offset, pages.end * PAGE - offset).into(), new_pages }
+            Write {
+                offset,
+                data: self.current.read(offset, pages.end * PAGE - offset).into(),
+                new_pages,
+                is_store,
+            }
         };
         self.push(op, now, Edit::Write(write));
     }
 
     fn has_block(&self, page: u64) -> bool {
         !self.current.is_blank(page) || self.zeroed.contains(&page)
+    }
+
+    /// The pages below this length whose written zeros have their block after any power failure.
+    pub(super) fn durably_zeroed(&self, len: u64) -> BTreeSet<u64> {
+        let new_pages: BTreeSet<u64> =
+            self.writes().flat_map(|(_, write)| &write.new_pages).copied().collect();
+        self.zeroed.difference(&new_pages).copied().take_while(|page| page * PAGE < len).collect()
     }
 
     pub(super) fn resize(&mut self, op: u64, now: Duration, len: u64) {
@@ -184,16 +197,23 @@ impl File {
 
     /// Makes the truncations up to this op durable, as a commit of the journal does. Data stays unsynced.
     pub(super) fn commit_resizes(&mut self, last_op: u64) {
-        for (op, edit) in std::mem::take(&mut self.edits) {
+        let committed: Vec<Version> = self.resizes().take_while(|resize| resize.op <= last_op).collect();
+        let Some(last) = committed.last() else { return };
+        for resize in &committed {
+            self.durable.resize(resize.end);
+        }
+
+        // Each earlier write is cut at the shortest length that has followed it.
+        let later = self.edits.split_off(self.edits.partition_point(|(op, _)| *op <= last.op));
+        let mut limit = u64::MAX;
+        let mut kept = Vec::new();
+        for (op, edit) in self.edits.drain(..).rev() {
             match edit {
-                Edit::Resize { len, .. } if op <= last_op => {
-                    self.durable.resize(len);
-                    let cut = |(op, write): (u64, &Write)| Some((op, Edit::Write(write.within(0..len)?)));
-                    self.edits = self.writes().filter_map(cut).collect();
-                }
-                _ => self.edits.push((op, edit)),
+                Edit::Resize { len, .. } => limit = limit.min(len),
+                Edit::Write(write) => kept.extend(write.within(0..limit).map(|part| (op, Edit::Write(part)))),
             }
         }
+        self.edits = kept.into_iter().rev().chain(later).collect();
     }
 
     /// Inverts a bit, as a defect of the medium does.
@@ -252,13 +272,20 @@ impl File {
     /// Rule 3: the versions of each sector since the last sync, by the number of the sector.
     pub(super) fn sectors(&self, sector: u64) -> BTreeMap<u64, Vec<Version>> {
         let mut sectors: BTreeMap<u64, Vec<Version>> = BTreeMap::new();
+        let mut stores = BTreeSet::new();
         for (op, edit) in &self.edits {
-            let changed = match edit {
-                Edit::Write(write) => write.bytes(),
-                Edit::Resize { cleared, .. } => cleared.clone(),
+            let (changed, is_store) = match edit {
+                Edit::Write(write) => (write.bytes(), write.is_store),
+                Edit::Resize { cleared, .. } => (cleared.clone(), false),
             };
+            stores.extend(is_store.then_some(*op));
             for piece in pieces(changed, sector) {
-                sectors.entry(piece.start / sector).or_default().push(Version { op: *op, end: piece.end });
+                let versions = sectors.entry(piece.start / sector).or_default();
+                // The stores may have come first, and then the sector has never had these writes without them.
+                while is_store && versions.last().is_some_and(|version| !stores.contains(&version.op)) {
+                    versions.pop();
+                }
+                versions.push(Version { op: *op, end: piece.end });
             }
         }
         sectors

@@ -1,5 +1,6 @@
 //! The files of a disk at one moment.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,6 +13,8 @@ use super::op::{Inode, Kind};
 pub struct Image {
     /// Each folder comes before its entries.
     pub(crate) entries: Vec<Entry>,
+    /// If it was loaded from a folder: the pages of each file that hold only zeros, but are no hole.
+    pub(crate) zeroed: BTreeMap<Inode, BTreeSet<u64>>,
 }
 
 /// A name in an image.

@@ -33,6 +33,10 @@ pub use self::image::Image;
 use self::names::{Change, Entries, Names, Tree};
 pub use self::op::{Inode, Kind, Name, Op, WHOLE_FILE};
 
+/// A write changes the time of its file only if the clock has ticked since the last one. This is far longer than a tick,
+/// since programs are slower here than on a real disk.
+const MAX_TICK: Duration = Duration::from_secs(1);
+
 /// The space that a file or folder takes beside its data, in bytes: about its memory in this model.
 const INODE_SIZE: u64 = 1024;
 
@@ -116,14 +120,26 @@ pub(crate) struct Node {
     file: File,
     /// The op that created it, or the last `fallocate`. Any sync of it commits the journal up to there.
     last_allocation: u64,
-    /// The last op that changed its names, entries or permissions, or set its time. `fdatasync` does not wait for that.
+    /// The last op that changed its names, entries, permissions or time. `fdatasync` does not wait for that.
     last_change: u64,
+    /// Whether an op has set `modified`. If not, it is long ago.
+    is_modified_here: bool,
 }
 
 impl Node {
     fn new(kind: Kind, mode: u16, modified: Duration, content: Content) -> Node {
         let file = File::of(content);
-        Node { kind, mode, links: 0, modified, name: None, file, last_allocation: 0, last_change: 0 }
+        Node {
+            kind,
+            mode,
+            links: 0,
+            modified,
+            name: None,
+            file,
+            last_allocation: 0,
+            last_change: 0,
+            is_modified_here: false,
+        }
     }
 
     pub(crate) fn content(&self) -> &Content {
@@ -150,6 +166,9 @@ impl FileSystem {
                 folders.insert(path, *inode);
             }
         }
+        for (inode, pages) in &image.zeroed {
+            nodes.entry(*inode).and_modify(|node| node.file.zeroed.clone_from(pages));
+        }
         let Inode(last) = *nodes.keys().next_back().expect("there is a root");
         FileSystem {
             rules,
@@ -165,9 +184,13 @@ impl FileSystem {
 
     /// Replaces all files by those of an image.
     pub(crate) fn reset(&mut self, image: &Image) {
-        let next_inode = self.next_inode;
-        *self = FileSystem::new(self.rules, image);
-        self.next_inode = self.next_inode.max(next_inode);
+        let before = std::mem::replace(self, FileSystem::new(self.rules, image));
+        for (inode, node) in &mut self.nodes {
+            let zeroed =
+                before.nodes.get(inode).map(|former| former.file.durably_zeroed(node.content().len()));
+            node.file.zeroed = zeroed.unwrap_or_default();
+        }
+        self.next_inode = self.next_inode.max(before.next_inode);
     }
 
     /// The inode that the next [`Op::Create`] creates.
@@ -221,8 +244,11 @@ impl FileSystem {
             Op::Create { name, kind, mode, target } => {
                 let inode = self.next_inode;
                 self.next_inode.0 += 1;
-                let node =
-                    Node { last_allocation: number, ..Node::new(*kind, *mode, now, Content::of(target)) };
+                let node = Node {
+                    last_allocation: number,
+                    is_modified_here: true,
+                    ..Node::new(*kind, *mode, now, Content::of(target))
+                };
                 self.stored += node.content().stored();
                 self.nodes.insert(inode, node);
                 if let Some(name) = name {
@@ -234,7 +260,15 @@ impl FileSystem {
             Op::Rename(from, to) => self.change_names(op, now, &[(from, None), (to, self.find(from))]),
             Op::Exchange(a, b) => self.change_names(op, now, &[(a, self.find(b)), (b, self.find(a))]),
             Op::Write(inode, offset, data) => {
-                self.change_file(*inode, |file| file.write(number, now, *offset, data.clone()));
+                self.change_file(*inode, |file| file.write(number, now, *offset, data.clone(), false));
+                let node = self.node_mut(*inode);
+                if !node.is_modified_here || now > node.modified + MAX_TICK {
+                    node.last_change = number;
+                }
+                self.set_modified(*inode, now);
+            }
+            Op::Store(inode, offset, data) => {
+                self.change_file(*inode, |file| file.write(number, now, *offset, data.clone(), true));
                 self.set_modified(*inode, now);
             }
             Op::Resize(inode, len) => {
@@ -318,7 +352,9 @@ impl FileSystem {
     }
 
     fn set_modified(&mut self, inode: Inode, time: Duration) {
-        self.node_mut(inode).modified = time;
+        let node = self.node_mut(inode);
+        node.modified = time;
+        node.is_modified_here = true;
     }
 
     /// The bytes that were written to this file since its last sync.
@@ -372,6 +408,6 @@ impl FileSystem {
                 entries.push(Entry { path, inode, kind, mode, modified, content: content(inode) });
             }
         }
-        Image { entries }
+        Image { entries, zeroed: BTreeMap::new() }
     }
 }

@@ -61,6 +61,8 @@ pub enum Op {
     Exchange(Name, Name),
     /// Writes at least one byte at an offset.
     Write(Inode, u64, Arc<[u8]>),
+    /// The same, for pages of a mapped file. Their stores may be older than earlier writes to them.
+    Store(Inode, u64, Arc<[u8]>),
     /// Sets the length of a file.
     Resize(Inode, u64),
     /// Sets permissions. In the model `posix`, they are durable at once.

@@ -89,6 +89,8 @@ impl Program {
         fs::create_dir_all(top.join("d")).unwrap();
         for (path, len) in EXISTING {
             fs::write(top.join(path), vec![b'-'; len]).unwrap();
+            // The model takes the times of existing files to be older than a tick of the clock.
+            File::open(top.join(path)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         }
         nix::unistd::syncfs(File::open(&top).unwrap()).unwrap();
         let model = FileSystem::new(Rules::default(), &Image::load(&top, u64::MAX).unwrap());
@@ -106,7 +108,7 @@ impl Program {
             }
         }
 
-        // Half of the programs stop inside a sync: its data is written, but not the journal.
+        // Half of the programs end as if inside a sync: all data is written, but not the journal.
         if self.rng.random_ratio(1, 2) {
             for path in PATHS {
                 if let Some(inode) = self.model.find(&self.name(path)) {
@@ -306,7 +308,8 @@ fn model_allows_all_states(file_system: &str, options: &str) {
 
     let (mut compared, mut with_loss) = (0, 0);
     let mut ruled_out = Vec::new();
-    for seed in 0..2 * PROGRAMS {
+    let first_seed = u64::from(rand::random::<u32>());
+    for seed in first_seed..first_seed + 2 * PROGRAMS {
         let mut program = Program::set_up(original.folder.join(seed.to_string()), seed);
         program.run();
         let Some(copy) = original.copy() else { continue };

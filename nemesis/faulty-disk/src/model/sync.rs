@@ -2,8 +2,8 @@
 //!
 //! ext4 and XFS remember the last transaction of their journal that changed an inode, and a sync waits only for that one.
 //! Usually it is still open, and takes all later changes along. But the kernel may have committed it at any time, so
-//! nothing after the inode's last change is certain. An overwrite changes no inode: even its time stays the same within
-//! one tick of the clock.
+//! nothing after the inode's last change is certain. An overwrite changes only the time of its inode, and within one tick
+//! of the clock not even that.
 
 use std::ops::Range;
 use std::time::Duration;

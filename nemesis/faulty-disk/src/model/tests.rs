@@ -212,6 +212,28 @@ fn sync_commits_names_up_to_the_last_change_of_its_file() {
 }
 
 #[test]
+fn fsync_commits_names_if_an_overwrite_changed_the_time() {
+    let mut disk = Scenario::journal();
+    let log = disk.existing("log", b"a");
+    disk.create("f");
+    disk.now = Duration::from_secs(2);
+    disk.write(log, 0, b"b");
+    disk.apply(&Op::PartialSync { inode: log, bytes: WHOLE_FILE, is_data_only: true });
+    assert_eq!(disk.states(), ["f= log=b", "log=b"]);
+    disk.apply(&Op::Sync(log));
+    assert_eq!(disk.states(), ["f= log=b"]);
+}
+
+#[test]
+fn write_does_not_overtake_a_store_in_its_sector() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"ab");
+    disk.write(file, 1, b"w");
+    disk.apply(&Op::Store(file, 0, b"sw".as_slice().into()));
+    assert_eq!(disk.states(), ["f=ab", "f=sw"]);
+}
+
+#[test]
 fn sync_of_a_range_leaves_other_pages_unsynced() {
     let mut disk = Scenario::journal();
     let file = disk.existing("f", &pages("a"));

@@ -47,7 +47,7 @@ impl FileSystem {
             Op::Remove(name) => format!("remove {}", self.path_of(name)),
             Op::Rename(from, to) => format!("rename {} to {}", self.path_of(from), self.path_of(to)),
             Op::Exchange(a, b) => format!("exchange {} and {}", self.path_of(a), self.path_of(b)),
-            Op::Write(inode, offset, data) => {
+            Op::Write(inode, offset, data) | Op::Store(inode, offset, data) => {
                 format!("write {} bytes to {} at {offset}", data.len(), path(inode))
             }
             Op::Resize(inode, len) => format!("truncate {} to {len} bytes", path(inode)),

@@ -20,6 +20,7 @@ fn title_is_the_message_of_a_panic_or_exception() {
         ),
         ("Error: cannot open\n\nCaused by:\n    torn\n\nStack backtrace:\n   0: main", "Error: cannot open"),
         (&of_go, "torn"),
+        ("opening\nAborted transaction is visible", "Aborted transaction is visible"),
         (
             "Traceback (most recent call last):\n  File \"db.py\", line 1\nOSError: torn\nLINE 1",
             "OSError: torn",

@@ -35,6 +35,7 @@ fn store_can_reach_the_disk_before_another_file() {
     let report =
         report("invalid", &SETUP, "! grep -q new {data}/file || grep -q new {data}/other", &python(&script));
     assert_eq!(of_failures(&report, "lost"), json!([["bytes 0 to 2 of other"]]));
+    assert_contains(&report["failures"][0]["remedy"], "make the next stores into mappings only after that");
 }
 
 #[test]
@@ -52,7 +53,7 @@ fn sync_of_a_range_covers_only_that_range() {
     if !has_python() {
         return;
     }
-    let by_msync = |offset| format!("{MAP}; view[:3] = b'new'; view[5000] = 0; view.flush({offset}, 4096)");
+    let by_msync = |offset| format!("{MAP}; view[:3] = b'new'; view.flush({offset}, 4096)");
     let by_dsync = |offset| {
         format!("os.write(opened('file'), b'new'); os.pwrite(opened('file', os.O_DSYNC), b'x', {offset} + 9)")
     };
@@ -73,6 +74,30 @@ fn only_fsync_commits_the_rename_of_its_file() {
         let script = format!("os.rename('file', 'renamed'); os.{call}(opened('renamed')); print('saved')");
         report(verdict, &SETUP, check, &python(&script));
     }
+}
+
+#[test]
+fn overwrite_of_written_zeros_commits_no_rename() {
+    if !has_python() {
+        return;
+    }
+    let check = "! test -s {output} || test -e {data}/renamed";
+    let script = "os.rename('file', 'renamed'); log = opened('log'); os.write(log, b'x'); os.fdatasync(log); print('saved')";
+    for (verdict, fill) in [("invalid", "head -c 4096 /dev/zero > log"), ("valid", "truncate -s 4096 log")] {
+        report(verdict, &["--setup", &format!("cd {{data}}; touch file; {fill}")], check, &python(script));
+    }
+}
+
+#[test]
+fn signals_do_not_turn_writeback_into_a_sync() {
+    if !has_python() {
+        return;
+    }
+    let script = "import signal; file = opened('file'); os.write(file, b'new'); print('saved')
+signal.signal(signal.SIGALRM, lambda *_: None); signal.setitimer(signal.ITIMER_REAL, 0.0002, 0.0002)
+for _ in range(300): ctypes.CDLL(None).sync_file_range(file, ctypes.c_long(0), ctypes.c_long(0), 2)
+signal.setitimer(signal.ITIMER_REAL, 0)";
+    report("invalid", &["--no-shrink"], FILE_SURVIVES, &python(script));
 }
 
 #[test]
