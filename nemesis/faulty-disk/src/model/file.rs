@@ -22,6 +22,8 @@ pub(super) struct File {
     dropped: BTreeSet<u64>,
     /// The pages that were written with only zeros. Unlike other blank pages, they have a block on the disk.
     pub(super) zeroed: BTreeSet<u64>,
+    /// Where calls of `fallocate` have ended within unsynced appends. ext4 records such an end as the length.
+    allocated_ends: BTreeSet<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -127,6 +129,9 @@ impl File {
 
     /// After `fallocate`, the next write to a blank page needs the journal again.
     pub(super) fn allocate(&mut self, bytes: Range<u64>) {
+        if !self.edits.is_empty() && bytes.end < self.current.len() {
+            self.allocated_ends.insert(bytes.end);
+        }
         self.zeroed.extract_if(pages_of(bytes), |_| true).for_each(drop);
     }
 
@@ -174,7 +179,10 @@ impl File {
         self.durable.resize(len);
         self.edits = remaining;
         self.unsynced = self.unsynced_bytes() + EDIT_OVERHEAD * self.edits.len() as u64;
-        self.dirty_since = self.dirty_since.filter(|_| !self.edits.is_empty());
+        if self.edits.is_empty() {
+            self.dirty_since = None;
+            self.allocated_ends.clear();
+        }
         last_journaled
     }
 
@@ -241,24 +249,30 @@ impl File {
                     len = *to;
                     lengths.push(Version { op: *op, end: len });
                 }
-                Edit::Write(write) => {
-                    // If it leaves a gap, the file can end after any page in there that the kernel has to write.
-                    let gap = len / PAGE..(write.offset / PAGE).max(len / PAGE);
-                    let mut pages: BTreeSet<u64> = written.range(gap.clone()).copied().collect();
-                    if !gap.is_empty() && !len.is_multiple_of(PAGE) {
-                        pages.insert(gap.start);
-                    }
-                    lengths.extend(pages.into_iter().map(|page| Version { op: *op, end: (page + 1) * PAGE }));
-
-                    let appended = len.max(write.offset)..write.bytes().end;
-                    for piece in pieces(appended, PAGE) {
-                        len = piece.end;
-                        lengths.push(Version { op: *op, end: len });
-                    }
+                Edit::Write(write) if write.bytes().end > len => {
+                    let ends = self.ends_within(len, write, &written);
+                    lengths.extend(ends.into_iter().map(|end| Version { op: *op, end }));
+                    len = write.bytes().end;
                 }
+                Edit::Write(_) => {}
             }
         }
         lengths
+    }
+
+    /// The lengths that a write can leave which makes the file longer than `len`. `written` has all unsynced pages.
+    fn ends_within(&self, len: u64, write: &Write, written: &BTreeSet<u64>) -> BTreeSet<u64> {
+        let Range { start, end } = write.bytes();
+        let mut ends: BTreeSet<u64> = pieces(len.max(start)..end, PAGE).map(|piece| piece.end).collect();
+        ends.extend(self.allocated_ends.range(len + 1..=end));
+
+        // If it leaves a gap, the file can end after any page in there that the kernel has to write.
+        let gap = len / PAGE..start.max(len) / PAGE;
+        ends.extend(written.range(gap.clone()).map(|page| (page + 1) * PAGE));
+        if !gap.is_empty() && !len.is_multiple_of(PAGE) {
+            ends.insert(len.next_multiple_of(PAGE));
+        }
+        ends
     }
 
     /// The ops that have set the length since the last sync.

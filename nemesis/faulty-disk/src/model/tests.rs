@@ -142,9 +142,10 @@ fn file_can_end_within_the_gap_before_a_write() {
     let file = disk.existing("f", b"a");
     disk.write(file, 4 * PAGE, b"b");
     disk.write(file, 2 * PAGE, b"c");
+    disk.apply(&Op::Allocate(file, 0..5000));
     let lengths: BTreeSet<usize> =
         disk.outcomes().iter().map(|left| left.image.read("f").unwrap().len()).collect();
-    assert_eq!(lengths, [1, 4096, 3 * 4096, 4 * 4096 + 1].into());
+    assert_eq!(lengths, [1, 4096, 5000, 3 * 4096, 4 * 4096 + 1].into());
 }
 
 #[test]
