@@ -226,6 +226,10 @@ impl Mix {
             return if has_length { Vec::new() } else { vec!["--time-limit=20".to_owned()] };
         }
         let mut flags = vec![format!("--nemesis={}", entries.join(","))];
+        // Few small records cross the end of a page, so pages that stay whole hardly ever tear one.
+        if entries.iter().any(|entry| entry.split(':').next() == Some("power")) {
+            flags.push(format!("--sector={}", pick(rng, &[512, 512, 4096])));
+        }
         if !self.is_fixed("interval") {
             flags
                 .push(self.chain.clone().unwrap_or_else(|| format!("--chain={}", pick(rng, &[4, 8, 8, 16]))));

@@ -22,7 +22,7 @@ use itertools::Itertools as _;
 use runner::{Error, Password, Results, Silent};
 use serde::{Deserialize, Serialize};
 
-use super::admission::is_overloaded;
+use super::admission::Ticks;
 use super::novelty::is_stable;
 use crate::args::{Command as Asked, Harness, RunArgs};
 use crate::run::{Runs, refusal, series};
@@ -175,6 +175,7 @@ fn carry_out(flags: &[String]) -> Result<Ended, Refusal> {
         cancel.cancel();
     });
 
+    let began = Ticks::now();
     let (outcome, findings) = match runs.carry_out(plan.clone(), Arc::new(Silent)) {
         Ok(Results { left: Some(left), .. }) => return Err(Refusal::broken(left)),
         // An interrupted run counts only if it has found something.
@@ -188,7 +189,7 @@ fn carry_out(flags: &[String]) -> Result<Ended, Refusal> {
             (outcome, vec![finding_at_start(&error).ok_or_else(|| refusal(&error))?])
         }
     };
-    Ok(Ended::Outcome(Box::new(with_finding(outcome, findings, &ignored, is_overloaded()))))
+    Ok(Ended::Outcome(Box::new(with_finding(outcome, findings, &ignored, began.was_overloaded_since()))))
 }
 
 /// Gives an outcome the first of these findings that counts. Those before it become notes.
