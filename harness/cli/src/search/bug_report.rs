@@ -15,7 +15,7 @@ use frontend::flags::quote;
 use history::printable;
 use itertools::Itertools as _;
 use nemesis::{AnyStep, End, Start};
-use runner::Plan;
+use runner::{Disk, Plan};
 use serde_json::Value;
 use workload::registry::Choice;
 
@@ -112,10 +112,16 @@ impl BugReport<'_> {
     }
 
     fn configuration(&self) -> Vec<String> {
-        let Plan { nodes, settings, bugs, link_delay, .. } = self.plan;
+        let Plan { nodes, settings, bugs, link_delay, disk, .. } = self.plan;
         let mut lines = vec![format!("nodes: {nodes}")];
         lines.extend(settings.iter().map(|(name, value)| format!("{name}={value}")));
         lines.extend(bugs.iter().map(|bug| format!("enabled bug: {bug}")));
+        if *disk == Disk::Lossy {
+            lines.push("a killed node loses all writes that it has not synced".to_owned());
+        }
+        if self.flags.windows(2).any(|words| words == ["--sector", "512"]) {
+            lines.push("a power failure can tear a write at any multiple of 512 bytes".to_owned());
+        }
         if !link_delay.is_zero() {
             lines.push(format!("latency between nodes: {link_delay:?} in each direction"));
         }
@@ -131,6 +137,8 @@ impl BugReport<'_> {
         let load =
             format!("run the workload {} with {} clients at {rate}", self.workload, self.plan.concurrency());
         let steps = ["start the nodes".to_owned(), load].into_iter().chain(self.steps.iter().cloned());
+        let ending = "each fault is undone when its time is over: nodes restart, and links heal";
+        let steps = steps.chain((!self.steps.is_empty()).then(|| ending.to_owned()));
         (1..).zip(steps).map(|(number, step)| format!("{number}. {step}")).collect()
     }
 

@@ -32,7 +32,8 @@ pub(crate) const FENCING: Flag = Flag::new(
 
 pub(crate) fn definition() -> Definition<Locks> {
     let description = "clients acquire and release a few locks, and the pause fault pauses clients too; \
-            checked: no two clients hold a lock at the same time";
+            checked: no two clients hold a lock at the same time, or with --fencing, that tokens only rise and no \
+            write with an old one succeeds";
     Definition::new("lock", description, |choice| Locks { fencing: choice.has(FENCING), ..Locks::default() })
         .with_flags(&[FENCING])
         .for_programs()
