@@ -74,8 +74,11 @@ pub(crate) fn of(start: &FileSystem, reported: &[Reported]) -> Vec<Step> {
         let (action, subject) = classify(&files, &op);
         let description = files.describe_as(&op, cause.path.as_deref());
         files.apply(&op, *time);
-        let caller =
-            if action == Action::Store { "through a mapping".to_owned() } else { callers.describe(cause) };
+        let caller = if action == Action::Store {
+            "through a mapping, at some time since the last sync".to_owned()
+        } else {
+            callers.describe(cause)
+        };
         steps.push(Step { op, action, subject, description, caller, time: *time, printed: *printed });
     }
     steps

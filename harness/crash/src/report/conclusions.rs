@@ -171,7 +171,8 @@ pub(super) fn describe_remedy(remedy: &Remedy) -> Option<String> {
                 .to_owned(),
         ),
         Remedy::HiddenByMapping => Some(
-            "not found; a sync may be missing before or between stores into a mapped file, whose order is not seen"
+            "probably, sync the mapped file after its stores and before they are acknowledged or relied on (not \
+             verified, since the time of a store is not seen)"
                 .to_owned(),
         ),
         Remedy::OutOfTime => Some("not found in time; see --reduce-for".to_owned()),

@@ -118,7 +118,7 @@ fn table(rows: &[Row]) -> String {
     let mut out = "<table class=\"trace\">\n".to_owned();
     for row in rows {
         let (class, text, mark) = match row {
-            Row::Op { description, is_lost: true, .. } => ("lost", description.clone(), "lost"),
+            Row::Op { description, fate, .. } if !fate.is_empty() => ("lost", description.clone(), *fate),
             Row::Op { description, is_sync: true, .. } => ("sync", description.clone(), ""),
             Row::Op { description, .. } => ("kept", description.clone(), ""),
             Row::Gap(ops) => ("gap", format!("… {}", count(*ops, "op")), ""),

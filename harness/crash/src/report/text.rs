@@ -59,9 +59,7 @@ fn add_failure(out: &mut Lines, number: usize, failure: &Failure) {
     let width = failure.after_op.to_string().len();
     for row in &failure.short_trace {
         let (mark, number, text) = match row {
-            Row::Op { number, description, is_lost, .. } => {
-                (if *is_lost { "lost" } else { "" }, number.to_string(), description.clone())
-            }
+            Row::Op { number, description, fate, .. } => (*fate, number.to_string(), description.clone()),
             Row::Gap(ops) => ("", String::new(), format!("… {}", count(*ops, "op"))),
             Row::Printed(line) => ("", String::new(), format!("prints: {line}")),
             Row::MissingSync(sync) => ("add", String::new(), sync.clone()),

@@ -1,6 +1,6 @@
 //! The course of the program as a short list: its ops, what it printed in between, and what a power failure lost.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::explore::Example;
@@ -17,7 +17,8 @@ pub(super) enum Row {
         number: usize,
         description: String,
         is_sync: bool,
-        is_lost: bool,
+        /// `lost`, or `torn` if a part of it has survived; otherwise empty.
+        fate: &'static str,
     },
     /// This many ops are left out.
     Gap(usize),
@@ -31,7 +32,7 @@ pub(super) enum Row {
 /// The first ops.
 pub(super) fn of_program(recorded: &Recorded, max_ops: usize) -> Vec<Row> {
     let ops = recorded.recording.steps.len();
-    rows(recorded, ops, &(0..ops.min(max_ops)).collect(), &BTreeSet::new(), &[])
+    rows(recorded, ops, &(0..ops.min(max_ops)).collect(), &BTreeMap::new(), &[])
 }
 
 /// The ops up to a power failure. If there are too many, the first lost ops and the last ops are shown.
@@ -42,8 +43,10 @@ pub(super) fn of_failure(
     max_ops: usize,
 ) -> Vec<Row> {
     let end = example.moment.ops;
-    let lost: BTreeSet<usize> = example.outcome.lost_ops.iter().map(|number| position(*number)).collect();
-    let mut shown: BTreeSet<usize> = lost.iter().take(max_ops / 2).copied().collect();
+    let fate = |number| if example.outcome.torn_ops.contains(number) { "torn" } else { "lost" };
+    let lost: BTreeMap<usize, &str> =
+        example.outcome.lost_ops.iter().map(|number| (position(*number), fate(number))).collect();
+    let mut shown: BTreeSet<usize> = lost.keys().take(max_ops / 2).copied().collect();
     shown.extend(syncs.iter().map(|sync| sync.after).filter(|after| *after < end));
     for at in (0..end).rev() {
         // A gap in place of the first op would save nothing.
@@ -64,7 +67,7 @@ fn rows(
     recorded: &Recorded,
     end: usize,
     shown: &BTreeSet<usize>,
-    lost: &BTreeSet<usize>,
+    lost: &BTreeMap<usize, &'static str>,
     syncs: &[AddedSync],
 ) -> Vec<Row> {
     let recording = &recorded.recording;
@@ -82,7 +85,8 @@ fn rows(
 
         let step = &recording.steps[at];
         let (description, is_sync) = (step.line(), step.op.is_sync());
-        rows.push(Row::Op { number: at + 1, description, is_sync, is_lost: lost.contains(&at) });
+        let fate = lost.get(&at).copied().unwrap_or_default();
+        rows.push(Row::Op { number: at + 1, description, is_sync, fate });
         let missing = syncs.iter().filter(|sync| sync.after == at);
         rows.extend(missing.map(|sync| Row::MissingSync(sync.description.clone())));
     }

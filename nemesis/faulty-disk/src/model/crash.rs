@@ -58,6 +58,8 @@ pub struct Outcome {
     pub image: Image,
     /// The numbers of the ops that were lost, wholly or in part.
     pub lost_ops: BTreeSet<u64>,
+    /// The writes among them of which a part has survived.
+    pub torn_ops: BTreeSet<u64>,
     /// The creations, links, removals, renames and changes of permissions that were undone, in words.
     pub lost_names: Vec<String>,
     /// The files that are left, but not with their latest content.
@@ -163,6 +165,7 @@ impl<'a> Crash<'a> {
             Some((Subject::Journal, journal)) => journal.get(picks[0]).map_or(u64::MAX, |lost| lost.op),
             _ => u64::MAX,
         };
+        let mut arrived = BTreeSet::new();
         let mut lost_data = BTreeMap::new();
         let mut image = before.image_of(&tree, |inode| {
             let file = &before.node(inode).file;
@@ -175,8 +178,14 @@ impl<'a> Crash<'a> {
                 NameModel::Posix => picked,
             };
             let of_sector = |sector| last_op(Subject::Sector(inode, sector));
-            let left =
-                file.after_crash(length, first_lost, before.rules.sector.bytes(), of_sector, &mut lost_ops);
+            let left = file.after_crash(
+                length,
+                first_lost,
+                before.rules.sector.bytes(),
+                of_sector,
+                &mut lost_ops,
+                &mut arrived,
+            );
             if left != file.current {
                 let (path, ranges) = (before.path(inode), file.current.missing_in(&left));
                 lost_data.insert(
@@ -193,7 +202,8 @@ impl<'a> Crash<'a> {
         for entry in &mut image.entries {
             entry.mode = modes.get(&entry.inode).copied().unwrap_or(entry.mode);
         }
-        Outcome { image, lost_ops, lost_names, lost_data: lost_data.into_values().collect() }
+        let torn_ops = &lost_ops & &arrived;
+        Outcome { image, lost_ops, torn_ops, lost_names, lost_data: lost_data.into_values().collect() }
     }
 }
 

@@ -307,7 +307,7 @@ impl File {
 
     /// The content after a power failure. It leaves this version of the length, the journal before the op `first_lost`,
     /// and of each sector the version of the op that `last_op` returns. Adds the ops that are missing, wholly or in
-    /// part, to `lost`.
+    /// part, to `lost`, and those of which a part is there to `arrived`.
     pub(super) fn after_crash(
         &self,
         length: Option<Version>,
@@ -315,6 +315,7 @@ impl File {
         sector: u64,
         last_op: impl Fn(u64) -> u64,
         lost: &mut BTreeSet<u64>,
+        arrived: &mut BTreeSet<u64>,
     ) -> Content {
         let Version { op: last_resize, end: len } =
             length.unwrap_or(Version { op: 0, end: self.durable.len() });
@@ -346,6 +347,7 @@ impl File {
                     for piece in pieces(write.bytes(), sector) {
                         if has_arrived(&piece, &misplaced) {
                             content.write(piece.start, write.data_of(&piece));
+                            arrived.extend((piece.start < len).then_some(*op));
                         } else {
                             lost.insert(*op);
                         }

@@ -415,6 +415,15 @@ fn file_is_freed_when_no_crash_can_restore_it() {
 }
 
 #[test]
+fn write_is_torn_if_a_part_survives() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", &pages("ab"));
+    disk.write(file, 0, &pages("cd"));
+    let torn: Vec<usize> = disk.outcomes().iter().map(|left| left.torn_ops.len()).collect();
+    assert_eq!(torn, [0, 1, 1, 0]);
+}
+
+#[test]
 fn outcome_says_what_was_lost() {
     let mut disk = Scenario::journal();
     let log = disk.existing("log", b"abc");
