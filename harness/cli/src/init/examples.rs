@@ -96,6 +96,12 @@ pub(super) static EXAMPLES: &[Example] = &[
         commands: &["pg_virtualenv -t ./postgres-write-skew.sh"],
     },
     Example {
+        name: "duckdb",
+        about: "a torn checkpoint that ruins a DuckDB database",
+        files: files!("docs/examples/duckdb": "rows.py", "torn-checkpoint.py"),
+        commands: &["./torn-checkpoint.py    # after `pip install duckdb`"],
+    },
+    Example {
         name: "slurm",
         about: "a search on many machines, as a job array of Slurm",
         files: files!("docs/examples": "slurm.sh"),

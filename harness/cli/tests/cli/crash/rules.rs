@@ -45,7 +45,7 @@ fn lost_store_is_not_said_to_be_beyond_syncs() {
     }
     let script = format!("{MAP}; view[:3] = b'new'; print('saved')");
     let report = report("invalid", &SETUP, FILE_SURVIVES, &python(&script));
-    assert_contains(&report["failures"][0]["remedy"], "stores into a mapped file");
+    assert_contains(&report["failures"][0]["remedy"], "sync the mapped file after its stores");
 }
 
 #[test]
