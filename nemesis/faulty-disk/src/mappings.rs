@@ -179,7 +179,7 @@ impl Mapping {
                 if overtaken.iter().any(|(inode, bytes)| *inode == self.inode && overlaps(bytes)) {
                     addresses.push(address);
                 } else {
-                    // The disk notes if it has no room.
+                    // A full disk is recorded in `has_overflowed`, which the report reads.
                     let _ = calls::store(&mut state, self.inode, offset, &page);
                 }
             }

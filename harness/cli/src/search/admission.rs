@@ -3,7 +3,7 @@
 //! A cluster that is starved elects leaders all the time and serves nothing, so more runs can mean fewer findings. How much
 //! a run needs depends on the system and on the case. So the next run starts only when the cores have time to spare. That
 //! is not enough, since a run can be quiet for a long time, as when it waits for an election. So the time that runs have
-//! needed so far must leave room for one more, too.
+//! needed so far must allow one more, too.
 
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
