@@ -18,6 +18,7 @@ use super::moment::Moment;
 use super::turn::AnyAim;
 use super::{End, Start};
 use crate::aim::random::magnitude;
+use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Harm, Pace, Sever};
@@ -67,6 +68,12 @@ impl Faults {
             let aim = aim.kind().map_or(aim, |kind| habits.aim(kind, nodes, rng).into());
             steps.push(AnyStep::once(Start::After(0), lasting(1), aim));
         }
+        // Only another start reads what a recovery has written.
+        if let [earlier @ .., last] = &mut steps[..]
+            && earlier.iter().any(|step| step.aim.kind() == Some(Kind::Power))
+        {
+            last.aim = Aim::Harm { who: Who::All, harm: Harm::Power }.into();
+        }
         self.aim(&mut steps);
 
         // Decide when each begins and ends.
@@ -101,6 +108,8 @@ impl Habits {
             Aim::Harm { harm, .. } if ends_all => Aim::Harm { who: Who::All, harm },
             Aim::Packets { .. } => Aim::random_on_connections(rng),
             Aim::Partition { shape, .. } if is_at_leader => {
+                // A leader that keeps a follower, or that still hears the others, collects more ops that it cannot commit.
+                let shape = pick(rng, &[shape, shape, shape, Shape::Majority, Shape::OneWay]);
                 Aim::Partition { shape, sever: pick(rng, &[Sever::Hold, Sever::Cut]) }
             }
             telling if is_at_leader && !matches!(kind, Kind::Clock | Kind::SlowDisk) => telling,

@@ -207,7 +207,8 @@ impl Mix {
         // Faults that change the leader find the most.
         let weight = |entry: &String| match entry.split(':').next().unwrap_or_default().parse() {
             Ok(Kind::Partition | Kind::Kill) => 6.0,
-            Ok(Kind::Pause | Kind::Power | Kind::Membership) | Err(_) => 2.0,
+            Ok(Kind::Power) => 4.0,
+            Ok(Kind::Pause | Kind::Membership) | Err(_) => 2.0,
             Ok(_) => 1.0,
         };
         // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.

@@ -116,6 +116,10 @@ impl Protocol for Kurrent {
         if self.has_audit { stored::disagreement(addresses).boxed() } else { ready(None).boxed() }
     }
 
+    fn reports_damage(&self, address: SocketAddr) -> BoxFuture<'_, bool> {
+        if self.has_audit { stored::reports_damage(address).boxed() } else { ready(false).boxed() }
+    }
+
     fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
         cluster.remove_member(&Members, node)
     }

@@ -37,6 +37,14 @@ pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Op
     join_all(all).await.into_iter().flatten().next()
 }
 
+/// Whether the node's own check of its files fails.
+pub(super) async fn reports_damage(address: SocketAddr) -> bool {
+    match verify(channel(address)).await {
+        Ok(fault) => fault.is_some(),
+        Err(status) => !is_absent(&status),
+    }
+}
+
 /// Whether the node did not answer, which says nothing about its data.
 fn is_absent(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown)
@@ -56,6 +64,11 @@ async fn fault(address: SocketAddr) -> Result<Option<String>, Status> {
         }
         sleep(Duration::from_millis(100)).await;
     }
+    verify(channel).await
+}
+
+/// Lets a node compare its files with its events. Returns the first fault.
+async fn verify(channel: Channel) -> Result<Option<String>, Status> {
     let mut messages = ProjectionsClient::new(channel).verify(VerifyRequest {}).await?.into_inner();
     loop {
         let message = timeout(TIMEOUT, messages.message()).await;

@@ -248,6 +248,10 @@ impl NodeDisk {
         now.refused > 0 || now.failed_syncs > 0 || self.explains_exit()
     }
 
+    pub(super) fn had_flip(&self) -> bool {
+        self.flip.is_some()
+    }
+
     /// The last flipped bit, if the node's process has read one.
     pub(super) fn flip_that_was_read(&self) -> Option<Rot> {
         let was_read = self.disk.counts().flipped_reads > self.at_start.flipped_reads;

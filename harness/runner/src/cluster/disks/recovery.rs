@@ -89,6 +89,25 @@ impl Cluster {
         Ok(!down.is_empty())
     }
 
+    /// The running nodes, except for those in `tried`, that have a flipped bit and report damage.
+    pub(crate) async fn damaged_by_flips(&self, tried: &Nodes) -> Nodes {
+        let mut damaged = Nodes::new();
+        for (node, address) in self.addresses() {
+            let is_suspect = !tried.contains(&node) && self.mounted.get(node).is_some_and(NodeDisk::had_flip);
+            if is_suspect && self.system.protocol().reports_damage(address).await {
+                damaged.insert(node);
+            }
+        }
+        damaged
+    }
+
+    /// Does for running nodes what an operator would: stops them, restores their files and starts them. Damage that the
+    /// flipped bits do not explain stays.
+    pub(crate) fn repair(&mut self, nodes: &Nodes) -> io::Result<()> {
+        self.kill(nodes)?;
+        self.repair_and_restart(nodes)
+    }
+
     fn repair_and_restart(&mut self, nodes: &Nodes) -> io::Result<()> {
         if nodes.is_empty() {
             return Ok(());

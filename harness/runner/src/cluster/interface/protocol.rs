@@ -56,6 +56,11 @@ pub trait Protocol: Send + Sync {
         true
     }
 
+    /// Whether this node reports that its own files are damaged, although it keeps running.
+    fn reports_damage(&self, _address: SocketAddr) -> BoxFuture<'_, bool> {
+        ready(false).boxed()
+    }
+
     /// Whether clients can ask for an isolation level.
     fn isolates(&self) -> bool {
         false

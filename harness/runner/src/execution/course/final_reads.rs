@@ -134,22 +134,22 @@ impl Run {
     async fn recover(&mut self, cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
         recorder.nemesis("await-health", Value::Null)?;
         let limit = cluster.layout.timeouts.for_recovery();
-        let mut revived = Nodes::new();
-        let mut revive = |cluster: &mut Cluster| {
-            let result = block_in_place(|| cluster.revive(&mut revived));
-            result.map_err(|source| Error::Machine {
-                what: "restarting nodes after faults of their disks",
-                source,
-            })
-        };
-        revive(cluster)?;
+        let failure =
+            |source| Error::Machine { what: "restarting nodes after faults of their disks", source };
+        let (mut revived, mut repaired) = (Nodes::new(), Nodes::new());
+        block_in_place(|| cluster.revive(&mut revived)).map_err(failure)?;
         let missing = loop {
             let Some(missing) = self.cancel.run_until_cancelled(cluster.await_health(limit)).await else {
                 return Ok(());
             };
-            if !revive(cluster)? {
-                break missing;
+            if block_in_place(|| cluster.revive(&mut revived)).map_err(failure)? {
+                continue;
             }
+            // A node that detects a flipped bit may refuse to read that file, and keep running.
+            let damaged = self.cancel.run_until_cancelled(cluster.damaged_by_flips(&repaired)).await;
+            let Some(damaged) = damaged.filter(|nodes| !nodes.is_empty()) else { break missing };
+            block_in_place(|| cluster.repair(&damaged)).map_err(failure)?;
+            repaired.extend(damaged);
         };
         recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
         if let Some(first) = missing.first() {
