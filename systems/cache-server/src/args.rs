@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::num::NonZero;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ const DEFAULT_PORT: u16 = 6379;
 
 /// An in-memory cache that speaks the Redis protocol.
 ///
-/// Without --initial-cluster, it runs as a single node and writes no files.
+/// Without --initial-cluster, it runs as a single node and writes no files. The most common directives of Redis are
+/// also accepted as flags, such as --save "" and --appendonly no.
 #[derive(Parser, Clone, Debug)]
 #[command(
     name = "cache-server",
@@ -34,6 +36,10 @@ const DEFAULT_PORT: u16 = 6379;
 pub(crate) struct Flags {
     #[command(subcommand)]
     pub(crate) action: Option<Action>,
+
+    /// Read settings from this redis.conf, which may also be the first argument; flags take precedence
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<PathBuf>,
 
     /// Port to listen on for clients without TLS; beside --tls-port, 0 is none [default: 6379; none with
     /// --tls-port]
@@ -60,6 +66,15 @@ pub(crate) struct Flags {
     /// evicts the keys that expire soonest
     #[arg(long, value_name = "POLICY", default_value_t = Policy::NoEviction)]
     maxmemory_policy: Policy,
+
+    /// Maximum number of clients [default: as many as `ulimit -n` allows]
+    #[arg(long, value_name = "N")]
+    maxclients: Option<NonZero<usize>>,
+
+    /// Limit for the requests of all clients that keep sending while their replies are unread; at the limit,
+    /// a client that reads nothing for 5 s is disconnected [default: 512mb, or an eighth of the memory]
+    #[arg(long, value_name = "BYTES", value_parser = bytes)]
+    client_query_buffer_limit: Option<usize>,
 
     /// Host name or IP address to advertise to clients, if they cannot reach this node at --bind
     #[arg(long, value_name = "HOST", value_parser = host, requires = "initial_cluster")]
@@ -137,7 +152,7 @@ pub(crate) enum Action {
 }
 
 /// The environment variable for `--requirepass`. Unlike a flag, it does not show in the list of processes.
-const PASSWORD: &str = "CACHE_REQUIREPASS";
+pub(crate) const PASSWORD: &str = "CACHE_REQUIREPASS";
 
 /// The value of `--requirepass`, which `Debug` does not show.
 #[derive(Clone)]
@@ -212,6 +227,19 @@ pub(crate) struct Plan {
     pub(crate) cluster: Option<ClusterPlan>,
     /// The password of clients. It is not empty.
     pub(crate) password: Option<String>,
+    pub(crate) max_clients: Option<NonZero<usize>>,
+    /// The limit for the backlogs of all clients, in bytes.
+    pub(crate) backlog: Option<usize>,
+    /// The listen address for the metrics of a node without a cluster, and its TLS.
+    pub(crate) metrics: Option<(SocketAddr, Option<Tls>)>,
+}
+
+impl Plan {
+    /// Whether clients on other hosts need neither a password nor a certificate.
+    pub(crate) fn is_exposed(&self) -> bool {
+        let admits_anonymous = self.plain.is_some() || self.tls.as_ref().is_none_or(Tls::admits_anonymous);
+        self.password.is_none() && admits_anonymous && !self.clients.ip().is_loopback()
+    }
 }
 
 impl fmt::Debug for Plan {
@@ -244,8 +272,6 @@ pub(crate) enum BadFlags {
     Cluster(#[from] node::cluster::BadFlags),
     #[error(transparent)]
     Tls(#[from] BadTls),
-    #[error("--{0} needs --initial-cluster")]
-    Alone(&'static str),
     #[error("--initial-cluster-state existing: --initial-cluster lists no other node to contact")]
     NoOther,
     #[error("--bug: {0}")]
@@ -266,19 +292,21 @@ impl Flags {
         let limit = Limit { bytes: self.maxmemory, policy: self.maxmemory_policy };
         let password = self.requirepass.as_ref().and_then(Secret::text).map(str::to_owned);
         let mut place = self.cluster.cluster_of_any_scheme()?;
+        let plan = Plan {
+            clients,
+            plain,
+            tls,
+            limit,
+            fault_dir: None,
+            cluster: None,
+            password,
+            max_clients: self.maxclients,
+            backlog: self.client_query_buffer_limit,
+            metrics: None,
+        };
         if self.cluster.is_alone() {
-            return match place.metrics {
-                Some(_) => Err(BadFlags::Alone("listen-metrics-urls")),
-                None => Ok(Plan {
-                    clients,
-                    plain,
-                    tls,
-                    limit,
-                    fault_dir: place.fault_dir,
-                    cluster: None,
-                    password,
-                }),
-            };
+            let metrics = place.metrics.map(|address| (address, ports.node.metrics));
+            return Ok(Plan { fault_dir: place.fault_dir, metrics, ..plan });
         }
         let data_dir = self.data_dir.clone();
         let data_dir = data_dir.unwrap_or_else(|| PathBuf::from(format!("{}.cache", place.name)));
@@ -293,9 +321,9 @@ impl Flags {
         let bugs = bugs(&self.bug)?;
         let announced = (self.cluster_announce_ip.clone(), self.cluster_announce_port);
         let mut security = ports.node;
-        security.password = password.as_deref().map_or(Password::NONE, Password::new);
+        security.password = plan.password.as_deref().map_or(Password::NONE, Password::new);
         let cluster = ClusterPlan { place, data_dir, announced, traits, window, bugs, security };
-        Ok(Plan { clients, plain, tls, limit, fault_dir: None, cluster: Some(cluster), password })
+        Ok(Plan { cluster: Some(cluster), ..plan })
     }
 }
 

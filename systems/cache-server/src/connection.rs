@@ -7,18 +7,21 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use cache::Millis;
 use cache::replication::{Asked, Progress, Wait};
 use cache::reply::{Resp3, Sink};
 use cache::tracking::{Notice, Repeats};
 use mio::net::TcpStream;
 use node::tls::Stream;
 
+use crate::backlog::Backlog;
 use crate::commands::Transaction;
 use crate::replicas::Waiting;
 
 /// How many bytes are read at once. The rest waits until the other clients had their turn.
 pub(crate) const PIECE: usize = 64 << 10;
-/// A client is not read from while more than this many bytes of its replies are not sent.
+/// No request of a client is executed while its unsent replies are so many bytes larger than its backlog. So the server
+/// keeps whichever is smaller, requests or replies, at most twice.
 const UNTAKEN: usize = 1 << 20;
 
 /// A connection of a client.
@@ -32,6 +35,13 @@ pub(crate) struct Connection {
     pub(crate) name: Bytes,
     /// Whether it uses version 3 of the protocol, and not version 2.
     pub(crate) speaks_resp3: bool,
+    pub(crate) opened: Millis,
+    /// The name of its last command, and its time.
+    pub(crate) last_command: (&'static str, Millis),
+    /// The received bytes that follow `input`.
+    pub(crate) backlog: Backlog,
+    /// Since when the client has taken none of its replies, if that was noticed.
+    pub(crate) stalled_since: Option<Instant>,
     /// The received bytes that were not executed yet.
     pub(crate) input: Vec<u8>,
     /// The next request has at least this many bytes. Fewer are not parsed again.
@@ -107,12 +117,21 @@ pub(crate) enum Next {
 }
 
 impl Connection {
-    pub(crate) fn new(stream: Stream<TcpStream>, number: u64) -> Connection {
+    pub(crate) fn new(
+        stream: Stream<TcpStream>,
+        number: u64,
+        opened: Millis,
+        backlog: Backlog,
+    ) -> Connection {
         Connection {
             stream,
             number,
             name: Bytes::new(),
             speaks_resp3: false,
+            opened,
+            last_command: ("NULL", opened),
+            backlog,
+            stalled_since: None,
             input: Vec::new(),
             least: 0,
             words: Vec::new(),
@@ -141,7 +160,33 @@ impl Connection {
 
     /// Whether too many replies are not sent yet.
     pub(crate) fn is_behind(&self) -> bool {
-        self.replies.len() > self.taken + UNTAKEN
+        self.unsent() > UNTAKEN + self.backlog.len()
+    }
+
+    /// The size of the replies that are not sent yet.
+    pub(crate) fn unsent(&self) -> usize {
+        self.replies.len() - self.taken
+    }
+
+    /// Whether the client may be unable to send the rest of its requests, which it may do before it reads.
+    pub(crate) fn needs_backlog(&self) -> bool {
+        // A client that has closed its side has sent everything.
+        self.is_behind() && self.readable && !self.closing && !self.hung_up && !self.stream.has_ended()
+    }
+
+    /// Whether there may be requests that are not in `input` yet.
+    pub(crate) fn has_more(&self) -> bool {
+        (self.readable || !self.backlog.is_empty()) && !self.closing
+    }
+
+    /// Reads into the backlog, through `piece`.
+    pub(crate) fn read_ahead(&mut self, piece: &mut [u8]) -> io::Result<()> {
+        match self.receive(piece)? {
+            Some(length) => self.backlog.push(&piece[..length]),
+            // The end is read again after the backlog.
+            None => self.hung_up = true,
+        }
+        Ok(())
     }
 
     /// Whether it has subscribed in RESP2, where replies could not be told from messages.
@@ -151,6 +196,10 @@ impl Connection {
 
     /// Reads into `piece`, and returns the number of bytes. `None` if the client has closed its side.
     pub(crate) fn read(&mut self, piece: &mut [u8]) -> io::Result<Option<usize>> {
+        if self.backlog.is_empty() { self.receive(piece) } else { Ok(Some(self.backlog.pop(piece))) }
+    }
+
+    fn receive(&mut self, piece: &mut [u8]) -> io::Result<Option<usize>> {
         match self.stream.read(piece) {
             Ok(0) => Ok(None),
             Ok(length) => {
@@ -256,11 +305,13 @@ impl Connection {
 
     /// What to do with the connection, after its replies were written.
     pub(crate) fn next(&self) -> Next {
+        let can_execute = !self.is_behind() && (self.left || self.has_more());
+        let can_read_ahead = self.needs_backlog() && self.backlog.has_room();
         if self.blocked.is_some() {
             Next::Wait
         } else if self.closing && !self.left && self.replies.is_empty() && self.stream.is_flushed() {
             Next::Close
-        } else if !self.is_behind() && (self.left || self.readable && !self.closing) {
+        } else if can_execute || can_read_ahead {
             Next::Again
         } else {
             Next::Wait
@@ -283,7 +334,10 @@ impl Connection {
         while self.taken < end {
             match self.stream.write(&self.replies[self.taken..end]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(length) => self.taken += length,
+                Ok(length) => {
+                    self.taken += length;
+                    self.stalled_since = None;
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -311,9 +365,9 @@ mod tests {
     use std::net::TcpListener;
     use std::sync::Arc;
 
+    use cache::Bugs;
     use cache::map::{Incarnation, Map, Proposal};
     use cache::replication::{Node, Outcome};
-    use cache::{Bugs, Millis};
     use raft::{Index, NodeId};
 
     use super::*;
@@ -339,7 +393,9 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         client.set_nonblocking(true).unwrap();
-        let mut connection = Connection::new(Stream::plain(TcpStream::from_std(client)), 1);
+        let backlog = Backlog::new(crate::backlog::Budget::new(None));
+        let mut connection =
+            Connection::new(Stream::plain(TcpStream::from_std(client)), 1, Millis(0), backlog);
         connection.replies.extend_from_slice(b"sent first second");
         connection.hold(5, wait(), Duration::ZERO);
         connection.hold(11, wait(), Duration::ZERO);

@@ -1,5 +1,6 @@
 //! The values for `/health` and `/metrics`. The event loop updates them, and the Raft thread reads them.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cache::map::Map;
@@ -17,7 +18,7 @@ const NAMES: [(&str, &str); 15] = [
     ("cache_smallest_set", "The fewest nodes that hold any shard in sync, as far as this node knows"),
     ("cache_losses_total", "How often a shard lost every copy"),
     ("cache_map_version", "The newest map that this node knows"),
-    ("cache_keys", "Keys in the shards that it leads"),
+    ("cache_keys", "Its keys; in a cluster, those of the shards that it leads"),
     ("cache_clients", "Connections of clients"),
     ("cache_commands_total", "Commands that it executed or refused"),
     ("cache_keyspace_hits_total", "Keys that commands read and that existed"),
@@ -29,6 +30,9 @@ const NAMES: [(&str, &str); 15] = [
         "In async mode, processes that did not say how many of their answered writes were lost",
     ),
 ];
+
+/// Where those of [`NAMES`] stand that also have a meaning without a cluster.
+const WITHOUT_CLUSTER: Range<usize> = 7..12;
 
 /// The current values of the metrics.
 #[derive(Debug, Default)]
@@ -68,6 +72,19 @@ impl Figures {
         for (figure, now) in self.0.iter().zip(now) {
             figure.store(now, Ordering::Relaxed);
         }
+    }
+
+    /// Updates the values of a process without a cluster.
+    pub(crate) fn update_without_cluster(&self, keys: usize, clients: usize, counts: Counts) {
+        let now = [keys as u64, clients as u64, counts.commands, counts.hits, counts.misses];
+        for (figure, now) in self.0[WITHOUT_CLUSTER].iter().zip(now) {
+            figure.store(now, Ordering::Relaxed);
+        }
+    }
+
+    /// The metrics of a process without a cluster.
+    pub(crate) fn without_cluster(&self) -> Vec<Figure> {
+        self.read().figures[WITHOUT_CLUSTER].to_vec()
     }
 
     /// The health and the metrics, for the HTTP endpoints.

@@ -10,8 +10,10 @@
 #![forbid(unsafe_code)]
 
 mod args;
+mod backlog;
 mod cluster;
 mod commands;
+mod configuration;
 mod connection;
 mod control;
 mod engine;
@@ -19,6 +21,7 @@ mod figures;
 mod housekeeping;
 mod incoming;
 mod invalidation;
+mod monitor;
 mod outgoing;
 mod preview;
 mod replicas;
@@ -34,7 +37,7 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::thread;
 
-use clap::Parser;
+use clap::{CommandFactory as _, Parser as _};
 use nix::sys::signal::{SigSet, Signal};
 use node::Clock;
 use node::tls::{Tls, warn_of_open_port};
@@ -59,7 +62,11 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn start(arguments: Vec<OsString>) -> ExitCode {
-    let flags = match Flags::try_parse_from(arguments) {
+    let configuration = match configuration::resolve(&Flags::command(), arguments) {
+        Ok(configuration) => configuration,
+        Err(why) => return complain(&why, WRONG),
+    };
+    let flags = match Flags::try_parse_from(&configuration.arguments) {
         Ok(flags) => flags,
         Err(said) => {
             // Help goes to standard output, and errors to standard error. If that fails, the exit code still tells the
@@ -82,17 +89,26 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         Ok(plan) => plan,
         Err(why) => return complain(&why.to_string(), WRONG),
     };
+    if configuration.is_protected && plan.is_exposed() {
+        let why = "`protected-mode yes`: this server would admit other hosts without a password; use --requirepass, a \
+                   loopback address for --bind, or --protected-mode no";
+        return complain(why, WRONG);
+    }
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]);
     // Threads that are started from now on inherit this mask.
     if let Err(error) = signals.thread_block() {
         return complain(&format!("signals: {error}"), ELSE);
     }
     node::logs::start("info", node::logs::Format::Text);
+    for warning in &configuration.warnings {
+        tracing::warn!("{warning}");
+    }
     let mut server = match listen(&plan) {
         Ok(server) => server,
         Err(why) => return complain(&why, WRONG),
     };
     server.limit(plan.limit);
+    server.settings = configuration.settings;
     server.password = plan.password.as_ref().map(|text| commands::Password::of(text.as_bytes()));
     match Clock::open(plan.fault_dir.as_deref()) {
         Ok(clock) => server.read_time_of(clock),
@@ -122,13 +138,22 @@ fn listen(plan: &Plan) -> Result<Server, String> {
             .listen_with_tls(plan.clients, tls)
             .map_err(|error| explain("tls-port", plan.clients, error))?;
     }
+    server.limit_clients(plan.max_clients, plan.backlog);
+    if let Some((address, tls)) = &plan.metrics {
+        monitor::start(*address, tls.as_ref(), server.publish_figures())
+            .map_err(|error| format!("--listen-metrics-urls {address}: {error}"))?;
+    }
     Ok(server)
 }
 
-/// Logs each port at which a node with a certificate admits callers that have none.
+/// Logs each port that is open to other hosts, or at which a node with a certificate admits callers that have none.
 fn warn_of_open_ports(plan: &Plan) {
     let has_peer_tls = plan.cluster.as_ref().is_some_and(|cluster| cluster.security.peers.is_some());
     if plan.tls.is_none() && !has_peer_tls {
+        if plan.password.is_none() {
+            let peers = plan.cluster.as_ref().map(|cluster| cluster.place.listen);
+            peers.into_iter().chain([plan.clients]).for_each(node::warn_if_exposed);
+        }
         return;
     }
     if let Some(plain) = plan.plain {

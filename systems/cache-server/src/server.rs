@@ -15,6 +15,7 @@ use std::convert::Infallible;
 use std::io::{self, Write as _};
 use std::mem;
 use std::net::SocketAddr;
+use std::num::NonZero;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,11 +33,13 @@ use mio::{Events, Interest, Poll, Token, Waker};
 use node::Clock;
 use node::tls::{Stream, Tls};
 
+use crate::backlog::{Backlog, Budget, STALL_TIMEOUT};
 use crate::cluster::{Cluster, News, STREAMS, Stop};
 use crate::commands::{Busy, Password, Settings, Slowlog, Turn};
 use crate::connection::{Connection, Next, PIECE};
 use crate::control::DONE;
 use crate::engine::Engine;
+use crate::figures::Figures;
 use crate::invalidation;
 use crate::tls::{self, Admitted};
 use crate::turn;
@@ -81,6 +84,11 @@ pub struct Server {
     holding: BTreeSet<usize>,
     /// Connections with a command that waits for other nodes.
     blocked: BTreeSet<usize>,
+    /// The memory for backlogs, and the connections that wait for some of it.
+    backlogs: Arc<Budget>,
+    starved: BTreeSet<usize>,
+    /// The metrics of a process without a cluster, and when they were updated.
+    figures: Option<(Arc<Figures>, Instant)>,
     /// The places of all connections, by number.
     pub(crate) places: BTreeMap<ClientId, usize>,
     /// What clients keep, and have to be told when it changes.
@@ -141,6 +149,9 @@ impl Server {
             deferred: Vec::new(),
             holding: BTreeSet::new(),
             blocked: BTreeSet::new(),
+            backlogs: Budget::new(None),
+            starved: BTreeSet::new(),
+            figures: None,
             places: BTreeMap::new(),
             tracking: Tracking::with_random_seed(SHARDS.into()),
             waiting: false,
@@ -181,6 +192,32 @@ impl Server {
             Engine::Alone(store) => store.set_limit(limit),
             Engine::Cluster(cluster) => cluster.node.set_limit(limit),
         }
+    }
+
+    /// Limits the number of clients, and the bytes in their backlogs.
+    pub(crate) fn limit_clients(&mut self, clients: Option<NonZero<usize>>, backlog: Option<usize>) {
+        self.backlogs = Budget::new(backlog);
+        match clients.map(NonZero::get) {
+            Some(wanted) if wanted > self.most => {
+                tracing::warn!(
+                    wanted,
+                    possible = self.most,
+                    "`ulimit -n` allows fewer clients than --maxclients"
+                );
+            }
+            Some(wanted) => self.most = wanted,
+            None => {}
+        }
+    }
+
+    /// From now on, a process without a cluster keeps these figures up to date.
+    pub(crate) fn publish_figures(&mut self) -> Arc<Figures> {
+        Arc::clone(&self.figures.insert((Arc::default(), Instant::now())).0)
+    }
+
+    /// The connection at a place, unless it has its turn.
+    pub(crate) fn connection(&self, place: usize) -> Option<&Connection> {
+        self.connections[place].as_ref()
     }
 
     /// From now on, the time is that of these clocks.
@@ -282,10 +319,51 @@ impl Server {
                 self.accept();
             }
             self.finish(self.now())?;
+            self.relieve_starved();
+            self.update_figures();
             // Keys may have expired.
             for place in self.invalidate() {
                 self.write(place);
             }
+        }
+    }
+
+    /// Lets the connections continue that wait for room in the backlogs. If there is none, disconnects the client with the
+    /// largest backlog among those that take no replies.
+    fn relieve_starved(&mut self) {
+        self.starved.retain(|place| self.connections[*place].as_ref().is_some_and(Connection::needs_backlog));
+        if self.starved.is_empty() {
+            return;
+        }
+        if self.backlogs.has_room() {
+            self.busy.extend(mem::take(&mut self.starved));
+            return;
+        }
+        let now = Instant::now();
+        let stalled = self.connections.iter_mut().enumerate().filter_map(|(place, connection)| {
+            let connection = connection.as_mut().filter(|connection| connection.is_behind())?;
+            let since = *connection.stalled_since.get_or_insert(now);
+            (now - since >= STALL_TIMEOUT).then(|| (connection.backlog.len(), place, connection.number))
+        });
+        if let Some((bytes, place, client)) = stalled.max() {
+            tracing::warn!(
+                client,
+                bytes,
+                limit = self.backlogs.limit,
+                "closing a connection that sends requests and reads no replies; use smaller pipelines, or raise \
+                 --client-query-buffer-limit"
+            );
+            self.close(place);
+        }
+    }
+
+    fn update_figures(&mut self) {
+        if let (Some((figures, updated)), Engine::Alone(store)) = (&mut self.figures, &self.engine)
+            && updated.elapsed() >= REST
+        {
+            let keys = store.databases().map(|(keys, _)| keys).sum();
+            figures.update_without_cluster(keys, self.places.len(), self.counts);
+            *updated = Instant::now();
         }
     }
 
@@ -439,8 +517,10 @@ impl Server {
         }
         if is_registered {
             self.count += 1;
-            self.connections[place].insert(Connection::new(stream, self.count)).needs_password =
-                self.password.is_some();
+            let backlog = Backlog::new(Arc::clone(&self.backlogs));
+            let mut connection = Connection::new(stream, self.count, self.now(), backlog);
+            connection.needs_password = self.password.is_some();
+            self.connections[place] = Some(connection);
             self.places.insert(self.count, place);
             self.busy.push(place);
         } else {
@@ -459,6 +539,9 @@ impl Server {
         let is_open = turn::serve(&mut Turn::new(self, &mut connection, place, now), &mut piece);
         if connection.waits_since().is_some() {
             self.holding.insert(place);
+        }
+        if connection.needs_backlog() {
+            self.starved.insert(place);
         }
         if connection.retries() {
             self.blocked.insert(place);
@@ -497,7 +580,7 @@ impl Server {
         }
     }
 
-    fn close(&mut self, place: usize) {
+    pub(crate) fn close(&mut self, place: usize) {
         if let Some(mut connection) = self.connections[place].take() {
             connection.stream.announce_end();
             connection.transaction.end(connection.number, &mut self.watches);

@@ -32,8 +32,15 @@ struct Progress {
 /// Reads requests into `piece`, and executes them. Returns whether the connection is still open.
 pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
     let connection = &mut *turn.connection;
+    if connection.needs_backlog() && connection.backlog.has_room() {
+        // A client without the password gets no memory for a backlog.
+        if connection.needs_password || connection.read_ahead(piece).is_err() {
+            return false;
+        }
+    }
     let mut left = connection.input.len() >= connection.least.max(1);
-    if connection.readable && !connection.closing && !connection.is_behind() && connection.blocked.is_none() {
+    let has_enough = connection.left && connection.input.len() >= piece.len();
+    if connection.has_more() && !has_enough && !connection.is_behind() && connection.blocked.is_none() {
         match connection.read(piece) {
             Ok(Some(length)) if connection.input.is_empty() => {
                 // Most requests arrive complete, and are executed directly from the buffer.

@@ -3,14 +3,17 @@
 //! [`events`] is the state machine, and [`node`] replicates it. This crate has the client API. The main service is in
 //! `streams`, and `writing`, `batches` and `reading` carry out its requests. `convert` and `errors` translate between the store
 //! and the API. `gossip` and `features` answer what clients ask before anything else. `projections` computes state from
-//! events, and serves queries of it. `client` has the subcommands, and `verify` checks stored data.
+//! events, and serves queries of it. `client` has the subcommands, `verify` checks stored data, and `backup` copies and
+//! restores it.
 #![forbid(unsafe_code)]
 
 mod ahead;
 mod args;
+mod backup;
 mod batches;
 mod client;
 mod convert;
+mod deadlines;
 mod errors;
 mod features;
 mod figures;
@@ -61,6 +64,7 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(why) => return complain(&why.to_string(), 1),
     };
+    node::keep_files_private();
     if let Some(command) = flags.command {
         let result = runtime.block_on(client::run(command, &codes));
         let result = result.and_then(|text| client::print(&text).map_err(|why| why.to_string().into()));
@@ -71,7 +75,6 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
         Err(why) => return complain(&why.to_string(), WRONG),
     };
     node::logs::start("info", node::logs::Format::Text);
-    node::keep_files_private();
     let end = runtime.block_on(serve::serve(&plan, codes));
     node::logs::flush();
     match end {

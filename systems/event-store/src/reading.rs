@@ -150,6 +150,27 @@ fn check_index(name: &[u8]) -> Result<(), Error> {
     Err(Error::Request(format!("the index `$idx-{index}` is not served; {instead}")))
 }
 
+/// Refuses the streams that `KurrentDB` fills itself. A reader would take an empty answer for a store without such events.
+fn check_system_stream(name: &[u8]) -> Result<(), Error> {
+    const NAMES: [&str; 5] = ["$streams", "$scavenges", "$users", "$mem-node-state", "$mem-gossip"];
+    const PREFIXES: [&str; 9] = [
+        "$ce-",
+        "$et-",
+        "$bc-",
+        "$category-",
+        "$stats-",
+        "$scavenges-",
+        "$user-",
+        "$projections-",
+        "$persistentsubscription-",
+    ];
+    let name = String::from_utf8_lossy(name);
+    if NAMES.contains(&&*name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+        return Err(Error::Request(format!("the system stream `{name}` is not served; filter $all instead")));
+    }
+    Ok(())
+}
+
 /// Decodes a filter, and the number of events between two checkpoints.
 fn chosen(given: read_req::FilterOptions) -> Result<(Option<Filter>, u64), Error> {
     let (field, expression) = match given.filter {
@@ -224,6 +245,7 @@ impl Reader {
             && view.state(name) == State::Missing
         {
             check_index(name)?;
+            check_system_stream(name)?;
         }
         let (begin, filter, is_of_all) = (wanted.begin, wanted.filter, wanted.source == Source::All);
         if wanted.most.is_none()

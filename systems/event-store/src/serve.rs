@@ -1,21 +1,25 @@
 //! Starts and stops a node, and serves the client API.
 
+use std::future::ready;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::projections::{Codes, Options, Registry};
+use axum::Router;
 use axum::extract::Request;
 use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
 use axum::middleware::map_request;
-use axum::routing::get;
+use axum::routing::{get, post};
 use events::{Limits, Store};
 use node::cluster::{JoinError, join_secured};
 use node::operators::{Ids, Operators};
-use node::tls::{Protocols, Tls, warn_of_open_port};
-use node::{Accept, End, Hooks, Http, Share};
+use node::tls::{Protocols, warn_of_open_port};
+use node::{Accept, End, Handle, Hooks, Http, MetricsPage, More, Share};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
+use wire::backup::backup_server::BackupServer;
 use wire::etcdserverpb::cluster_server::ClusterServer;
 use wire::etcdserverpb::maintenance_server::MaintenanceServer;
 use wire::event_store::client::gossip::gossip_server::GossipServer;
@@ -27,6 +31,8 @@ use wire::read_models::queries_server::QueriesServer;
 
 use crate::ahead::Ahead;
 use crate::args::Plan;
+use crate::backup;
+use crate::deadlines;
 use crate::features::Features;
 use crate::figures::Figures;
 use crate::file_size::FileSize;
@@ -83,11 +89,40 @@ fn tune(config: &mut node::Config, plan: &Plan) {
     config.ignores_jumps = true;
 }
 
+/// Logs who can reach this node without a certificate, and an address that clients cannot use.
+fn warn_of_addresses(plan: &Plan) {
+    match &plan.tls {
+        Some(tls) if tls.admits_anonymous() => {
+            warn_of_open_port(&format!("--port {}", plan.clients.port()), "remove --client-cert-auth=false");
+        }
+        Some(_) => {}
+        None => [plan.clients, plan.cluster.listen].into_iter().for_each(node::warn_if_exposed),
+    }
+    if plan.clients.ip().is_unspecified() && plan.client_url.ends_with(&format!("//{}", plan.clients)) {
+        let url = &plan.client_url;
+        tracing::warn!(url, "clients on other hosts cannot use this address; set --advertise-client-url");
+    }
+}
+
+/// The pages of the port for clients.
+fn with_pages(router: Router, handle: Handle<Store>, more: Arc<dyn Fn() -> More + Send + Sync>) -> Router {
+    let (node, figures) = (handle.clone(), Arc::clone(&more));
+    let metrics =
+        move || ready(([(CONTENT_TYPE, MetricsPage::CONTENT_TYPE)], node.metrics(&figures().figures)));
+    let health = move || {
+        let (is_healthy, body) = handle.health(more().illness);
+        let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        ready((status, [(CONTENT_TYPE, "application/json")], body))
+    };
+    router
+        .route("/health/live", get(|| async { StatusCode::NO_CONTENT }))
+        .route("/health", get(health))
+        .route("/metrics", get(metrics))
+        .route("/", get(|| async { ABOUT }))
+}
+
 /// Takes over the listener for clients.
 fn accept(bound: std::net::TcpListener, plan: &Plan) -> std::io::Result<Accept> {
-    if plan.tls.as_ref().is_some_and(Tls::admits_anonymous) {
-        warn_of_open_port(&format!("--port {}", plan.clients.port()), "remove --client-cert-auth=false");
-    }
     Accept::with_tls(
         bound,
         Share::of_clients(plan.security.descriptors()),
@@ -118,7 +153,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     });
     let (told, read) = (figures.clone(), shelf.clone());
     let more = Arc::new(move || told.read(read.damaged()));
-    let hooks = Hooks { applied, more, ..Hooks::default() };
+    let hooks = Hooks { applied, more: more.clone(), ..Hooks::default() };
     let urls = vec![plan.client_url.clone()];
     // For commands from older versions, which do not carry the size.
     let usual = Limits::default();
@@ -129,6 +164,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         join_secured(&plan.cluster, &plan.security, &plan.data_dir, urls, store, hooks, tune).await?;
     clock.get_or_init(|| handle.clock().clone());
     tracing::info!(clients = %address, data = %plan.data_dir.display(), "ready");
+    warn_of_addresses(plan);
 
     // A larger message ends its call, and not only the append that it has.
     let largest = plan.max_append_size.saturating_mul(2).max(16 << 20);
@@ -156,9 +192,13 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     };
     let ids = Ids::of(plan.cluster.members.token());
     let redirect = Redirect::new(handle.clone(), ids.clone(), plan.tls.clone());
-    let streams = StreamsServer::new(Service { writer, reader, redirect });
+    let backups = backup::Service::new(handle.clone(), reader.clone(), plan.data_dir.clone());
+    let streams = Service { writer, reader, redirect };
+    let (appends, clock) = (streams.clone(), handle.clock().clone());
+    let batch_append = move |call| deadlines::batch_append(appends, clock, largest, call);
     let operators = Operators::new(handle.clone(), own, ids, env!("CARGO_PKG_VERSION"));
-    let routes = Routes::new(streams.max_decoding_message_size(largest))
+    let routes = Routes::new(StreamsServer::new(streams).max_decoding_message_size(largest))
+        .add_service(BackupServer::new(backups))
         .add_service(ClusterServer::new(operators.clone()))
         .add_service(MaintenanceServer::new(operators))
         .add_service(GossipServer::new(Members(handle.clone())))
@@ -167,12 +207,11 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         .add_service(ProjectionsServer::new(read_models.clone()))
         .add_service(QueriesServer::new(read_models))
         .into_axum_router()
-        .route("/health/live", get(|| async { StatusCode::NO_CONTENT }))
-        .route("/", get(|| async { ABOUT }))
-        .layer(map_request(move |request: Request| {
-            let share = incomplete.share();
-            async move { request.map(|body| receiving::whole_messages(body, share, largest)) }
-        }));
+        .route(deadlines::PATH, post(batch_append));
+    let routes = with_pages(routes, handle.clone(), more).layer(map_request(move |request: Request| {
+        let share = incomplete.share();
+        async move { request.map(|body| receiving::whole_messages(body, share, largest)) }
+    }));
     let closing = CancellationToken::new();
     let incoming = accept(clients, plan)?.into_stream();
     let http = Http { name: "event-store", accepts_http1: true, window: None };

@@ -24,6 +24,7 @@ use crate::redirect::Redirect;
 use crate::writing::{Writer, place};
 
 /// The service `Streams` of one node.
+#[derive(Clone)]
 pub(crate) struct Service {
     pub(crate) writer: Writer,
     pub(crate) reader: Reader,

@@ -13,13 +13,9 @@ use wal::{FolderDisk, Identity};
 use crate::files::Shelf;
 use crate::projections::StateFiles;
 
-/// Checks the data folder of a node that is not running. Includes the last entries of its log, which the cluster may not
-/// have committed. As a start does, it removes what an interrupted write has left.
-pub(crate) fn check_folder(
-    folder: &Path,
-    codes: &Codes,
-    progress: impl FnMut(u64) -> bool,
-) -> Result<String, Fault> {
+/// Reads the store in the data folder of a node that is not running. Includes the last entries of its log, which the
+/// cluster may not have committed. As a start does, it removes what an interrupted write has left.
+pub(crate) fn salvage(folder: &Path) -> Result<Store, Fault> {
     let unchecked = |why: &dyn std::fmt::Display| Fault {
         position: 0,
         why: format!("{}: {why}", folder.display()),
@@ -32,7 +28,16 @@ pub(crate) fn check_folder(
     // The disk is used synchronously, so its reports are ignored.
     let disk = FolderDisk::open(folder, |_, _| {}).map_err(|why| unchecked(&why))?;
     let salvaged = Salvaged::from_disk(identity, node::place::first_membership(&members), Store::new(), disk);
-    let store = salvaged.map_err(|why| Fault { is_passing: false, ..unchecked(&why) })?.machine;
+    Ok(salvaged.map_err(|why| Fault { is_passing: false, ..unchecked(&why) })?.machine)
+}
+
+/// Checks the data folder of a node that is not running.
+pub(crate) fn check_folder(
+    folder: &Path,
+    codes: &Codes,
+    progress: impl FnMut(u64) -> bool,
+) -> Result<String, Fault> {
+    let store = salvage(folder)?;
     let shelf = Shelf::new(folder);
     let files = StateFiles::new(folder);
     // This process needs no memory for anything else, but two copies of a state at the same time.

@@ -4,6 +4,7 @@
 //! keeps their state out of it.
 
 use std::sync::Arc;
+use std::sync::Once;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -124,6 +125,7 @@ impl Writer {
         events: Vec<NewEvent>,
     ) -> Result<Place, Error> {
         let write = Write { stream, expected, events };
+        warn_of_access_rules(&write);
         if expected == Expected::Exists {
             return Box::pin(self.append_to_existing(write)).await;
         }
@@ -225,15 +227,39 @@ impl Writer {
         check_name(&stream)?;
         self.outputs.check_client(&stream)?;
         let id = EventId(rand::random());
-        let command = self.encode(&Command::Delete(Delete { stream, expected, is_final, id })).await?;
-        match self.propose(command).await? {
-            Reply::Done { position, .. } => Ok(place(position)),
-            Reply::Refused(refusal) => {
-                self.figures.add(Metric::Refused, 1);
-                Err(Error::Refused(refusal, expected))
-            }
-            other => Err(odd(&other)),
+        let delete = Delete { stream: stream.clone(), expected, is_final, id };
+        let refusal = match self.propose(self.encode(&Command::Delete(delete)).await?).await? {
+            Reply::Done { position, .. } => return Ok(place(position)),
+            Reply::Refused(refusal) => refusal,
+            other => return Err(odd(&other)),
+        };
+        // A stream that only has metadata exists, and has no events to hide.
+        if !is_final
+            && !matches!(expected, Expected::Exactly(_))
+            && matches!(refusal, Refusal::Unexpected { last: None, .. })
+            && let Reply::View(view) = answered(self.handle.read(()).await)?
+            && view.state(&stream) == State::Missing
+            && unchanged_metadata(&view, &stream).is_some()
+        {
+            return Ok(place(view.position()));
         }
+        self.figures.add(Metric::Refused, 1);
+        Err(Error::Refused(refusal, expected))
+    }
+}
+
+/// Logs the first write of access rules since the start. They are stored like any other metadata.
+fn warn_of_access_rules(Write { stream, events, .. }: &Write) {
+    static WARNING: Once = Once::new();
+    let names_rules = |event: &NewEvent| event.data.windows(6).any(|text| text == b"\"$acl\"");
+    if stream == "$settings" || stream.starts_with(b"$$") && events.iter().any(names_rules) {
+        let stream = String::from_utf8_lossy(stream);
+        WARNING.call_once(|| {
+            tracing::warn!(
+                ?stream,
+                "$acl is stored, but not enforced: every client can read and write every stream"
+            );
+        });
     }
 }
 

@@ -225,6 +225,14 @@ impl Store {
         Ok(())
     }
 
+    /// Skips so many revisions, and compacts all earlier ones. After a restore, clients may hold revisions that the
+    /// store has never reached. They then get an error instead of other data under the same numbers.
+    pub fn skip_revisions(&mut self, count: u64) {
+        self.revision = Revision(self.revision.0.saturating_add_unsigned(count));
+        // This fails only if everything is compacted already.
+        let _ = self.compact(self.revision);
+    }
+
     fn compact(&mut self, revision: Revision) -> Result<(), Refusal> {
         if revision <= self.compacted {
             return Err(Refusal::Compacted);

@@ -1,6 +1,7 @@
 //! Health and metrics over HTTP: `/health` in the format of etcd, `/metrics` in that of Prometheus.
 
-use std::fmt::Write;
+use std::io;
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -14,8 +15,11 @@ use futures_util::future::BoxFuture;
 use raft::Role;
 use tokio_util::sync::CancellationToken;
 
-use crate::accept::Accept;
+use crate::accept::{Accept, Share, raise_descriptor_limit};
+use crate::metrics::MetricsPage;
+use crate::security::handshakes;
 use crate::shared::{Shared, Status};
+use crate::tls::{Protocols, Tls};
 
 /// What a server adds to the health and metrics of its node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -56,6 +60,36 @@ async fn serve(accept: Accept, shared: Arc<Shared>, owner: MoreFn, stop: Cancell
         .route("/metrics", get(metrics))
         .layer(axum::middleware::from_fn_with_state(Arc::clone(&shared), extended))
         .with_state((shared, owner));
+    serve_router(accept, router, stop).await;
+}
+
+/// Takes over the listener for health and metrics.
+pub(crate) fn accept(bound: TcpListener, tls: Option<&Tls>) -> io::Result<Accept> {
+    let descriptors = raise_descriptor_limit();
+    let share = Share::of_admin(descriptors, handshakes(tls, descriptors));
+    Accept::with_tls(bound, share, tls, Protocols::Http1)
+}
+
+/// Serves `/health` and `/metrics` for a server without a node, which is healthy as long as it runs.
+///
+/// # Errors
+/// The runtime cannot use the listener.
+pub fn serve_figures(
+    bound: TcpListener,
+    tls: Option<&Tls>,
+    figures: Arc<dyn Fn() -> Vec<Figure> + Send + Sync>,
+) -> io::Result<BoxFuture<'static, ()>> {
+    let health = async || ([(header::CONTENT_TYPE, "application/json")], r#"{"health":"true"}"#);
+    let metrics = move || {
+        let mut page = MetricsPage::default();
+        page.figures(&figures());
+        std::future::ready(([(header::CONTENT_TYPE, MetricsPage::CONTENT_TYPE)], page.into_text()))
+    };
+    let router = Router::new().route("/health", get(health)).route("/metrics", get(metrics));
+    Ok(Box::pin(serve_router(accept(bound, tls)?, router, CancellationToken::new())))
+}
+
+async fn serve_router(accept: Accept, router: Router, stop: CancellationToken) {
     // Few descriptors are reserved for this listener, so connections are not kept open.
     let router = router.layer(axum::middleware::map_response(close));
     let served = axum::serve(accept, router).with_graceful_shutdown(stop.cancelled_owned()).await;
@@ -104,13 +138,13 @@ async fn health(State((shared, owner)): State<(Arc<Shared>, MoreFn)>) -> impl In
 }
 
 async fn metrics(State((shared, owner)): State<(Arc<Shared>, MoreFn)>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], render(&shared, &owner().figures))
+    ([(header::CONTENT_TYPE, MetricsPage::CONTENT_TYPE)], render(&shared, &owner().figures))
 }
 
 pub(crate) fn render(shared: &Shared, more: &[Figure]) -> String {
     let status = shared.status();
     let counters = &shared.counters;
-    let mut page = Page::default();
+    let mut page = MetricsPage::default();
     page.gauge("raft_term", "The term of this node", status.replica.term.0);
     page.gauge("raft_is_leader", "Whether it leads", u64::from(status.replica.role == Role::Leader));
     let leader = status.replica.leader.map_or(0, |leader| u64::from(leader.0));
@@ -172,36 +206,6 @@ pub(crate) fn render(shared: &Shared, more: &[Figure]) -> String {
         let bytes = unsynced.load(Ordering::Relaxed);
         page.gauge("wal_unsynced_bytes", "Bytes that a kill of this process would lose", bytes);
     }
-    for Figure { name, help, value } in more {
-        if name.ends_with("_total") {
-            page.counter(name, help, *value);
-        } else {
-            page.gauge(name, help, *value);
-        }
-    }
-    page.0
-}
-
-/// The text of `/metrics`.
-#[derive(Default)]
-struct Page(String);
-
-impl Page {
-    fn head(&mut self, name: &str, help: &str, kind: &str) {
-        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
-    }
-
-    fn line(&mut self, name: &str, value: impl std::fmt::Display) {
-        let _ = writeln!(self.0, "{name} {value}");
-    }
-
-    fn gauge(&mut self, name: &str, help: &str, value: u64) {
-        self.head(name, help, "gauge");
-        self.line(name, value);
-    }
-
-    fn counter(&mut self, name: &str, help: &str, value: u64) {
-        self.head(name, help, "counter");
-        self.line(name, value);
-    }
+    page.figures(more);
+    page.into_text()
 }

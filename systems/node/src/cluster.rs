@@ -173,36 +173,20 @@ impl ClusterFlags {
     /// # Errors
     /// The first invalid flag.
     pub fn cluster_of_any_scheme(&self) -> Result<Cluster, BadFlags> {
-        if self.initial_cluster_token.contains('#') {
-            return Err(BadFlags::Token(self.initial_cluster_token.clone()));
-        }
-        // A single node has no peers, so any free port will do.
-        let alone = format!("{}=http://127.0.0.1:0", self.name);
-        let members =
-            Members::parse(&self.initial_cluster_token, self.initial_cluster.as_ref().unwrap_or(&alone))?;
-        let url = |flag, url: &str| {
-            let url = url.to_owned();
-            move |why| BadFlags::Url { flag, url, why }
-        };
-        for found in members.iter().flat_map(|member| &member.peer_urls) {
-            urls::host_and_port(found).map_err(url("initial-cluster", found))?;
-        }
-        let own = members.named(&self.name).ok_or_else(|| {
-            let known: Vec<&str> = members.iter().map(|member| &member.name[..]).collect();
-            BadFlags::NotAMember { name: self.name.clone(), known: known.join(", ") }
-        })?;
+        let (members, node) =
+            members(&self.name, self.initial_cluster.as_deref(), &self.initial_cluster_token)?;
+        let own = members.named(&self.name).expect("this was checked");
         let listen = self.listen_peer_urls.as_ref().unwrap_or(&own.peer_urls[0]);
-        let detours =
-            urls::detours(&self.peer_dial, &members, own.node).map_err(|(given, why)| match why {
-                Some(why) => BadFlags::Url { flag: "peer-dial", url: given, why },
-                None => BadFlags::PeerDial(given),
-            })?;
+        let detours = urls::detours(&self.peer_dial, &members, node).map_err(|(given, why)| match why {
+            Some(why) => BadFlags::Url { flag: "peer-dial", url: given, why },
+            None => BadFlags::PeerDial(given),
+        })?;
         let metrics = self.listen_metrics_urls.as_ref();
-        let metrics = metrics.map(|given| urls::listen(given).map_err(url("listen-metrics-urls", given)));
+        let metrics = metrics.map(|given| urls::listen(given).map_err(bad_url("listen-metrics-urls", given)));
         Ok(Cluster {
-            node: own.node,
+            node,
             name: self.name.clone(),
-            listen: urls::listen(listen).map_err(url("listen-peer-urls", listen))?,
+            listen: urls::listen(listen).map_err(bad_url("listen-peer-urls", listen))?,
             metrics: metrics.transpose()?,
             detours,
             fault_dir: self.fault_dir.clone(),
@@ -211,6 +195,32 @@ impl ClusterFlags {
             members,
         })
     }
+}
+
+/// The members that `--initial-cluster` lists, and the number of the one with this name.
+///
+/// # Errors
+/// The first invalid flag.
+pub fn members(name: &str, list: Option<&str>, token: &str) -> Result<(Members, NodeId), BadFlags> {
+    if token.contains('#') {
+        return Err(BadFlags::Token(token.to_owned()));
+    }
+    // A single node has no peers, so any free port will do.
+    let alone = format!("{name}=http://127.0.0.1:0");
+    let members = Members::parse(token, list.unwrap_or(&alone))?;
+    for found in members.iter().flat_map(|member| &member.peer_urls) {
+        urls::host_and_port(found).map_err(bad_url("initial-cluster", found))?;
+    }
+    let own = members.named(name).map(|own| own.node).ok_or_else(|| {
+        let known: Vec<&str> = members.iter().map(|member| &member.name[..]).collect();
+        BadFlags::NotAMember { name: name.to_owned(), known: known.join(", ") }
+    })?;
+    Ok((members, own))
+}
+
+fn bad_url(flag: &'static str, url: &str) -> impl FnOnce(String) -> BadFlags {
+    let url = url.to_owned();
+    move |why| BadFlags::Url { flag, url, why }
 }
 
 /// Why a node cannot join its cluster.

@@ -236,7 +236,9 @@ impl<M: Machine> EventLoop<M> {
         for (timer, wait) in std::mem::take(&mut effects.arm) {
             self.timers.arm(timer, wait, now.mono);
         }
-        let halt = effects.halt.take();
+        let claims = self.shared.links.claims();
+        let mismatch = claims.mismatch(self.replica.raft().membership(), &self.replica.status());
+        let halt = effects.halt.take().or(mismatch.map(Halt::Snapshot));
         self.publish(halt.clone());
         let applied = self.replica.status().applied;
         if self.applied.0.is_none_or(|last| last < applied) {
@@ -259,6 +261,7 @@ impl<M: Machine> EventLoop<M> {
         if self.followed.as_ref().is_some_and(same) {
             return;
         }
+        self.shared.links.claims().follow(latest, self.replica.members());
         self.shared.links.follow(latest, executed);
         self.levels.follow(latest, self.replica.raft().id(), self.replica.machine().level());
         self.shared.publish_members(Arc::clone(executed), Arc::clone(latest));

@@ -85,7 +85,15 @@ impl<M: StateMachine> Handle<M> {
     /// A command that a member's version cannot execute is refused: see [`needs_upgrade`](Handle::needs_upgrade).
     pub async fn write(&self, command: Command, request: Option<RequestId>) -> Outcome<M::Reply> {
         self.shared.counters.writes.add(1);
-        self.call(Call::Write { request, command }, Outcome::Unknown(Unknown::Halted)).await
+        let outcome = self.call(Call::Write { request, command }, Outcome::Unknown(Unknown::Halted)).await;
+        self.count_failed_write(outcome)
+    }
+
+    fn count_failed_write(&self, outcome: Outcome<M::Reply>) -> Outcome<M::Reply> {
+        if !matches!(outcome, Outcome::Done(_)) {
+            self.shared.counters.failed_writes.add(1);
+        }
+        outcome
     }
 
     /// If a write was refused because a member cannot execute its command: a sentence for the client, which names the
@@ -104,10 +112,11 @@ impl<M: StateMachine> Handle<M> {
         self.shared.counters.writes.add(1);
         match self.members().await {
             Outcome::Members(_) => {}
-            failed => return failed,
+            failed => return self.count_failed_write(failed),
         }
-        self.ask(|reply| Request::WriteIfOpen(request, command, reply), Outcome::Unknown(Unknown::Halted))
-            .await
+        let write = |reply| Request::WriteIfOpen(request, command, reply);
+        let outcome = self.ask(write, Outcome::Unknown(Unknown::Halted)).await;
+        self.count_failed_write(outcome)
     }
 
     /// Reads a state that is no older than this call: a linearizable read.

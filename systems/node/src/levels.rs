@@ -15,23 +15,37 @@ use raft::{Command, Envelope, Membership, NodeId, Proposal, Refusal, StateMachin
 use replica::{Failed, Outcome, Unknown};
 use wire::peer::About;
 
-/// The field of a member's description that follows those of [`About`].
-#[derive(Clone, Copy, PartialEq, Message)]
-struct Published {
+use crate::cluster_id::ClusterId;
+
+/// The fields of a member's description that follow those of [`About`].
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Published {
     #[prost(uint32, tag = "5")]
     level: u32,
+    #[prost(bytes = "vec", tag = "6")]
+    cluster_id: Vec<u8>,
+}
+
+impl Published {
+    pub(crate) fn new(level: u32, cluster_id: ClusterId) -> Published {
+        Published { level, cluster_id: cluster_id.0.to_be_bytes().into() }
+    }
+
+    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
+        let bytes = self.cluster_id[..].try_into().ok()?;
+        Some(ClusterId(u128::from_be_bytes(bytes)))
+    }
 }
 
 /// The description of a member, as the membership stores it.
-pub(crate) fn describe(about: &About, level: u32) -> Bytes {
+pub(crate) fn describe(about: &About, published: &Published) -> Bytes {
     // Protobuf reads two concatenated messages as one.
-    [about.encode_to_vec(), Published { level }.encode_to_vec()].concat().into()
+    [about.encode_to_vec(), published.encode_to_vec()].concat().into()
 }
 
-/// The level that a member has published.
-pub(crate) fn published(members: &Membership, node: NodeId) -> u32 {
-    let field = members.context(node).and_then(|context| Published::decode(&context[..]).ok());
-    field.map_or(0, |field| field.level)
+/// What a member has published.
+pub(crate) fn published(members: &Membership, node: NodeId) -> Published {
+    members.context(node).and_then(|context| Published::decode(&context[..]).ok()).unwrap_or_default()
 }
 
 /// The member that cannot execute a command, if that is why its write was refused.
@@ -73,7 +87,8 @@ impl Levels {
     /// Takes the levels of the other members from a new membership.
     pub(crate) fn follow(&mut self, members: &Membership, own: NodeId, own_level: u32) {
         let others = members.nodes().into_iter().filter(|node| *node != own);
-        let lowest = others.map(|node| (published(members, node), node)).fold((own_level, own), Ord::min);
+        let lowest =
+            others.map(|node| (published(members, node).level, node)).fold((own_level, own), Ord::min);
         if lowest != self.lowest {
             *self = Levels { lowest, has_warned: false };
         }
@@ -117,10 +132,11 @@ impl Levels {
 #[test]
 fn description_stays_readable_for_releases_without_levels() {
     let about = About { name: "n1".to_owned(), to_vote: true, ..About::default() };
-    assert_eq!(describe(&about, 0), about.encode_to_vec());
-    assert_eq!(About::decode(describe(&about, 7)), Ok(about.clone()));
-    let members = Membership::of([NodeId(1), NodeId(2)]).described(NodeId(1), describe(&about, 7));
-    assert_eq!([1, 2].map(|node| published(&members, NodeId(node))), [7, 0]);
+    assert_eq!(describe(&about, &Published::default()), about.encode_to_vec());
+    let later = Published::new(7, ClusterId(1));
+    assert_eq!(About::decode(describe(&about, &later)), Ok(about.clone()));
+    let members = Membership::of([NodeId(1), NodeId(2)]).described(NodeId(1), describe(&about, &later));
+    assert_eq!([1, 2].map(|node| published(&members, NodeId(node)).level), [7, 0]);
 }
 
 #[cfg(test)]
@@ -129,7 +145,8 @@ fn advice_names_the_member_as_operators_know_it() {
     let added = About { peer_urls: vec!["http://db7:2380".to_owned()], ..About::default() };
     let started = About { name: "db7".to_owned(), ..added.clone() };
     for (about, expected) in [(added, "member http://db7:2380 is"), (started, "member db7 is")] {
-        let members = Membership::of([NodeId(1)]).described(NodeId(1), describe(&about, 0));
+        let members =
+            Membership::of([NodeId(1)]).described(NodeId(1), describe(&about, &Published::default()));
         assert!(advice(&members, NodeId(1)).contains(expected), "{expected}");
     }
 }

@@ -24,7 +24,8 @@
 //! # Members
 //! The addresses of members are part of the membership in the log, and the links follow it (`peers`). A
 //! member publishes its own name and client addresses (`publish`), and finds out its number when it joins a
-//! running cluster ([`roster`]). Members of different versions work together (`levels`).
+//! running cluster ([`roster`]). Members of different versions work together (`levels`), and a folder of
+//! another cluster is refused (`cluster_id`).
 //!
 //! # Security
 //! Each port can have [`tls`] with client certificates, and the peer port a [`Password`]. There are no users or roles.
@@ -35,9 +36,12 @@ mod admin;
 mod batching;
 mod clock;
 pub mod cluster;
+mod cluster_id;
 mod config;
+mod etcd_metrics;
 mod event_loop;
 mod extension;
+mod founding;
 mod handle;
 mod http;
 mod joining;
@@ -45,6 +49,7 @@ mod levels;
 pub mod logs;
 pub mod members;
 mod memory;
+mod metrics;
 pub mod operators;
 mod password;
 mod peers;
@@ -52,6 +57,7 @@ pub mod place;
 mod publish;
 mod roster;
 mod security;
+pub mod settings;
 mod shared;
 mod shutdown;
 mod signals;
@@ -66,17 +72,19 @@ pub mod urls;
 pub use accept::{
     Accept, Accepted, Other, Permit, Share, clients_of, keep_files_private, listen, raise_descriptor_limit,
 };
-pub use admin::{Figure, More};
+pub use admin::{Figure, More, serve_figures};
 pub use clock::Clock;
 pub use config::{Config, DiskKind, Listeners, Retry};
 pub use extension::Extension;
+pub use founding::DraftFolder;
 pub use handle::{Handle, Machine};
 pub use http::{Connections, Http};
 pub use memory::memory;
+pub use metrics::MetricsPage;
 pub use password::{Password, WrongPassword};
 pub use peers::{URL, URLS};
 pub use roster::{Answers, Roster, Silence, roster, rosters};
-pub use security::Security;
+pub use security::{Security, warn_if_exposed};
 pub use shared::Status;
 pub use shutdown::{End, NO_ROOM, asked_to_stop};
 pub use size::size;

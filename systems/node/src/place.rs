@@ -218,7 +218,7 @@ async fn place_in_new_cluster(plan: &Start, security: &Security, folder: String)
         }
         refuse_if_started_before(&roster, node, url, folder.clone())?;
     }
-    let identity = Identity { cluster, name: plan.name.clone(), node: plan.node, members: lines(members) };
+    let identity = first_identity(members, plan.node, &plan.name);
     Ok(Place { told: urls(members, plan.node), membership: first_membership(members), identity })
 }
 
@@ -255,6 +255,11 @@ fn lines(members: &Members) -> Vec<String> {
 fn urls(members: &Members, own: NodeId) -> BTreeMap<NodeId, String> {
     let others = members.iter().filter(|member| member.node != own);
     others.map(|member| (member.node, member.peer_urls[0].clone())).collect()
+}
+
+/// The identity of one of the members that found a cluster.
+pub fn first_identity(members: &Members, node: NodeId, name: &str) -> Identity {
+    Identity { cluster: members.token().to_owned(), name: name.to_owned(), node, members: lines(members) }
 }
 
 /// The membership at the beginning of the log. All members produce the same bytes.

@@ -1,4 +1,4 @@
-//! Publishes a member's name, client addresses and level (`levels`), and asks for its vote.
+//! Publishes a member's name, client addresses, level (`levels`) and the cluster's ID (`cluster_id`), and asks for its vote.
 //!
 //! A member is added by its peer address alone. Only the member itself knows its name and where clients reach
 //! it, and only after it has started. So each node compares its entry in the membership with its own
@@ -17,8 +17,9 @@ use raft::{Change, Membership, NodeId};
 use replica::Outcome;
 use wire::peer::About;
 
+use crate::cluster_id::{Claim, ClusterId};
 use crate::handle::{Handle, Machine};
-use crate::levels;
+use crate::levels::{self, Published};
 
 /// How often the membership is compared while a change is needed.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
@@ -29,15 +30,24 @@ const LONG_WAIT: Duration = Duration::from_secs(2);
 pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: About, level: u32) {
     let mut wait = SHORT_WAIT;
     let mut last = String::new();
+    // A change takes effect only if the members are still the same, so only one drawn ID is ever committed.
+    let drawn = ClusterId(rand::random());
+    let decide = |members: &Membership| {
+        let cluster_id = match handle.shared.links.claims().own() {
+            Claim::Settled(id, _) => id,
+            Claim::Proposed(_) | Claim::Unknown => ClusterId::of(members).unwrap_or(drawn),
+        };
+        needed_change(members, own, &about, &Published::new(level, cluster_id))
+    };
     loop {
         tokio::time::sleep(wait).await;
-        let needed_change = needed_change(&handle.known_members(), own, &about, level);
+        let needed_change = decide(&handle.known_members());
         if handle.status().replica.leader.is_none() || needed_change.is_err() {
             // A node that has just become a member, or has a leader again, publishes soon.
             wait = if needed_change == Err(NoChange::UpToDate) { LONG_WAIT } else { SHORT_WAIT };
             continue;
         }
-        let outcome = handle.change(|members| self::needed_change(members, own, &about, level)).await;
+        let outcome = handle.change(decide).await;
         wait = (wait * 2).min(LONG_WAIT);
         let why = match outcome {
             Ok(Outcome::Failed(why)) => why.to_string(),
@@ -63,7 +73,12 @@ enum NoChange {
 }
 
 /// The change that this node's entry in the membership needs.
-fn needed_change(members: &Membership, own: NodeId, about: &About, level: u32) -> Result<Change, NoChange> {
+fn needed_change(
+    members: &Membership,
+    own: NodeId,
+    about: &About,
+    published: &Published,
+) -> Result<Change, NoChange> {
     if !members.contains(own) {
         return Err(NoChange::NotAMember);
     }
@@ -71,8 +86,8 @@ fn needed_change(members: &Membership, own: NodeId, about: &About, level: u32) -
         members.context(own).and_then(|context| About::decode(&context[..]).ok()).unwrap_or_default();
     let peer_urls = if written.peer_urls.is_empty() { &about.peer_urls } else { &written.peer_urls };
     let wanted = About { peer_urls: peer_urls.clone(), to_vote: written.to_vote, ..about.clone() };
-    if wanted != written || level != levels::published(members, own) {
-        Ok(Change::Describe { node: own, context: levels::describe(&wanted, level) })
+    if wanted != written || *published != levels::published(members, own) {
+        Ok(Change::Describe { node: own, context: levels::describe(&wanted, published) })
     } else if wanted.to_vote && members.learners().contains(&own) {
         Ok(Change::Promote(own))
     } else {

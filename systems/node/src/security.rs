@@ -1,5 +1,7 @@
 //! What protects the ports of a node.
 
+use std::net::SocketAddr;
+
 use crate::accept::raise_descriptor_limit;
 use crate::password::Password;
 use crate::tls::Tls;
@@ -37,4 +39,14 @@ impl Security {
 /// strangers would displace a caller before its handshake is complete.
 pub(crate) fn handshakes(tls: Option<&Tls>, limit: usize) -> usize {
     if tls.is_some() { MAX_HANDSHAKES.min(limit / 8) } else { 0 }
+}
+
+/// Logs that a port without a password or client certificates can be reached from other hosts, if it can.
+pub fn warn_if_exposed(address: SocketAddr) {
+    if !address.ip().to_canonical().is_loopback() {
+        tracing::warn!(
+            %address,
+            "there is no authentication and no TLS: any host that can reach this address can read and change all data"
+        );
+    }
 }

@@ -37,6 +37,8 @@ pub(crate) struct Counters {
     pub(crate) refused_calls: Counter,
     pub(crate) refused_links: Counter,
     pub(crate) received: Counter,
+    pub(crate) received_bytes: Counter,
+    pub(crate) failed_writes: Counter,
 }
 
 #[derive(Debug, Default)]

@@ -172,14 +172,8 @@ pub async fn start_secured<M: Machine>(
         stop.clone(),
     ));
     if let Some(admin) = listeners.admin {
-        let tls = security.metrics.as_ref();
-        let share = Share::of_admin(descriptors, handshakes(tls, descriptors));
-        tasks.spawn(admin::listen(
-            Accept::with_tls(admin, share, tls, Protocols::Http1)?,
-            Arc::clone(&shared),
-            hooks.more,
-            stop.clone(),
-        ));
+        let accept = admin::accept(admin, security.metrics.as_ref())?;
+        tasks.spawn(admin::listen(accept, Arc::clone(&shared), hooks.more, stop.clone()));
     }
     tasks.spawn(publish(handle.clone(), config.id(), config.about.clone(), level));
     tokio::spawn(supervise(event_loop.run(effects), tasks, ended));

@@ -3,6 +3,9 @@
 //! The gRPC library answers a call of an unknown service or method with a code and no text. Its users then
 //! read only "Unimplemented", and look for the problem on their side. So the method's name is added.
 //!
+//! The library answers a `GET` of any path with status 200, and its error in a header. A health probe at the wrong port
+//! would always succeed, so it gets status 404.
+//!
 //! Browsers let every web page send requests to this machine, without asking if they look like a form. So calls need the
 //! content type of gRPC, which pages cannot send, and none may come from a page.
 
@@ -11,7 +14,7 @@ use std::task::{self, Poll};
 use futures_util::FutureExt as _;
 use futures_util::future::{self, Either, Join, Map, Ready};
 use http::header::{CONTENT_TYPE, ORIGIN};
-use http::{Method, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -41,6 +44,7 @@ type Response = http::Response<Body>;
 /// for each call would be measurable.
 type Asked<F, E> = Map<Join<F, Ready<Context>>, fn((Result<Response, E>, Context)) -> Result<Response, E>>;
 type Answer<F, E> = Either<Asked<F, E>, Ready<Result<Response, E>>>;
+/// Only a call of gRPC has a path.
 type Context = (Option<PathAndQuery>, &'static str);
 
 impl<S> Service<http::Request<Body>> for Named<S>
@@ -57,9 +61,12 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         if may_be_of_a_page(&request) {
-            return Either::Right(future::ready(Ok(refusal())));
+            let refusal =
+                plain(StatusCode::FORBIDDEN, "only gRPC clients may call this port, and no web pages");
+            return Either::Right(future::ready(Ok(refusal)));
         }
-        let context = future::ready((request.uri().path_and_query().cloned(), self.1));
+        let path = request.uri().path_and_query().filter(|_| request.method() != Method::GET);
+        let context = future::ready((path.cloned(), self.1));
         let answer = future::join(self.0.call(request), context);
         Either::Left(answer.map(|(answer, context)| Ok(named(&context, answer?))))
     }
@@ -67,16 +74,17 @@ where
 
 /// Whether a web page can have sent it. Pages may read nothing, so `GET` is harmless.
 fn may_be_of_a_page<B>(request: &http::Request<B>) -> bool {
-    let kind = request.headers().get(CONTENT_TYPE);
-    let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-    request.headers().contains_key(ORIGIN) || request.method() != Method::GET && !is_grpc
+    request.headers().contains_key(ORIGIN) || request.method() != Method::GET && !is_grpc(request.headers())
 }
 
-fn refusal() -> Response {
-    let mut refusal =
-        Response::new(Body::new("only gRPC clients may call this port, and no web pages\n".to_owned()));
-    *refusal.status_mut() = StatusCode::FORBIDDEN;
-    refusal
+fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
+fn plain(status: StatusCode, text: &str) -> Response {
+    let mut response = Response::new(Body::new(format!("{text}\n")));
+    *response.status_mut() = status;
+    response
 }
 
 /// Adds the text if the response is the library's error for an unknown method.
@@ -89,6 +97,7 @@ fn named((path, server): &Context, response: Response) -> Response {
             let method = path.path().trim_start_matches('/');
             Status::unimplemented(format!("{server} does not serve {method}")).into_http()
         }
+        None if is_grpc(headers) => plain(StatusCode::NOT_FOUND, "there is no such page"),
         _ => response,
     }
 }

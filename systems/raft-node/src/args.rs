@@ -18,8 +18,8 @@ use crate::recover::Recover;
 
 /// One node of a replicated key-value store with the etcd v3 API.
 ///
-/// The flags are a subset of etcd's, plus a few extra ones. etcd's environment variables (`ETCD_NAME` and so
-/// on) are ignored. Without flags, the node runs as a single-node cluster, listens on etcd's default ports,
+/// The flags are a subset of etcd's, plus a few extra ones. Most other flags of etcd are accepted with a
+/// warning. Without flags, the node runs as a single-node cluster, listens on etcd's default ports,
 /// and stores its data in ./default.raft.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "raft-node", version, after_help = AFTER_HELP, max_term_width = 110, args_override_self = true)]

@@ -1,13 +1,12 @@
 //! A client's connection, between the socket and the HTTP library.
 //!
-//! Two things can only be done here, on the level of bytes. Host names that the library would reject are
-//! rewritten ([`Rewriter`]). And a client that stops reading its responses is disconnected ([`Unsent`]):
-//! HTTP/2 allows it to stall each response for as long as it answers pings, and no layer above the connection
-//! notices.
+//! A client that stops reading its responses is disconnected here ([`Unsent`]): HTTP/2 allows it to stall each
+//! response for as long as it answers pings, and no layer above the connection notices.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,22 +14,19 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 
-use crate::authority::Rewriter;
+use crate::calls::Calls;
 use crate::outgoing::Unsent;
 
 /// How long a client may take to read [`LEAST`] bytes of what is waiting for it.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// How many bytes a client must read in that time; less if less was waiting.
 const LEAST: usize = 1 << 20;
-/// How much is read at once while requests are being rewritten.
-const CHUNK: usize = 8 << 10;
 
-/// A client's connection. Requests pass through the rewriter; a client that does not read its responses is
-/// disconnected.
+/// A client's connection. Its bytes are counted, and a client that does not read its responses is disconnected.
 #[derive(Debug)]
 pub(crate) struct Connection<S> {
     socket: S,
-    rewriter: Rewriter,
+    calls: Arc<Calls>,
     unsent: Arc<Unsent>,
     check: Option<ReadCheck>,
 }
@@ -51,8 +47,8 @@ impl ReadCheck {
 }
 
 impl<S> Connection<S> {
-    pub(crate) fn new(socket: S) -> Connection<S> {
-        Connection { socket, rewriter: Rewriter::new(), unsent: Arc::default(), check: None }
+    pub(crate) fn new(socket: S, calls: Arc<Calls>) -> Connection<S> {
+        Connection { socket, calls, unsent: Arc::default(), check: None }
     }
 
     /// Whether the client has stopped reading its responses. If not, the task is woken for the next check.
@@ -71,25 +67,10 @@ impl<S> Connection<S> {
             self.check = None;
         }
     }
-}
 
-impl<S: AsyncRead + Unpin> Connection<S> {
-    /// Reads through the rewriter. A separate, cold function, because only the beginning of most connections
-    /// needs it.
-    #[cold]
-    fn poll_rewritten(&mut self, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        while !self.rewriter.is_done() {
-            let given = self.rewriter.pull(into.remaining());
-            if !given.is_empty() {
-                into.put_slice(&given);
-                return Poll::Ready(Ok(()));
-            }
-            let mut chunk = [0; CHUNK];
-            let mut chunk = ReadBuf::new(&mut chunk);
-            ready!(Pin::new(&mut self.socket).poll_read(context, &mut chunk))?;
-            self.rewriter.push(chunk.filled());
-        }
-        Pin::new(&mut self.socket).poll_read(context, into)
+    fn count_sent(&self, length: usize) -> usize {
+        self.calls.sent_bytes.fetch_add(length as u64, Relaxed);
+        length
     }
 }
 
@@ -116,11 +97,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
             let text = "the client does not read its responses";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));
         }
-        if this.rewriter.is_done() {
-            Pin::new(&mut this.socket).poll_read(context, into)
-        } else {
-            this.poll_rewritten(context, into)
-        }
+        let before = into.filled().len();
+        ready!(Pin::new(&mut this.socket).poll_read(context, into))?;
+        this.calls.received_bytes.fetch_add((into.filled().len() - before) as u64, Relaxed);
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -130,7 +110,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write(context, bytes)
+        Pin::new(&mut self.socket).poll_write(context, bytes).map_ok(|length| self.count_sent(length))
     }
 
     fn poll_write_vectored(
@@ -138,7 +118,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
         context: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write_vectored(context, bytes)
+        Pin::new(&mut self.socket)
+            .poll_write_vectored(context, bytes)
+            .map_ok(|length| self.count_sent(length))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -195,7 +177,10 @@ mod tests {
         let served = Server::builder()
             .layer(tower::util::MapResponseLayer::new(outgoing::hold))
             .add_service(AuthServer::new(LongAnswers(budget)))
-            .serve_with_incoming(futures_util::stream::iter([Ok::<_, io::Error>(Connection::new(socket))]));
+            .serve_with_incoming(futures_util::stream::iter([Ok::<_, io::Error>(Connection::new(
+                socket,
+                Arc::default(),
+            ))]));
         tokio::spawn(served);
     }
 

@@ -18,21 +18,23 @@ use std::ffi::OsString;
 use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 
-use clap::{Args as _, CommandFactory as _, FromArgMatches as _};
+use clap::{CommandFactory as _, FromArgMatches as _};
 use node::End;
 use replica::{Halt, OpenError};
 use wal::FolderError;
 
 use crate::args::{Args, CommandLine, LogFormat, Offline};
-use crate::ignored::Ignored;
+use crate::configuration::{Configuration, Sources};
 use crate::place::Misplaced;
+use crate::recover::Revisions;
 use crate::serve::ServeError;
 use crate::storage::StorageFlags;
 use crate::tls::TlsFlags;
 
 pub mod api;
 pub mod args;
-mod authority;
+mod calls;
+mod configuration;
 mod connection;
 mod direct;
 mod gateway;
@@ -40,7 +42,6 @@ mod gateway;
 pub mod ids {
     pub use node::operators::Ids;
 }
-mod ignored;
 mod leader;
 pub mod mapping;
 pub mod members;
@@ -72,18 +73,19 @@ const OTHER: u8 = 1;
 /// the node runs.
 pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     node::keep_files_private();
-    match parse(arguments.into_iter().collect()) {
-        Ok((CommandLine { command: Some(Offline::Recover(flags)), .. }, _)) => {
-            ExitCode::from(recover_from(&flags))
-        }
-        Ok((CommandLine { args, .. }, more)) => ExitCode::from(run(&args, &more)),
-        Err(message) => {
+    let command = command();
+    let configuration =
+        configuration::resolve(&command, arguments.into_iter().collect(), std::env::vars_os());
+    ExitCode::from(match configuration.map(|configuration| start(command, configuration)) {
+        Ok(Ok(code)) => code,
+        Ok(Err(message)) => {
             // Help goes to standard output, errors to standard error. If that fails, there is nowhere to
             // report it.
             let _ = message.print();
-            ExitCode::from(if message.use_stderr() { USAGE } else { 0 })
+            if message.use_stderr() { USAGE } else { 0 }
         }
-    }
+        Err(why) => end_with(&why, USAGE),
+    })
 }
 
 /// [`CommandLine`] is released, so later flags have types of their own.
@@ -93,26 +95,40 @@ struct MoreFlags {
     storage: StorageFlags,
     #[command(flatten)]
     tls: TlsFlags,
-    #[command(flatten)]
-    ignored: Ignored,
 }
 
-fn parse(arguments: Vec<OsString>) -> Result<(CommandLine, MoreFlags), clap::Error> {
-    let released = CommandLine::command();
-    let (about, long_about) = (released.get_about().cloned(), released.get_long_about().cloned());
-    let command = MoreFlags::augment_args(released);
-    let command = command.about(about.unwrap_or_default()).long_about(long_about.unwrap_or_default());
-    let matches = command.try_get_matches_from(arguments)?;
+fn command() -> clap::Command {
+    let command = augmented::<Sources>(augmented::<MoreFlags>(CommandLine::command()));
+    command.mut_subcommand("recover", augmented::<Revisions>)
+}
 
-    let mut line = CommandLine::from_arg_matches(&matches)?;
+/// Adds flags to a command, and keeps its description.
+fn augmented<Flags: clap::Args>(command: clap::Command) -> clap::Command {
+    let (about, long_about) = (command.get_about().cloned(), command.get_long_about().cloned());
+    Flags::augment_args(command).about(about.unwrap_or_default()).long_about(long_about.unwrap_or_default())
+}
+
+/// Does what the command line says, and returns the exit code.
+fn start(command: clap::Command, configuration: Configuration) -> Result<u8, clap::Error> {
+    let Configuration { arguments, mut warnings } = configuration;
+    let matches = command.try_get_matches_from(arguments)?;
+    let CommandLine { command, mut args } = CommandLine::from_arg_matches(&matches)?;
+    if let (Some(Offline::Recover(flags)), Some((_, matches))) = (command, matches.subcommand()) {
+        return Ok(recover_from(&flags, Revisions::from_arg_matches(matches)?));
+    }
     let more = MoreFlags::from_arg_matches(&matches)?;
-    more.tls.secure_defaults(&mut line.args, &matches);
-    Ok((line, more))
+    warnings.extend(configuration::choose_addresses(&mut args));
+    more.tls.secure_defaults(&mut args, &matches);
+    Ok(run(&args, &more, &warnings))
 }
 
 /// Prints a report on standard output. If that fails, the report goes to standard error.
-fn recover_from(flags: &recover::Recover) -> u8 {
-    match recover::recover(flags) {
+fn recover_from(flags: &recover::Recover, revisions: Revisions) -> u8 {
+    let result = recover::recover_with(flags, revisions);
+    if let Some(warning) = revisions.warning().filter(|_| result.is_ok() && flags.data_dir.is_some()) {
+        let _ = writeln!(std::io::stderr(), "raft-node: warning: {warning}");
+    }
+    match result {
         Ok(report) => match writeln!(std::io::stdout(), "{report}") {
             Ok(()) => 0,
             Err(why) => end_with(&format!("standard output: {why}\n{report}"), OTHER),
@@ -121,7 +137,7 @@ fn recover_from(flags: &recover::Recover) -> u8 {
     }
 }
 
-fn run(args: &Args, MoreFlags { storage, tls, ignored }: &MoreFlags) -> u8 {
+fn run(args: &Args, MoreFlags { storage, tls }: &MoreFlags, warnings: &[String]) -> u8 {
     let plan = match args.plan_of_any_scheme() {
         Ok(plan) => plan,
         Err(why) => return end_with(&why, USAGE),
@@ -135,7 +151,9 @@ fn run(args: &Args, MoreFlags { storage, tls, ignored }: &MoreFlags) -> u8 {
         LogFormat::Json => node::logs::Format::Json,
     };
     node::logs::start(&args.log_level, format);
-    ignored.log();
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
     // One thread: handing a request from one thread to another costs more than serving it.
     let ended = tokio::runtime::Builder::new_current_thread()
         .enable_all()

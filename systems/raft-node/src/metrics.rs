@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 
 use kv::{Revision, Store};
-use node::{Figure, More};
+use node::{Figure, MetricsPage};
 
 use crate::services::Services;
 
@@ -39,15 +39,19 @@ impl Latest {
     }
 }
 
-/// What the store adds to `/health` and `/metrics` of its node.
-pub(crate) fn health_and_metrics(services: &Services) -> More {
-    More { illness: services.api.latest().alarm_notice(), figures: figures(services) }
+/// The text of `/metrics`.
+pub(crate) fn page(services: &Services) -> String {
+    let mut more = MetricsPage::default();
+    services.api.operators().add_metrics(&mut more);
+    services.calls.add_to(&mut more);
+    services.api.handle().metrics(&figures(services)) + &more.into_text()
 }
 
-pub(crate) fn figures(Services { api, watches, .. }: &Services) -> Vec<Figure> {
+fn figures(Services { api, watches, .. }: &Services) -> Vec<Figure> {
     let status = api.handle().status().replica;
     let latest = api.latest();
-    let quota = api.quota();
+    // Alerts divide by the quota. Without one, the store is limited by the memory.
+    let quota = if api.quota() == 0 { node::memory() } else { api.quota() };
     let (streams, watches) = watches.counts();
     let [revision, compacted] =
         [&latest.revision, &latest.compacted].map(|one| one.load(Relaxed).max(0).unsigned_abs());
@@ -58,7 +62,7 @@ pub(crate) fn figures(Services { api, watches, .. }: &Services) -> Vec<Figure> {
         ("etcd_server_proposals_committed_total", "Entries that it knows to be committed", status.commit.0),
         ("etcd_server_proposals_applied_total", "Entries that it has executed", status.applied.0),
         ("etcd_server_proposals_pending", "Calls without an answer", status.waiting as u64),
-        ("etcd_server_quota_backend_bytes", "The quota of the store; 0 for none", quota),
+        ("etcd_server_quota_backend_bytes", "The quota of the store, or else the memory", quota),
         ("etcd_mvcc_db_total_size_in_bytes", "The size of the store", latest.bytes()),
         ("etcd_mvcc_db_total_size_in_use_in_bytes", "The same: no space is unused", latest.bytes()),
         ("etcd_debugging_mvcc_current_revision", "The revision of the store", revision),

@@ -9,14 +9,13 @@
 //! does not contain the members. That does no harm, because the name of the new cluster is random. To grow
 //! the cluster, add members, each with an empty folder.
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Args as Flags;
 use kv::Store;
-use node::About;
+use node::{About, DraftFolder};
 use prost::Message;
 use raft::{Index, Membership, NodeId};
 use replica::Salvaged;
@@ -49,6 +48,28 @@ pub struct Recover {
     /// Addresses that other members will use for the new node
     #[arg(long, value_name = "URL,…", value_delimiter = ',', default_value = "http://127.0.0.1:2380")]
     pub initial_advertise_peer_urls: Vec<String>,
+}
+
+/// What becomes of the revisions that clients have seen after the last one that is recovered.
+#[derive(Flags, Clone, Copy, Debug, Default)]
+pub(crate) struct Revisions {
+    /// Add this to the revision; choose more than the number of writes since the backup, such as 1000000000
+    #[arg(long, value_name = "COUNT", requires = "mark_compacted")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=1 << 60))]
+    bump_revision: Option<u64>,
+
+    /// Compact all revisions before the new one, so that watchers get an error instead of missing writes
+    #[arg(long, requires = "bump_revision")]
+    mark_compacted: bool,
+}
+
+impl Revisions {
+    pub(crate) fn warning(self) -> Option<&'static str> {
+        (!self.mark_compacted).then_some(
+            "the new cluster reuses revisions that clients may have seen, so watchers can miss writes and fencing \
+             tokens can repeat; to prevent that, recover with --bump-revision 1000000000 --mark-compacted",
+        )
+    }
 }
 
 /// Why a recovery failed.
@@ -126,13 +147,18 @@ impl RecoverError {
 /// # Errors
 /// See [`RecoverError`]. In that case no new folder is left.
 pub fn recover(flags: &Recover) -> Result<String, RecoverError> {
+    recover_with(flags, Revisions::default())
+}
+
+pub(crate) fn recover_with(flags: &Recover, revisions: Revisions) -> Result<String, RecoverError> {
     for url in &flags.initial_advertise_peer_urls {
         host_and_port("initial-advertise-peer-urls", url)?;
     }
     if let Some(folder) = flags.data_dir.as_ref().filter(|folder| folder.exists()) {
         return Err(RecoverError::DataDirExists(folder.display().to_string()));
     }
-    let (old, salvaged) = if flags.from.is_dir() { of_folder(&flags.from)? } else { of_file(&flags.from)? };
+    let (old, mut salvaged) =
+        if flags.from.is_dir() { of_folder(&flags.from)? } else { of_file(&flags.from)? };
     let from = flags.from.display();
     let read = format!(
         "read            {from}: last entry {}, revision {}",
@@ -140,6 +166,9 @@ pub fn recover(flags: &Recover) -> Result<String, RecoverError> {
         salvaged.machine.revision()
     );
     let Some(folder) = &flags.data_dir else { return Ok(read) };
+    if let Some(count) = revisions.bump_revision {
+        salvaged.machine.skip_revisions(count);
+    }
     let node = NodeId(salvaged.members.last_id().0.checked_add(1).ok_or(RecoverError::NoNumberLeft)?);
     let (name, cluster) = (flags.name.clone(), old.recovered(rand::random()));
     let identity = Identity { cluster, name, node, members: Vec::new() };
@@ -147,8 +176,6 @@ pub fn recover(flags: &Recover) -> Result<String, RecoverError> {
     Ok(format!("{read}\n{}", report(flags, &identity, &salvaged, folder)))
 }
 
-/// Writes a draft of the folder, and renames it when it is complete: a partial folder would look like a node
-/// without members.
 fn write_folder(
     flags: &Recover,
     identity: &Identity,
@@ -157,31 +184,21 @@ fn write_folder(
 ) -> Result<(), RecoverError> {
     let path = folder.display().to_string();
     let io = |source| RecoverError::Io { path: path.clone(), source };
-    let mut draft = folder.as_os_str().to_owned();
-    draft.push(".draft");
-    let draft = PathBuf::from(draft);
-    if draft.exists() {
-        std::fs::remove_dir_all(&draft).map_err(io)?;
-    }
+    let draft = DraftFolder::of(folder).map_err(io)?;
     let (name, peer_urls) = (flags.name.clone(), flags.initial_advertise_peer_urls.clone());
     let about = About { name, peer_urls, ..About::default() };
     let node = identity.node;
     let members = Membership::of([node]).described(node, Bytes::from(about.encode_to_vec()));
-    if let Err(source) = salvaged.plant(identity, members, disk(&draft)?) {
-        // A partial draft is useless and may fill the disk. If removing it fails, the next attempt removes
-        // it.
-        let _ = std::fs::remove_dir_all(&draft);
-        return Err(RecoverError::Write { path, source });
-    }
-    std::fs::rename(&draft, folder).map_err(io)?;
-    let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(parent).and_then(|parent| parent.sync_all()).map_err(io)
+    let planted = salvaged.plant(identity, members, disk(draft.path())?);
+    planted.map_err(|source| RecoverError::Write { path: path.clone(), source })?;
+    draft.finish().map_err(io)
 }
 
 fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<Store>, folder: &Path) -> String {
     let (members, to) = (&salvaged.members, folder.display());
     let (name, token, urls) = (&flags.name, identity.token(), &flags.initial_advertise_peer_urls);
     let (listen, urls) = (&urls[0], urls.join(","));
+    let revision = salvaged.machine.revision();
     let before = if members.nodes().is_empty() {
         String::new()
     } else {
@@ -190,7 +207,7 @@ fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<Store>, fold
         )
     };
     format!(
-        "written         {to}: {identity}{before}\n\
+        "written         {to}: {identity}, revision {revision}{before}\n\
                   start it with   raft-node --name {name} --initial-cluster-token {token} --initial-advertise-peer-urls {urls} \
          --listen-peer-urls {listen} --data-dir {to} …"
     )

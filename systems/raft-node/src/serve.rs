@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::TcpListener;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
@@ -25,12 +25,13 @@ use wire::v3lockpb::lock_server::LockServer;
 
 use crate::api::EtcdApi;
 use crate::args::{Disk, Listen, Plan};
+use crate::calls::CountCalls;
 use crate::connection::Connection;
 use crate::direct::WithDirectCalls;
 use crate::gateway::WithGateway;
 use crate::ids::Ids;
 use crate::leader::RequireLeader;
-use crate::metrics::{self, Latest};
+use crate::metrics::Latest;
 use crate::outgoing::{self, MAX_ANSWER};
 use crate::place::{self, Misplaced, Place};
 use crate::refusal::{self, MAX_REQUEST};
@@ -105,9 +106,8 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -
     // Start the node. Its hooks share these with the services, which can exist only once it runs.
     let watches = Arc::<Watches>::default();
     let latest = Arc::<Latest>::default();
-    let served = Arc::<OnceLock<Services>>::default();
     let store = Store::new().with_bugs(plan.bugs);
-    let hooks = hooks(&watches, &latest, &served);
+    let hooks = hooks(&watches, &latest);
     let started = node::start_secured(config(&plan, place, log), &ports.node, listeners, store, hooks).await;
     let handle = started.map_err(|why| match why {
         StartError::Folder(why) => ServeError::Folder(why),
@@ -118,19 +118,20 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -
 
     // Serve clients, until the node is asked to stop or ends by itself.
     let closing = CancellationToken::new();
-    let services = served.get_or_init(|| Services {
+    let services = Services {
         api: EtcdApi::new(handle.clone(), own, ids).with_quota(latest, plan.quota),
         watches,
         timers: Arc::default(),
+        calls: Arc::default(),
         election: plan.election.1,
         progress_every: plan.progress_every,
         started: CancellationToken::new(),
         closing: closing.clone(),
-    });
+    };
     let extension: Arc<dyn Extension> = Arc::new(services.clone());
     handle.extend(&extension);
     tokio::spawn(upkeep::run(services.clone(), plan.retention));
-    let mut open = open(accept(clients, &plan, &ports)?, services);
+    let mut open = open(accept(clients, &plan, &ports)?, &services);
     let end = tokio::select! {
         asked = node::asked_to_stop() => asked.map(|()| None)?,
         end = handle.ended() => Some(end),
@@ -148,19 +149,15 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -
     })
 }
 
-/// Tells the watches and the metrics what the node has applied. The services exist only once it runs.
-fn hooks(watches: &Arc<Watches>, latest: &Arc<Latest>, services: &Arc<OnceLock<Services>>) -> Hooks<Store> {
+/// Tells the watches and the metrics what the node has applied.
+fn hooks(watches: &Arc<Watches>, latest: &Arc<Latest>) -> Hooks<Store> {
     let watches = Arc::clone(watches);
     let latest = Arc::clone(latest);
-    // The services hold the node, which holds these hooks.
-    let services = Arc::downgrade(services);
-    let health_and_metrics = move || services.upgrade()?.get().map(metrics::health_and_metrics);
     Hooks {
         applied: Box::new(move |store| {
             latest.note(store);
             watches.applied(store);
         }),
-        more: Arc::new(move || health_and_metrics().unwrap_or_default()),
         ..Hooks::default()
     }
 }
@@ -214,7 +211,7 @@ fn accept(clients: Vec<TcpListener>, plan: &Plan, ports: &Ports) -> io::Result<V
 
 /// Starts an API server on each of these listeners.
 fn open(clients: Vec<Accept>, services: &Services) -> Open {
-    let Services { api, closing, .. } = services;
+    let Services { api, calls, closing, .. } = services;
     // The layers are cloned for each request.
     let shared = Arc::new(services.clone());
     let mut open = JoinSet::new();
@@ -228,6 +225,7 @@ fn open(clients: Vec<Accept>, services: &Services) -> Open {
             .http2_keepalive_timeout(Some(KEEPALIVE))
             .layer(tower::util::MapResponseLayer::new(outgoing::hold))
             .layer(WithGateway(Arc::clone(&shared)))
+            .layer(CountCalls(Arc::clone(calls)))
             .layer(tower::util::MapResponseLayer::new(refusal::too_long))
             .layer(Names("raft-node"))
             .layer(RequireLeader(Arc::clone(&shared)))
@@ -241,7 +239,9 @@ fn open(clients: Vec<Accept>, services: &Services) -> Open {
             .add_service(ClusterServer::new(api.operators().clone()).max_decoding_message_size(MAX_MESSAGE))
             .add_service(MaintenanceServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE))
             .add_service(AuthServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE));
-        let incoming = listener.into_stream().map_ok(Connection::new);
+        let calls = Arc::clone(calls);
+        let incoming =
+            listener.into_stream().map_ok(move |socket| Connection::new(socket, Arc::clone(&calls)));
         open.spawn(server.serve_with_incoming_shutdown(incoming, closing.clone().cancelled_owned()));
     }
     open

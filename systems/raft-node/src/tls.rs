@@ -242,13 +242,7 @@ impl Ports {
     pub(crate) fn warn_of_open(&self, plan: &Plan) {
         if self.clients.is_none() && self.node.peers.is_none() {
             let all = plan.client_listen.iter().chain([&plan.peer_listen]);
-            for Listen { url, .. } in all.filter(|listen| !listen.address.ip().is_loopback()) {
-                tracing::warn!(
-                    url,
-                    "there is no authentication and no TLS: any host that can reach this address can read and \
-                     change all data"
-                );
-            }
+            all.for_each(|listen| node::warn_if_exposed(listen.address));
             return;
         }
         for listen in &plan.client_listen {

@@ -205,7 +205,7 @@ pub enum Halt {
     /// A write or sync failed. It is unknown what is on disk, and repeating it would not tell.
     #[error("the disk failed: {0}")]
     Disk(#[from] wal::Failure),
-    /// A snapshot or a command cannot be used, although it is as it was written: another build wrote it.
+    /// Stored data cannot be used, although it is as it was written: another build or another cluster wrote it.
     #[error("{0}")]
     Snapshot(String),
 }

@@ -91,10 +91,10 @@ impl<M: StateMachine> Salvaged<M> {
     }
 
     /// Writes the data of the node `identity` to a blank disk. Its log begins after this state, with these
-    /// members.
+    /// members. The caller has put the attachments of the state on the disk.
     ///
     /// # Errors
-    /// The disk is not blank, or a write failed.
+    /// The disk is not blank, an attachment is missing, or a write failed.
     pub fn plant<D: Disk>(
         &self,
         identity: &Identity,
@@ -106,7 +106,8 @@ impl<M: StateMachine> Salvaged<M> {
             return Err(PlantError::NotBlank(identity.clone()));
         }
         let failed = |why: &dyn std::fmt::Display| PlantError::Unwritten(why.to_string());
-        if !self.machine.attachments().is_empty() {
+        let attachments = self.machine.attachments();
+        if !(1..).zip(&*attachments).all(|(number, attachment)| wal.has_attachment(number, *attachment)) {
             return Err(failed(&"the state has attachments, which are not copied"));
         }
         // An empty log cannot be the end of a snapshot, so its first entry stands for the initial state.
@@ -114,7 +115,7 @@ impl<M: StateMachine> Salvaged<M> {
         let checkpoint = Checkpoint { id, stamp: self.stamp, membership: Arc::new(members), since: id.index };
         wal.begin_draft(Source::Taken, &checkpoint).map_err(|why| failed(&why))?;
         let sessions = self.sessions.pieces(M::encode_reply);
-        let state = with_count(sessions, &[]).into_iter().chain(self.machine.freeze());
+        let state = with_count(sessions, &attachments).into_iter().chain(self.machine.freeze());
         for piece in state {
             written(&mut wal)?;
             wal.add_state(&piece);

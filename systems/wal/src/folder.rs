@@ -16,7 +16,6 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -27,6 +26,7 @@ use machine::disk::Request;
 use crate::disk::{Change, DRAFT, Disk, Edit, FileId, Ticket};
 use crate::failures::Failures;
 use crate::hardware::Hardware;
+use crate::histogram::Histogram;
 
 /// The file whose lock shows that the folder is in use.
 const LOCK: &str = "lock";
@@ -91,25 +91,27 @@ impl Job {
 /// The number and total duration of syncs, which say most about the speed of a disk.
 #[derive(Debug, Default)]
 pub struct SyncTimes {
-    count: AtomicU64,
-    nanoseconds: AtomicU64,
+    histogram: Histogram,
 }
 
 impl SyncTimes {
     /// The number of syncs.
     pub fn count(&self) -> u64 {
-        self.count.load(Ordering::Relaxed)
+        self.histogram.buckets().map(|(_, count)| count).sum()
     }
 
     /// Their total duration.
     pub fn total(&self) -> Duration {
-        Duration::from_nanos(self.nanoseconds.load(Ordering::Relaxed))
+        self.histogram.total()
+    }
+
+    /// Their durations.
+    pub fn histogram(&self) -> &Histogram {
+        &self.histogram
     }
 
     fn add(&self, took: Duration) {
-        self.count.fetch_add(1, Ordering::Relaxed);
-        let nanoseconds = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.nanoseconds.fetch_add(nanoseconds, Ordering::Relaxed);
+        self.histogram.add(took);
     }
 }
 

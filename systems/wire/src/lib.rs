@@ -86,6 +86,13 @@ pub mod read_models {
     include!("generated/events.v1.rs");
 }
 
+/// How `event-store backup` copies the data of a running node.
+pub mod backup {
+    #![expect(clippy::pedantic, unused_qualifications, reason = "generated code")]
+    #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
+    include!("generated/events.backup.v1.rs");
+}
+
 /// The link between the nodes of one of our clusters.
 pub mod peer {
     #![expect(clippy::pedantic, unused_qualifications, reason = "generated code")]

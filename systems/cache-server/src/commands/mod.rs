@@ -7,6 +7,7 @@
 //!
 //! A transaction or a script calls [`Turn::execute`] for each of its commands, and no other client's comes between them.
 
+mod clients;
 mod info;
 mod operator;
 mod password;
@@ -112,6 +113,7 @@ impl<'a> Turn<'a> {
     /// The command of a request, if this client may send it now.
     fn admit(&mut self, words: &[&[u8]]) -> Result<&'static Spec, Refusal> {
         let spec = table::find(words).map_err(error)?;
+        self.connection.last_command = (spec.name, self.now);
         if self.connection.needs_password && !spec.has(table::NO_AUTH) {
             return Err(error("NOAUTH Authentication required."));
         }

@@ -29,6 +29,9 @@ impl Turn<'_> {
                 self.server.counts = Counts::default();
                 return self.status("OK");
             }
+            "client" if has(1, "list") => return self.client_list(&words[2..]),
+            "client" if has(1, "info") => return self.client_info(&words[2..]),
+            "client" if has(1, "kill") => return self.client_kill(&words[2..]),
             // It is refused, and the client would take each reply for that of another command.
             "client" if has(1, "reply") && !has(2, "on") => self.connection.quit(),
             _ => {}

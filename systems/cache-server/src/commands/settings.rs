@@ -46,6 +46,20 @@ impl Settings {
         ]
     }
 
+    /// Whether there is a setting of this name.
+    pub(crate) fn has(name: &str) -> bool {
+        Settings::default().all().iter().any(|(names, ..)| names.contains(&name))
+    }
+
+    /// Changes the setting of this name.
+    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        for (_, least, setting) in self.all().into_iter().filter(|(names, ..)| names.contains(&name)) {
+            let number = integer(value.as_bytes()).filter(|number| *number >= least);
+            *setting = number.ok_or_else(|| format!("expected an integer of at least {least}"))?;
+        }
+        Ok(())
+    }
+
     pub(super) fn packing(&self) -> Packing {
         Packing {
             fields: self.packed_fields.try_into().unwrap_or(0),
@@ -104,12 +118,8 @@ impl Turn<'_> {
                     node::size(&value).map_err(|why| failed(&why))?.try_into().unwrap_or(usize::MAX);
             } else if name == "maxmemory-policy" {
                 limit.policy = value.parse().map_err(|why| failed(&why))?;
-            } else if let Some((_, least, setting)) =
-                settings.all().into_iter().find(|(names, ..)| names.contains(&&*name))
-            {
-                let number = integer(value.as_bytes()).filter(|number| *number >= least);
-                *setting =
-                    number.ok_or_else(|| failed(&format!("expected an integer of at least {least}")))?;
+            } else if Settings::has(&name) {
+                settings.set(&name, &value).map_err(|why| failed(&why))?;
             } else {
                 match self.fixed().into_iter().find(|(known, _)| *known == name) {
                     Some((_, fixed)) if fixed == value => {}

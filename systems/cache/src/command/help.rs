@@ -43,6 +43,12 @@ const HELP: [Help; 9] = [
             ["ID", "The number of this connection."],
             ["GETNAME", "Its name."],
             ["SETNAME <name>", "Give it a name."],
+            ["INFO", "Its description, as in LIST."],
+            ["LIST [TYPE <type> | ID <id>...]", "One line for each connection."],
+            [
+                "KILL [ID <id>] [ADDR <ip:port>] [LADDR <ip:port>] [TYPE <type>] [MAXAGE <seconds>] [SKIPME YES|NO]",
+                "Close the connections that meet all conditions.",
+            ],
             ["SETINFO <option> <value>", "Accepted, and not kept."],
             [
                 "TRACKING ON|OFF [REDIRECT <id>] [BCAST] [PREFIX <prefix>]... [OPTIN] [OPTOUT] [NOLOOP]",

@@ -9,14 +9,18 @@ mod verify;
 
 use std::error::Error;
 use std::io::Write as _;
+use std::path::Path;
 use std::time::Duration;
 
+use ::events::audit::Fault;
 use clap::{Args, Subcommand};
 use history::{printable, printable_lines};
 use node::tls::{self, ClientFlags};
 use projections::Codes;
 use tonic::Status;
 use tonic::transport::Endpoint;
+
+use crate::backup::{Backup, Restore};
 
 /// How long a node may take to answer.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -37,6 +41,10 @@ pub(crate) enum Command {
     Query(query::Query),
     /// Verify a node's data: event files, events and projection states
     Verify(verify::Verify),
+    /// Copy all events of a running store into a folder, or bring such a backup up to date
+    Backup(Backup),
+    /// Write the data folder of a node of a new cluster from a backup
+    Restore(Restore),
 }
 
 /// Why a subcommand failed.
@@ -55,8 +63,24 @@ impl From<String> for Failure {
 
 impl Failure {
     /// The data is damaged.
-    fn damaged(why: String) -> Failure {
+    pub(crate) fn damaged(why: String) -> Failure {
         Failure { why, code: 3 }
+    }
+
+    /// The arguments are wrong.
+    pub(crate) fn wrong(why: String) -> Failure {
+        Failure { why, code: crate::WRONG }
+    }
+
+    /// A check has found damage, or could not be made.
+    pub(crate) fn of_check(fault: &Fault) -> Failure {
+        if fault.is_passing { Failure::from(fault.why.clone()) } else { Failure::damaged(fault.to_string()) }
+    }
+
+    /// The same for a check of this folder.
+    pub(crate) fn of_fault(folder: &Path, fault: &Fault) -> Failure {
+        let Failure { why, code } = Failure::of_check(fault);
+        Failure { why: format!("{}: {why}", folder.display()), code }
     }
 }
 
@@ -85,10 +109,12 @@ pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failu
         Command::Projection { action } => Ok(action.run().await?),
         Command::Query(query) => Ok(query.run().await?),
         Command::Verify(verify) => verify.run(codes).await,
+        Command::Backup(backup) => backup.run().await,
+        Command::Restore(restore) => restore.run(),
     }
 }
 
-async fn connect(node: &Node) -> Result<tonic::transport::Channel, String> {
+pub(crate) async fn connect(node: &Node) -> Result<tonic::transport::Channel, String> {
     let (uri, tls) = (node.url.uri(), node.certificates.tls());
     if uri.scheme_str() == Some("https") && tls.is_none() {
         return Err(format!("--url {uri} needs --cacert, and usually --cert and --key"));
@@ -105,7 +131,7 @@ fn innermost<'a>(mut error: &'a (dyn Error + 'static)) -> &'a dyn Error {
     error
 }
 
-fn told(status: &Status) -> String {
+pub(crate) fn told(status: &Status) -> String {
     let cause = status.source().map(|cause| innermost(cause).to_string());
     // That is how HTTP/2 reads the alert of a port with TLS.
     if cause.as_ref().is_some_and(|cause| cause.contains("frame with invalid size")) {

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use events::audit::Fault;
 use projections::Codes;
 use wire::read_models::VerifyRequest;
 use wire::read_models::projections_client::ProjectionsClient;
@@ -45,10 +44,7 @@ impl Verify {
                 show(position);
                 true
             });
-            let failure = |fault: Fault| {
-                if fault.is_passing { Failure::from(fault.why) } else { Failure::damaged(fault.to_string()) }
-            };
-            return checked.map_err(failure);
+            return checked.map_err(|fault| Failure::of_check(&fault));
         }
         let mut client = ProjectionsClient::new(connect(&self.node).await?);
         let messages = client.verify(VerifyRequest {}).await.map_err(|status| told(&status))?;

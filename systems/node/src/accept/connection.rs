@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::Share;
+use super::authority::Rewriter;
 use crate::tls::{Session, Stream};
 
 /// How long a connection may be silent after it was opened.
@@ -20,12 +21,15 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection counts as silent until so many bytes were read from it: HTTP/2 begins with 24 bytes that are
 /// always the same.
 pub(super) const GREETING: usize = 24;
+/// How much is read at once while requests are being rewritten.
+const CHUNK: usize = 8 << 10;
 
 /// A connection. It counts towards its share until it is dropped.
 pub struct Accepted {
     stream: Stream<TcpStream>,
     /// `None` once the client has sent something.
     silence: Option<Silence>,
+    rewriter: Rewriter,
     permit: OwnedSemaphorePermit,
 }
 
@@ -48,6 +52,7 @@ impl Accepted {
         Accepted {
             stream: Stream::plain(stream),
             silence: Some(Silence { end, read: 0, _close: close }),
+            rewriter: Rewriter::new(),
             permit,
         }
     }
@@ -135,18 +140,44 @@ impl AsyncRead for Accepted {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        let Some(silence) = &mut this.silence else {
-            return Pin::new(&mut this.stream).poll_read(context, into);
+        if self.rewriter.is_done() {
+            self.poll_stream(context, into)
+        } else {
+            self.poll_rewritten(context, into)
+        }
+    }
+}
+
+impl Accepted {
+    /// Reads through the rewriter, which only the beginning of most connections needs.
+    #[cold]
+    fn poll_rewritten(&mut self, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        while !self.rewriter.is_done() {
+            let given = self.rewriter.pull(into.remaining());
+            if !given.is_empty() {
+                into.put_slice(&given);
+                return Poll::Ready(Ok(()));
+            }
+            let mut chunk = [0; CHUNK];
+            let mut chunk = ReadBuf::new(&mut chunk);
+            ready!(self.poll_stream(context, &mut chunk))?;
+            self.rewriter.push(chunk.filled());
+        }
+        self.poll_stream(context, into)
+    }
+
+    fn poll_stream(&mut self, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let Some(silence) = &mut self.silence else {
+            return Pin::new(&mut self.stream).poll_read(context, into);
         };
         if silence.end.as_mut().poll(context).is_ready() {
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client sent nothing")));
         }
         let before = into.filled().len();
-        ready!(Pin::new(&mut this.stream).poll_read(context, into))?;
+        ready!(Pin::new(&mut self.stream).poll_read(context, into))?;
         silence.read += into.filled().len() - before;
         if silence.read >= GREETING {
-            this.silence = None;
+            self.silence = None;
         }
         Poll::Ready(Ok(()))
     }

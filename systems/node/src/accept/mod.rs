@@ -8,7 +8,9 @@
 //! A client must send its first bytes within ten seconds. Later silence is left to the protocol, such as
 //! pings. With TLS, only what follows the handshake counts, so an unfinished handshake is a silent connection.
 
+mod authority;
 mod connection;
+mod huffman;
 
 use std::collections::VecDeque;
 use std::io;

@@ -153,7 +153,7 @@ impl<M: Machine> Cluster for Operators<M> {
             let peer_urls =
                 peer_urls(&request.peer_urls, Some(node), members, self.handle.shared.links.have_tls())?;
             let moved = About { peer_urls, ..about(node, members) };
-            let context = levels::describe(&moved, levels::published(members, node));
+            let context = levels::describe(&moved, &levels::published(members, node));
             Ok(Change::Describe { node, context })
         };
         let Members { header, list: members } = self.change(update).await?;

@@ -10,6 +10,7 @@ use raft::{NodeId, StateMachine};
 use wire::etcdserverpb as pb;
 
 use crate::handle::Handle;
+use crate::metrics::MetricsPage;
 
 pub use ids::Ids;
 
@@ -38,6 +39,11 @@ impl<M: StateMachine> Operators<M> {
     /// The ids of the cluster and its members.
     pub fn ids(&self) -> &Ids {
         &self.ids
+    }
+
+    /// Adds the figures of the node's disk and links to a page, under etcd's names.
+    pub fn add_metrics(&self, page: &mut MetricsPage) {
+        crate::etcd_metrics::add(page, &self.handle.shared, &|node| self.ids.member(node));
     }
 
     /// The header of a response from a store at this revision.

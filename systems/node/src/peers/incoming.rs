@@ -21,9 +21,10 @@ use wire::etcdserverpb::cluster_server::ClusterServer;
 use wire::peer::peer_server::{Peer, PeerServer};
 use wire::peer::{About, Frames, Nothing, RosterMember, RosterRequest, RosterResponse};
 
-use super::link::REMOVED;
+use super::link::{FOREIGN, REMOVED};
 use super::questions::Questions;
 use crate::accept::{Accept, Other, Sorted};
+use crate::cluster_id::{Claim, Trust};
 use crate::config::Config;
 use crate::handle::{self, Machine, Queue};
 use crate::http::{Connections, Http};
@@ -79,6 +80,18 @@ impl Gate {
         let wal::Identity { node, cluster, .. } = &self.identity;
         let why = format!("{peer} was removed from cluster {cluster:?}; refused by {node}");
         Err(Status::new(REMOVED, why))
+    }
+
+    /// How far a peer with this claim is trusted, unless it belongs to a cluster with another ID.
+    fn trust(&self, own: Claim, peer: NodeId, claim: Option<Claim>) -> Result<Trust, Status> {
+        match own.trusts(claim) {
+            Trust::None => {
+                let id = self.identity.node;
+                let why = format!("the data of {peer} and {id} is from different clusters of the same name");
+                Err(Status::new(FOREIGN, why))
+            }
+            trust => Ok(trust),
+        }
     }
 
     /// Returns the sender of these frames if it belongs to this cluster.
@@ -145,6 +158,9 @@ impl<M: Machine> Peer for Incoming<M> {
 
     async fn link(&self, request: Request<Streaming<Frames>>) -> Result<Response<Self::LinkStream>, Status> {
         let address = request.remote_addr();
+        let header = request.metadata().get(Claim::HEADER);
+        let claim = header.and_then(|text| Claim::parse(text.to_str().ok()?));
+        let claims = self.shared.links.claims();
         let mut frames = request.into_inner();
         let first = frames
             .message()
@@ -153,14 +169,16 @@ impl<M: Machine> Peer for Incoming<M> {
         let admitted = self
             .gate
             .admit(&first, &self.shared.members())
-            .and_then(|peer| self.gate.check_receiver(&first).map(|()| peer));
+            .and_then(|peer| self.gate.check_receiver(&first).map(|()| peer))
+            .and_then(|peer| self.gate.trust(claims.own(), peer, claim).map(|_| peer));
         let peer = admitted.inspect_err(|why| self.refuse(address, why.message()))?;
         tracing::info!(node = %self.gate.identity.node, %peer, boot = first.boot, "peer has linked");
+        claims.note_peer(peer, claim);
         self.shared.links.introduce(peer, &first.peer_urls);
         let (answer, answers) = mpsc::channel(1);
         let (gate, queue, shared) = (self.gate.clone(), self.queue.clone(), Arc::clone(&self.shared));
         self.tasks.spawn(async move {
-            let end = receive::<M>(&gate, peer, first, &mut frames, &queue, &shared).await;
+            let end = receive::<M>(&gate, (peer, claim), first, &mut frames, &queue, &shared).await;
             if let Err(status) = end {
                 tracing::info!(node = %gate.identity.node, %peer, reason = status.message(), "peer's link ended");
                 // Best effort: the connection may be closed already.
@@ -204,7 +222,7 @@ fn roster(cluster: &str, members: &Membership, stale: bool) -> RosterResponse {
 /// Reads frames until the link ends, or a frame is invalid.
 async fn receive<M: StateMachine>(
     gate: &Gate,
-    peer: NodeId,
+    (peer, claim): (NodeId, Option<Claim>),
     first: Frames,
     frames: &mut Streaming<Frames>,
     queue: &Queue<M>,
@@ -220,7 +238,9 @@ async fn receive<M: StateMachine>(
             )));
         }
         shared.counters.received.add(frame.envelope.len());
+        let trust = gate.trust(shared.links.claims().own(), peer, claim)?;
         for bytes in frame.envelope {
+            shared.counters.received_bytes.add(bytes.len());
             let envelope = codec::decode_envelope(bytes)
                 .map_err(|error| Status::invalid_argument(format!("invalid message from {peer}: {error}")))?;
             if envelope.from != peer || envelope.to != gate.identity.node {
@@ -228,6 +248,9 @@ async fn receive<M: StateMachine>(
                     "a link from {peer} to {} carries {envelope}",
                     gate.identity.node
                 )));
+            }
+            if !trust.admits(&envelope.message) {
+                continue;
             }
             if queue.send(handle::Request::Peer(envelope)).await.is_err() {
                 return Ok(());

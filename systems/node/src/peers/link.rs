@@ -1,5 +1,6 @@
 //! The sending side of a link.
 
+use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,12 +13,14 @@ use raft::{Envelope, NodeId, SessionId, codec};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Status};
-use wire::peer::Frames;
+use tonic::{Code, Status, Streaming};
+use wal::Histogram;
 use wire::peer::peer_client::PeerClient;
+use wire::peer::{Frames, Nothing};
 
 use super::questions;
 use super::queue::Queue;
+use crate::cluster_id::{Claim, Claims};
 use crate::config::{Config, Retry};
 use crate::password::Password;
 use crate::security::Security;
@@ -29,6 +32,10 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The code that tells a caller that it was removed from the cluster. It is used for nothing else.
 pub(super) const REMOVED: Code = Code::FailedPrecondition;
+/// The code that tells a caller that its cluster has another ID. It is used for nothing else.
+pub(super) const FOREIGN: Code = Code::AlreadyExists;
+/// How often the round trip to a peer is measured.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 /// How many bytes may be in flight to a peer that reads slowly.
 const WINDOW: u32 = 4 << 20;
 
@@ -43,6 +50,8 @@ pub(crate) struct Introduction {
     /// Sent in a header, before the first frame.
     password: Password,
     pub(crate) tls: Option<Tls>,
+    /// The own claim is sent in a header, too.
+    pub(crate) claims: Arc<Claims>,
 }
 
 impl Introduction {
@@ -57,6 +66,7 @@ impl Introduction {
             peer_urls: config.about.peer_urls.clone(),
             password,
             tls,
+            claims: Arc::new(Claims::open(&config.folder)),
         }
     }
 }
@@ -70,7 +80,10 @@ pub(crate) struct Link {
     routes: Vec<Route>,
     up: AtomicBool,
     dials: AtomicU64,
+    failed_dials: AtomicU64,
     sent: AtomicU64,
+    sent_bytes: AtomicU64,
+    pub(crate) round_trips: Histogram,
     waiting: Mutex<Waiting>,
     /// The connection, while there is one.
     channel: Mutex<Option<Channel>>,
@@ -92,7 +105,10 @@ impl Link {
             routes,
             up: AtomicBool::new(false),
             dials: AtomicU64::new(0),
+            failed_dials: AtomicU64::new(0),
             sent: AtomicU64::new(0),
+            sent_bytes: AtomicU64::new(0),
+            round_trips: Histogram::default(),
             waiting: Mutex::new(Waiting::default()),
             channel: Mutex::new(None),
         }
@@ -135,6 +151,16 @@ impl Link {
         self.sent.load(Ordering::Relaxed)
     }
 
+    /// How many bytes of messages were passed to a connection.
+    pub(crate) fn sent_bytes(&self) -> u64 {
+        self.sent_bytes.load(Ordering::Relaxed)
+    }
+
+    /// How often a connection could not be opened, or a message was dropped.
+    pub(crate) fn failures(&self) -> u64 {
+        self.failed_dials.load(Ordering::Relaxed) + self.dropped()
+    }
+
     /// How often the peer was dialled.
     pub(crate) fn dials(&self) -> u64 {
         self.dials.load(Ordering::Relaxed)
@@ -146,10 +172,10 @@ impl Link {
 
     /// The frames for a new connection. The first has no messages; it introduces the sender. Earlier
     /// connections get no more frames.
-    fn frames(self: &Arc<Link>) -> FrameStream {
+    fn frames(self: &Arc<Link>, claim: Claim) -> FrameStream {
         let mut waiting = self.waiting();
         waiting.connection += 1;
-        FrameStream { link: Arc::clone(self), connection: waiting.connection, introduced: false }
+        FrameStream { link: Arc::clone(self), connection: waiting.connection, claim, introduced: false }
     }
 
     fn frame(&self, envelope: Vec<Bytes>) -> Frames {
@@ -174,22 +200,55 @@ impl Link {
         let channel =
             route.connect(self.introduction.tls.as_ref(), tune).await.map_err(Status::unavailable)?;
         *self.channel() = Some(channel.clone());
-        let request = self.introduction.password.request(self.frames());
-        let mut answers = PeerClient::new(channel).link(request).await.map_err(with_causes)?.into_inner();
+        let call = self.call(&channel).await?;
         self.up.store(true, Ordering::Relaxed);
+        self.introduction.claims.note_refusal(self.peer, false);
         tracing::info!(from = %self.introduction.from, peer = %self.peer, uri = %route.uri, "link is up");
-        let mut end = Ok(());
-        while end.is_ok() {
-            match answers.message().await {
-                Ok(Some(_)) => {}
-                Ok(None) => break,
-                Err(status) => end = Err(status),
-            }
-        }
+        let end = tokio::select! {
+            end = self.hold(&channel, call) => end,
+            never = self.measure_round_trips() => match never {},
+        };
         self.up.store(false, Ordering::Relaxed);
         let reason = end.as_ref().err().map_or("the peer closed it", Status::message);
         tracing::info!(from = %self.introduction.from, peer = %self.peer, reason, "link is down");
         Ok(())
+    }
+
+    /// Begins the call that carries the frames. Returns the claim that it has named, and the peer's side of it.
+    async fn call(self: &Arc<Link>, channel: &Channel) -> Result<(Claim, Streaming<Nothing>), Status> {
+        let claim = self.introduction.claims.own();
+        let mut request = self.introduction.password.request(self.frames(claim));
+        request.metadata_mut().insert(Claim::HEADER, claim.to_string().parse().expect("a claim is ASCII"));
+        let answers = PeerClient::new(channel.clone()).link(request).await.map_err(with_causes)?;
+        Ok((claim, answers.into_inner()))
+    }
+
+    /// Waits for the end of the link. A new claim needs a new call, which begins when the peer has read all frames of the
+    /// previous one.
+    async fn hold(
+        self: &Arc<Link>,
+        channel: &Channel,
+        (mut claim, mut answers): (Claim, Streaming<Nothing>),
+    ) -> Result<(), Status> {
+        loop {
+            while answers.message().await?.is_some() {}
+            if claim == self.introduction.claims.own() {
+                return Ok(());
+            }
+            (claim, answers) = self.call(channel).await?;
+        }
+    }
+
+    async fn measure_round_trips(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(MEASURE_INTERVAL).await;
+            let began = Instant::now();
+            let answer = self.ask(questions::PING, Bytes::new()).await;
+            // Earlier releases answer that they do not know the topic.
+            if answer.err().is_none_or(|status| status.code() == Code::Unimplemented) {
+                self.round_trips.add(began.elapsed());
+            }
+        }
     }
 }
 
@@ -203,6 +262,10 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
         let begun = Instant::now();
         let ended = link.connect(route).await;
         *link.channel() = None;
+        if let Err(status) = &ended {
+            link.failed_dials.fetch_add(1, Ordering::Relaxed);
+            link.introduction.claims.note_refusal(link.peer, status.code() == FOREIGN);
+        }
         match ended {
             Ok(()) if begun.elapsed() > retry.longest => {
                 wait = retry.first;
@@ -251,6 +314,8 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 struct FrameStream {
     link: Arc<Link>,
     connection: u64,
+    /// The claim that its call has named. The frames end when the node has another.
+    claim: Claim,
     introduced: bool,
 }
 
@@ -264,8 +329,9 @@ impl Stream for FrameStream {
             let to = u32::from(self.link.peer.0);
             return Poll::Ready(Some(Frames { peer_urls, to, ..self.link.frame(Vec::new()) }));
         }
+        let is_outdated = self.claim != self.link.introduction.claims.own();
         let mut waiting = self.link.waiting();
-        if waiting.connection != self.connection {
+        if is_outdated || waiting.connection != self.connection {
             return Poll::Ready(None);
         }
         let envelopes = waiting.queue.take_frame();
@@ -274,6 +340,8 @@ impl Stream for FrameStream {
             return Poll::Pending;
         }
         drop(waiting);
+        let bytes: usize = envelopes.iter().map(Bytes::len).sum();
+        self.link.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         Poll::Ready(Some(self.link.frame(envelopes)))
     }
 }

@@ -19,6 +19,7 @@ use tonic::transport::Uri;
 use wire::peer::About;
 
 use super::link::{Introduction, Link, keep};
+use crate::cluster_id::Claims;
 use crate::config::{Config, Retry};
 use crate::security::Security;
 use crate::start::Tasks;
@@ -83,6 +84,11 @@ impl Links {
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What this node and its peers say about the ID of their cluster.
+    pub(crate) fn claims(&self) -> &Claims {
+        &self.introduction.claims
     }
 
     /// Whether the links have TLS.

@@ -9,8 +9,8 @@
 //! counts what it drops. A link that breaks, or does not answer pings, is dialled again after a short wait
 //! that grows to half a second.
 //!
-//! The first frame names the cluster, the sender and the sender's addresses. A node of another cluster is
-//! refused before any of its messages are read, and the log names both sides. A node that was removed is
+//! The first frame names the cluster, the sender and the sender's addresses. A node of another cluster, by
+//! its name or [its ID](crate::cluster_id), is refused before any of its messages are read, and the log names both sides. A node that was removed is
 //! refused, too, with an error that tells it so, and stops. An unknown node is accepted: it may have become a
 //! member, or the leader, without this node knowing yet.
 
@@ -21,6 +21,6 @@ mod questions;
 mod queue;
 
 pub(crate) use incoming::{Incoming, listen};
-pub(crate) use link::{chain, with_causes};
+pub(crate) use link::{Link, chain, with_causes};
 pub(crate) use links::Links;
 pub use links::{URL, URLS};

@@ -18,6 +18,9 @@ use tower::Service;
 
 use crate::shared::Shared;
 
+/// The topic that every node answers, to measure a round trip.
+pub(super) const PING: &str = "ping";
+
 /// Passes questions to the server's [`Extension`](crate::Extension).
 #[derive(Clone)]
 pub(super) struct Questions(pub(super) Arc<Shared>);
@@ -41,6 +44,9 @@ impl Service<http::Request<Body>> for Questions {
         let answer = tower::service_fn(move |question: Request<Bytes>| {
             let (extension, topic) = (extension.clone(), topic.clone());
             async move {
+                if topic == PING {
+                    return Ok(Response::new(Bytes::new()));
+                }
                 let extension = extension.ok_or_else(|| Status::unavailable("the server does not run"))?;
                 extension.answer(&topic, question.into_inner()).await.map(Response::new)
             }

@@ -20,6 +20,7 @@ use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN};
 use http::{Method, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
+use node::MetricsPage;
 use serde_json::{Value, json};
 use tonic::body::Body;
 use tonic::{Code, Status};
@@ -136,7 +137,6 @@ fn with_json(code: StatusCode, text: String) -> Response {
 
 /// The response to a request that is no call.
 fn page(services: &Services, request: &Request) -> Option<Response> {
-    let node = services.api.handle();
     Some(match request.uri().path() {
         _ if request.headers().contains_key(ORIGIN) => {
             failure(&Status::permission_denied("web pages may not call this port"))
@@ -145,10 +145,7 @@ fn page(services: &Services, request: &Request) -> Option<Response> {
             let versions = json!({ "etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION });
             with_json(StatusCode::OK, versions.to_string())
         }
-        "/metrics" => {
-            let text = node.metrics(&metrics::figures(services));
-            respond(StatusCode::OK, "text/plain; version=0.0.4", Body::new(text))
-        }
+        "/metrics" => respond(StatusCode::OK, MetricsPage::CONTENT_TYPE, Body::new(metrics::page(services))),
         _ => return None,
     })
 }

@@ -34,6 +34,7 @@ type Responses<T> = BoxStream<'static, Result<T, Status>>;
 pub(crate) struct Services {
     pub(crate) api: EtcdApi,
     pub(crate) watches: Arc<Watches>,
+    pub(crate) calls: Arc<crate::calls::Calls>,
     pub(crate) timers: Arc<Mutex<LeaseTimers>>,
     /// The longest time between two elections.
     pub(crate) election: Duration,
@@ -109,6 +110,10 @@ impl node::Extension for Services {
     }
 
     fn page<'a>(&'a self, uri: &'a http::Uri) -> BoxFuture<'a, Option<probes::Page>> {
+        if uri.path() == "/metrics" {
+            let page = (http::StatusCode::OK, node::MetricsPage::CONTENT_TYPE, crate::metrics::page(self));
+            return Box::pin(std::future::ready(Some(page)));
+        }
         Box::pin(probes::page(&self.api, uri))
     }
 }

@@ -430,8 +430,8 @@ pub mod batch_append_req {
     pub struct Options {
         #[prost(message, optional, tag = "1")]
         pub stream_identifier: ::core::option::Option<super::super::StreamIdentifier>,
-        /// How long the append may take. Some clients send a moment instead, in field 6. It is not read, since the clocks of
-        /// client and server may differ.
+        /// How long the append may take. Some clients send a moment instead, in field 6, which `event-store` converts
+        /// into this field.
         #[prost(message, optional, tag = "7")]
         pub deadline: ::core::option::Option<super::super::Duration>,
         #[prost(oneof = "options::ExpectedStreamPosition", tags = "2, 3, 4, 5")]

@@ -12,13 +12,14 @@ use anyhow::{Context, Result, bail};
 
 mod schema;
 
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 11] = [
     "election.proto",
     "lock.proto",
     "events.proto",
     "kv.proto",
     "rpc.proto",
     "peer.proto",
+    "backup.proto",
     "kurrent/gossip.proto",
     "kurrent/persistent_subscriptions.proto",
     "kurrent/server_features.proto",

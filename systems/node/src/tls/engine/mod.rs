@@ -3,6 +3,7 @@
 mod explain;
 mod names;
 mod pem;
+mod revocation;
 mod session;
 
 use std::io;
@@ -19,6 +20,7 @@ use rustls::{
     SupportedProtocolVersion, version,
 };
 
+use revocation::WithLists;
 pub(crate) use session::Session;
 
 use super::files::Contents;
@@ -64,7 +66,8 @@ impl Context {
             let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
                 .with_protocol_versions(&versions)
                 .map_err(no_version)?
-                .with_webpki_verifier(server_verifier(contents, authorities, &provider)?);
+                .dangerous()
+                .with_custom_certificate_verifier(server_verifier(contents, authorities, &provider)?);
             let mut config = match as_caller {
                 Some(own) => builder.with_client_cert_resolver(own),
                 None => builder.with_no_client_auth(),
@@ -138,13 +141,10 @@ fn server_verifier(
     contents: &Contents,
     authorities: Arc<RootCertStore>,
     provider: &Arc<CryptoProvider>,
-) -> Result<Arc<WebPkiServerVerifier>, BadTls> {
-    let lists = contents.revoked.as_ref().map(pem::revocation_lists).transpose()?;
-    WebPkiServerVerifier::builder_with_provider(authorities, Arc::clone(provider))
-        .with_crls(lists.unwrap_or_default())
-        .allow_unknown_revocation_status()
-        .build()
-        .map_err(|why| BadTls::new(why.to_string()))
+) -> Result<Arc<WithLists<WebPkiServerVerifier>>, BadTls> {
+    let builder = WebPkiServerVerifier::builder_with_provider(Arc::clone(&authorities), Arc::clone(provider));
+    let verifier = builder.build().map_err(|why| BadTls::new(why.to_string()))?;
+    WithLists::new(verifier, contents.revoked.as_ref(), authorities, provider)
 }
 
 /// What checks the certificates of callers.
@@ -164,12 +164,6 @@ fn verifier(
         Callers::CertifiedOrAnonymous => builder = builder.allow_unauthenticated(),
         Callers::Certified => {}
     }
-    let Some(revoked) = &contents.revoked else {
-        return builder.build().map_err(|why| BadTls::new(why.to_string()));
-    };
-    // An authority without a list has revoked nothing.
-    let builder = builder.with_crls(pem::revocation_lists(revoked)?).allow_unknown_revocation_status();
-    builder
-        .build()
-        .map_err(|why| revoked.file.error(format_args!("not a revocation list of version 2: {why}")))
+    let verifier = builder.build().map_err(|why| BadTls::new(why.to_string()))?;
+    Ok(WithLists::new(verifier, contents.revoked.as_ref(), Arc::clone(authorities), provider)?)
 }

@@ -1,24 +1,24 @@
-//! Rewrites requests whose host name is a URL.
+//! Replaces host names that the HTTP library would reject.
 //!
-//! Each HTTP/2 request names its host in `:authority`. For some commands (`endpoint status`, `endpoint
-//! hashkv`, `defrag`, `move-leader`), etcdctl 3.4 sends the whole endpoint, `http://127.0.0.1:2379` instead
-//! of `127.0.0.1:2379`. etcd ignores it. Our HTTP library rejects it as an invalid host, and resets the
-//! stream before our code sees the request; that cannot be switched off.
+//! Each HTTP/2 request names its host in `:authority`. etcd's clients send whatever they were given there: etcdctl 3.4 a
+//! whole URL, and the Go client 3.5.0 `#initially=[…]`. etcd ignores it. Our HTTP library resets the stream before our code
+//! sees the request, and that cannot be switched off.
 //!
-//! Nothing here uses the host name. So in the bytes of a new connection, `http://` at the beginning of an
-//! authority is overwritten with [`REPLACEMENT`], which is valid in a host name. It has the same length as
-//! text and in HPACK's Huffman code (RFC 7541, appendix B). So the lengths of frames and the sizes of header
-//! tables do not change, and both sides keep agreeing on which headers are in the tables. Nothing needs to be
-//! decoded: header blocks are only scanned, from one length to the next.
+//! Nothing here uses the host name. So in the bytes of a new connection, an invalid one is replaced by as many letters. The
+//! sizes of header tables count decoded lengths (RFC 7541, section 4.1), so both sides keep agreeing on which headers are in
+//! the tables. Other headers are only skipped, from one length to the next.
 //!
 //! If the first request of a connection has a valid authority, the rest of the connection is not examined.
 //! Only the first frame of a header block is, where every client has its authority.
 //!
-//! Left out: a URL with a slash after the port. That is still invalid, and still rejected.
+//! Left out: an empty authority, which has no valid replacement of its length.
 
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
+use http::uri::Authority;
+
+use super::huffman;
 
 /// The preface with which every connection of HTTP/2 begins, and its length.
 const PREFACE_TEXT: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -36,15 +36,7 @@ const PRIORITY: u8 = 0x20;
 /// The index of `:authority` in HPACK's static table.
 const AUTHORITY: usize = 1;
 
-/// The invalid beginning of an authority.
-const INVALID: &[u8] = b"http://";
-/// Its replacement. Each letter has the same length in Huffman code as the one that it replaces.
-const REPLACEMENT: &[u8] = b"httpx--";
-/// The same in Huffman code: 41 bits, of which the last is 0 in both.
-const INVALID_CODE: [u8; 5] = [0x9d, 0x29, 0xae, 0xe3, 0x0c];
-const REPLACEMENT_CODE: [u8; 5] = [0x9d, 0x29, 0xaf, 0xca, 0xcb];
-
-/// Filters the bytes between a socket and the library. Their number does not change.
+/// Filters the bytes between a socket and the library.
 #[derive(Debug)]
 pub(crate) struct Rewriter {
     bytes: BytesMut,
@@ -115,43 +107,54 @@ impl Rewriter {
             self.pass = FRAME_HEAD + length;
             return true;
         }
-        let Some(payload) = rest.get_mut(..length) else { return false };
-        self.found_invalid |= rewrite(head[4], payload);
-        self.done = !self.found_invalid;
-        self.seen += FRAME_HEAD + length;
+        let Some(payload) = rest.get(..length) else { return false };
+        let Some(rewritten) = rewrite(head[4], payload) else {
+            self.done = !self.found_invalid;
+            self.seen += FRAME_HEAD + length;
+            return true;
+        };
+        self.found_invalid = true;
+        head[..3].copy_from_slice(&(rewritten.len() as u64).to_be_bytes()[5..]);
+        let later = self.bytes.split_off(self.seen + FRAME_HEAD + length);
+        self.bytes.truncate(self.seen + FRAME_HEAD);
+        self.bytes.extend_from_slice(&rewritten);
+        self.seen = self.bytes.len();
+        self.bytes.extend_from_slice(&later);
         true
     }
 }
 
-/// Rewrites the authority in a HEADERS frame if it is invalid. Returns whether it was.
-fn rewrite(flags: u8, payload: &mut [u8]) -> bool {
-    let before = usize::from(flags & PADDED != 0) + if flags & PRIORITY == 0 { 0 } else { 5 };
-    let Some(block) = payload.get_mut(before..) else { return false };
-    let Some((value, huffman)) = authority(block) else { return false };
-    let value = &mut block[value];
-    if huffman {
-        let next = value.get(INVALID_CODE.len()).copied().unwrap_or(0xff);
-        replace(value, &INVALID_CODE, &REPLACEMENT_CODE, next & 0x80 == 0)
-    } else {
-        replace(value, INVALID, REPLACEMENT, true)
+/// The payload of a HEADERS frame with another authority, if its own is invalid.
+fn rewrite(flags: u8, payload: &[u8]) -> Option<Vec<u8>> {
+    let at = usize::from(flags & PADDED != 0) + if flags & PRIORITY == 0 { 0 } else { 5 };
+    let (place, value) = authority(Scan { block: payload, at })?;
+    if value.is_empty() || Authority::try_from(&value[..]).is_ok() {
+        return None;
     }
+    let mut rewritten = payload[..place.start].to_vec();
+    put_length(value.len(), &mut rewritten);
+    rewritten.resize(rewritten.len() + value.len(), b'x');
+    rewritten.extend_from_slice(&payload[place.end..]);
+    Some(rewritten)
 }
 
-fn replace(value: &mut [u8], wrong: &[u8], rewritten: &[u8], and: bool) -> bool {
-    let wrong = and && value.starts_with(wrong);
-    if wrong {
-        value[..rewritten.len()].copy_from_slice(rewritten);
+/// Writes the length of a string that is not in Huffman code (RFC 7541, section 5.1).
+fn put_length(length: usize, out: &mut Vec<u8>) {
+    let low_bits = |number: usize| number.to_le_bytes()[0] & 0x7f;
+    let Some(mut rest) = length.checked_sub(0x7f) else { return out.push(low_bits(length)) };
+    out.push(0x7f);
+    while rest > 0x7f {
+        out.push(0x80 | low_bits(rest));
+        rest >>= 7;
     }
-    wrong
+    out.push(low_bits(rest));
 }
 
-/// Finds the literal value of an authority in a header block. Returns its place, and whether it is in Huffman
-/// code.
-fn authority(block: &[u8]) -> Option<(Range<usize>, bool)> {
-    let mut scan = Scan { block, at: 0 };
+/// Finds the literal value of an authority in a header block. Returns its place, with its length, and the decoded value.
+fn authority(mut scan: Scan<'_>) -> Option<(Range<usize>, Vec<u8>)> {
     loop {
         // The first bits distinguish four kinds of entries (RFC 7541, section 6).
-        let first = *block.get(scan.at)?;
+        let first = *scan.block.get(scan.at)?;
         let name = match first {
             0x80.. => {
                 scan.number(7)?; // a header from the table
@@ -164,12 +167,12 @@ fn authority(block: &[u8]) -> Option<(Range<usize>, bool)> {
             0x40..0x80 => scan.number(6)?,
             0x00..0x20 => scan.number(4)?,
         };
-        if name == 0 {
-            scan.text()?; // the name is a literal, too
-        }
+        // Without an index, the name is a literal, too.
+        let is_authority = if name == 0 { scan.text()? == b":authority" } else { name == AUTHORITY };
+        let start = scan.at;
         let value = scan.text()?;
-        if name == AUTHORITY {
-            return Some(value);
+        if is_authority {
+            return Some((start..scan.at, value));
         }
     }
 }
@@ -201,13 +204,13 @@ impl Scan<'_> {
         None
     }
 
-    /// A string: its place, and whether it is in Huffman code (section 5.2).
-    fn text(&mut self) -> Option<(Range<usize>, bool)> {
-        let huffman = self.block.get(self.at)? & 0x80 != 0;
+    /// A string, which may be in Huffman code (section 5.2).
+    fn text(&mut self) -> Option<Vec<u8>> {
+        let is_coded = self.block.get(self.at)? & 0x80 != 0;
         let length = self.number(7)?;
-        let from = self.at;
-        self.at = from.checked_add(length).filter(|end| *end <= self.block.len())?;
-        Some((from..self.at, huffman))
+        let bytes = self.block.get(self.at..self.at + length)?;
+        self.at += length;
+        Some(if is_coded { huffman::decode(bytes) } else { bytes.to_vec() })
     }
 }
 
@@ -251,32 +254,25 @@ mod tests {
     }
 
     #[test]
-    fn url_is_replaced_by_a_host_of_the_same_length() {
-        let mut value = HTTP_127_0_0_1_23791;
-        let wrong = begun(&[frame(4, 0, &[]), frame(1, 4, &block(&huffman(&value)))]);
-        value[..5].copy_from_slice(&REPLACEMENT_CODE);
-        assert_eq!(rewritten(&wrong), begun(&[frame(4, 0, &[]), frame(1, 4, &block(&huffman(&value)))]));
-        for first in [0x41, 0x01, 0x11] {
-            let wrong = begun(&[frame(1, 4, &block(&plain(first, b"http://[::1]:2379")))]);
-            let right = begun(&[frame(1, 4, &block(&plain(first, b"httpx--[::1]:2379")))]);
-            assert_eq!(rewritten(&wrong), right, "{first:x}");
+    fn invalid_authority_is_replaced_by_as_many_letters() {
+        let request = |authority: &[u8]| begun(&[frame(4, 0, &[]), frame(1, 4, &block(authority))]);
+        assert_eq!(rewritten(&request(&huffman(&HTTP_127_0_0_1_23791))), request(&plain(0x41, &[b'x'; 22])));
+        for (first, value) in [(0x41, "#initially=[http://a:1]"), (0x01, "a:1/"), (0x11, "/run/é.sock")] {
+            let letters = vec![b'x'; value.len()];
+            assert_eq!(
+                rewritten(&request(&plain(first, value.as_bytes()))),
+                request(&plain(first, &letters))
+            );
         }
-    }
-
-    #[test]
-    fn replacement_is_a_valid_host() {
-        for host in ["127.0.0.1:2379", "localhost:2379", "[::1]:2379", "n1.example:80"] {
-            let rewritten = [REPLACEMENT, host.as_bytes()].concat();
-            assert!(http::uri::Authority::try_from(&rewritten[..]).is_ok(), "{host}");
-            assert!(http::uri::Authority::try_from(&[INVALID, host.as_bytes()].concat()[..]).is_err());
-        }
+        let named = |value| [&plain(0x40, b":authority")[..], &[0x7f, 3], &[value; 130]].concat();
+        assert_eq!(rewritten(&request(&named(b'/'))), request(&named(b'x')));
     }
 
     #[test]
     fn authority_is_found_after_padding_and_priority() {
         let headers = |text| [&[3, 0, 0, 0, 0, 9], &block(&plain(0x41, text))[..], &[0; 3]].concat();
         let wrong = begun(&[frame(1, 4 | PADDED | PRIORITY, &headers(b"http://a:1"))]);
-        assert_eq!(rewritten(&wrong), begun(&[frame(1, 4 | PADDED | PRIORITY, &headers(b"httpx--a:1"))]));
+        assert_eq!(rewritten(&wrong), begun(&[frame(1, 4 | PADDED | PRIORITY, &headers(b"xxxxxxxxxx"))]));
     }
 
     #[test]
@@ -337,16 +333,15 @@ mod tests {
     }
 
     #[test]
-    fn random_bytes_do_not_panic_or_change_length() {
-        proptest::proptest!(|(bytes: Vec<u8>, flags: u8)| {
-            let length = bytes.len();
-            let mut payload = bytes.clone();
-            rewrite(flags, &mut payload);
-            proptest::prop_assert_eq!(payload.len(), length);
-            let mut rewrite = Rewriter::new();
-            rewrite.push(&begun(&[bytes]));
-            rewrite.push(&[]);
-            proptest::prop_assert_eq!(all(&mut rewrite).len(), 24 + length);
-        });
+    fn random_bytes_do_not_panic() {
+        for _ in 0..2_000 {
+            let bytes: [u8; 24] = rand::random();
+            let mut rewriter = Rewriter::new();
+            rewriter
+                .push(&begun(&[frame(1, bytes[0], &block(&huffman(&bytes))), frame(1, bytes[1], &bytes)]));
+            rewriter.push(&[]);
+            all(&mut rewriter);
+            assert!(rewriter.is_done());
+        }
     }
 }

@@ -1,0 +1,20 @@
+//! `/health` and `/metrics` of a process without a cluster. In a cluster, the Raft node serves them.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use node::tls::Tls;
+
+use crate::figures::Figures;
+
+/// Serves these figures on a thread of its own.
+pub(crate) fn start(address: SocketAddr, tls: Option<&Tls>, figures: Arc<Figures>) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let served = {
+        let _inside = runtime.enter();
+        node::serve_figures(node::listen(address)?, tls, Arc::new(move || figures.without_cluster()))?
+    };
+    std::thread::Builder::new().name("metrics".to_owned()).spawn(move || runtime.block_on(served))?;
+    Ok(())
+}

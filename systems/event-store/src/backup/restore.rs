@@ -1,0 +1,119 @@
+//! `event-store restore`: writes the data folder of a node of a new cluster.
+//!
+//! As with etcd, the command runs once for each node. The new cluster's name has a suffix that depends on the last event, so
+//! nodes that were restored from different backups refuse each other, and so do nodes of the old cluster.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use events::{Event, Store};
+use node::DraftFolder;
+use node::members::Members;
+use node::place;
+use replica::Salvaged;
+use sha2::{Digest as _, Sha256};
+use wal::attachment::file_name;
+use wal::{FolderDisk, Identity};
+
+use super::{at, check_file, event_at, state};
+use crate::client::Failure;
+use crate::verify::salvage;
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Restore {
+    /// Folder of a backup, or the data folder of a stopped node
+    #[arg(value_name = "DIR")]
+    from: PathBuf,
+
+    /// The new node's data folder, which must be missing or empty [default: NAME.events]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+
+    /// The new node's name in --initial-cluster
+    #[arg(long, value_name = "NAME", default_value = "default")]
+    name: String,
+
+    /// All nodes of the new cluster and their peer addresses; restore each of them from the same backup
+    /// [default: a single-node cluster]
+    #[arg(long, value_name = "NAME=URL,…")]
+    initial_cluster: Option<String>,
+
+    /// The new cluster's name
+    #[arg(long, value_name = "TEXT", default_value = "cluster")]
+    initial_cluster_token: String,
+}
+
+impl Restore {
+    pub(crate) fn run(self) -> Result<String, Failure> {
+        let (members, mut identity) = self.place().map_err(Failure::wrong)?;
+        let target = self.data_dir.clone().unwrap_or_else(|| format!("{}.events", self.name).into());
+        if fs::read_dir(&target).map_or(target.exists(), |mut entries| entries.next().is_some()) {
+            return Err(Failure::wrong(format!("--data-dir {}: this folder is not empty", target.display())));
+        }
+        let store = self.read()?;
+        let position = store.position();
+
+        // Check the copies, since those are what the node will read.
+        let draft = DraftFolder::of(&target).map_err(at(&target))?;
+        for number in 1..=store.files() as u64 {
+            self.copy_file(number, draft.path())?;
+            check_file(&store, draft.path(), number)
+                .map_err(|fault| Failure::of_fault(&self.from, &fault))?;
+        }
+
+        let last = event_at(&store, draft.path(), position)?;
+        identity.cluster = identity.recovered(last.as_ref().map_or(0, fingerprint));
+        let mut salvaged = Salvaged::from_state(store);
+        // Later events must not get earlier times, whatever the new clocks say.
+        salvaged.stamp = last.map_or(salvaged.stamp, |event| event.stamp);
+        let disk = FolderDisk::open(draft.path(), |_, _| {}).map_err(at(&target))?;
+        salvaged.plant(&identity, place::first_membership(&members), disk).map_err(at(&target))?;
+        draft.finish().map_err(at(&target))?;
+        Ok(format!(
+            "{}: restored up to position {position}\nstart the node with the same --name, --initial-cluster, \
+             --initial-cluster-token and --data-dir",
+            target.display()
+        ))
+    }
+
+    /// The members of the new cluster, and this node's identity in it.
+    fn place(&self) -> Result<(Members, Identity), String> {
+        let token = &self.initial_cluster_token;
+        let found = node::cluster::members(&self.name, self.initial_cluster.as_deref(), token);
+        let (members, own) = found.map_err(|why| why.to_string())?;
+        let identity = place::first_identity(&members, own, &self.name);
+        Ok((members, identity))
+    }
+
+    fn read(&self) -> Result<Store, Failure> {
+        let from = &self.from;
+        let state = from.join(state::FILE);
+        if state.exists() {
+            state::read(&state)
+        } else if from.join(Identity::FILE).exists() {
+            salvage(from).map_err(|fault| Failure::of_check(&fault))
+        } else if from.is_dir() {
+            Err(Failure::damaged(format!("{}: this folder has no complete backup", from.display())))
+        } else {
+            Err(Failure::wrong(format!("{}: there is no such folder", from.display())))
+        }
+    }
+
+    fn copy_file(&self, number: u64, folder: &Path) -> Result<(), Failure> {
+        let (from, to) = (self.from.join(file_name(number)), folder.join(file_name(number)));
+        if !from.exists() {
+            return Err(Failure::damaged(format!("{} is missing: the backup is incomplete", from.display())));
+        }
+        // The copy must not inherit the permissions of a read-only backup.
+        let mut source = File::open(&from).map_err(at(&from))?;
+        let mut copy = File::create(&to).map_err(at(&to))?;
+        std::io::copy(&mut source, &mut copy).and_then(|_| copy.sync_all()).map_err(at(&to))
+    }
+}
+
+fn fingerprint(event: &Event) -> u32 {
+    let numbers = [event.position, event.stamp.0].map(u64::to_le_bytes);
+    let digest = Sha256::new().chain_update(numbers.as_flattened()).chain_update(event.sent.id.0).finalize();
+    u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
+}

@@ -1,0 +1,156 @@
+//! `event-store backup`: copies the data of a running node into a folder.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use events::Store;
+use raft::StateMachine as _;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Response, Status, Streaming};
+use wal::Identity;
+use wal::attachment::file_name;
+use wire::backup::backup_client::BackupClient;
+use wire::backup::{FileRequest, Piece, StateRequest};
+
+use super::{at, check_file, event_at, state};
+use crate::args::LARGEST_APPEND;
+use crate::client::{Failure, Node, connect, told};
+
+/// How long the node may take for the next piece.
+const TIMEOUT: Duration = Duration::from_mins(1);
+/// The names of the files that are being received.
+const STATE_DRAFT: &str = "state.part";
+const FILE_DRAFT: &str = "events.part";
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Backup {
+    /// Folder for the backup, which is created if missing. If it has an older backup of the same store, only
+    /// what is new is copied
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+    #[command(flatten)]
+    node: Node,
+}
+
+impl Backup {
+    pub(crate) async fn run(self) -> Result<String, Failure> {
+        let channel = connect(&self.node).await?;
+        let mut client = BackupClient::new(channel).max_decoding_message_size(2 * LARGEST_APPEND);
+        let _lock = self.lock()?;
+        let result = self.update(&mut client).await;
+        for draft in [STATE_DRAFT, FILE_DRAFT] {
+            // Only a failure leaves drafts.
+            let _ = fs::remove_file(self.folder.join(draft));
+        }
+        result
+    }
+
+    /// Creates the folder, and keeps other backups out of it.
+    fn lock(&self) -> Result<File, Failure> {
+        let folder = &self.folder;
+        if folder.join(Identity::FILE).exists() {
+            return Err(Failure::wrong(format!("{}: this is a node's data folder", folder.display())));
+        }
+        fs::create_dir_all(folder).map_err(at(folder))?;
+        let lock = File::open(folder).map_err(at(folder))?;
+        let in_use = |_| Failure::wrong(format!("{}: another backup is using this folder", folder.display()));
+        lock.try_lock().map_err(in_use)?;
+        Ok(lock)
+    }
+
+    async fn update(&self, client: &mut BackupClient<Channel>) -> Result<String, Failure> {
+        let folder = &self.folder;
+        let (path, draft) = (folder.join(state::FILE), folder.join(STATE_DRAFT));
+        let older = path.exists().then(|| state::read(&path)).transpose().map_err(|mut failure| {
+            failure.why += "; delete this file, or use another folder";
+            failure
+        })?;
+
+        let mut file = state::Draft::create(&draft).map_err(at(&draft))?;
+        receive(client.state(StateRequest {}).await, &draft, |piece| file.add(piece)).await?;
+        file.finish().map_err(at(&draft))?;
+        let store = state::read(&draft)?;
+
+        // The older backup must stay whole until the new one is, so none of its files may get another content.
+        if let Some(older) = &older {
+            let have_same_files = older.attachments().iter().zip(&*store.attachments()).all(|(a, b)| a == b);
+            self.require_same_store(have_same_files && older.position() <= store.position())?;
+        }
+        let mut copied = 0;
+        for number in 1..=store.files() as u64 {
+            if check_file(&store, folder, number).is_err() {
+                self.copy_file(client, &store, number).await?;
+                copied += 1;
+            }
+        }
+        if let Some(older) = &older {
+            let last = older.position();
+            self.require_same_store(event_at(older, folder, last)? == event_at(&store, folder, last)?)?;
+        }
+
+        // The names of the event files must be durable before the state that needs them.
+        sync(folder)?;
+        fs::rename(&draft, &path).map_err(at(&path))?;
+        sync(folder)?;
+        sync(&folder.join(".."))?;
+        let (position, files) = (store.position(), store.files());
+        Ok(format!(
+            "{}: complete up to position {position}; copied {copied} of {files} event files",
+            folder.display()
+        ))
+    }
+
+    fn require_same_store(&self, is_same: bool) -> Result<(), Failure> {
+        if is_same {
+            return Ok(());
+        }
+        let folder = self.folder.display();
+        Err(Failure::wrong(format!(
+            "{folder}: the backup in this folder has events that this store does not have; use another folder"
+        )))
+    }
+
+    async fn copy_file(
+        &self,
+        client: &mut BackupClient<Channel>,
+        store: &Store,
+        number: u64,
+    ) -> Result<(), Failure> {
+        let (draft, path) = (self.folder.join(FILE_DRAFT), self.folder.join(file_name(number)));
+        let mut file = File::create(&draft).map_err(at(&draft))?;
+        receive(client.file(FileRequest { number }).await, &draft, |piece| file.write_all(piece)).await?;
+        file.sync_all().map_err(at(&draft))?;
+        fs::rename(&draft, &path).map_err(at(&path))?;
+        check_file(store, &self.folder, number).map_err(|fault| {
+            Failure::damaged(format!(
+                "the node has sent a damaged file ({}); back up another node",
+                fault.why
+            ))
+        })
+    }
+}
+
+/// Passes all pieces of an answer to `write`, which writes them to `path`.
+async fn receive(
+    answer: Result<Response<Streaming<Piece>>, Status>,
+    path: &Path,
+    mut write: impl FnMut(&[u8]) -> io::Result<()>,
+) -> Result<(), Failure> {
+    let mut pieces = answer.map_err(|status| told(&status))?.into_inner();
+    loop {
+        let next = timeout(TIMEOUT, pieces.message()).await;
+        let next = next.map_err(|_| format!("the node has sent nothing for {} s", TIMEOUT.as_secs()))?;
+        match next.map_err(|status| told(&status))? {
+            Some(piece) => write(&piece.bytes).map_err(at(path))?,
+            None => return Ok(()),
+        }
+    }
+}
+
+fn sync(folder: &Path) -> Result<(), Failure> {
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(at(folder))
+}

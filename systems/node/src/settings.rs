@@ -1,0 +1,42 @@
+//! Turns the configuration of another server, such as etcd or Redis, into flags.
+//!
+//! A setting becomes the flag of the same name, unless the command line has that flag. The server decides what happens to
+//! the others.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use clap::{Arg, Command};
+
+/// The flag with this name or alias.
+pub fn flag_named<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    let is_named = |flag: &&Arg| names_of(flag).any(|known| known == name);
+    command.get_arguments().filter(|flag| flag.get_action().takes_values()).find(is_named)
+}
+
+/// Whether the command line has this flag.
+pub fn is_given(flag: &Arg, arguments: &[OsString]) -> bool {
+    arguments.iter().filter_map(name_in).any(|given| names_of(flag).any(|name| name == given))
+}
+
+/// The name in `--name` or `--name=value`.
+pub fn name_in(argument: &OsString) -> Option<&str> {
+    let flag = argument.as_encoded_bytes().strip_prefix(b"--")?;
+    str::from_utf8(flag.split(|byte| *byte == b'=').next()?).ok()
+}
+
+fn names_of(flag: &Arg) -> impl Iterator<Item = &str> {
+    flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default())
+}
+
+/// Reads a configuration file.
+///
+/// # Errors
+/// It cannot be read, or is not UTF-8. The message names the file.
+pub fn read(path: &Path) -> Result<String, String> {
+    let failure = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
+    let bytes = std::fs::read(path).map_err(|why| failure(&why))?;
+    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| failure(&"this file is not UTF-8; save it in that encoding"))?;
+    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+}

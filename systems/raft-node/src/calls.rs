@@ -1,0 +1,185 @@
+//! Counts the calls of gRPC and the bytes of clients, under the names of etcd's metrics.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+use std::time::Instant;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{self, Join, Map, Ready};
+use http_body_util::BodyExt as _;
+use node::MetricsPage;
+use tonic::body::Body;
+use tonic::{Code, Status};
+use tower::{Layer, Service};
+use wal::Histogram;
+use wire::schema::METHODS;
+
+type Response = http::Response<Body>;
+
+/// The names of gRPC's codes in etcd's labels, by number.
+const CODES: [&str; 17] = [
+    "OK",
+    "Canceled",
+    "Unknown",
+    "InvalidArgument",
+    "DeadlineExceeded",
+    "NotFound",
+    "AlreadyExists",
+    "PermissionDenied",
+    "ResourceExhausted",
+    "FailedPrecondition",
+    "Aborted",
+    "OutOfRange",
+    "Unimplemented",
+    "Internal",
+    "Unavailable",
+    "DataLoss",
+    "Unauthenticated",
+];
+
+/// The figures of all client ports.
+#[derive(Debug)]
+pub(crate) struct Calls {
+    /// In the order of [`METHODS`].
+    methods: Vec<OfMethod>,
+    pub(crate) received_bytes: AtomicU64,
+    pub(crate) sent_bytes: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct OfMethod {
+    started: AtomicU64,
+    handled: [AtomicU64; CODES.len()],
+    durations: Histogram,
+}
+
+impl Default for Calls {
+    fn default() -> Calls {
+        let methods = METHODS.iter().map(|_| OfMethod::default()).collect();
+        Calls { methods, received_bytes: AtomicU64::new(0), sent_bytes: AtomicU64::new(0) }
+    }
+}
+
+impl Calls {
+    pub(crate) fn add_to(&self, page: &mut MetricsPage) {
+        let (received, sent) = (self.received_bytes.load(Relaxed), self.sent_bytes.load(Relaxed));
+        page.counter("etcd_network_client_grpc_received_bytes_total", "Bytes from clients", received);
+        page.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes to clients", sent);
+
+        let all: Vec<(String, &OfMethod)> = (0..).map(labels).zip(&self.methods).collect();
+        page.head("grpc_server_started_total", "Calls that have begun", "counter");
+        for (labels, method) in &all {
+            page.line(&format!("grpc_server_started_total{{{labels}}}"), method.started.load(Relaxed));
+        }
+        page.head("grpc_server_handled_total", "Calls that have ended", "counter");
+        for (labels, method) in &all {
+            let counts = CODES.iter().zip(method.handled.iter().map(|count| count.load(Relaxed)));
+            for (code, count) in counts.filter(|(code, count)| **code == "OK" || *count > 0) {
+                page.line(&format!("grpc_server_handled_total{{grpc_code=\"{code}\",{labels}}}"), count);
+            }
+        }
+        page.head("grpc_server_handling_seconds", "Durations of calls", "histogram");
+        for (labels, method) in all.iter().filter(|(_, method)| method.started.load(Relaxed) > 0) {
+            page.histogram("grpc_server_handling_seconds", labels, &method.durations);
+        }
+    }
+}
+
+/// The labels of a method, by its index.
+fn labels(index: usize) -> String {
+    let Some(method) = METHODS.get(index) else { return String::new() };
+    let (service, name) = method.path[1..].split_once('/').unwrap_or_default();
+    let kind = match name {
+        "Watch" | "LeaseKeepAlive" => "bidi_stream",
+        _ if method.streams => "server_stream",
+        _ => "unary",
+    };
+    format!("grpc_method=\"{name}\",grpc_service=\"{service}\",grpc_type=\"{kind}\"")
+}
+
+/// A call in progress. It counts as handled when it is dropped.
+pub(crate) struct Call {
+    calls: Arc<Calls>,
+    method: usize,
+    began: Instant,
+    code: Code,
+}
+
+impl Call {
+    fn begin(calls: &Arc<Calls>, path: &str) -> Option<Call> {
+        let method = METHODS.iter().position(|method| method.path == path)?;
+        calls.methods[method].started.fetch_add(1, Relaxed);
+        // That is the code if the client leaves before the end.
+        Some(Call { calls: Arc::clone(calls), method, began: Instant::now(), code: Code::Cancelled })
+    }
+
+    /// Takes the code from headers or trailers. A response without one succeeds.
+    fn note(&mut self, headers: &http::HeaderMap) {
+        self.code =
+            headers.get(Status::GRPC_STATUS).map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
+    }
+
+    /// Ends the call with its response, or with the end of its stream.
+    fn answer(mut self, response: Response) -> Response {
+        if !METHODS[self.method].streams || response.headers().contains_key(Status::GRPC_STATUS) {
+            self.note(response.headers());
+            return response;
+        }
+        response.map(|body| {
+            Body::new(body.map_frame(move |frame| {
+                if let Some(trailers) = frame.trailers_ref() {
+                    self.note(trailers);
+                }
+                frame
+            }))
+        })
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        let method = &self.calls.methods[self.method];
+        method.handled[self.code as usize].fetch_add(1, Relaxed);
+        method.durations.add(self.began.elapsed());
+    }
+}
+
+/// Wraps the services of a listener in [`Counted`].
+#[derive(Clone)]
+pub(crate) struct CountCalls(pub(crate) Arc<Calls>);
+
+impl<S> Layer<S> for CountCalls {
+    type Service = Counted<S>;
+
+    fn layer(&self, services: S) -> Counted<S> {
+        Counted(services, Arc::clone(&self.0))
+    }
+}
+
+/// Services whose calls are counted.
+#[derive(Clone)]
+pub(crate) struct Counted<S>(S, Arc<Calls>);
+
+/// A response and its call, which are joined without a box.
+type Answered<E> = (Result<Response, E>, Option<Call>);
+type Answer<F, E> = Map<Join<F, Ready<Option<Call>>>, fn(Answered<E>) -> Result<Response, E>>;
+
+impl<S: Service<http::Request<Body>, Response = Response>> Service<http::Request<Body>> for Counted<S> {
+    type Response = Response;
+    type Error = S::Error;
+    type Future = Answer<S::Future, S::Error>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let call = Call::begin(&self.1, request.uri().path());
+        future::join(self.0.call(request), future::ready(call)).map(|(response, call)| match call {
+            Some(call) => Ok(call.answer(response?)),
+            None => response,
+        })
+    }
+}
