@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use nemesis_net::{Launch, Port, Supervisor};
 
+use crate::client::Client;
 use crate::running::{PATIENCE, Running, until};
 
 #[test]
@@ -81,9 +82,19 @@ fn client_that_closes_its_side_gets_all_replies() {
     assert_eq!(replies.matches("$20000\r\n").count(), 1_000);
 }
 
+/// The requests and the replies are both far larger than the buffers of the sockets.
 #[test]
-fn client_that_reads_no_replies_delays_no_other_client() {
+fn pipeline_may_be_sent_whole_before_any_reply_is_read() {
     let server = Running::start();
+    let word = "x".repeat(1_000);
+    let replies = server.ask(format!("ECHO {word}\r\n").repeat(30_000).as_bytes());
+    assert!(replies == format!("$1000\r\n{word}\r\n").repeat(30_000), "{} bytes", replies.len());
+}
+
+#[test]
+fn client_that_reads_no_replies_is_closed_at_the_limit() {
+    let limit = ["--client-query-buffer-limit".to_owned(), "1mb".to_owned()];
+    let server = Running::start_with(Port::reserve().unwrap(), tempfile::tempdir().unwrap(), &limit);
     assert_eq!(server.ask(&[b"SET big ".to_vec(), vec![b'x'; 60_000], b"\r\n".to_vec()].concat()), "+OK\r\n");
     let mut greedy = server.connect();
     greedy.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
@@ -92,9 +103,18 @@ fn client_that_reads_no_replies_delays_no_other_client() {
     assert!(greedy.write_all(&many).is_err());
     assert_eq!(server.ask(b"PING\r\n"), "+PONG\r\n");
     assert!(server.memory() < 50_000, "{} kB", server.memory());
-    // When the client reads again, it gets its replies.
-    let mut taken = vec![0; 8 << 20];
-    greedy.read_exact(&mut taken).unwrap();
+    server.until_logged("reads no replies");
+}
+
+#[test]
+fn listed_client_can_be_killed() {
+    let server = Running::start();
+    let mut victim = Client::of(server.address);
+    let id = victim.ask("CLIENT SETNAME victim; CLIENT ID").replace(':', "");
+    let list = server.ask(b"CLIENT LIST\r\n");
+    assert!(list.contains(&format!("id={id} addr=")) && list.contains(" name=victim "), "{list}");
+    assert_eq!(server.ask(format!("CLIENT KILL ID {id}\r\n").as_bytes()), ":1\r\n");
+    assert!(!server.ask(b"CLIENT LIST\r\n").contains("victim"));
 }
 
 #[test]

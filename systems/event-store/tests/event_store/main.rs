@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 mod alone;
+mod backups;
 mod batches;
 mod clock;
 mod commands;
@@ -83,10 +84,7 @@ impl Running {
 
     /// The value of one of its metrics.
     fn metric(&self, name: &str) -> u64 {
-        let mut stream = TcpStream::connect(self.admin.address()).unwrap();
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: n\r\nconnection: close\r\n\r\n").unwrap();
-        let mut page = String::new();
-        stream.read_to_string(&mut page).unwrap();
+        let page = get(&self.admin, "/metrics");
         let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         value.unwrap_or_else(|| panic!("no {name} in {page}")).parse().unwrap()
     }
@@ -104,6 +102,15 @@ impl Running {
         let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         resident.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1024
     }
+}
+
+/// The response to an HTTP request, with its head.
+fn get(port: &Port, path: &str) -> String {
+    let mut stream = TcpStream::connect(port.address()).unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nhost: n\r\nconnection: close\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }
 
 fn spawn(port: &Port, admin: &Port, folder: &TempDir) -> Process {
@@ -295,12 +302,34 @@ async fn other_users_cannot_read_the_data() {
 async fn browser_shows_how_to_connect() {
     let server = Running::start();
     server.client().await;
-    let mut stream = TcpStream::connect(server.port.address()).unwrap();
-    stream.write_all(b"GET / HTTP/1.1\r\nhost: n\r\nconnection: close\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
+    let answer = get(&server.port, "/");
     let is_page = answer.starts_with("HTTP/1.1 200 ") && answer.contains("content-type: text/plain");
     assert!(is_page && answer.contains("kurrentdb://"), "{answer}");
+}
+
+#[tokio::test]
+async fn client_port_without_a_quorum_is_not_healthy() {
+    let peers = [Port::reserve().unwrap(), Port::reserve().unwrap()];
+    let [own, absent] = peers.each_ref().map(Port::address);
+    let server =
+        Running::start_with(&["--initial-cluster", &format!("default=http://{own},n2=http://{absent}")]);
+    server.logged("ready");
+    for (path, status) in [("/health", 503), ("/readyz", 404), ("/metrics", 200)] {
+        let response = get(&server.port, path);
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{path}: {response}");
+    }
+}
+
+#[tokio::test]
+async fn missing_features_are_not_silent() {
+    let server = Running::start();
+    let mut client = server.client().await;
+    for stream in ["$ce-orders", "$et-Tested", "$streams"] {
+        let refused = read(&mut client, of_stream(stream, 0)).await.unwrap_err();
+        assert!(refused.message().contains(&format!("`{stream}` is not served")), "{refused}");
+    }
+    append(&mut client, "$$a", vec![event(1, r#"{"$acl":{"$r":"ops"}}"#)]).await.unwrap();
+    server.logged("$acl is stored, but not enforced");
 }
 
 /// As browsers send it for a page of another origin, without asking the server first.

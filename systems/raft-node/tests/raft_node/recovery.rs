@@ -183,6 +183,49 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
 }
 
 #[tokio::test]
+async fn folder_of_an_earlier_cluster_with_the_same_flags_exits() {
+    let mut cluster = Cluster::start(3).await;
+    put_at_last(&cluster.nodes[0], "a", "old").await;
+    let has_id = |node: &Node| std::fs::read(node.data().join("cluster-id")).is_ok_and(|id| !id.is_empty());
+    eventually("n1 knows the ID", || async { has_id(&cluster.nodes[0]).then_some(()) }).await;
+    for node in &mut cluster.nodes {
+        node.kill().await;
+    }
+
+    // The two other disks are lost, and their nodes found a new cluster.
+    for node in &mut cluster.nodes[1..] {
+        std::fs::remove_dir_all(node.data()).unwrap();
+        node.start();
+    }
+    put_at_last(&cluster.nodes[1], "a", "new").await;
+    eventually("they know the ID", || async { cluster.nodes[1..].iter().all(has_id).then_some(()) }).await;
+    cluster.nodes[0].start();
+    assert_eq!(cluster.nodes[0].exit().await.code(), Some(3));
+    assert!(cluster.nodes[0].log().contains("belongs to another cluster"), "{}", cluster.nodes[0].log());
+    assert_eq!(value_at_last(&cluster.nodes[2], "a").await, b"new");
+}
+
+#[tokio::test]
+async fn recovery_skips_the_revisions_that_clients_may_hold() {
+    let mut cluster = Cluster::start(1).await;
+    put_at_last(&cluster.nodes[0], "a", "1").await;
+    cluster.nodes[0].kill().await;
+    let mut alone = cluster.joiner("n9");
+    let mut command = std::process::Command::new(crate::cluster::program());
+    command.args(["recover", "--name", "n9", "--initial-advertise-peer-urls", &alone.peer_url]);
+    command.arg("--from").arg(cluster.nodes[0].data()).arg("--data-dir").arg(alone.data());
+    let output = command.args(["--bump-revision", "1000", "--mark-compacted"]).output().unwrap();
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+
+    alone.start();
+    assert_eq!(value_at_last(&alone, "a").await, b"1");
+    let held = pb::RangeRequest { key: "a".into(), revision: 500, ..pb::RangeRequest::default() };
+    let refused = alone.kv().range(held).await.unwrap_err();
+    assert!(refused.message().contains("compacted"), "{refused}");
+    assert!(alone.kv().put(put("a", "2")).await.unwrap().into_inner().header.unwrap().revision > 1000);
+}
+
+#[tokio::test]
 async fn saved_file_is_recovered_into_a_new_cluster() {
     let mut cluster = Cluster::start(1).await;
     put_at_last(&cluster.nodes[0], "a", "1").await;
@@ -210,7 +253,9 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
     // An interrupted attempt leaves a partial draft, which is ignored.
     std::fs::create_dir(format!("{new}.draft")).unwrap();
     std::fs::write(format!("{new}.draft/identity"), "half").unwrap();
-    assert_eq!(recover(&flags).status.code(), Some(0));
+    let output = recover(&flags);
+    assert_eq!(output.status.code(), Some(0));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("watchers can miss writes"), "{output:?}");
     let again = [flags[0], ("--data-dir", &format!("{new}-again"))];
     assert_eq!(recover(&again).status.code(), Some(0));
     let cluster_in = |folder: &str| wal::Identity::in_folder(Path::new(folder)).unwrap().unwrap().cluster;

@@ -113,15 +113,19 @@ class Flags(WithCertificates):
         Path("ca.conf").write_text("[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\n")
         for action in ["-revoke revoked.crt", "-gencrl -crldays 1 -out revoked.crl"]:
             output(f"openssl ca -config ca.conf -cert ca.crt -keyfile ca.key {action}")
+        # The list says nothing about a new authority with the same name.
+        output(f"openssl req -x509 -in ca.crt -newkey {servers.EC} -nodes -keyout next.key -out next.crt")
+        issue("renewed", issuer="next")
+        Path("both.crt").write_text(Path("next.crt").read_text() + Path("ca.crt").read_text())
         node = self.node()
         rules = "--client-crl-file revoked.crl --peer-cert-allowed-cn node --tls-min-version TLS1.3"
-        node.start(f"{servers.raft_node(node)} {rules}")
+        node.start(f"{servers.raft_node(node)} {rules} --trusted-ca-file both.crt")
         node.wait_for("ready")
 
         old = context()
         old.maximum_version = ssl.TLSVersion.TLSv1_2
         for port, refused, admitted, said in [
-            (node.client, context("revoked"), context(), "has been revoked"),
+            (node.client, context("revoked"), context("renewed"), "has been revoked"),
             (node.client, old, context(), "incompatible"),
             (node.peer, context("client", "h2"), context("node", "h2"), "common name"),
         ]:
