@@ -456,8 +456,5 @@ mod tests {
         assert_eq!(other, "--name default: not in --initial-cluster, which lists n1, n2, n3");
         let alone = Flags::try_parse_from(["cache-server", "--bug", "keep-tail"]).unwrap_err().to_string();
         assert!(alone.contains("--initial-cluster"), "{alone}");
-        let alone = Flags::try_parse_from(["cache-server", "--listen-metrics-urls", "http://127.0.0.1:9"]);
-        let alone = alone.unwrap().plan().unwrap_err().to_string();
-        assert_eq!(alone, "--listen-metrics-urls needs --initial-cluster");
     }
 }

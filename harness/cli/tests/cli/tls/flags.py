@@ -114,7 +114,7 @@ class Flags(WithCertificates):
         for action in ["-revoke revoked.crt", "-gencrl -crldays 1 -out revoked.crl"]:
             output(f"openssl ca -config ca.conf -cert ca.crt -keyfile ca.key {action}")
         # The list says nothing about a new authority with the same name.
-        output(f"openssl req -x509 -in ca.crt -newkey {servers.EC} -nodes -keyout next.key -out next.crt")
+        output(f"openssl req -x509 -newkey {servers.EC} -nodes -keyout next.key -out next.crt -subj /CN=ca")
         issue("renewed", issuer="next")
         Path("both.crt").write_text(Path("next.crt").read_text() + Path("ca.crt").read_text())
         node = self.node()
