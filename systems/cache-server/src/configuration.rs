@@ -40,14 +40,28 @@ pub(crate) struct Configuration {
 
 /// Combines a command line with the file that it names.
 pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Configuration, String> {
-    let (arguments, file, of_flags) = split(command, arguments);
+    let (arguments, files, of_flags) = split(command, arguments);
     let mut directives = Directives::new();
-    for path in file.into_iter().chain(of_flags.get("include").into_iter().flatten().map(PathBuf::from)) {
-        read(&path, MAX_DEPTH, &mut directives)?;
+    for path in &files {
+        read(path, MAX_DEPTH, &mut directives)?;
     }
     directives.extend(of_flags);
 
     let mut configuration = Configuration { arguments, ..Configuration::default() };
+    if !files.is_empty() && !directives.contains_key("save") {
+        configuration
+            .warnings
+            .push("Redis would save snapshots, but this server never writes data to disk".to_owned());
+    }
+    // To Redis, this means that no plain TCP port is open.
+    let is_port_given =
+        flag_named(command, "port").is_some_and(|flag| is_given(flag, &configuration.arguments));
+    let has_tls_port = directives.contains_key("tls-port")
+        || flag_named(command, "tls-port").is_some_and(|flag| is_given(flag, &configuration.arguments));
+    if directives.get("port").is_some_and(|words| *words == ["0"]) && !is_port_given && !has_tls_port {
+        return Err("`port`: this server has no Unix socket, and needs `port` or `tls-port`".to_owned());
+    }
+
     let mut ignored = Vec::new();
     for (name, words) in &directives {
         if !configuration.apply(command, name, words).map_err(|why| format!("`{name}`: {why}"))? {
@@ -55,15 +69,16 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
         }
     }
     if !ignored.is_empty() {
-        configuration
-            .warnings
-            .push(format!("these settings of Redis have no effect: {}", ignored.join(", ")));
+        configuration.warnings.push(format!(
+            "this server does not have these settings, so they have no effect: {}",
+            ignored.join(", ")
+        ));
     }
     Ok(configuration)
 }
 
-/// Separates a command line into this server's flags, the file, and the directives of Redis.
-fn split(command: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Option<PathBuf>, Directives) {
+/// Separates a command line into this server's flags, the files in their order, and the directives of Redis.
+fn split(command: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Vec<PathBuf>, Directives) {
     let mut rest = arguments.into_iter().peekable();
     let mut own: Vec<OsString> = rest.next().into_iter().collect();
     // As with Redis, the file may come first.
@@ -71,7 +86,7 @@ fn split(command: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Option<
     let is_meant_as_file = |word: &OsString| Path::new(word).extension().is_some_and(|end| end == "conf");
     let first = rest
         .next_if(|word| command.find_subcommand(word).is_none() && (is_file(word) || is_meant_as_file(word)));
-    let mut file = first.map(PathBuf::from);
+    let mut files = Vec::from_iter(first.map(PathBuf::from));
 
     let mut directives = Directives::new();
     while let Some(argument) = rest.next() {
@@ -83,16 +98,19 @@ fn split(command: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Option<
             let words = std::iter::from_fn(|| rest.next_if(|next| name_in(next).is_none()));
             let words: Vec<String> =
                 attached.into_iter().chain(words.map(|word| word.display().to_string())).collect();
+            if name == "include" {
+                files.extend(words.iter().map(PathBuf::from));
+            }
             directives.insert(name, words);
         } else if name == "config-file" && (attached.is_some() || rest.peek().is_some()) {
-            file = attached.map(PathBuf::from).or_else(|| rest.next().map(PathBuf::from));
+            files.extend(attached.map(PathBuf::from).or_else(|| rest.next().map(PathBuf::from)));
         } else {
             own.push(argument);
             // The value of a flag may look like a directive.
             own.extend(rest.next_if(|_| attached.is_none() && flag_named(command, &name).is_some()));
         }
     }
-    (own, file, directives)
+    (own, files, directives)
 }
 
 fn read(path: &Path, depth: usize, directives: &mut Directives) -> Result<(), String> {
@@ -148,7 +166,8 @@ impl Configuration {
             ("protected-mode", is_on) => self.is_protected = is_on == "yes",
             ("databases", count) => return Ok(count == if is_alone { "16" } else { "1" }),
             ("cluster-enabled", is_on) => return Ok(is_alone == (is_on == "no")),
-            ("requirepass", _) if std::env::var_os(PASSWORD).is_some() => {}
+            ("requirepass", _) if std::env::var_os(PASSWORD).is_some_and(|password| !password.is_empty()) => {
+            }
             ("bind", _) => self.bind(&value),
             _ if name.starts_with("cluster-") && is_alone => return Ok(false),
             _ if Settings::has(name) => self.settings.set(name, &value)?,
@@ -206,13 +225,28 @@ mod tests {
 
     #[test]
     fn promise_that_the_server_cannot_keep_is_refused() {
-        for line in ["save 60 1", "appendonly yes", "user bob on", "rename-command KEYS ''", "replicaof a 1"]
-        {
+        for line in [
+            "save 60 1",
+            "appendonly yes",
+            "user bob on",
+            "rename-command KEYS ''",
+            "replicaof a 1",
+            "port 0",
+        ] {
             let name = line.split(' ').next().unwrap();
             assert!(resolved(line, &[]).unwrap_err().contains(name), "{line}");
         }
         assert!(resolved("", &["--save", "60", "1"]).is_err());
         assert!(resolved("\nport \"7", &[]).unwrap_err().contains("redis.conf:2"));
+    }
+
+    #[test]
+    fn later_file_does_not_replace_an_earlier_one() {
+        for flags in
+            [&["--config-file", "/dev/null"][..], &["--include", "/dev/null", "--include", "/dev/null"]]
+        {
+            assert_eq!(resolved("requirepass a", flags).unwrap().arguments[1..], ["--requirepass=a"]);
+        }
     }
 
     #[test]

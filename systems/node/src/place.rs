@@ -27,6 +27,7 @@ use tonic::transport::Uri;
 use wal::Identity;
 use wire::peer::About;
 
+use crate::founding;
 use crate::members::{BadMembers, Members};
 use crate::roster::{Roster, Silence, ask_all, ask_until, check_admitted};
 use crate::security::Security;
@@ -156,6 +157,9 @@ async fn search(plan: &Start, security: &Security) -> Result<Place, Misplaced> {
     let found = Identity::in_folder(&plan.data_dir);
     match found.map_err(|source| Misplaced::Folder { folder: folder.clone(), source })? {
         Some(found) => {
+            if founding::is_unstarted(&plan.data_dir) {
+                admit_restored(plan, security, &found, &folder).await?;
+            }
             let mut place =
                 saved_place(plan, found).map_err(|source| Misplaced::Members { folder, source })?;
             if place.identity.members.is_empty() {
@@ -166,6 +170,21 @@ async fn search(plan: &Start, security: &Security) -> Result<Place, Misplaced> {
         None if !plan.is_new => place_in_running_cluster(plan, security, folder).await,
         None => place_in_new_cluster(plan, security, folder).await,
     }
+}
+
+/// A folder that was restored once more lacks what its member has acknowledged since, just as an empty one does.
+async fn admit_restored(
+    plan: &Start,
+    security: &Security,
+    found: &Identity,
+    folder: &str,
+) -> Result<(), Misplaced> {
+    let (rosters, _) = ask_all(plan.members.token(), &plan.others(), &plan.detours, security).await;
+    for roster in rosters.iter().filter(|roster| roster.cluster == found.cluster) {
+        refuse_if_started_before(roster, found.node, plan.peer_urls[0].clone(), folder.to_owned())?;
+    }
+    founding::mark_started(&plan.data_dir)
+        .map_err(|source| Misplaced::Folder { folder: folder.to_owned(), source })
 }
 
 /// The place of a node whose folder was used before. The log checks later that the folder belongs to this

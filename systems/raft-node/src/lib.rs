@@ -142,6 +142,12 @@ fn run(args: &Args, MoreFlags { storage, tls }: &MoreFlags, warnings: &[String])
         Ok(plan) => plan,
         Err(why) => return end_with(&why, USAGE),
     };
+    // Otherwise the node would found an empty store beside the data, and every key would seem to be deleted.
+    if plan.data_dir.join("member/wal").is_dir() && !plan.data_dir.join(wal::Identity::FILE).exists() {
+        let why = "this folder has the data of etcd, which raft-node cannot read; name another folder, and copy the keys \
+                   with `etcdctl make-mirror`";
+        return end_with(&format!("{}: {why}", plan.data_dir.display()), USAGE);
+    }
     let ports = match tls.load(&plan) {
         Ok(ports) => ports,
         Err(why) => return end_with(&why, USAGE),
@@ -152,7 +158,12 @@ fn run(args: &Args, MoreFlags { storage, tls }: &MoreFlags, warnings: &[String])
     };
     node::logs::start(&args.log_level, format);
     for warning in warnings {
-        tracing::warn!("{warning}");
+        // The configuration that is warned about may itself have turned warnings off.
+        if tracing::enabled!(tracing::Level::WARN) {
+            tracing::warn!("{warning}");
+        } else {
+            tracing::error!("{warning}");
+        }
     }
     // One thread: handing a request from one thread to another costs more than serving it.
     let ended = tokio::runtime::Builder::new_current_thread()

@@ -53,6 +53,9 @@ pub(crate) fn resolve(
     environment: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Configuration, String> {
     let mut warnings = Vec::new();
+    if arguments.get(1).is_some_and(|word| command.find_subcommand(word).is_some()) {
+        return Ok(Configuration { arguments, warnings });
+    }
     let mut settings = take_unsupported(&mut arguments);
     // A subcommand and `--help` need no configuration, and any error is reported by the next parse.
     let matches = command.clone().try_get_matches_from(&arguments).ok();
@@ -86,7 +89,10 @@ pub(crate) fn resolve(
         }
     }
     if !ignored.is_empty() {
-        warnings.push(format!("these settings of etcd have no effect: {}", ignored.join(", ")));
+        warnings.push(format!(
+            "this server does not have these settings, so they have no effect: {}",
+            ignored.join(", ")
+        ));
     }
     Ok(Configuration { arguments, warnings })
 }

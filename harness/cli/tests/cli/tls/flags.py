@@ -9,6 +9,16 @@ from servers import HOST, Node, WithCertificates, ask, context, get, issue, memb
 PING = b"PING\r\n"
 
 
+def revoke(name: str) -> None:
+    """Issues a certificate, and writes the list `revoked.crl` that names it."""
+    issue(name)
+    Path("index").write_text("")
+    Path("number").write_text("01\n")
+    Path("ca.conf").write_text("[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\n")
+    for action in [f"-revoke {name}.crt", "-gencrl -crldays 1 -out revoked.crl"]:
+        output(f"openssl ca -config ca.conf -cert ca.crt -keyfile ca.key {action}")
+
+
 class Flags(WithCertificates):
     def node(self, name: str = "") -> Node:
         node = Node(type(self), name or self.id().rsplit(".", 1)[1])
@@ -107,12 +117,7 @@ class Flags(WithCertificates):
             self.assertNotEqual(ask(node.client, context(None), request), b"")
 
     def test_names_versions_and_revocations_are_checked(self) -> None:
-        issue("revoked")
-        Path("index").touch()
-        Path("number").write_text("01\n")
-        Path("ca.conf").write_text("[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\n")
-        for action in ["-revoke revoked.crt", "-gencrl -crldays 1 -out revoked.crl"]:
-            output(f"openssl ca -config ca.conf -cert ca.crt -keyfile ca.key {action}")
+        revoke("revoked")
         # The list says nothing about a new authority with the same name.
         output(f"openssl req -x509 -newkey {servers.EC} -nodes -keyout next.key -out next.crt -subj /CN=ca")
         issue("renewed", issuer="next")
@@ -132,6 +137,17 @@ class Flags(WithCertificates):
             self.assertEqual(ask(port, refused, get("/version")), b"", said)
             self.assertNotEqual(ask(port, admitted, get("/version")), b"", said)
             node.wait_for(said)
+
+    def test_list_with_a_damaged_signature_still_revokes(self) -> None:
+        revoke("revoked")
+        output("openssl crl -in revoked.crl -outform DER -out damaged.crl")
+        good = Path("damaged.crl").read_bytes()
+        Path("damaged.crl").write_bytes(good[:-1] + bytes([good[-1] ^ 1]))
+        node = self.node()
+        node.start(f"{servers.raft_node(node)} --client-crl-file damaged.crl")
+        node.wait_for("ready")
+        self.assertEqual(ask(node.client, context("revoked"), get("/version")), b"")
+        self.assertNotEqual(ask(node.client, context(), get("/version")), b"")
 
     def test_node_that_peers_would_refuse_says_so(self) -> None:
         issue("server-only", usage="serverAuth")

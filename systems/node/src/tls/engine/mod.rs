@@ -1,5 +1,6 @@
 //! Turns settings and files into configurations of `rustls`.
 
+mod der;
 mod explain;
 mod names;
 mod pem;

@@ -3,6 +3,7 @@
 use rustls::pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
 
+use super::der::values;
 use crate::tls::Settings;
 
 /// The object identifier of a common name, 2.5.4.3.
@@ -45,20 +46,6 @@ fn common_name(subject: &[u8]) -> Option<&str> {
         (parts.next()? == COMMON_NAME).then(|| parts.next())?
     });
     str::from_utf8(names.last()?).ok()
-}
-
-/// The contents of consecutive DER values, each of which is a tag, a length and that many bytes.
-fn values(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::from_fn(move || {
-        let (length, rest) = match bytes {
-            [_, length @ 0..=0x7f, rest @ ..] | [_, 0x81, length, rest @ ..] => (usize::from(*length), rest),
-            [_, 0x82, high, low, rest @ ..] => (usize::from(u16::from_be_bytes([*high, *low])), rest),
-            _ => return None,
-        };
-        let (value, rest) = rest.split_at_checked(length)?;
-        bytes = rest;
-        Some(value)
-    })
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Checks revocation lists by the key of their authority.
 //!
 //! The library takes the first list with the name of a certificate's issuer, and fails if another key has signed it. But an
-//! authority may get a new key under its old name, and a file may have several lists of one authority. So the chain of a
-//! certificate is checked against each list by itself, and a list of another key says nothing about it.
+//! authority may get a new key under its old name, and a file may have several lists of one authority. So the lists are
+//! applied here. A certificate that a list names is refused, unless the list is provably that of another key: one whose
+//! signer is not known may be damaged, and still counts.
 
 use std::sync::Arc;
 
@@ -14,11 +15,9 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
     SignatureScheme,
 };
-use webpki::{
-    CertRevocationList, EndEntityCert, KeyUsage, OwnedCertRevocationList, RevocationOptionsBuilder,
-    UnknownStatusPolicy,
-};
+use webpki::{Cert, CertRevocationList, EndEntityCert, KeyUsage, OwnedCertRevocationList};
 
+use super::der::Element;
 use super::pem;
 use crate::tls::BadTls;
 use crate::tls::files::Content;
@@ -27,9 +26,37 @@ use crate::tls::files::Content;
 #[derive(Debug)]
 pub(super) struct WithLists<V: ?Sized> {
     verifier: Arc<V>,
-    lists: Vec<CertRevocationList<'static>>,
+    lists: Vec<List>,
     authorities: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
+}
+
+#[derive(Debug)]
+struct List {
+    content: CertRevocationList<'static>,
+    der: Vec<u8>,
+}
+
+impl List {
+    fn names(&self, certificate: &Cert<'_>) -> bool {
+        let is_listed = !matches!(self.content.find_serial(certificate.serial()), Ok(None));
+        self.content.issuer() == certificate.issuer() && is_listed
+    }
+
+    /// `key` is the content of a `SubjectPublicKeyInfo`.
+    fn is_signed_by(&self, key: &[u8], algorithms: WebPkiSupportedAlgorithms) -> bool {
+        let parts = || {
+            let list = Element::first(&self.der)?.content;
+            let signed = Element::first(list)?;
+            let algorithm = Element::first(signed.rest)?;
+            let key_algorithm = Element::first(key)?;
+            let message = &list[..list.len() - signed.rest.len()];
+            Some((Element::bits(key_algorithm.rest)?, message, Element::bits(algorithm.rest)?))
+        };
+        parts().is_some_and(|(key, message, signature)| {
+            algorithms.all.iter().any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
+        })
+    }
 }
 
 impl<V: ?Sized> WithLists<V> {
@@ -39,14 +66,15 @@ impl<V: ?Sized> WithLists<V> {
         authorities: Arc<RootCertStore>,
         provider: &CryptoProvider,
     ) -> Result<Arc<WithLists<V>>, BadTls> {
+        let algorithms = provider.signature_verification_algorithms;
         let mut lists = Vec::new();
-        if let Some(content) = revoked {
-            let invalid = |why| content.file.error(format_args!("not a revocation list of version 2: {why}"));
-            for list in pem::revocation_lists(content)? {
-                lists.push(OwnedCertRevocationList::from_der(&list).map_err(invalid)?.into());
+        if let Some(file) = revoked {
+            let invalid = |why| file.file.error(format_args!("not a revocation list of version 2: {why}"));
+            for der in pem::revocation_lists(file)? {
+                let content = OwnedCertRevocationList::from_der(&der).map_err(invalid)?.into();
+                lists.push(List { content, der: der.to_vec() });
             }
         }
-        let algorithms = provider.signature_verification_algorithms;
         Ok(Arc::new(WithLists { verifier, lists, authorities, algorithms }))
     }
 
@@ -66,20 +94,23 @@ impl<V: ?Sized> WithLists<V> {
         let path = leaf.verify_for_usage(algorithms, roots, intermediates, now, usage, None, None);
         let path = path.map_err(refusal)?;
 
-        // With only this chain, no error of another authority with the same name can hide that of a list.
-        let root = std::slice::from_ref(path.anchor());
-        let chain: Vec<_> = path.intermediate_certificates().map(webpki::Cert::der).collect();
-        for list in &self.lists {
-            let only = [list];
-            let options = RevocationOptionsBuilder::new(&only).expect("there is a list");
-            let options = options.with_status_policy(UnknownStatusPolicy::Allow).build();
-            match leaf.verify_for_usage(algorithms, root, &chain, now, usage, Some(options), None) {
-                Ok(_)
-                | Err(
-                    webpki::Error::InvalidCrlSignatureForPublicKey
-                    | webpki::Error::UnsupportedCrlSignatureAlgorithmForPublicKeyContext(_),
-                ) => {}
-                Err(why) => return Err(refusal(why)),
+        // Each certificate is signed by the key of the next one, and the last by that of the root.
+        let chain: Vec<&Cert<'_>> = std::iter::once(&*leaf).chain(path.intermediate_certificates()).collect();
+        let infos: Vec<_> = chain[1..].iter().map(|issuer| issuer.subject_public_key_info()).collect();
+        let issuer_keys: Vec<&[u8]> = infos
+            .iter()
+            .map(|info| Element::first(info).map_or(&[][..], |info| info.content))
+            .chain([&*path.anchor().subject_public_key_info])
+            .collect();
+        let root_keys = roots.iter().map(|root| &*root.subject_public_key_info);
+        let known_keys: Vec<&[u8]> = root_keys.chain(issuer_keys.iter().copied()).collect();
+
+        for (certificate, issuer_key) in chain.iter().zip(&issuer_keys) {
+            for list in self.lists.iter().filter(|list| list.names(certificate)) {
+                let has_signed = |key: &&[u8]| list.is_signed_by(key, self.algorithms);
+                if has_signed(issuer_key) || !known_keys.iter().any(has_signed) {
+                    return Err(CertificateError::Revoked.into());
+                }
             }
         }
         Ok(())
@@ -87,10 +118,7 @@ impl<V: ?Sized> WithLists<V> {
 }
 
 fn refusal(why: webpki::Error) -> Error {
-    match why {
-        webpki::Error::CertRevoked => CertificateError::Revoked.into(),
-        why => CertificateError::Other(OtherError(Arc::new(why))).into(),
-    }
+    CertificateError::Other(OtherError(Arc::new(why))).into()
 }
 
 /// The methods that both kinds of verifier have, and that lists do not change.
