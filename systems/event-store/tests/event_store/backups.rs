@@ -90,3 +90,38 @@ async fn backup_of_another_store_is_not_overwritten() {
     assert_eq!(back_up(&other, &backup).status.code(), Some(254));
     assert!(restore(&backup, &tempfile::tempdir().unwrap()).status.success());
 }
+
+#[tokio::test]
+async fn member_that_is_restored_again_does_not_start() {
+    let old = Running::start();
+    old.client().await;
+    let backup = old.folder.path().join("backup");
+    assert!(back_up(&old, &backup).status.success());
+
+    let peers = [(); 2].map(|()| Port::reserve().unwrap());
+    let urls = peers.each_ref().map(|port| format!("http://{}", port.address()));
+    let list = format!("n1={},n2={}", urls[0], urls[1]);
+    let restored = |name: &str| {
+        let (port, admin, folder) =
+            (Port::reserve().unwrap(), Port::reserve().unwrap(), tempfile::tempdir().unwrap());
+        let flags = ["--name", name, "--initial-cluster", &list];
+        let mut command = Command::new(env!("CARGO_BIN_EXE_event-store"));
+        command.arg("restore").arg(&backup).args(flags).arg("--data-dir").arg(folder.path().join("data"));
+        assert!(command.output().unwrap().status.success());
+        Running { process: spawn_with(&port, &admin, &folder, &flags), port, admin, folder }
+    };
+    let (_first, mut second) = (restored("n1"), restored("n2"));
+
+    // A member has run once it has published its client addresses.
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let (rosters, _) = node::rosters("cluster", &urls[..1], &BTreeMap::new()).await;
+        if rosters.iter().any(|roster| roster.members.values().all(|about| !about.client_urls.is_empty())) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "the members do not publish their addresses");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    second.process.kill().unwrap();
+    restored("n2").logged("has already run");
+}

@@ -252,6 +252,7 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
     assert!(String::from_utf8_lossy(&look.stdout).contains("last entry"), "{look:?}");
     // An interrupted attempt leaves a partial draft, which is ignored.
     std::fs::create_dir(format!("{new}.draft")).unwrap();
+    std::fs::write(format!("{new}.draft/unstarted"), "").unwrap();
     std::fs::write(format!("{new}.draft/identity"), "half").unwrap();
     let output = recover(&flags);
     assert_eq!(output.status.code(), Some(0));
