@@ -55,10 +55,12 @@ pub(crate) fn wait(group: i32) -> Result<(i32, i32), Errno> {
     }
 }
 
-/// Lets a traced thread continue, and delivers this signal unless it is 0.
-pub(crate) fn resume(thread: i32, signal: i32) -> Result<(), Errno> {
+/// Lets a traced thread continue, and delivers this signal unless it is 0. It can be made to stop again at the end of its
+/// current system call.
+pub(crate) fn resume(thread: i32, signal: i32, stops_at_return: bool) -> Result<(), Errno> {
+    let request = if stops_at_return { libc::PTRACE_SYSCALL } else { libc::PTRACE_CONT };
     // SAFETY: this request takes no pointer.
-    Errno::result(unsafe { libc::ptrace(libc::PTRACE_CONT, thread, 0_usize, c_long::from(signal)) }).map(drop)
+    Errno::result(unsafe { libc::ptrace(request, thread, 0_usize, c_long::from(signal)) }).map(drop)
 }
 
 /// Sends a signal to a process, or to one of its threads.

@@ -108,6 +108,39 @@ print(id(object()))",
 }
 
 #[test]
+fn every_call_agrees_on_ids() {
+    if is_skipped() {
+        return;
+    }
+    let program = python(
+        "import os, subprocess, threading, time
+def fork():
+    reader, writer = os.pipe()
+    child = os.fork()
+    if child == 0:
+        os.write(writer, b'%d %d %d' % (os.getpid(), threading.get_native_id(), os.getppid()))
+        os._exit(7)
+    assert os.read(reader, 99) == b'%d %d %d' % (child, child, os.getpid())
+    return child
+child = fork()
+time.sleep(1)
+os.kill(child, 0)
+assert os.getpgid(child) == os.getpgrp()
+assert os.getpriority(os.PRIO_PROCESS, threading.get_native_id()) == os.nice(0)
+assert os.waitpid(child, 0) == (child, 7 << 8)
+assert fork() == os.wait()[0]
+child = fork()
+assert os.waitid(os.P_PID, child, os.WEXITED).si_pid == child
+shell = subprocess.Popen('echo $$', shell=True, stdout=subprocess.PIPE)
+assert int(shell.communicate()[0]) == shell.pid
+thread = threading.Thread(target=lambda: print(child, threading.get_native_id()))
+thread.start()
+thread.join()",
+    );
+    assert_eq!(Run::whole(&program, 1).stdout, Run::whole(&program, 1).stdout);
+}
+
+#[test]
 fn every_way_to_wait_takes_its_time() {
     if is_skipped() {
         return;
@@ -306,7 +339,9 @@ fn drop_ends_the_descendants() {
     if is_skipped() {
         return;
     }
-    let mut run = Run::start(&shell("setsid sleep 99999 & echo $!; wait"), 0);
+    // Only `/proc` tells the real id.
+    let script = "setsid sh -c 'read id rest < /proc/self/stat; echo $id; exec sleep 99999' & wait";
+    let mut run = Run::start(&shell(script), 0);
     run.until(HOUR);
     let path = format!("/proc/{}/cmdline", run.stdout.trim());
     assert!(fs::read_to_string(&path).unwrap().contains("99999"));

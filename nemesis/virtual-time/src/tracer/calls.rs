@@ -10,8 +10,9 @@ use rand::Rng as _;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int, size};
+use super::ids::ID_CALLS;
 
-type Handler = fn(&mut Tracer, &Call) -> Answer;
+pub(super) type Handler = fn(&mut Tracer, &Call) -> Answer;
 
 /// The calls that have a virtual form, the most frequent first.
 pub(super) const ANSWERED: &[(c_long, Handler)] = &[
@@ -103,7 +104,9 @@ const MAX_RANDOM: usize = 1 << 20;
 impl Tracer {
     pub(super) fn answer(&mut self, call: &Call) -> Answer {
         self.scheduler.charge(call.thread);
-        if let Some((_, handler)) = ANSWERED.iter().find(|(number, _)| *number == call.number()) {
+        if let Some((_, handler)) =
+            ANSWERED.iter().chain(ID_CALLS).find(|(number, _)| *number == call.number())
+        {
             return handler(self, call);
         }
         if let Some((_, name)) = LEAKS.iter().find(|(number, _)| *number == call.number()) {

@@ -1,20 +1,15 @@
-//! The processes and threads of a program: how they begin and end, and their ids.
-//!
-//! `getpid` gives an id from the seed, since programs mix it into their random numbers. The ids that `fork` and `gettid`
-//! return are the real ones.
+//! The processes and threads of a program: how they begin and end.
 #![expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
 
-use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::ExitStatus;
 
 use nix::errno::Errno;
-use nix::libc;
+use nix::libc::{self, user_regs_struct};
 use nix::sys::ptrace;
 use nix::unistd::Pid;
-use rand::RngExt as _;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
@@ -24,14 +19,10 @@ use crate::process::End;
 use crate::scheduler::{Futex, ThreadId};
 use crate::sys;
 
-/// Above the largest id that Linux gives, so that a signal to such an id cannot reach another program.
-const VIRTUAL_IDS: Range<i32> = 5_000_000..9_999_999;
-
 /// A process of the program.
 pub(super) struct Member {
     id: ThreadId,
-    virtual_id: i32,
-    parent: Option<ThreadId>,
+    pub(super) parent: Option<ThreadId>,
     pub(super) handle: OwnedFd,
     /// The thread that started it by `vfork`. That one cannot run before this process executes a program or ends.
     suspended_parent: Option<ThreadId>,
@@ -45,6 +36,10 @@ pub(super) struct Thread {
     pub(super) is_signalled: bool,
     /// Whether it ends alone, and not with its process.
     pub(super) is_exiting: bool,
+    /// The registers at the entry of a call that takes or returns a real id, until that call has returned.
+    pub(super) followed: Option<user_regs_struct>,
+    /// How many of its calls were traced only for an id.
+    pub(super) id_queries: u32,
     /// The address of the futex on which other threads wait for its end.
     join_address: u64,
 }
@@ -62,11 +57,6 @@ impl Tracer {
         self.members.iter().find(|member| member.id == id).expect("the process is traced")
     }
 
-    /// The real id of a process of the program, given either of its ids.
-    pub(super) fn real_id(&self, id: i32) -> Option<ThreadId> {
-        self.members.iter().find(|member| member.id == id || member.virtual_id == id).map(|member| member.id)
-    }
-
     pub(super) fn with_descendants(&self, process: ThreadId) -> Vec<ThreadId> {
         // A parent comes before its children.
         let mut family = vec![process];
@@ -79,8 +69,16 @@ impl Tracer {
     }
 
     pub(super) fn add_thread(&mut self, id: ThreadId, process: ThreadId, join_address: u64) {
-        let thread =
-            Thread { id, process, stopped_in: None, is_signalled: false, is_exiting: false, join_address };
+        let thread = Thread {
+            id,
+            process,
+            stopped_in: None,
+            is_signalled: false,
+            is_exiting: false,
+            followed: None,
+            id_queries: 0,
+            join_address,
+        };
         self.threads.push(thread);
         self.scheduler.add(id);
     }
@@ -91,8 +89,8 @@ impl Tracer {
         parent: Option<ThreadId>,
     ) -> Result<&mut Member, Errno> {
         let handle = sys::open_process(id)?;
-        let virtual_id = self.random.random_range(VIRTUAL_IDS);
-        Ok(self.members.push_mut(Member { id, virtual_id, parent, handle, suspended_parent: None }))
+        self.name_process(id);
+        Ok(self.members.push_mut(Member { id, parent, handle, suspended_parent: None }))
     }
 
     /// Takes on the thread or process that a thread has just created. Returns whether the creator goes on.
@@ -116,7 +114,9 @@ impl Tracer {
         }
         self.early_threads.retain(|thread| *thread != child);
 
+        self.thread(creator).followed = Some(call.registers());
         if flags & libc::CLONE_THREAD != 0 {
+            self.ids.name_thread(child);
             self.add_thread(child, call.process, join_address);
             return Ok(true);
         }
@@ -204,17 +204,6 @@ impl Tracer {
         self.threads.clear();
     }
 
-    pub(super) fn getpid(&mut self, call: &Call) -> Answer {
-        Ok(Reply::Value(self.member(call.process).virtual_id.unsigned_abs().into()))
-    }
-
-    pub(super) fn getppid(&mut self, call: &Call) -> Answer {
-        let parent = self.member(call.process).parent;
-        let parent = self.members.iter().find(|member| Some(member.id) == parent);
-        let id = parent.map_or(VIRTUAL_IDS.end, |parent| parent.virtual_id);
-        Ok(Reply::Value(id.unsigned_abs().into()))
-    }
-
     /// Passes `wait4` or `waitid` to the kernel once it would not block.
     pub(super) fn await_child(&mut self, call: &Call) -> Answer {
         let [first, second, third, fourth, ..] = call.arguments().map(int);
@@ -222,17 +211,23 @@ impl Tracer {
             libc::SYS_wait4 => ((first > 0).then_some(first), third),
             _ => ((first.cast_unsigned() == libc::P_PID).then_some(second), fourth),
         };
+        let only = only.map(|child| self.ids.to_real(child));
         let is_awaited =
             |parent, child| parent == Some(call.process) && only.is_none_or(|only| only == child);
 
-        self.zombies.retain(|(_, child)| Path::new(&format!("/proc/{child}")).exists());
+        self.forget_reaped();
         let has_ended = self.zombies.iter().any(|(parent, child)| is_awaited(Some(*parent), *child));
         let is_running = self.members.iter().any(|member| is_awaited(member.parent, member.id));
         if options & libc::WNOHANG != 0 || has_ended || !is_running || has_signal(call.thread, None) {
-            return Ok(Reply::Kernel);
+            return self.pass_with_real_id(call);
         }
         self.scheduler.wait(call.thread, None);
         Ok(Reply::Wait(Wait::Child))
+    }
+
+    /// Keeps only the ended processes for which no parent has waited yet.
+    pub(super) fn forget_reaped(&mut self) {
+        self.zombies.retain(|(_, child)| Path::new(&format!("/proc/{child}")).exists());
     }
 
     fn wake_waiters(&mut self, process: ThreadId, waits: impl Fn(&Wait) -> bool) {

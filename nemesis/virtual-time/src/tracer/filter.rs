@@ -3,6 +3,7 @@
 use nix::libc::{self, c_long, sock_filter};
 
 use super::calls::{ANSWERED, LEAKS};
+use super::ids::ID_CALLS;
 
 /// Calls that fail as on an old kernel, so that libraries fall back to others which the tracer understands.
 const MISSING: &[c_long] = &[
@@ -20,7 +21,8 @@ const MISSING: &[c_long] = &[
 const IGNORED: &[c_long] = &[libc::SYS_setpgid, libc::SYS_setsid, libc::SYS_sched_setaffinity];
 
 pub(super) fn program() -> Vec<sock_filter> {
-    let traced = ANSWERED.iter().map(|(call, _)| call).chain(LEAKS.iter().map(|(call, _)| call));
+    let traced =
+        ANSWERED.iter().chain(ID_CALLS).map(|(call, _)| call).chain(LEAKS.iter().map(|(call, _)| call));
     let traced = traced.map(|call| (call, libc::SECCOMP_RET_TRACE));
     let missing = MISSING.iter().map(|call| (call, libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned()));
     let ignored = IGNORED.iter().map(|call| (call, libc::SECCOMP_RET_ERRNO));

@@ -14,6 +14,7 @@ mod family;
 mod files;
 mod filter;
 mod futex;
+mod ids;
 mod input;
 mod polling;
 mod signals;
@@ -33,6 +34,7 @@ use rand_chacha::ChaCha8Rng;
 use self::call::{Call, Reply};
 use self::family::{Member, Thread};
 use self::files::FileId;
+use self::ids::{ID_CALLS, Ids};
 use self::input::Input;
 use self::timers::Timer;
 use self::waits::Wait;
@@ -45,6 +47,11 @@ use crate::sys;
 const MAX_LEAD: Time = 1_000_000;
 /// A program that has written this many bytes stops until the caller has taken them.
 const MAX_OUTPUT: usize = 1 << 20;
+/// So many of the [`ID_CALLS`] cost a thread no time. Stored cases were timed without them, and only a thread that spins
+/// makes more.
+const FREE_ID_QUERIES: u32 = 100;
+/// The signal that reports the end of a system call.
+const END_OF_CALL: i32 = libc::SIGTRAP | 0x80;
 /// The errors with which calls are answered. Any other is the tracer's own, such as a lack of descriptors.
 const PROGRAM_ERRORS: [Errno; 8] = [
     Errno::EAGAIN,
@@ -63,6 +70,7 @@ pub(crate) struct Tracer {
     scheduler: Scheduler,
     /// The source of the program's random bytes and process ids.
     random: ChaCha8Rng,
+    ids: Ids,
     members: Vec<Member>,
     threads: Vec<Thread>,
     /// New threads whose first stop was reported before their creation.
@@ -174,6 +182,10 @@ impl Tracer {
                     self.on_clone(id)?
                 }
                 (libc::PTRACE_EVENT_EXEC, _) => return self.on_exec(id),
+                (_, END_OF_CALL) => {
+                    self.on_return(id)?;
+                    true
+                }
                 (_, libc::SIGSEGV) if self.emulate_cycle_counter(id)? => !self.scheduler.preempts(id),
                 (_, libc::SIGSTOP) => return self.on_interruption(id),
                 // A stopped process would wait for a real signal to continue.
@@ -193,7 +205,8 @@ impl Tracer {
     fn run_to_next_stop(&mut self, id: ThreadId, signal: i32) -> Result<Option<i32>, Errno> {
         let process = self.thread(id).process;
         let _watch = self.watchdog.watch(process, id);
-        sys::resume(id, signal)?;
+        let stops_at_return = self.thread(id).followed.is_some();
+        sys::resume(id, signal, stops_at_return)?;
         loop {
             let (reported, status) = sys::wait(self.group)?;
             if libc::WIFSTOPPED(status) {
@@ -218,6 +231,13 @@ impl Tracer {
     fn on_call(&mut self, id: ThreadId) -> Result<bool, Errno> {
         self.record.calls += 1;
         let call = Call::of(self.thread(id).process, id)?;
+        if let Some((_, handler)) = ID_CALLS.iter().find(|(number, _)| *number == call.number())
+            && self.thread(id).id_queries < FREE_ID_QUERIES
+        {
+            self.thread(id).id_queries += 1;
+            let reply = handler(self, &call);
+            return self.carry_out(call, reply);
+        }
         let must_stop = self.scheduler.preempts(id) || self.output_size > MAX_OUTPUT;
         let reply = if must_stop { Ok(Reply::Wait(Wait::Turn)) } else { self.answer(&call) };
         self.carry_out(call, reply)

@@ -47,8 +47,13 @@ pub(super) fn has_signal(thread: ThreadId, blocked: Option<u64>) -> bool {
 impl Tracer {
     pub(super) fn kill(&mut self, call: &Call) -> Answer {
         let [target, signal, ..] = call.arguments().map(int);
-        let named = if target == 0 { Some(self.group) } else { self.real_id(target.saturating_abs()) };
-        let Some(named) = named else { return Ok(Reply::Kernel) };
+        let named = if target == 0 { self.group } else { self.ids.to_real(target.saturating_abs()) };
+        if !self.threads.iter().any(|thread| thread.process == named) {
+            // A process that has ended takes signals until its parent has waited for it.
+            self.forget_reaped();
+            let is_zombie = self.zombies.iter().any(|(_, child)| *child == named);
+            return if is_zombie { SUCCESS } else { Ok(Reply::Kernel) };
+        }
 
         // No process can really start a group, so its descendants stand for the group that it would lead.
         let processes = if target > 0 { vec![named] } else { self.with_descendants(named) };
@@ -64,6 +69,7 @@ impl Tracer {
         let [first, second, third, ..] = call.arguments().map(int);
         let (thread, signal) =
             if call.number() == libc::SYS_tkill { (first, second) } else { (second, third) };
+        let thread = self.ids.to_real(thread);
         if !self.is_traced(thread) {
             return Ok(Reply::Kernel);
         }

@@ -14,6 +14,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::call::Call;
 use super::files::FileId;
+use super::ids::Ids;
 use super::input::Input;
 use super::watchdog::Watchdog;
 use super::{Tracer, filter};
@@ -55,6 +56,7 @@ impl Tracer {
             group,
             scheduler: Scheduler::new(seed, now),
             random,
+            ids: Ids::default(),
             members: Vec::new(),
             threads: Vec::new(),
             early_threads: Vec::new(),
@@ -74,6 +76,7 @@ impl Tracer {
     fn attach(&mut self) -> Result<(), Errno> {
         sys::wait(self.group)?;
         let options = Options::PTRACE_O_EXITKILL
+            | Options::PTRACE_O_TRACESYSGOOD
             | Options::PTRACE_O_TRACESECCOMP
             | Options::PTRACE_O_TRACEEXEC
             | Options::PTRACE_O_TRACECLONE
