@@ -33,6 +33,8 @@ pub struct Journal {
     pub disturbed: u64,
     /// How many messages the servers sent in the second half of their time to settle.
     pub(crate) unsettled: u64,
+    /// The first message to a client that had been closed: its sender, the client's number, and the time.
+    pub(crate) to_closed_client: Option<(Arc<str>, usize, u64)>,
     /// How many messages there were of each type.
     types: BTreeMap<Arc<str>, u64>,
     message_bytes: usize,

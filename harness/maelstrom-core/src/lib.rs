@@ -7,13 +7,15 @@
 //! verdict on the [`Record`].
 //!
 //! - `settings` and `script`: what a run is made from. The ops and faults of a record can be edited and played again.
-//! - `schedule` draws the faults, and `workloads` the ops. Each has a random stream of its own.
+//! - `schedule` draws the faults, `variation` the settings, and `workloads` the ops. Each has a random stream of its own.
+//! - `activity` tells from the messages where and when a fault should strike.
 //! - `message` parses what nodes write, `router` delays and drops it, and `journal` records it.
 //! - `clients` and `services`: the other ends of the network.
 //! - `run`: the phases of a run. `check`: Maelstrom's rules, and the stricter ones.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+mod activity;
 mod check;
 mod clients;
 mod journal;
@@ -28,8 +30,10 @@ mod schedule;
 mod script;
 mod services;
 mod settings;
+mod variation;
 mod workloads;
 
+pub use check::hints::has_stack_trace;
 pub use check::{Counts, Results, SetFigures, Stall, Verdict, check, is_write};
 pub use journal::{Entry, Fate, Journal, LogLine, Sent, Traffic};
 pub use place::{Event, Notice, Observer, Place};
@@ -37,6 +41,7 @@ pub use record::{Complaint, Ending, Finding, PlainHistory, Record, lines};
 pub use run::run;
 pub use script::{Fault, PlannedFault, PlannedOp, Script};
 pub use settings::{Distribution, FaultKind, Settings};
+pub use variation::{Choice, Variation};
 pub use workloads::{Topology, Workload};
 
 /// Nanoseconds in a millisecond. All times of this crate are nanoseconds.

@@ -10,6 +10,10 @@ pub(crate) enum Stream {
     Pace,
     Faults,
     Services,
+    Settings,
+    Length,
+    Chase,
+    Release,
     /// The messages from one server to another, by their numbers.
     Link(usize, usize),
 }
@@ -22,6 +26,10 @@ impl Stream {
             Stream::Pace => 1,
             Stream::Faults => 2,
             Stream::Services => 3,
+            Stream::Settings => 4,
+            Stream::Length => 5,
+            Stream::Chase => 6,
+            Stream::Release => 7,
             Stream::Link(from, to) => ((from as u64 + 1) << 32) | to as u64,
         });
         rng

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
@@ -17,14 +18,29 @@ use crate::random::{Stream, real, whole};
 use crate::script::Fault;
 use crate::settings::{Distribution, Settings};
 
+/// The time of arrival of a message that is held back.
+const HELD: u64 = u64::MAX;
+/// The least percentage that is held back of the messages which show a change of role.
+const HELD_VOTES: u32 = 30;
+/// The least time for which a message is held back.
+const MIN_HOLD: u64 = SECOND;
+
 /// A copy of a message on its way.
 pub(crate) struct Packet {
     pub(crate) id: u64,
     pub(crate) message: Rc<Message>,
+    pub(crate) kind: Arc<str>,
     /// What becomes of it, unless a partition drops it.
     pub(crate) fate: Fate,
     /// Its position in the journal.
     pub(crate) entry: Option<usize>,
+}
+
+/// A message that is held back until its receiver asks the same again, as it does in a later election.
+struct Held {
+    since: u64,
+    /// The type of the last message that its receiver had sent to its sender.
+    request: Option<Arc<str>>,
 }
 
 /// How one copy of a message travels.
@@ -47,17 +63,34 @@ pub(crate) struct Router<'a> {
     pub(crate) faults: BTreeMap<usize, Fault>,
     /// The last second in which a node sent to another, and what each node has sent since; older messages count half.
     activity: (u64, Vec<u64>),
+    /// The packets that a fault has held back, by their order. They have waited behind any partition, so none drops them.
+    held: BTreeMap<u64, Held>,
+    /// The type of the last message on each link.
+    last_kinds: BTreeMap<(Address, Address), Arc<str>>,
+    releases: ChaCha8Rng,
 }
 
 impl<'a> Router<'a> {
     pub(crate) fn new(settings: &'a Settings) -> Router<'a> {
-        let (in_flight, links, faults) = Default::default();
+        let (in_flight, links, faults, held, last_kinds) = Default::default();
         let activity = (0, vec![0; settings.nodes.len()]);
-        Router { settings, in_flight, packets: 0, bytes: 0, links, faults, activity }
+        let releases = Stream::Release.of(settings.seed);
+        Router {
+            settings,
+            in_flight,
+            packets: 0,
+            bytes: 0,
+            links,
+            faults,
+            activity,
+            held,
+            last_kinds,
+            releases,
+        }
     }
 
     /// Decides how a message travels that is sent now: once, or twice.
-    pub(crate) fn route(&mut self, now: u64, message: &Message) -> [Option<Route>; 2] {
+    pub(crate) fn route(&mut self, now: u64, message: &Message, changes_role: bool) -> [Option<Route>; 2] {
         let mut route = Route { arrival: now, fate: Fate::Delivered, is_disturbed: false };
         let between_nodes = match (message.from, message.dest) {
             (Address::Node(from), Address::Node(to)) if from != to => Some(from),
@@ -84,7 +117,7 @@ impl<'a> Router<'a> {
             };
         }
 
-        let mut duplicate = None;
+        let (mut duplicate, mut is_held) = (None, false);
         for fault in self.faults.values().filter(|_| between_nodes.is_some()) {
             match *fault {
                 Fault::Loss { percent } if rng.random_range(0..100) < percent => {
@@ -98,14 +131,48 @@ impl<'a> Router<'a> {
                     let arrival = route.arrival + rng.random_range(0..=max_delay);
                     duplicate = Some(Route { arrival, fate: Fate::Duplicate, is_disturbed: true });
                 }
+                Fault::Hold { percent } => {
+                    // Votes are rare, and do the most harm in a later election.
+                    let percent = if changes_role { percent.max(HELD_VOTES) } else { percent };
+                    is_held |= rng.random_range(0..100) < percent;
+                }
                 _ => {}
             }
+        }
+        if is_held && route.fate != Fate::Lost {
+            route = Route { arrival: HELD, is_disturbed: true, ..route };
         }
         [Some(route), duplicate]
     }
 
-    pub(crate) fn enqueue(&mut self, arrival: u64, packet: Packet) {
+    /// Lets some of the messages arrive that wait for this node to send this type again.
+    pub(crate) fn release(&mut self, now: u64, receiver: usize, kind: &Arc<str>) {
+        for ((_, order), packet) in self.in_flight.split_off(&(HELD, 0)) {
+            let Held { since, request } = &self.held[&order];
+            let is_awaited = packet.message.dest == Address::Node(receiver)
+                && request.as_ref().is_none_or(|request| request == kind);
+            // A repetition that follows at once belongs to the same election.
+            let is_due = is_awaited && now - since >= MIN_HOLD && self.releases.random();
+            self.in_flight.insert((if is_due { now } else { HELD }, order), packet);
+        }
+    }
+
+    pub(crate) fn release_all(&mut self, now: u64) {
+        for ((_, order), packet) in self.in_flight.split_off(&(HELD, 0)) {
+            self.in_flight.insert((now, order), packet);
+        }
+    }
+
+    pub(crate) fn enqueue(&mut self, now: u64, arrival: u64, packet: Packet) {
         self.packets += 1;
+        let Message { from, dest, .. } = *packet.message;
+        if arrival == HELD {
+            let request = self.last_kinds.get(&(dest, from)).cloned();
+            self.held.insert(self.packets, Held { since: now, request });
+        }
+        if let (Address::Node(_), Address::Node(_)) = (from, dest) {
+            self.last_kinds.insert((from, dest), Arc::clone(&packet.kind));
+        }
         self.bytes += packet.message.body.len();
         self.in_flight.insert((arrival, self.packets), packet);
     }
@@ -116,16 +183,18 @@ impl<'a> Router<'a> {
     }
 
     pub(crate) fn next_arrival(&self) -> Option<u64> {
-        self.in_flight.keys().next().map(|(arrival, _)| *arrival)
+        self.in_flight.keys().next().map(|(arrival, _)| *arrival).filter(|arrival| *arrival != HELD)
     }
 
     /// The next packet that has arrived by now, with its final fate.
     pub(crate) fn arrive(&mut self, now: u64) -> Option<Packet> {
-        let mut packet = self.in_flight.first_entry().filter(|first| first.key().0 <= now)?.remove();
+        let ((_, order), mut packet) =
+            self.in_flight.first_entry().filter(|first| first.key().0 <= now)?.remove_entry();
+        let was_held = self.held.remove(&order).is_some();
         self.bytes -= packet.message.body.len();
         if let (Address::Node(from), Address::Node(to)) = (packet.message.src, packet.message.dest) {
             let (from, to) = (self.settings.nodes[from], self.settings.nodes[to]);
-            if self.faults.values().any(|fault| fault.cuts(from, to)) {
+            if !was_held && self.faults.values().any(|fault| fault.cuts(from, to)) {
                 packet.fate = Fate::Cut;
             }
         }

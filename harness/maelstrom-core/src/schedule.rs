@@ -1,6 +1,6 @@
 //! Draws the faults of a run from its seed.
 //!
-//! Faults of messages (loss, delay, duplicates) last for the whole run. The others take turns, with calm in between:
+//! Faults of messages (loss, delay, duplicates) last until the last fault ends. The others take turns, with calm in between:
 //! together they would rarely leave a majority, and a cluster that does nothing shows no bug. With `partition` alone,
 //! that is Maelstrom's schedule.
 
@@ -15,6 +15,7 @@ use crate::settings::{FaultKind, Settings};
 use crate::{MILLISECOND, SECOND};
 
 /// How hard the faults are.
+#[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
 struct Mix {
     kinds: Vec<FaultKind>,
     interval: u64,
@@ -23,7 +24,17 @@ struct Mix {
     max_delay: u64,
     /// Whether the nodes get time to recover between two faults.
     has_calm: bool,
+    /// When the last fault ends.
+    end: u64,
+    /// Whether the faults take their harder forms: `isolate` chases the leaders, `late` holds messages over elections,
+    /// and `partition` may separate all nodes.
+    chases: bool,
+    holds: bool,
+    separates_all: bool,
 }
+
+/// At most so long before the time limit, the faults of a mix end, so that clients can still read what was lost.
+const CALM_END: u64 = 2 * SECOND;
 
 impl Script {
     /// Every kind of fault that the settings name, at its usual strength. The workload draws the ops.
@@ -35,24 +46,39 @@ impl Script {
             percent: 10,
             max_delay: SECOND,
             has_calm: true,
+            end: settings.time_limit,
+            chases: false,
+            holds: false,
+            separates_all: false,
         };
         mix.script(settings, &mut Stream::Faults.of(settings.seed))
     }
 
-    /// The same, but the seed also chooses some of the kinds, their strength and their pace. One fault can hide the
+    /// The same, but the seed also chooses some of the kinds, their strength and their form. One fault can hide the
     /// bug that another would show, so a search over many seeds finds more this way.
     pub fn draw_mixed(settings: &Settings) -> Script {
         let rng = &mut Stream::Faults.of(settings.seed);
         let mut kinds = settings.nemesis.clone();
         kinds.shuffle(rng);
         kinds.truncate(rng.random_range(1..=kinds.len().max(1)));
+
+        // Most bugs of consensus need several changes of leader, so half of the cases do little else.
+        let chases = rng.random() && settings.nemesis.contains(&FaultKind::Isolate);
+        if chases {
+            kinds.retain(|kind| matches!(kind, FaultKind::Loss | FaultKind::Late | FaultKind::Duplicates));
+            kinds.push(FaultKind::Isolate);
+        }
         let mix = Mix {
             kinds,
-            interval: settings.nemesis_interval >> rng.random_range(0..3),
+            interval: settings.nemesis_interval,
             percent: [2, 10, 25][rng.random_range(0..3)],
             max_delay: [50 * MILLISECOND, 500 * MILLISECOND, 2 * SECOND][rng.random_range(0..3)],
             // Some bugs need the next fault while a node is still behind from the last one.
             has_calm: rng.random_ratio(2, 3),
+            end: settings.time_limit - CALM_END.min(settings.time_limit / 5),
+            chases,
+            holds: rng.random_ratio(2, 3),
+            separates_all: rng.random(),
         };
         mix.script(settings, rng)
     }
@@ -60,12 +86,13 @@ impl Script {
 
 impl Mix {
     fn script(&self, settings: &Settings, rng: &mut ChaCha8Rng) -> Script {
-        let (percent, max_delay, end) = (self.percent, self.max_delay, settings.time_limit);
+        let (percent, max_delay, end) = (self.percent, self.max_delay, self.end);
         let (mut faults, mut in_turns) = (Vec::new(), Vec::new());
         for kind in &self.kinds {
             let mut throughout = |fault| faults.push(PlannedFault::new(0, end, fault));
             match kind {
                 FaultKind::Loss => throughout(Fault::Loss { percent }),
+                FaultKind::Late if self.holds => throughout(Fault::Hold { percent }),
                 FaultKind::Late => throughout(Fault::Late { percent, max_delay }),
                 FaultKind::Duplicates => throughout(Fault::Duplicates { percent, max_delay }),
                 other => in_turns.push(*other),
@@ -80,12 +107,18 @@ impl Mix {
             if from >= end {
                 break;
             }
-            let until = (from + gap(rng)).min(end);
+            let length = if self.chases { 2 * self.interval + 3 * gap(rng) } else { gap(rng) };
+            let until = (from + length).min(end);
             let node = *settings.nodes.choose(rng).expect("a run has a node");
             let fault = match kind {
+                FaultKind::Isolate if self.chases => Some(Fault::Chase { interval: self.interval }),
                 FaultKind::Isolate => Some(Fault::Isolate),
                 FaultKind::Pause => Some(Fault::Pause { node }),
                 FaultKind::Kill => Some(Fault::Kill { node }),
+                // All nodes then ask for votes at about the same time.
+                _ if self.separates_all && rng.random() => {
+                    Some(Fault::Partition { blocks: settings.nodes.iter().map(|node| vec![*node]).collect() })
+                }
                 _ => partition(&settings.nodes, rng),
             };
             faults.extend(fault.map(|fault| PlannedFault::new(from, until, fault)));

@@ -78,6 +78,17 @@ pub enum Fault {
     },
     /// The node that has lately sent the most messages is cut off. It is recorded as the resulting partition.
     Isolate,
+    /// One leader after another is cut off, often just after a message of its election. It is recorded as the resulting
+    /// partitions.
+    Chase {
+        /// The mean time for which a leader is left alone otherwise.
+        interval: u64,
+    },
+    /// Messages are held back, each until its receiver repeats its request after a pause, as in a later election.
+    Hold {
+        /// How many of a hundred.
+        percent: u32,
+    },
     /// Messages are lost.
     Loss {
         /// How many of a hundred.
@@ -141,6 +152,10 @@ impl fmt::Display for Fault {
             }
             Fault::Cut { links } => links.iter().try_for_each(|(from, to)| write!(f, " {from}→{to}")),
             Fault::Isolate => f.write_str(" the busiest node"),
+            Fault::Chase { .. } => f.write_str(" the leader"),
+            Fault::Hold { percent } => {
+                write!(f, " {percent}% of the messages, until their receivers ask again")
+            }
             Fault::Loss { percent } => write!(f, " {percent}%"),
             Fault::Late { percent, max_delay } | Fault::Duplicates { percent, max_delay } => {
                 write!(f, " {percent}%, delayed by up to {} ms", max_delay / MILLISECOND)

@@ -1,14 +1,17 @@
 //! The settings of a run, with Maelstrom's defaults.
 
 use history::NodeId;
+use serde::{Deserialize, Serialize};
 use transactions::{Isolation, Level};
 
 use crate::SECOND;
+use crate::variation::Choice;
 use crate::workloads::{Topology, Workload};
 
 /// All that determines a run, except for the program. Times are nanoseconds.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "each is a setting of its own")]
 pub struct Settings {
     /// Fixes every random choice.
     pub seed: u64,
@@ -52,6 +55,14 @@ pub struct Settings {
     pub needs_successes: bool,
     /// Whether each kind of op must still be served at the end. If one is not, ops go on after the time limit.
     pub needs_progress: bool,
+    /// The settings that [`Settings::varied`] draws.
+    pub choices: Vec<Choice>,
+    /// Whether `lin-kv` writes each value once, and reads its keys back after faults.
+    pub reads_back: bool,
+    /// The least time for which a client waits for a reply.
+    pub min_timeout: u64,
+    /// How long after its start the last node gets its first `init`.
+    pub init_delay: u64,
 }
 
 impl Settings {
@@ -79,12 +90,28 @@ impl Settings {
             strict: false,
             needs_successes: true,
             needs_progress: false,
+            choices: Vec::new(),
+            reads_back: false,
+            min_timeout: 0,
+            init_delay: 0,
         }
     }
 }
 
 /// How latencies vary.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
+#[derive(
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Debug,
+    Serialize,
+    Deserialize,
+    strum::Display,
+    strum::EnumString,
+    strum::VariantNames,
+)]
+#[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Distribution {

@@ -1,5 +1,6 @@
 //! Nodes in virtual time. Only one of them runs at any moment, and the clock jumps to whatever is due next.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::process::ExitStatusExt as _;
@@ -28,6 +29,13 @@ pub(crate) struct Usage {
     pub(crate) ended: Option<Ended>,
 }
 
+/// How much work a run has taken so far, in traced calls, and how far it has come.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Meter {
+    pub(crate) calls: u64,
+    pub(crate) now: u64,
+}
+
 struct Node {
     process: Process,
     is_paused: bool,
@@ -37,17 +45,23 @@ struct Node {
     held: Vec<Event>,
 }
 
-pub(crate) struct VirtualPlace {
+pub(crate) struct VirtualPlace<'a> {
     program: Program,
     seed: u64,
     now: Duration,
     nodes: Vec<Option<Node>>,
     usage: Usage,
+    meter: &'a Cell<Meter>,
     _core: Option<OneCore>,
 }
 
-impl VirtualPlace {
-    pub(crate) fn new(program: Program, seed: u64, node_count: usize) -> VirtualPlace {
+impl<'a> VirtualPlace<'a> {
+    pub(crate) fn new(
+        program: Program,
+        seed: u64,
+        node_count: usize,
+        meter: &'a Cell<Meter>,
+    ) -> VirtualPlace<'a> {
         let nodes = (0..node_count).map(|_| None).collect();
         VirtualPlace {
             program,
@@ -55,6 +69,7 @@ impl VirtualPlace {
             now: Duration::ZERO,
             nodes,
             usage: Usage::default(),
+            meter,
             _core: OneCore::claim(),
         }
     }
@@ -115,7 +130,7 @@ fn describe(end: End) -> String {
     }
 }
 
-impl Place for VirtualPlace {
+impl Place for VirtualPlace<'_> {
     fn now(&self) -> u64 {
         u64::try_from(self.now.as_nanos()).unwrap_or(u64::MAX)
     }
@@ -177,7 +192,10 @@ impl Place for VirtualPlace {
         };
         self.now = self.now.max(due);
         if node.held.is_empty() {
+            let calls_before = node.process.calls();
             node.step(self.now)?;
+            let calls = self.meter.get().calls + node.process.calls() - calls_before;
+            self.meter.set(Meter { calls, now: self.now() });
             return Ok(Vec::new());
         }
         if let Some(end) = node.process.end() {

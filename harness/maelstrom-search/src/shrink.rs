@@ -20,6 +20,10 @@ const BUDGET: u64 = 15_000_000;
 const SEEDS_BY_ROUND: [u64; 4] = [1, 2, 4, 8];
 /// The number of seeds for a run without its beginning, which is another run in every detail.
 const SEEDS_FOR_HEAD: u64 = 6;
+/// How many times as many tries a candidate gets in real time, where a run does not repeat.
+const TRIES_IN_REAL_TIME: u64 = 3;
+/// Fewer ops would break these rules, too: without ops, none succeeds.
+const RULES_OF_PROGRESS: [&str; 5] = ["no-success", "no-progress", "no-leader", "no-commit", "no-copy"];
 /// A case with no more ops and faults than this is not worth more seeds.
 const SMALL_ENOUGH: usize = 8;
 /// The end of a run is found to this precision.
@@ -46,17 +50,15 @@ pub fn shrink(
 ) -> io::Result<Option<Shrunk>> {
     let Some(failure) = failed.failure() else { return Ok(None) };
     let case = Case { settings: case.settings.clone(), script: failed.record.script.clone() };
-    // Without ops, none succeeds.
-    if failed.finding().is_some_and(|finding| ["no-success", "no-progress"].contains(&finding.rule))
-        || case.size() == 0
-    {
+    if failed.finding().is_some_and(|finding| RULES_OF_PROGRESS.contains(&finding.rule)) || case.size() == 0 {
         return Ok(None);
     }
 
     let goal = Goal { subject, failure };
     let mut progress = |case: &Case, _| progress(case);
-    let Some(reducer) = Reducer::start(&goal, case, 1, BUDGET, &mut progress)? else { return Ok(None) };
-    let mut shrinker = Shrinker { reducer, seeds: 1 };
+    let tries = if subject.real_run.is_some() { TRIES_IN_REAL_TIME } else { 1 };
+    let Some(reducer) = Reducer::start(&goal, case, tries, BUDGET, &mut progress)? else { return Ok(None) };
+    let mut shrinker = Shrinker { reducer, seeds: 1, tries };
     shrinker.search();
     let is_finished = !shrinker.reducer.is_done();
     let (case, run) = shrinker.reducer.finish()?;
@@ -153,6 +155,8 @@ struct Shrinker<'a> {
     reducer: Reducer<'a, Goal<'a>>,
     /// How many seeds a candidate gets in this pass.
     seeds: u64,
+    /// How many tries it takes to see a failure again.
+    tries: u64,
 }
 
 impl Shrinker<'_> {
@@ -166,7 +170,7 @@ impl Shrinker<'_> {
         }
         for seeds in SEEDS_BY_ROUND {
             let size_before = self.reducer.case().size();
-            self.seeds = seeds;
+            self.seeds = seeds * self.tries;
             self.cut_tail();
             self.drop_faults();
             self.drop_keys();
@@ -189,7 +193,7 @@ impl Shrinker<'_> {
         let Some(earlier) = self.reducer.case().settings.time_limit.checked_sub(2 * PRECISION) else {
             return;
         };
-        if !self.reducer.attempt(1, |case| case.end_at(earlier.max(1))) {
+        if !self.reducer.attempt(self.tries, |case| case.end_at(earlier.max(1))) {
             return;
         }
         self.reducer.bisect(self.reducer.case().settings.time_limit, 0, PRECISION, Case::end_at);

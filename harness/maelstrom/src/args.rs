@@ -1,6 +1,6 @@
 //! Maelstrom's command line, with a few more flags.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use frontend::exit::Refusal;
 use frontend::{Board, Output, flags};
 use history::NodeId;
 use itertools::Itertools as _;
-use maelstrom_core::{Distribution, FaultKind, MILLISECOND, SECOND, Settings, Topology, Workload};
+use maelstrom_core::{Choice, Distribution, FaultKind, MILLISECOND, SECOND, Settings, Topology, Workload};
 use strum::VariantNames;
 use transactions::Level;
 
@@ -69,25 +69,29 @@ pub(crate) struct TestArgs {
     #[arg(short, long, alias = "node", value_name = "NAMES", value_delimiter = ',')]
     nodes: Vec<String>,
 
-    /// How many clients there are; 2n means two for each node
-    #[arg(long, value_name = "N", default_value = "1n")]
-    concurrency: String,
+    /// A file with the names of the nodes, one in each line
+    #[arg(long, value_name = "FILE")]
+    nodes_file: Option<PathBuf>,
 
-    /// How long clients invoke ops, without the setup and the final reads
-    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = flags::in_seconds)]
-    time_limit: f64,
+    /// How many clients there are; 2n means two for each node [default: 1n]
+    #[arg(long, value_name = "N")]
+    concurrency: Option<String>,
 
-    /// Ops per second, of all clients together
-    #[arg(long, value_name = "N", default_value = "5")]
-    rate: f64,
+    /// How long clients invoke ops, without the setup and the final reads [default: 60]
+    #[arg(long, value_name = "SECONDS", value_parser = flags::in_seconds)]
+    time_limit: Option<f64>,
 
-    /// The mean latency of a message between two servers
-    #[arg(long, value_name = "MS", default_value = "0", value_parser = value_parser!(u64).range(..=60_000))]
-    latency: u64,
+    /// Ops per second, of all clients together [default: 5]
+    #[arg(long, value_name = "N")]
+    rate: Option<f64>,
 
-    /// How latencies vary
-    #[arg(long, value_name = "NAME", default_value = "constant", value_parser = named::<Distribution>())]
-    latency_dist: Distribution,
+    /// The mean latency of a message between two servers [default: 0]
+    #[arg(long, value_name = "MS", value_parser = value_parser!(u64).range(..=60_000))]
+    latency: Option<u64>,
+
+    /// How latencies vary [default: constant]
+    #[arg(long, value_name = "NAME", value_parser = named::<Distribution>())]
+    latency_dist: Option<Distribution>,
 
     /// Faults to inject: partition, isolate, loss, late, pause, or all of these; duplicates, kill. As in `run`, packets
     /// is loss, late and duplicates [default: none]
@@ -133,6 +137,14 @@ pub(crate) struct TestArgs {
     /// Repeat the test so many times, with the following seeds, until it is not valid
     #[arg(long, value_name = "N", default_value = "1", value_parser = value_parser!(u64).range(1..))]
     test_count: u64,
+
+    /// Accepted for Maelstrom's scripts, and ignored: nodes always end with the run
+    #[arg(long, hide = true)]
+    leave_db_running: bool,
+
+    /// Accepted for Maelstrom's scripts, and ignored: see --json
+    #[arg(long, hide = true)]
+    logging_json: bool,
 }
 
 /// The flags that `harness challenge` has, too.
@@ -172,6 +184,14 @@ impl TestArgs {
     /// Checks the flags. `argv` is the command line, for the command that repeats it.
     pub(crate) fn into_test(self, argv: &[String]) -> Result<Test, Refusal> {
         let settings = self.settings()?;
+        let is_mixed = self.common.seeds.is_mixed(self.common.seed);
+        for (flag, is_given) in
+            [("--leave-db-running", self.leave_db_running), ("--logging-json", self.logging_json)]
+        {
+            if is_given {
+                Board::new().line(&format!("warning: {flag} has no effect here"));
+            }
+        }
         let seeds = self.common.seeds.check(&settings, self.common.seed, self.test_count)?;
         let CommonArgs { bin, arguments, out, output, logging, .. } = self.common;
         let bin = bin.ok_or_else(|| Refusal::wrong("--bin is missing: name the program that runs a node"))?;
@@ -201,7 +221,9 @@ impl TestArgs {
             title: None,
             targets: None,
             seeds,
+            is_mixed,
             rules: &[],
+            majority: None,
             broke_stricter_rule: Arc::default(),
         })
     }
@@ -209,21 +231,25 @@ impl TestArgs {
     pub(crate) fn settings(&self) -> Result<Settings, Refusal> {
         let mut settings = Settings::new(self.workload, self.node_count.unwrap_or_default());
         if self.node_count.is_none() {
-            settings.nodes = nodes(&self.nodes)?;
+            let in_file = self.nodes_file.as_deref().map(names_in).transpose()?.unwrap_or_default();
+            settings.nodes = nodes(&[in_file, self.nodes.clone()].concat())?;
         }
         settings.seed = self.common.seed.unwrap_or_else(|| rand::random::<u32>().into());
         settings.strict = self.common.strict;
         settings.needs_progress = self.common.strict;
-        settings.concurrency = concurrency(&self.concurrency, settings.nodes.len())?;
-        settings.time_limit = nanoseconds("--time-limit", self.time_limit)?;
+        settings.concurrency =
+            concurrency(self.concurrency.as_deref().unwrap_or("1n"), settings.nodes.len())?;
+        if let Some(seconds) = self.time_limit {
+            settings.time_limit = nanoseconds("--time-limit", seconds)?;
+        }
         settings.settle = nanoseconds("--settle", self.settle)?;
-        if !(0.0..=MAX_RATE).contains(&self.rate) {
+        settings.rate = self.rate.unwrap_or(settings.rate);
+        if !(0.0..=MAX_RATE).contains(&settings.rate) {
             return Err(Refusal::wrong(format_args!("--rate must be between 0 and {MAX_RATE}")));
         }
-        settings.rate = self.rate;
 
-        settings.latency = self.latency * MILLISECOND;
-        settings.distribution = self.latency_dist;
+        settings.latency = self.latency.unwrap_or_default() * MILLISECOND;
+        settings.distribution = self.latency_dist.unwrap_or(settings.distribution);
         settings.max_messages = self.max_messages;
         settings.nemesis = fault_kinds(&self.nemesis)?;
         match self.nemesis_interval {
@@ -239,7 +265,32 @@ impl TestArgs {
         settings.key_count = self.key_count.into();
         settings.max_txn_length = self.max_txn_length.into();
         settings.max_writes_per_key = self.max_writes_per_key;
+
+        if !settings.nemesis.is_empty() {
+            settings.choices = self.choices();
+        }
+        // The share of ops that succeed depends on the load, so a test that demands one keeps Maelstrom's.
+        if self.availability.is_some() {
+            settings.choices.retain(|choice| *choice == Choice::Interval);
+        }
         Ok(settings)
+    }
+
+    /// The settings that no flag names.
+    fn choices(&self) -> Vec<Choice> {
+        let names_nodes = self.node_count.is_some() || !self.nodes.is_empty() || self.nodes_file.is_some();
+        let named = [
+            // `--concurrency 2n` depends on the number of nodes.
+            (Choice::NodeCount, names_nodes || self.concurrency.is_some()),
+            (Choice::Concurrency, self.concurrency.is_some()),
+            (Choice::Rate, self.rate.is_some()),
+            (Choice::TimeLimit, self.time_limit.is_some()),
+            (Choice::Latency, self.latency.is_some()),
+            (Choice::Distribution, self.latency.is_some() || self.latency_dist.is_some()),
+            (Choice::Interval, self.nemesis_interval.is_some()),
+            (Choice::Clients, false),
+        ];
+        named.into_iter().filter(|(_, is_named)| !is_named).map(|(choice, _)| choice).collect()
     }
 }
 
@@ -253,6 +304,17 @@ where
 
 fn nanoseconds(flag: &str, seconds: f64) -> Result<u64, Refusal> {
     Ok(flags::seconds(flag, seconds, MAX_TIME)?.as_nanos().try_into().expect("a day fits"))
+}
+
+fn names_in(path: &Path) -> Result<Vec<String>, Refusal> {
+    let wrong =
+        |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("--nodes-file {}: {why}", path.display()));
+    let text = history::read_text(path).map_err(|error| wrong(&error))?;
+    let names: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
+    if names.is_empty() {
+        return Err(wrong(&"it names no node"));
+    }
+    Ok(names)
 }
 
 fn nodes(names: &[String]) -> Result<Vec<NodeId>, Refusal> {

@@ -163,6 +163,8 @@ pub fn challenge(args: &ChallengeArgs, argv: &[String]) -> Result<Exit, Refusal>
         test_args.common = args.common.clone();
         let title = Some(format!("challenge {}: {} ({flags})", challenge.name, challenge.title));
         let mut test = test::Test { title, targets: challenge.targets, ..test_args.into_test(argv)? };
+        // A challenge prescribes its load, and its targets depend on it.
+        test.settings.choices.retain(|choice| *choice == maelstrom_core::Choice::Interval);
         // Some challenges are solved best without any message that a partition could cut.
         test.seeds.iter_mut().for_each(|seeds| seeds.rule.requires_faults = false);
         tests.push(test);

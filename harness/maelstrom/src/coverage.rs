@@ -58,10 +58,13 @@ fn add_faults<'a>(coverage: &mut Coverage, planned: &Script, record: &'a Record)
     let mut effective = Vec::new();
     for played in &script.faults {
         let has_cut = || cuts.iter().any(|time| (began + played.from..began + played.until).contains(time));
-        let is_isolation = |drawn: &PlannedFault| drawn.fault == Fault::Isolate && drawn.from == played.from;
+        let is_isolation = |drawn: &PlannedFault| {
+            let is_aimed = matches!(drawn.fault, Fault::Isolate | Fault::Chase { .. });
+            is_aimed && (drawn.from..drawn.until).contains(&played.from)
+        };
         let (kind, times) = match played.fault {
             Fault::Loss { .. } => (FaultKind::Loss, lost),
-            Fault::Late { .. } => (FaultKind::Late, late),
+            Fault::Late { .. } | Fault::Hold { .. } => (FaultKind::Late, late),
             Fault::Duplicates { .. } => (FaultKind::Duplicates, duplicated),
             Fault::Pause { .. } => (FaultKind::Pause, 1),
             Fault::Kill { .. } => (FaultKind::Kill, 1),

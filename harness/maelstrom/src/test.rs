@@ -14,15 +14,16 @@ use engine::{Folder, Verdict, stamp};
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::{Output, render, signals};
-use maelstrom_core::{Record, Script, Settings};
+use maelstrom_core::{Choice, MILLISECOND, Record, Script, Settings};
+use maelstrom_search::Case;
 
 use crate::challenges::Targets;
-use crate::course::Rule;
+use crate::course::{Duty, Rule};
 use crate::live::Live;
 use crate::pipes::Pipes;
 use crate::program::Program;
 use crate::report::{self, Report};
-use crate::seeds::{self, Seeds};
+use crate::seeds::{self, CaseFile, Seeds};
 
 /// A test, as the command line describes it.
 #[derive(Clone, Debug)]
@@ -43,6 +44,10 @@ pub(crate) struct Test {
     pub(crate) targets: Option<Targets>,
     /// What a step of the course requires beyond the workload.
     pub(crate) rules: &'static [Rule],
+    /// What it requires of a majority that is on its own.
+    pub(crate) majority: Option<Duty>,
+    /// Whether a seed draws settings and a mix of faults.
+    pub(crate) is_mixed: bool,
     /// The runs in virtual time; none for a test in real time.
     pub(crate) seeds: Option<Seeds>,
     /// Whether any of its runs, on any thread, has broken one of the stricter rules.
@@ -87,6 +92,42 @@ impl Test {
         test
     }
 
+    /// The case of its seed, which is the same in virtual and in real time.
+    pub(crate) fn case(&self) -> Case {
+        if self.is_mixed {
+            return Case::of_seed(&self.settings, self.settings.seed);
+        }
+        Case::new(self.settings.clone(), Script::draw(&self.settings))
+    }
+
+    /// Whether each seed has settings of its own.
+    pub(crate) fn draws_settings(&self) -> bool {
+        self.is_mixed && self.settings.choices.iter().any(|choice| *choice != Choice::Interval)
+    }
+
+    /// This test with the settings of one of its cases, for the report on that case.
+    pub(crate) fn for_case(&self, case: &Case) -> Test {
+        let mut test = self.clone();
+        test.settings.clone_from(&case.settings);
+        test.settings.seed = self.settings.seed;
+        test.settings.choices.clear();
+        test
+    }
+
+    /// Says which settings a case has, if they were drawn.
+    pub(crate) fn drawn_settings(&self, Case { settings, .. }: &Case) -> Option<String> {
+        let Settings { nodes, concurrency, rate, latency, distribution, init_delay, .. } = settings;
+        let late_init = if *init_delay > 0 { ", and one node gets its `init` late" } else { "" };
+        self.draws_settings().then(|| {
+            format!(
+                "this seed runs with --node-count {} --concurrency {concurrency} --rate {rate} --latency {} \
+                 --latency-dist {distribution}{late_init}",
+                nodes.len(),
+                latency / MILLISECOND
+            )
+        })
+    }
+
     /// Records that a run of this test begins.
     pub(crate) fn log(&self, kind: RunKind) -> Result<(), Refusal> {
         let time_limit = Duration::from_nanos(self.settings.time_limit);
@@ -101,6 +142,9 @@ impl Test {
         flags.push(format!("{flag} {}", self.settings.seed));
         if self.seeds.is_none() && !flags.iter().any(|flag| flag == "--real-time") {
             flags.push("--real-time".to_owned());
+        }
+        if self.seeds.is_none() && !self.is_mixed && !flags.iter().any(|flag| flag == "--no-mix") {
+            flags.push("--no-mix".to_owned());
         }
         [flags, rest].concat().join(" ")
     }
@@ -139,7 +183,9 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
     });
 
     let mut last: Option<Report> = None;
-    for test in repeated {
+    for of_seed in repeated {
+        let mut case = of_seed.case();
+        let test = of_seed.for_case(&case);
         if !json {
             let gap = if last.is_some() { "\n" } else { "" };
             let seed = format!("seed {}", test.settings.seed);
@@ -148,10 +194,24 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
         let began = Instant::now();
         let folder = test.create_folder()?;
         test.log(RunKind::Real)?;
-        let script = Script::draw(&test.settings);
-        let record = run(&test, &script, &folder)?;
-        let results = maelstrom_core::check(&test.settings, &record, &Budget::default());
-        let report = last.insert(report::conclude(&test, &folder, &script, &record, results)?);
+        let planned = case.script;
+        let record = run(&test, &planned, &folder)?;
+        let mut results = maelstrom_core::check(&test.settings, &record, &Budget::default());
+        report::grade(&test, &record, &mut results);
+        if test.majority.is_some_and(|duty| !duty.suspects(&record).is_empty()) {
+            let why =
+                "a majority did nothing during a partition; only a run in virtual time tells slow from stuck";
+            results.verdict = results.verdict.and(maelstrom_core::Verdict::Unknown(why.to_owned()));
+        }
+        case.script = record.script.clone();
+        results.remarks.extend(of_seed.drawn_settings(&case));
+        if matches!(results.verdict, maelstrom_core::Verdict::Invalid(_)) && !case.ops().is_empty() {
+            let path = CaseFile::of(&of_seed, &case).write(&folder)?;
+            results.remarks.push(format!(
+                "to minimize this run, add `--replay {path} --shrink`; that is much faster without --real-time"
+            ));
+        }
+        let report = last.insert(report::conclude(&test, &folder, &planned, &record, results)?);
         cases.push_mut(report.case()).took = began.elapsed();
         if !json {
             render::text(&report.text())?;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::SECOND;
 use crate::journal::{Entry, Journal, Sent};
 use crate::json::{self, quoted};
 use crate::settings::Settings;
+use crate::{MILLISECOND, SECOND};
 
 /// How many messages a second one node may send to another without a remark, once all is calm. Regular gossip every
 /// 100 ms, with replies, stays below it.
@@ -64,12 +64,22 @@ pub(super) fn endless_messages(settings: &Settings, journal: &Journal) -> Option
     })
 }
 
+/// Remarks on a reply that is harmless here, but not in Maelstrom.
+pub(super) fn closed_client(journal: &Journal) -> Option<String> {
+    let (node, client, time) = journal.to_closed_client.as_ref()?;
+    Some(format!(
+        "at {} ms, {node} replied to c{client}, which had timed out and was closed: the reply is dropped, but \
+         Maelstrom would stop reading the output of {node}",
+        time / MILLISECOND
+    ))
+}
+
 fn begins_trace(line: &str) -> bool {
     STACK_TRACES.iter().any(|start| line.contains(start))
 }
 
 /// Whether these lines of a log show a stack trace, or the indented frames at the end of one.
-pub(super) fn has_stack_trace(lines: &[String]) -> bool {
+pub fn has_stack_trace(lines: &[String]) -> bool {
     lines.iter().any(|line| begins_trace(line) || line.starts_with(' '))
 }
 

@@ -207,6 +207,7 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
     {
         verdict = verdict.and(Verdict::Invalid(Finding::new("no-progress", stall.sentence.clone())));
     }
+    results.remarks.extend(hints::closed_client(&record.journal));
     results.remarks.extend(hints::endless_messages(settings, &record.journal));
     results.remarks.extend(results.stack_trace.clone());
     Results { verdict, ..results }
@@ -245,7 +246,7 @@ fn successes(settings: &Settings, record: &Record, results: &Results) -> Verdict
     let Some((f, counts)) = kind_without_success(results) else {
         return Verdict::Valid;
     };
-    let example = first_failure(record, |other| other == f);
+    let example = usual_failure(record, |other| other == f);
     Verdict::Invalid(Finding::new(
         "no-success",
         format!("no `{f}` succeeded, of {} that were invoked; {example}", counts.count),
@@ -257,7 +258,7 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
     else {
         return Verdict::Valid;
     };
-    let (Counts { ok, count, .. }, example) = (results.ops, first_failure(record, |_| true));
+    let (Counts { ok, count, .. }, example) = (results.ops, usual_failure(record, |_| true));
     let sentence = format!(
         "only {ok} of {count} ops succeeded, and --availability asks for {}%; {example}",
         required * 100.0
@@ -265,14 +266,18 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
     Verdict::Invalid(Finding::new("availability", sentence))
 }
 
-/// How the first op of some kinds ended that did not succeed.
-fn first_failure(record: &Record, is_wanted: impl Fn(&str) -> bool) -> String {
-    let mut attempts = record.history.attempts.iter().filter(|attempt| is_wanted(&attempt.op.0.f));
-    let described = attempts.find_map(|attempt| match &attempt.outcome {
-        Outcome::Ok(_) => None,
-        Outcome::Fail(why) | Outcome::Info(why) => {
-            Some(format!("{} ended with: {why}", typed::named(attempt)))
+/// How most ops of some kinds ended that did not succeed. The first ones often fail only because the nodes are starting.
+fn usual_failure(record: &Record, is_wanted: impl Fn(&str) -> bool) -> String {
+    let mut by_reason: BTreeMap<&str, Vec<&PlainAttempt>> = BTreeMap::new();
+    for attempt in record.history.attempts.iter().filter(|attempt| is_wanted(&attempt.op.0.f)) {
+        if let Outcome::Fail(why) | Outcome::Info(why) = &attempt.outcome {
+            // The text of an error may differ in each reply.
+            let reason = why.split(':').next().unwrap_or(why);
+            by_reason.entry(reason).or_default().push(attempt);
         }
-    });
-    described.unwrap_or_default()
+    }
+    let Some(ops) = by_reason.into_values().max_by_key(Vec::len) else { return String::new() };
+    let why = if let Outcome::Fail(why) | Outcome::Info(why) = &ops[0].outcome { why.as_str() } else { "" };
+    let others = if ops.len() > 1 { format!(" and {} more", ops.len() - 1) } else { String::new() };
+    format!("{}{others} ended with: {why}", typed::named(ops[0]))
 }

@@ -3,11 +3,14 @@
 use std::collections::VecDeque;
 
 use history::{Line, NemesisOp};
+use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
+use super::chase::Chase;
 use super::{Phase, Run, Stop};
 use crate::MILLISECOND;
 use crate::place::Notice;
+use crate::random::Stream;
 use crate::script::{Fault, PlannedFault, Script};
 use crate::settings::Settings;
 
@@ -16,6 +19,9 @@ pub(super) struct Faults<'a> {
     planned: &'a [PlannedFault],
     /// Each with its time, and the position of its fault.
     changes: VecDeque<(u64, Change, usize)>,
+    /// The chases that are going on, each with the position of its current partition in the record.
+    chases: Vec<(Chase, usize)>,
+    rng: ChaCha8Rng,
 }
 
 /// At the same time, a heal comes first.
@@ -35,17 +41,35 @@ impl<'a> Faults<'a> {
             }
         }
         changes.sort_unstable();
-        Faults { planned: &script.faults, changes: changes.into() }
+        let rng = Stream::Chase.of(settings.seed);
+        Faults { planned: &script.faults, changes: changes.into(), chases: Vec::new(), rng }
+    }
+
+    pub(super) fn on_change_of_role(&mut self, now: u64) {
+        for (chase, _) in &mut self.chases {
+            chase.on_change_of_role(now);
+        }
+    }
+
+    pub(super) fn on_delivery(&mut self, now: u64) {
+        for (chase, _) in &mut self.chases {
+            chase.on_delivery(now);
+        }
     }
 }
 
 impl Run<'_> {
     pub(super) fn next_fault(&self) -> Option<u64> {
+        let strikes = self.faults.chases.iter().map(|(chase, _)| chase.due);
+        strikes.chain(self.next_change()).min()
+    }
+
+    fn next_change(&self) -> Option<u64> {
         self.faults.changes.front().map(|(time, ..)| self.began + time)
     }
 
     pub(super) fn play_faults(&mut self) -> Result<(), Stop> {
-        while matches!(self.phase, Phase::Ops { .. }) && self.next_fault().is_some_and(|due| due <= self.now)
+        while matches!(self.phase, Phase::Ops { .. }) && self.next_change().is_some_and(|due| due <= self.now)
         {
             let (_, change, position) = self.faults.changes.pop_front().expect("a change is due");
             match change {
@@ -54,16 +78,56 @@ impl Run<'_> {
             }
             self.update_nodes()?;
         }
+        while let Some((chase, played)) = self.faults.chases.iter().find(|(chase, _)| chase.due <= self.now) {
+            let (position, interval) = (chase.position, chase.interval);
+            self.played.faults[*played].until = self.now - self.began;
+            self.strike(position, interval, self.now - self.began);
+        }
         Ok(())
     }
 
     fn inject(&mut self, position: usize) {
         let mut planned = self.faults.planned[position].clone();
-        if planned.fault == Fault::Isolate {
-            let mut others = self.settings.nodes.clone();
-            let busiest = others.remove(self.router.busiest());
-            planned.fault = Fault::Partition { blocks: vec![vec![busiest], others] };
+        match planned.fault {
+            Fault::Chase { interval } => return self.strike(position, interval, planned.from),
+            Fault::Isolate => planned.fault = self.isolation(self.router.busiest()),
+            _ => {}
         }
+        self.begin(position, planned);
+    }
+
+    /// Cuts off the node that the others follow, and lets the previous target of this chase return.
+    fn strike(&mut self, position: usize, interval: u64, from: u64) {
+        // A node that is cut off keeps sending, but leads no other.
+        let nodes = &self.settings.nodes;
+        let is_heard = |node: &usize| {
+            let is_cut = |other| self.router.faults.values().any(|fault| fault.cuts(nodes[*node], other));
+            nodes.iter().any(|other| *other != nodes[*node] && !is_cut(*other))
+        };
+        let leader = self.activity.leader((0..nodes.len()).filter(is_heard)).unwrap_or_default();
+        if self.router.faults.contains_key(&position) {
+            self.heal(position);
+        }
+
+        let chase = Chase::draw(position, interval, self.now, &mut self.faults.rng);
+        let fault = if chase.is_one_way { self.deafness(leader) } else { self.isolation(leader) };
+        self.faults.chases.push((chase, self.played.faults.len()));
+        self.begin(position, PlannedFault::new(from, self.faults.planned[position].until, fault));
+    }
+
+    fn deafness(&self, node: usize) -> Fault {
+        let deaf = self.settings.nodes[node];
+        let others = self.settings.nodes.iter().filter(|other| **other != deaf);
+        Fault::Cut { links: others.map(|other| (*other, deaf)).collect() }
+    }
+
+    fn isolation(&self, node: usize) -> Fault {
+        let mut others = self.settings.nodes.clone();
+        let isolated = others.remove(node);
+        Fault::Partition { blocks: vec![vec![isolated], others] }
+    }
+
+    fn begin(&mut self, position: usize, planned: PlannedFault) {
         self.observer.notice(self.now, Notice::Injected(&planned.fault));
         self.record_fault(planned.fault.name(), &planned.fault);
         self.router.faults.insert(position, planned.fault.clone());
@@ -74,6 +138,11 @@ impl Run<'_> {
         let fault = self.router.faults.remove(&position).expect("a fault is injected before it is healed");
         self.observer.notice(self.now, Notice::Healed(&fault));
         self.record_fault(&format!("heal-{}", fault.name()), &fault);
+        self.faults.chases.retain(|(chase, _)| chase.position != position);
+        if let Fault::Hold { .. } = fault {
+            self.router.release_all(self.now);
+        }
+        self.source.on_heal();
     }
 
     /// Brings each node into the state that the active faults ask for. So faults may overlap in any way.
@@ -119,8 +188,8 @@ impl Run<'_> {
             Fault::Cut { links } => {
                 json!({ "links": links.iter().map(|(from, to)| format!("{from}→{to}")).collect::<Value>() })
             }
-            Fault::Isolate => Value::Null,
-            Fault::Loss { percent } => json!({ "messages": format!("{percent}%") }),
+            Fault::Isolate | Fault::Chase { .. } => Value::Null,
+            Fault::Loss { percent } | Fault::Hold { percent } => json!({ "messages": format!("{percent}%") }),
             Fault::Late { percent, max_delay } | Fault::Duplicates { percent, max_delay } => {
                 json!({ "messages": format!("{percent}%"), "delay": format!("up to {} ms", max_delay / MILLISECOND) })
             }

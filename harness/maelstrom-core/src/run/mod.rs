@@ -8,6 +8,7 @@
 //! One thread does everything, in one loop: deliver what has arrived, do what is due, wait for the nodes. The parts of
 //! [`Run`] are in `nodes`, `network`, `ops` and `faults`.
 
+mod chase;
 mod faults;
 mod network;
 mod nodes;
@@ -21,6 +22,7 @@ use history::{Answered, Pairing, Plain};
 use self::faults::Faults;
 use self::nodes::Node;
 use self::ops::Source;
+use crate::activity::Activity;
 use crate::check::progress::RECOVERY_TIME;
 use crate::clients::Client;
 use crate::journal::Journal;
@@ -53,6 +55,7 @@ pub fn run(
         began: 0,
         directory: Directory::new(&settings.nodes),
         router: Router::new(settings),
+        activity: Activity::new(settings.nodes.len()),
         services: Services::new(Stream::Services.of(settings.seed)),
         nodes: Vec::new(),
         clients: Vec::new(),
@@ -93,6 +96,7 @@ struct Run<'a> {
 
     directory: Directory,
     router: Router<'a>,
+    activity: Activity,
     services: Services,
     nodes: Vec<Node>,
     clients: Vec<Client>,
@@ -153,6 +157,7 @@ impl Run<'_> {
         loop {
             // Replies come first: one that has arrived is in time, even if the harness was slow to read it.
             self.deliver()?;
+            self.initialize_late()?;
             self.expire_setups()?;
             self.expire_ops();
             self.play_faults()?;

@@ -35,12 +35,12 @@ impl Run<'_> {
         }
         self.observer.notice(self.now, Notice::Sent(&self.directory.line(id, &message)));
 
+        let changes_role = self.observe(&message, &kind);
         let (time, op) = (self.now, self.op_of(&message));
         let message = Rc::new(message);
-        for route in self.router.route(time, &message).into_iter().flatten() {
+        for route in self.router.route(time, &message, changes_role).into_iter().flatten() {
             let [from, src, dest] = [message.from, message.src, message.dest]
                 .map(|address| Arc::clone(self.directory.name(address)));
-            let kind = Arc::clone(&kind);
             let entry = self.journal.add(&message.body, |body| {
                 Entry::Message(Sent {
                     time,
@@ -48,7 +48,7 @@ impl Run<'_> {
                     from,
                     src,
                     dest,
-                    kind,
+                    kind: Arc::clone(&kind),
                     body,
                     fate: Fate::InFlight,
                     arrived: None,
@@ -56,8 +56,8 @@ impl Run<'_> {
                 })
             });
             self.journal.disturbed += u64::from(route.is_disturbed);
-            self.router
-                .enqueue(route.arrival, Packet { id, message: Rc::clone(&message), fate: route.fate, entry });
+            let (message, kind) = (Rc::clone(&message), Arc::clone(&kind));
+            self.router.enqueue(time, route.arrival, Packet { id, message, kind, fate: route.fate, entry });
         }
 
         let limit = self.settings.max_messages.unwrap_or(MAX_MESSAGES + MAX_MESSAGES_PER_OP * self.ops);
@@ -72,9 +72,20 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Tells the faults that wait for it if a message shows that its sender has changed its role, and returns that.
+    fn observe(&mut self, message: &Message, kind: &Arc<str>) -> bool {
+        let (Address::Node(sender), Address::Node(_)) = (message.from, message.dest) else { return false };
+        let changes_role = self.activity.count(self.now, sender, kind);
+        if changes_role {
+            self.router.release(self.now, sender, kind);
+            self.faults.on_change_of_role(self.now);
+        }
+        changes_role
+    }
+
     /// Delivers all messages that have arrived, and those that these cause at once.
     pub(super) fn deliver(&mut self) -> Result<(), Stop> {
-        while let Some(Packet { id, message, mut fate, entry }) = self.router.arrive(self.now) {
+        while let Some(Packet { id, message, mut fate, entry, .. }) = self.router.arrive(self.now) {
             self.journal.disturbed += u64::from(fate == Fate::Cut);
             if !self.is_listening(&message) {
                 fate = Fate::Down;
@@ -87,6 +98,9 @@ impl Run<'_> {
             }
 
             self.traffic(&message).received += 1;
+            if !message.involves_client() {
+                self.faults.on_delivery(self.now);
+            }
             let line = self.directory.line(id, &message);
             self.observer.notice(self.now, Notice::Received(&line));
             match message.dest {

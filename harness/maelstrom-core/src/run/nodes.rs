@@ -29,6 +29,8 @@ const LAST_WORDS: (usize, usize) = (12, 300);
 pub(super) struct Node {
     /// The connection that sets it up.
     pub(super) setup: Connection,
+    /// When it gets its `init`, if that is still to come.
+    init_due: Option<u64>,
     pub(super) is_down: bool,
     /// Since when it is paused.
     pub(super) paused: Option<u64>,
@@ -48,6 +50,7 @@ impl Node {
         let (last_input, stdout, stderr, last_words) = Default::default();
         Node {
             setup,
+            init_due: None,
             is_down: false,
             paused: None,
             early: Some(String::new()),
@@ -59,12 +62,12 @@ impl Node {
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        !self.is_down && self.setup.waiting.is_none()
+        !self.is_down && self.init_due.is_none() && self.setup.waiting.is_none()
     }
 
-    /// When its setup times out. That clock stands still while the node does.
+    /// When its setup begins or times out. That clock stands still while the node does.
     pub(super) fn deadline(&self) -> Option<u64> {
-        self.setup.deadline().filter(|_| !self.is_down && self.paused.is_none())
+        self.init_due.or(self.setup.deadline()).filter(|_| !self.is_down && self.paused.is_none())
     }
 }
 
@@ -90,7 +93,20 @@ impl Run<'_> {
         self.now = self.place.now();
         for node in 0..count {
             self.nodes.push(Node::new(Connection::new(self.directory.add_client(), node)));
-            self.initialize(node)?;
+            if node + 1 == count && self.settings.init_delay > 0 {
+                self.nodes[node].init_due = Some(self.now + self.settings.init_delay);
+            } else {
+                self.initialize(node)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the `init` that was delayed, once it is due.
+    pub(super) fn initialize_late(&mut self) -> Result<(), Stop> {
+        let last = self.nodes.len() - 1;
+        if self.nodes[last].init_due.take_if(|due| *due <= self.now).is_some() {
+            self.initialize(last)?;
         }
         Ok(())
     }

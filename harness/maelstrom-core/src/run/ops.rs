@@ -1,6 +1,7 @@
 //! The ops of a run: when they are invoked, and how replies and timeouts end them.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use history::{Answered, Asked, Kind, Line, Observation, Outcome, Plain, Process};
 use rand::RngExt as _;
@@ -55,6 +56,18 @@ impl<'a> Source<'a> {
             queues[op.client % settings.concurrency].push_back(op);
         }
         Source::Planned(queues)
+    }
+
+    pub(super) fn on_heal(&mut self) {
+        if let Source::Drawn(drawn) = self {
+            drawn.generator.read_back.on_heal();
+        }
+    }
+
+    fn on_served(&mut self, op: &Op) {
+        if let Source::Drawn(drawn) = self {
+            drawn.generator.read_back.on_served(op);
+        }
     }
 }
 
@@ -187,11 +200,9 @@ impl Run<'_> {
     }
 
     fn timeout(&self) -> u64 {
-        if self.settings.workload == Workload::LinKv {
-            SECOND.max(10 * self.settings.latency)
-        } else {
-            TIMEOUT
-        }
+        let Settings { workload, latency, min_timeout, .. } = *self.settings;
+        let usual = if workload == Workload::LinKv { SECOND.max(10 * latency) } else { TIMEOUT };
+        usual.max(min_timeout)
     }
 
     fn complete(&mut self, client: usize, outcome: Outcome<Answered>) {
@@ -199,11 +210,11 @@ impl Run<'_> {
         if let (Outcome::Ok(answered), Workload::Kafka) = (&outcome, self.settings.workload) {
             self.ends.observe(&answered.value);
         }
-        if !self.awaited.is_empty()
-            && progress::is_served(&op.asked, &outcome)
-            && let Some(kind) = progress::kind_of(&op.asked)
-        {
-            self.awaited.remove(&kind);
+        if progress::is_served(&op.asked, &outcome) {
+            self.source.on_served(&op);
+            if let Some(kind) = progress::kind_of(&op.asked) {
+                self.awaited.remove(&kind);
+            }
         }
         let is_unknown = matches!(outcome, Outcome::Info(_));
         self.record(client, &op, outcome.into());
@@ -260,6 +271,10 @@ impl Run<'_> {
             Some(client) => Some(&mut self.clients[client].connection),
             None => self.nodes.iter_mut().map(|node| &mut node.setup).find(|setup| setup.name == name),
         };
+        if connection.is_none() && self.journal.to_closed_client.is_none() {
+            self.journal.to_closed_client =
+                Some((Arc::clone(self.directory.name(message.from)), name, self.now));
+        }
         // A reply that comes too late is no mistake.
         let Some(connection) = connection.filter(|connection| connection.waiting.is_some()) else {
             return Ok(());

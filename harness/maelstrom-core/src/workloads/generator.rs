@@ -1,4 +1,4 @@
-//! Draws ops with the same distributions as Maelstrom's generators.
+//! Draws ops with the same distributions as Maelstrom's generators, unless the settings ask for `read_back`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +7,7 @@ use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
+use super::read_back::ReadBack;
 use super::{Ends, Op, Workload};
 use crate::SECOND;
 use crate::random::Stream;
@@ -30,6 +31,7 @@ pub(crate) struct Generator<'a> {
     registers: BTreeMap<usize, (u64, BTreeSet<Process>)>,
     /// When a client of `kafka` is replaced next, counted from the first op.
     next_crash: u64,
+    pub(crate) read_back: ReadBack,
 }
 
 impl<'a> Generator<'a> {
@@ -42,6 +44,7 @@ impl<'a> Generator<'a> {
             keys,
             registers,
             next_crash: 0,
+            read_back: ReadBack::default(),
         };
         if matches!(settings.workload, Workload::Kafka | Workload::TxnListAppend | Workload::TxnRwRegister) {
             generator.keys = (0..settings.key_count).map(|_| (generator.fresh(), 0)).collect();
@@ -62,6 +65,7 @@ impl<'a> Generator<'a> {
                 ..0 if self.settings.workload == GCounter => self.next(time, client, process, ends),
                 delta => Op::new("add", delta),
             },
+            Workload::LinKv if self.settings.reads_back => self.read_back.next(&mut self.rng),
             Workload::LinKv => self.register_op(client, process),
             Workload::Kafka => self.log_op(time, ends),
             Workload::TxnListAppend => self.transaction("append"),

@@ -5,6 +5,7 @@
 
 mod generator;
 mod kafka;
+mod read_back;
 pub(crate) mod rpc;
 mod topology;
 

@@ -1,8 +1,9 @@
 //! `harness course`: grades the steps of the course in which learners write a node.
 //!
-//! A step is a test with fixed flags and seeds, so on one machine a program gets the same grade every time. `rules` has
-//! what a step requires beyond its workload. `raft_node` is the course's last example.
+//! A step is a test with fixed flags and seeds, so on one machine a program gets the same grade every time. `rules` and
+//! `majority` have what a step requires beyond its workload. `raft_node` is the course's last example.
 
+mod majority;
 mod raft_node;
 mod rules;
 
@@ -13,6 +14,7 @@ use frontend::exit::{Exit, Refusal};
 use frontend::{bugs, flags, render};
 use serde_json::json;
 
+pub(crate) use self::majority::{Duty, MAJORITY_TIME, extended};
 pub(crate) use self::rules::Rule;
 use crate::args::CommonArgs;
 use crate::test::{self, Test};
@@ -51,6 +53,7 @@ struct Step {
     flags: &'static str,
     seeds: &'static str,
     rules: &'static [Rule],
+    majority: Option<Duty>,
 }
 
 /// The step that grades our own Raft core.
@@ -64,6 +67,7 @@ const STEPS: [Step; 9] = [
         flags: "-w echo --node-count 1 --time-limit 5",
         seeds: "0..3",
         rules: &[],
+        majority: None,
     },
     Step {
         name: "gossip",
@@ -71,6 +75,7 @@ const STEPS: [Step; 9] = [
         flags: "-w broadcast --node-count 5 --rate 10 --time-limit 10 --nemesis all",
         seeds: "0..20",
         rules: &[],
+        majority: None,
     },
     Step {
         name: "counter",
@@ -79,20 +84,23 @@ const STEPS: [Step; 9] = [
                 --availability total",
         seeds: "0..20",
         rules: &[],
+        majority: None,
     },
     Step {
         name: "copies",
         title: "read from the copies of a primary",
         flags: "-w lin-kv --node-count 3 --concurrency 4n --rate 30 --time-limit 10 --latency 10 --nemesis all",
         seeds: "0..20",
-        rules: &[rules::copies_answer_reads],
+        rules: &[rules::copies_answer_reads, rules::every_copy_serves_reads],
+        majority: None,
     },
     Step {
         name: "election",
         title: "elect at most one leader per term",
         flags: "-w echo --node-count 3 --rate 1 --time-limit 20 --latency 40 --latency-dist uniform --nemesis all",
         seeds: "0..30",
-        rules: &[rules::one_leader_per_term, rules::leader_was_elected, rules::majority_has_a_leader],
+        rules: &[rules::one_leader_per_term, rules::leader_was_elected],
+        majority: Some(Duty::Elect),
     },
     Step {
         name: "log",
@@ -100,27 +108,31 @@ const STEPS: [Step; 9] = [
         flags: RAFT,
         seeds: "0..50",
         rules: &[rules::one_leader_per_term],
+        majority: None,
     },
     Step {
         name: "commit",
         title: "commit with a majority",
         flags: RAFT,
         seeds: "0..50",
-        rules: &[rules::one_leader_per_term, rules::majority_commits],
+        rules: &[rules::one_leader_per_term],
+        majority: Some(Duty::Commit),
     },
     Step {
         name: "reads",
         title: "read without the log",
         flags: RAFT,
         seeds: "0..50",
-        rules: &[rules::one_leader_per_term, rules::majority_commits, rules::reads_bypass_the_log],
+        rules: &[rules::one_leader_per_term, rules::reads_bypass_the_log, rules::reads_are_confirmed],
+        majority: Some(Duty::Commit),
     },
     Step {
         name: EXAMPLE,
         title: "our Raft core as a node",
         flags: RAFT,
         seeds: "0..50",
-        rules: &[rules::majority_commits],
+        rules: &[],
+        majority: Some(Duty::Commit),
     },
 ];
 
@@ -148,7 +160,12 @@ pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let mut test_args = crate::challenges::parse(step.flags);
     test_args.common = common;
     let title = Some(format!("step {number}, {}: {}", step.name, step.title));
-    test::command(vec![Test { title, rules: step.rules, ..test_args.into_test(argv)? }])
+    test::command(vec![Test {
+        title,
+        rules: step.rules,
+        majority: step.majority,
+        ..test_args.into_test(argv)?
+    }])
 }
 
 fn own_file(step: &Step) -> Result<PathBuf, Refusal> {

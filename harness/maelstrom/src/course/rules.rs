@@ -2,65 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maelstrom_core::{Entry, Fate, Fault, Finding, MILLISECOND, Record, SECOND, Sent};
+use maelstrom_core::{Fate, Finding, MILLISECOND, Record, SECOND, Sent};
 use serde_json::Value;
 
-/// A majority that is on its own for this long must get on without the other nodes.
-const RECOVERY_TIME: u64 = 3 * SECOND;
+/// A copy that has served none of so many reads, in a time without faults, serves none.
+const ENOUGH_READS: usize = 5;
 
 /// A rule. It returns how a run has broken it.
 pub(crate) type Rule = fn(&Record) -> Option<Finding>;
 
-/// A time in which a majority of the nodes was cut off from the rest, and nothing else was wrong.
-struct Majority {
-    nodes: Vec<String>,
-    from: u64,
-    until: u64,
-}
-
-impl Majority {
-    /// Whether one of its nodes sent this message in that time.
-    fn has_sent(&self, message: &Sent) -> bool {
-        (self.from..self.until).contains(&message.time)
-            && self.nodes.iter().any(|node| **node == *message.from)
-    }
-
-    fn sentence(&self, failure: &str) -> String {
-        let (from, until) = (self.from / MILLISECOND, self.until / MILLISECOND);
-        format!("{} were a majority from {from} to {until} ms, and {failure}", self.nodes.join(" and "))
-    }
-}
-
-fn messages(record: &Record) -> impl Iterator<Item = &Sent> {
-    record.journal.entries.iter().filter_map(|entry| match entry {
-        Entry::Message(sent) => Some(sent),
-        _ => None,
-    })
-}
-
-fn of_type<'a>(record: &'a Record, kind: &'a str) -> impl Iterator<Item = &'a Sent> {
-    messages(record).filter(move |message| *message.kind == *kind)
+pub(super) fn of_type<'a>(record: &'a Record, kind: &'a str) -> impl Iterator<Item = &'a Sent> {
+    record.journal.messages().filter(move |message| *message.kind == *kind)
 }
 
 /// The body of a message; null if the journal has only its start.
 fn body(message: &Sent) -> Value {
     serde_json::from_str(&message.body).unwrap_or_default()
-}
-
-fn long_majorities(record: &Record) -> impl Iterator<Item = Majority> {
-    let faults = &record.script.faults;
-    faults.iter().filter_map(move |planned| {
-        let Fault::Partition { blocks } = &planned.fault else { return None };
-        let node_count: usize = blocks.iter().map(Vec::len).sum();
-        let block = blocks.iter().find(|block| 2 * block.len() > node_count)?;
-        let overlapping =
-            faults.iter().filter(|other| other.from < planned.until && planned.from < other.until);
-        if overlapping.count() > 1 || planned.until - planned.from < RECOVERY_TIME {
-            return None;
-        }
-        let nodes = block.iter().map(ToString::to_string).collect();
-        Some(Majority { nodes, from: record.began + planned.from, until: record.began + planned.until })
-    })
 }
 
 pub(crate) fn copies_answer_reads(record: &Record) -> Option<Finding> {
@@ -76,6 +33,32 @@ pub(crate) fn copies_answer_reads(record: &Record) -> Option<Finding> {
     })
 }
 
+/// The reads that clients have sent, and not those that a node has forwarded under a client's name.
+fn reads(record: &Record) -> impl Iterator<Item = &Sent> {
+    of_type(record, "read").filter(|read| read.from == read.src && read.op.is_some())
+}
+
+pub(crate) fn every_copy_serves_reads(record: &Record) -> Option<Finding> {
+    // A read has a second to be answered.
+    let is_calm = |read: &&Sent| {
+        let time = read.time - record.began;
+        record.script.faults.iter().all(|fault| time + SECOND < fault.from || fault.until < time)
+    };
+    let mut calm_reads: BTreeMap<&str, usize> = BTreeMap::new();
+    for read in reads(record).filter(is_calm) {
+        *calm_reads.entry(&read.dest).or_default() += 1;
+    }
+
+    // That a key does not exist is an answer, too.
+    let refusals = of_type(record, "error").filter(|error| body(error)["code"] == 20);
+    let serving: BTreeSet<&str> =
+        of_type(record, "read_ok").chain(refusals).map(|reply| &*reply.from).collect();
+    let (node, count) =
+        calm_reads.iter().find(|(node, count)| **count >= ENOUGH_READS && !serving.contains(*node))?;
+    let sentence = format!("{node} served no read, although it got {count} while there was no fault");
+    Some(Finding::new("no-copy", sentence))
+}
+
 pub(crate) fn one_leader_per_term(record: &Record) -> Option<Finding> {
     let mut leaders = BTreeMap::new();
     of_type(record, "append").find_map(|append| {
@@ -84,10 +67,13 @@ pub(crate) fn one_leader_per_term(record: &Record) -> Option<Finding> {
             let sentence = format!("{} sent `append` without a number as its `term`", append.from);
             return body.is_object().then(|| Finding::new("no-term", sentence));
         };
-        let first = leaders.entry(term).or_insert(&append.from);
-        let sentence =
-            || format!("{first} and {} both sent `append` as the leader of term {term}", append.from);
-        (**first != append.from).then(|| Finding::new("two-leaders", sentence()))
+        let first = *leaders.entry(term).or_insert(append);
+        let sentence = || {
+            let [first, second] =
+                [first, append].map(|sent| format!("{} at {} ms", sent.from, sent.time / MILLISECOND));
+            format!("{first} and {second} both sent `append` as the leader of term {term}")
+        };
+        (first.from != append.from).then(|| Finding::new("two-leaders", sentence()))
     })
 }
 
@@ -98,7 +84,7 @@ pub(crate) fn leader_was_elected(record: &Record) -> Option<Finding> {
     of_type(record, "append").find_map(|append| {
         let term = body(append)["term"].as_u64().filter(|term| terms.insert(*term))?;
         let leader = &*append.from;
-        let heard = messages(record).filter(|message| {
+        let heard = record.journal.messages().filter(|message| {
             *message.dest == *leader
                 && matches!(message.fate, Fate::Delivered | Fate::Duplicate)
                 && message.arrived.is_some_and(|time| time <= append.time)
@@ -112,28 +98,6 @@ pub(crate) fn leader_was_elected(record: &Record) -> Option<Finding> {
     })
 }
 
-pub(crate) fn majority_has_a_leader(record: &Record) -> Option<Finding> {
-    let has_leader = |majority: &Majority| of_type(record, "append").any(|append| majority.has_sent(append));
-    let leaderless = long_majorities(record).find(|majority| !has_leader(majority))?;
-    Some(Finding::new(
-        "no-leader",
-        leaderless.sentence("had no leader: none of them sent `append` with its `term`"),
-    ))
-}
-
-pub(crate) fn majority_commits(record: &Record) -> Option<Finding> {
-    let is_stuck = |majority: &Majority| {
-        // A write may be lost before the election, and needs some time after it.
-        let is_early =
-            |write: &&Sent| (majority.from + 2 * SECOND..majority.until - SECOND / 2).contains(&write.time);
-        let mut writes = of_type(record, "write").filter(is_early);
-        writes.any(|write| majority.nodes.iter().any(|node| **node == *write.dest))
-            && !of_type(record, "write_ok").any(|reply| majority.has_sent(reply))
-    };
-    let stuck = long_majorities(record).find(is_stuck)?;
-    Some(Finding::new("no-commit", stuck.sentence("acknowledged no write")))
-}
-
 pub(crate) fn reads_bypass_the_log(record: &Record) -> Option<Finding> {
     let has_read = |append: &&Sent| append.body.replace(' ', "").contains(r#""type":"read""#);
     let append = of_type(record, "append").find(has_read)?;
@@ -141,4 +105,34 @@ pub(crate) fn reads_bypass_the_log(record: &Record) -> Option<Finding> {
         "read-in-log",
         format!("{} sent an `append` with a read among its entries", append.from),
     ))
+}
+
+/// A confirmation may have any type. So this only requires that a majority has spoken since the read was invoked.
+pub(crate) fn reads_are_confirmed(record: &Record) -> Option<Finding> {
+    let nodes: BTreeSet<&str> = of_type(record, "init").map(|init| &*init.dest).collect();
+    let by_id: BTreeMap<_, _> =
+        reads(record).map(|read| ((&*read.src, body(read)["msg_id"].as_u64()), read)).collect();
+    let is_heard = |message: &&Sent| {
+        nodes.contains(&*message.from) && matches!(message.fate, Fate::Delivered | Fate::Duplicate)
+    };
+    let heard: Vec<&Sent> = record.journal.messages().filter(is_heard).collect();
+
+    of_type(record, "read_ok").find_map(|reply| {
+        let read = by_id.get(&(&*reply.dest, body(reply)["in_reply_to"].as_u64()))?;
+        let since_read = &heard[heard.partition_point(|message| message.time < read.time)..];
+        let confirmations = since_read
+            .iter()
+            .take_while(|message| message.time <= reply.time)
+            .filter(|message| message.dest == reply.from && message.arrived.is_some_and(|time| time <= reply.time));
+        let confirmed: BTreeSet<&str> = confirmations.map(|message| &*message.from).chain([&*reply.from]).collect();
+        (2 * confirmed.len() <= nodes.len()).then(|| {
+            let (invoked, answered) = (read.time / MILLISECOND, reply.time / MILLISECOND);
+            let sentence = format!(
+                "{} answered a read at {answered} ms, but had no message that a majority had sent since the read began \
+                 at {invoked} ms",
+                reply.from
+            );
+            Finding::new("read-unconfirmed", sentence)
+        })
+    })
 }

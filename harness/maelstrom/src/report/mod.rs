@@ -105,7 +105,8 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
 
     // A broken rule of a step is nearer to the mistake than what clients see of it.
     if record.ending == Ending::Complete
-        && let Some(finding) = test.rules.iter().find_map(|rule| rule(record))
+        && let Some(finding) =
+            test.rules.iter().find_map(|rule| rule(record)).or_else(|| test.majority?.check(record))
     {
         results.verdict = Verdict::Invalid(finding);
     }

@@ -7,6 +7,7 @@ use frontend::flags::count as counted;
 use frontend::render::Lines;
 use itertools::Itertools as _;
 use maelstrom_core::Counts;
+use maelstrom_core::MILLISECOND;
 
 use super::{Report, seconds};
 use crate::challenges::Grade;
@@ -19,10 +20,14 @@ pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
     let clients = counted(settings.concurrency as u64, "client");
     let faults =
         if settings.nemesis.is_empty() { "none".to_owned() } else { settings.nemesis.iter().join(", ") };
-    let (workload, time) = (settings.workload, seconds(settings.time_limit));
+    let (workload, time) = (settings.workload, seconds(settings.time_limit / MILLISECOND * MILLISECOND));
 
     let mut lines = Lines::default();
-    lines.add(format_args!("{seeds}: {workload} on {nodes}, {clients}, {time} s; faults: {faults}"));
+    if test.draws_settings() {
+        lines.add(format_args!("{seeds}: {workload}; faults: {faults}; each seed draws what no flag names"));
+    } else {
+        lines.add(format_args!("{seeds}: {workload} on {nodes}, {clients}, {time} s; faults: {faults}"));
+    }
     if let Some(title) = &test.title {
         lines.add(title);
     }

@@ -4,36 +4,48 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use engine::Rule;
+use engine::{Folder, Rule};
 use frontend::exit::Refusal;
 use frontend::flags::quote;
 use frontend::formats;
 use frontend::series::{self, Part, PartArgs};
 use frontend::threads;
-use maelstrom_core::{Script, Settings};
+use maelstrom_core::{Script, Settings, Variation};
 use maelstrom_search::Case;
 use serde::{Deserialize, Serialize};
+
+use crate::course::MAJORITY_TIME;
+use crate::test::Test;
 
 /// The flags that select runs, and do not decide what the run of a seed is.
 const SELECTING: [&str; 5] = ["--seed", "--seeds", "--part", "--threads", "--test-count"];
 
 #[derive(Args, Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct SeedArgs {
     /// Run these seeds in virtual time, such as 0..200 (end excluded), up to the first that is invalid
     #[arg(long, value_name = "RANGE", conflicts_with = "seed", allow_hyphen_values = true)]
     pub(crate) seeds: Option<String>,
 
-    /// Run the ops and faults of --seed in real time
-    #[arg(long, conflicts_with_all = ["seeds", "replay", "part"])]
+    /// Run the case of --seed or --replay in real time
+    #[arg(long, conflicts_with_all = ["seeds", "part"])]
     real_time: bool,
 
-    /// Run the minimized case that a search has saved as case.json
+    /// Let the seed draw neither settings nor a mix of faults, as in a test without a seed
+    #[arg(long)]
+    no_mix: bool,
+
+    /// Run the case that an invalid run has saved as case.json
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "part"])]
     replay: Option<PathBuf>,
 
     /// Report an invalid run as it is, without minimizing it
     #[arg(long)]
     no_shrink: bool,
+
+    /// Minimize the case of --replay
+    #[arg(long, requires = "replay", conflicts_with = "no_shrink")]
+    shrink: bool,
 
     /// How many seeds run at a time [default: one for each core]
     #[arg(long, value_name = "N")]
@@ -51,16 +63,19 @@ pub(crate) struct Seeds {
     pub(crate) rule: Rule,
     pub(super) replay: Option<CaseFile>,
     pub(super) shrinks: bool,
+    pub(super) is_real_time: bool,
     pub(super) threads: Option<usize>,
 }
 
-/// The content of `case.json`: what minimizing has changed. All other settings come from the command line.
+/// The content of `case.json`: what was drawn, and what minimizing has changed. All other settings come from the command line.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct CaseFile {
+pub(crate) struct CaseFile {
     workload: String,
     seed: u64,
     time_limit: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    drawn: Option<Variation>,
     script: Script,
 }
 
@@ -68,6 +83,11 @@ impl SeedArgs {
     /// Whether the flags say which runs to make.
     pub(crate) fn chooses_runs(&self) -> bool {
         self.seeds.is_some() || self.real_time || self.replay.is_some()
+    }
+
+    /// Whether a seed draws its case. Without `--seed` and `--seeds`, a test is Maelstrom's.
+    pub(crate) fn is_mixed(&self, seed: Option<u64>) -> bool {
+        !self.no_mix && (seed.is_some() || self.seeds.is_some())
     }
 
     /// None for a test in real time. `seed` and `count` are the flags `--seed` and `--test-count`.
@@ -89,11 +109,19 @@ impl SeedArgs {
             _ => return Ok(None),
         };
         let part = if self.seeds.is_some() { self.part.part(&range)? } else { None };
-        let shrinks = !self.no_shrink && replay.is_none();
+        let shrinks = self.shrink || (!self.no_shrink && replay.is_none());
         // Without --seeds, a test stays Maelstrom's, which does not ask whether its faults took effect.
         let mut rule = Rule::default();
         rule.requires_faults = self.seeds.is_some();
-        Ok(Some(Seeds { range, part, rule, replay, shrinks, threads: self.threads }))
+        Ok(Some(Seeds {
+            range,
+            part,
+            rule,
+            replay,
+            shrinks,
+            is_real_time: self.real_time,
+            threads: self.threads,
+        }))
     }
 }
 
@@ -121,19 +149,42 @@ impl Seeds {
         result
     }
 
-    pub(super) fn case(&self, settings: &Settings, seed: u64) -> Case {
-        let Some(file) = &self.replay else { return Case::of_seed(settings, seed) };
-        let mut case = Case::of_seed(settings, file.seed);
-        case.settings.time_limit = file.time_limit;
-        case.script.clone_from(&file.script);
-        case
+    /// Whether other runs wait for each run.
+    pub(super) fn is_search(&self) -> bool {
+        self.range.end - self.range.start > 1
+    }
+
+    pub(super) fn case(&self, test: &Test, seed: u64) -> Case {
+        let Some(file) = &self.replay else { return test.with_seed(seed).case() };
+        let mut settings = test.settings.clone();
+        (settings.seed, settings.time_limit) = (file.seed, file.time_limit);
+        if let Some(drawn) = &file.drawn {
+            drawn.apply(&mut settings);
+        }
+        Case::new(settings, file.script.clone())
     }
 }
 
 impl CaseFile {
-    pub(super) fn of(Case { settings, script, .. }: &Case) -> CaseFile {
-        let workload = settings.workload.to_string();
-        CaseFile { workload, seed: settings.seed, time_limit: settings.time_limit, script: script.clone() }
+    /// Its name in the folder of a run.
+    const NAME: &str = "case.json";
+
+    /// The file of a case of this test. Minimizing may have given the case another seed than that of the test.
+    pub(crate) fn of(test: &Test, Case { settings, script, .. }: &Case) -> CaseFile {
+        let drawn = match test.seeds.as_ref().and_then(|seeds| seeds.replay.as_ref()) {
+            Some(replayed) => replayed.drawn.clone(),
+            None => test.draws_settings().then(|| Variation::draw(&test.settings)),
+        };
+        let (workload, script) = (settings.workload.to_string(), script.clone());
+        CaseFile { workload, seed: settings.seed, time_limit: settings.time_limit, drawn, script }
+    }
+
+    /// Writes it into the folder of a run, and returns its path as a word of a command.
+    pub(crate) fn write(&self, folder: &Folder) -> Result<String, Refusal> {
+        folder.write_json(CaseFile::NAME, self).map_err(Refusal::broken)?;
+        let here = std::env::current_dir().unwrap_or_default();
+        let path = folder.file(CaseFile::NAME);
+        Ok(quote(&path.strip_prefix(here).unwrap_or(&path).to_string_lossy()))
     }
 
     fn read(path: &Path, settings: &Settings) -> Result<CaseFile, Refusal> {
@@ -144,7 +195,8 @@ impl CaseFile {
         if file.workload != settings.workload.to_string() {
             return Err(wrong(&format_args!("this is a case of the workload {}", file.workload)));
         }
-        if file.time_limit > settings.time_limit {
+        // The course lets a slow majority go on after the time limit.
+        if file.time_limit > settings.time_limit + MAJORITY_TIME {
             return Err(wrong(
                 &"the case is longer than --time-limit: give the flags of the search that saved it",
             ));

@@ -22,7 +22,7 @@ use itertools::Itertools as _;
 use maelstrom_core::Verdict;
 use serde_json::{Value, json};
 
-pub(crate) use self::args::{SeedArgs, Seeds, without_flags};
+pub(crate) use self::args::{CaseFile, SeedArgs, Seeds, without_flags};
 use self::trials::{Trial, Trials, is_warning};
 use crate::report;
 use crate::test::Test;
@@ -79,7 +79,7 @@ struct Effort {
 /// Runs the seeds up to the first that is invalid. Returns the verdict, and the object for `--json`.
 fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value), Refusal> {
     let Trials { test, seeds, .. } = *trials;
-    let is_single = seeds.range.end - seeds.range.start == 1;
+    let is_single = !seeds.is_search();
     let mut series = open(trials)?;
     let mut effort = Effort::default();
     let mut shown: Option<Trial> = None;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use engine::{Example, Folder};
 use frontend::Board;
 use frontend::exit::Refusal;
-use frontend::flags::{count, quote};
+use frontend::flags::count;
 use frontend::render::Lines;
 use frontend::signals::stop_on_signal;
-use maelstrom_core::{Entry, Fate, Notice, Observer as _, Record};
+use maelstrom_core::{Entry, Fate, Finding, Notice, Observer as _, Record};
 use maelstrom_search::{Case, Run, Shrunk};
 use serde_json::{Value, json};
 
@@ -19,7 +19,6 @@ use crate::live::Live;
 use crate::report::{self, seconds};
 use crate::test::Test;
 
-const CASE_FILE: &str = "case.json";
 /// How many ops and faults of a minimized case are printed.
 const MAX_LISTED: usize = 30;
 
@@ -47,9 +46,10 @@ impl Saved {
 }
 
 pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Saved, Refusal> {
-    let test = Test { out: out.to_owned(), ..trials.test.with_seed(trial.seed) };
+    let of_seed = trials.test.with_seed(trial.seed);
+    let test = Test { out: out.to_owned(), ..of_seed.for_case(&trial.case) };
     let mut lines = Lines::default();
-    let mut remarks = Vec::new();
+    let mut remarks = Vec::from_iter(of_seed.drawn_settings(&trial.case));
     if let Some(repetition) = trial.repetition {
         let sentence = format!("seed {} is invalid, and {}", trial.seed, repetition.text());
         // Minimizing takes a while, so this is said first. The page has it only if it is a warning.
@@ -70,10 +70,7 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
     if let Some(Shrunk { case, run: smaller, is_finished, .. }) = shrunk {
         describe_minimizing(&mut lines, &run, &case, &smaller, is_finished);
 
-        folder.write_json(CASE_FILE, &CaseFile::of(&case)).map_err(Refusal::broken)?;
-        let here = std::env::current_dir().unwrap_or_default();
-        let path = folder.file(CASE_FILE);
-        let path = quote(&path.strip_prefix(here).unwrap_or(&path).to_string_lossy());
+        let path = CaseFile::of(&of_seed, &case).write(&folder)?;
         remarks.push(format!("this is the minimized run; add `--replay {path}` to repeat only that"));
         if smaller.results.stack_trace.is_none() {
             remarks.extend(run.results.stack_trace.map(|trace| format!("before minimizing, {trace}")));
@@ -88,15 +85,19 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
     let report = report::conclude(&test, &folder, &planned, &run.record, run.results)?;
     let mut object = json!(report);
     object["repetition"] = json!(trial.repetition);
-    object["minimized"] = json!(minimized.as_ref().map(|(case, _)| CaseFile::of(case)));
+    object["minimized"] = json!(minimized.as_ref().map(|(case, _)| CaseFile::of(&of_seed, case)));
     let text = format!("{lines}{}", report.text());
     Ok(Saved { folder: folder.path().to_owned(), text, object, minimized })
 }
 
 /// What else may explain a node that crashed or stayed silent.
 fn doubt(Trial { seed, run, .. }: &Trial) -> Option<String> {
-    let rule = run.finding()?.rule;
-    if !["crash", "setup", "no-success", "unanswered", "availability"].contains(&rule) {
+    let Finding { rule, output, .. } = run.finding()?;
+    // Then the program has said what went wrong.
+    if run.results.stack_trace.is_some() || maelstrom_core::has_stack_trace(output) {
+        return None;
+    }
+    if !["crash", "setup", "no-success", "unanswered", "availability"].contains(rule) {
         return None;
     }
     Some(format!(
@@ -136,9 +137,10 @@ fn describe_minimizing(lines: &mut Lines, whole: &Run, case: &Case, smaller: &Ru
 fn shrink(trials: &Trials<'_>, trial: &Trial) -> Result<Option<Shrunk>, Refusal> {
     // A missed target is an average over all ops.
     let has_cause = trial.run.finding().is_some_and(|finding| finding.rule != "target");
-    if !(trials.seeds.shrinks && trials.is_virtual && has_cause)
-        || trial.repetition == Some(Repetition::NoFailure)
-    {
+    // Minimizing in real time takes minutes, so it must be asked for.
+    let is_wanted = trials.seeds.shrinks && (trials.is_virtual || trials.seeds.is_real_time);
+    let cannot_repeat = trials.is_virtual && trial.repetition == Some(Repetition::NoFailure);
+    if !is_wanted || !has_cause || cannot_repeat {
         return Ok(None);
     }
     let board = Board::new();

@@ -12,10 +12,13 @@ use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::series::Engine;
 use frontend::signals::{is_interrupted, stop_on_signal};
-use maelstrom_core::{Ending, Entry, Record, Results, Settings, Stall, Verdict};
+use maelstrom_core::{
+    Ending, Entry, PlannedFault, Record, Results, SECOND, Settings, Stall, Verdict, Workload,
+};
 use maelstrom_search::{Case, Program, Run, Subject};
 
 use super::{Seeds, save};
+use crate::course::{self, Duty, MAJORITY_TIME};
 use crate::coverage::coverage;
 use crate::pipes::Pipes;
 use crate::report;
@@ -23,19 +26,25 @@ use crate::test::Test;
 
 /// The situation of a run that broke no rule, but proves little.
 const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
+/// The situation of a run that was ended so that the search could go on.
+const TOO_COSTLY: &str = "a run was cut short by its budget";
+/// How many runs a case from another time gets to fail again, before it is minimized.
+const REPLAY_TRIES: u64 = 8;
+/// The time that an idle majority gets first.
+const SHORT_EXTENSION: u64 = 5 * SECOND;
 /// How the name of a situation begins in which real time or chance got into a run.
 const NOT_REPEATABLE: &str = "not repeatable";
 
 /// Whether a situation weakens the runs in which it occurs.
 pub(super) fn is_warning(situation: &str) -> bool {
-    situation == OVERWHELMED || situation.starts_with(NOT_REPEATABLE)
+    situation == OVERWHELMED || situation == TOO_COSTLY || situation.starts_with(NOT_REPEATABLE)
 }
 
 /// What the runs of one test share.
 pub(super) struct Trials<'a> {
     pub(super) test: &'a Test,
     pub(super) seeds: &'a Seeds,
-    /// False on a machine that does not allow tracing.
+    /// False with `--real-time`, and on a machine that does not allow tracing.
     pub(super) is_virtual: bool,
     program: Program,
 }
@@ -74,19 +83,23 @@ impl<'a> Trials<'a> {
         let seeds = test.seeds.as_ref().expect("all tests of a command have the same flags");
         seeds.use_threads()?;
         fs::create_dir_all(&test.out).map_err(frontend::flags::of("--out"))?;
-        let tracing = maelstrom_search::check_machine();
+        let tracing = if seeds.is_real_time { Ok(()) } else { maelstrom_search::check_machine() };
         if let Err(why) = &tracing {
             Board::new().line(&format!("note: runs are in real time, and do not repeat exactly: {why}"));
         }
         let program = Program::new(&test.program.path, &test.program.arguments);
-        Ok(Trials { test, seeds, is_virtual: tracing.is_ok(), program })
+        Ok(Trials { test, seeds, is_virtual: tracing.is_ok() && !seeds.is_real_time, program })
     }
 
     pub(super) fn announcement(&self) -> String {
         let Range { start, end } = self.seeds.range;
         let seeds = if end - start == 1 { format!("seed {start}") } else { format!("seeds {start}..{end}") };
         let time = if self.is_virtual { "virtual" } else { "real" };
-        report::announcement(self.test, &format!("{seeds} in {time} time"))
+        let title = format!("{seeds} in {time} time");
+        if self.seeds.is_search() {
+            return report::announcement(self.test, &title);
+        }
+        report::announcement(&self.test.for_case(&self.seeds.case(self.test, start)), &title)
     }
 
     /// Calls `work` with what the runs of this test have in common.
@@ -96,6 +109,19 @@ impl<'a> Trials<'a> {
     ) -> Result<T, Refusal> {
         let check = |settings: &Settings, record: &Record| self.check(settings, record);
         let subject = Subject::new(&self.program, &self.test.out, &check, stop_on_signal());
+        let real_run = |Case { settings, script, .. }: &Case| {
+            let directory = subject.working_directory()?;
+            let mut pipes = Pipes::open(&self.test.program, directory.path(), settings.nodes.len())?;
+            let mut observer = subject;
+            maelstrom_core::run(settings, script, &mut pipes, &mut observer)
+        };
+        let subject = if !self.is_virtual {
+            subject.in_real_time(&real_run)
+        } else if self.seeds.is_search() && self.test.settings.max_messages.is_none() {
+            subject.with_budget()
+        } else {
+            subject
+        };
         work(subject).map_err(Refusal::broken)
     }
 
@@ -106,24 +132,31 @@ impl<'a> Trials<'a> {
     }
 
     fn run_case(&self, case: &Case) -> Result<Run, Refusal> {
-        self.with_subject(|mut subject| {
-            if self.is_virtual {
-                return case.run(subject);
+        self.with_subject(|subject| case.run(subject))
+    }
+
+    /// Runs a case. One that has failed in real time need not fail at once again, so `--shrink` tries further seeds.
+    fn first_run(&self, case: &mut Case) -> Result<Run, Refusal> {
+        let mut run = self.run_case(case)?;
+        let tries = if self.seeds.replay.is_some() && self.seeds.shrinks { REPLAY_TRIES } else { 1 };
+        for _ in 1..tries {
+            if run.finding().is_some() || is_interrupted() {
+                break;
             }
-            let Case { settings, script, .. } = case;
-            let directory = subject.working_directory()?;
-            let mut pipes = Pipes::open(&self.test.program, directory.path(), settings.nodes.len())?;
-            let record = maelstrom_core::run(settings, script, &mut pipes, &mut subject)?;
-            drop(pipes);
-            let results = self.check(settings, &record);
-            Ok(Run::untraced(record, results))
-        })
+            case.settings.seed = case.settings.seed.wrapping_add(1);
+            run = self.run_case(case)?;
+        }
+        Ok(run)
     }
 
     /// Whether some kind of op never succeeded, and does without the faults. Among many mixes of faults, a few leave even
     /// a correct program no chance. That is not the program's failure.
     fn is_overwhelmed(&self, case: &Case, run: &Run) -> Result<bool, Refusal> {
         let lacks_success = |run: &Run| run.finding().is_some_and(|finding| finding.rule == "no-success");
+        // In real time, the few ops of a minimized case may all meet an election.
+        if lacks_success(run) && !self.is_virtual && case.script.ops.is_some() {
+            return Ok(true);
+        }
         if !lacks_success(run) || case.script.faults.is_empty() {
             return Ok(false);
         }
@@ -155,6 +188,65 @@ impl<'a> Trials<'a> {
         Ok((case, run))
     }
 
+    /// Gives each majority more time that has not got on by itself. Returns the first longer run that is not valid.
+    fn await_majorities(&self, case: &Case, run: &Run) -> Result<Option<(Case, Run)>, Refusal> {
+        let is_strict_register = case.settings.strict && case.settings.workload == Workload::LinKv;
+        let is_implied = is_strict_register && self.test.is_mixed && self.test.rules.is_empty();
+        let Some(duty) = self.test.majority.or(is_implied.then_some(Duty::Commit)) else { return Ok(None) };
+        if run.finding().is_some() || run.record.ending != Ending::Complete {
+            return Ok(None);
+        }
+        for partition in duty.suspects(&run.record) {
+            if let Some(longer) = self.await_majority(case, &run.record.script.faults, &partition, duty)? {
+                return Ok(Some(longer));
+            }
+        }
+        Ok(None)
+    }
+
+    fn await_majority(
+        &self,
+        case: &Case,
+        faults: &[PlannedFault],
+        partition: &PlannedFault,
+        duty: Duty,
+    ) -> Result<Option<(Case, Run)>, Refusal> {
+        let run_with = |faults: Vec<PlannedFault>| {
+            let mut other = case.clone();
+            other.settings.time_limit = faults.last().map_or(0, |last| last.until);
+            (other.settings.needs_progress, other.settings.needs_successes) = (false, false);
+            // Ops from a list cannot go on.
+            (other.script.faults, other.script.ops) = (faults, None);
+            self.run_case(&other).map(|run| (other, run))
+        };
+
+        // Most majorities are only a little slow, which a short extension shows.
+        let (short_case, short) = run_with(course::extended(faults, partition, SHORT_EXTENSION))?;
+        if short.finding().is_some() {
+            return Ok(Some((short_case, short)));
+        }
+        if duty.is_done_at_end(&short.record) {
+            return Ok(None);
+        }
+
+        // A store with a fixed primary does not promise this. One that serves if this partition is its only fault does.
+        if self.test.majority.is_none() {
+            let alone =
+                PlannedFault::new(partition.from, partition.from + SHORT_EXTENSION, partition.fault.clone());
+            if !duty.is_done_at_end(&run_with(vec![alone])?.1.record) {
+                return Ok(None);
+            }
+        }
+        let (long_case, mut long) = run_with(course::extended(faults, partition, MAJORITY_TIME))?;
+        if long.results.verdict == Verdict::Valid
+            && let Some(mut finding) = duty.check(&long.record)
+        {
+            finding.sentence += "; without the earlier faults, they do";
+            long.results.verdict = Verdict::Invalid(finding);
+        }
+        Ok((long.results.verdict != Verdict::Valid).then_some((long_case, long)))
+    }
+
     /// Records a run when its result is taken: how far the threads are ahead when a search ends depends on the load.
     pub(super) fn log(&self) -> Result<(), Refusal> {
         self.test.log(if self.is_virtual { RunKind::Virtual } else { RunKind::Real })
@@ -167,10 +259,10 @@ impl Engine for Trials<'_> {
 
     /// Runs a seed, and once more if it is invalid.
     fn run(&self, seed: u64, _: &Path) -> Result<Option<Trial>, Refusal> {
-        let mut case = self.seeds.case(&self.test.settings, seed);
+        let mut case = self.seeds.case(self.test, seed);
         // A run that goes on after its time limit has another checksum, so only a stall leads to one.
         case.settings.needs_progress &= !self.is_virtual;
-        let mut run = self.run_case(&case)?;
+        let mut run = self.first_run(&mut case)?;
         let checksum = checksum(&run.record);
         if self.is_overwhelmed(&case, &run)? {
             case.settings.needs_successes = false;
@@ -178,6 +270,9 @@ impl Engine for Trials<'_> {
         }
         if self.may_be_stuck(&case, &run) {
             (case, run) = self.await_recovery(case, run)?;
+        }
+        if let Some(longer) = self.await_majorities(&case, &run)? {
+            (case, run) = longer;
         }
         let mut repetition = None;
         if let Some(finding) = run.finding() {
@@ -206,7 +301,10 @@ impl Engine for Trials<'_> {
         for (name, times) in leaks {
             outcome.coverage.add_named(&format!("{NOT_REPEATABLE}: {name}"), *times);
         }
-        if outcome.finding.as_ref().is_some_and(|finding| finding.kind == Kind::Inconclusive) {
+        if trial.run.was_too_costly {
+            outcome.coverage.add_named(TOO_COSTLY, 1);
+            outcome.notes.extend(results.verdict.reason().map(|why| ("budget".to_owned(), why.to_owned())));
+        } else if outcome.finding.as_ref().is_some_and(|finding| finding.kind == Kind::Inconclusive) {
             outcome.coverage.add_named(OVERWHELMED, 1);
         }
         if let Some(sentence) = &results.stack_trace {
@@ -241,6 +339,9 @@ impl Trial {
             return Some(Finding::new(kind_of(broken.rule), broken.rule, sentence));
         }
         if let Verdict::Unknown(why) = &results.verdict {
+            if self.run.was_too_costly {
+                return Some(Finding::new(Kind::Inconclusive, TOO_COSTLY, why));
+            }
             let signature = match record.ending {
                 _ if *was_stuck => "virtual time cannot follow a node",
                 Ending::Complete => "the check did not decide",
@@ -251,7 +352,11 @@ impl Trial {
         if self.case.settings.needs_successes {
             return None;
         }
-        let sentence = format!("{OVERWHELMED}; name fewer faults, or raise --time-limit");
+        let sentence = if self.case.script.ops.is_some() {
+            "some kind of op never succeeded, so this replay shows nothing".to_owned()
+        } else {
+            format!("{OVERWHELMED}; name fewer faults, or raise --time-limit")
+        };
         Some(Finding::new(Kind::Inconclusive, OVERWHELMED, sentence))
     }
 }
@@ -261,8 +366,10 @@ fn kind_of(rule: &str) -> Kind {
     match rule {
         "crash" => Kind::Crash,
         "setup" | "no-success" | "no-progress" | "unanswered" | "availability" | "target" | "no-leader"
-        | "no-commit" => Kind::Liveness,
-        "two-leaders" | "not-elected" | "no-term" | "read-in-log" | "read-elsewhere" => Kind::Invariant,
+        | "no-commit" | "no-copy" => Kind::Liveness,
+        "two-leaders" | "not-elected" | "no-term" | "read-in-log" | "read-elsewhere" | "read-unconfirmed" => {
+            Kind::Invariant
+        }
         _ => Kind::History,
     }
 }

@@ -88,9 +88,13 @@ fn assert_raft_step(step: &str, rules: &[&str], seconds: u64, faults: &Value) {
         return;
     }
     let course = course();
-    write_case(&course, "lin-kv", seconds, faults);
+    write_case(&course, workload_of(step), seconds, faults);
     assert_breaks(&grade_mistake(&course, step, &format!("{step}_mistake"), "--replay case.json"), rules);
     grade(&course, &format!("{step} --bin solutions/{step}.py --replay case.json")).assert_verdict("valid");
+}
+
+fn workload_of(raft_step: &str) -> &'static str {
+    if raft_step == "election" { "echo" } else { "lin-kv" }
 }
 
 fn write_case(course: &TempDir, workload: &str, seconds: u64, faults: &Value) {
@@ -131,7 +135,11 @@ fn copy_must_catch_up_before_a_read() {
 
 #[test]
 fn election_needs_one_vote_per_term() {
-    assert_step("election", &["two-leaders"]);
+    // Two nodes wake up together, and ask the third for its vote in the same term.
+    let pause =
+        |node, until| json!({ "from": 0, "until": until, "fault": { "kind": "pause", "node": node } });
+    let faults = json!([pause("n0", SECOND), pause("n1", SECOND), pause("n2", SECOND + SECOND / 10)]);
+    assert_raft_step("election", &["two-leaders"], 3, &faults);
 }
 
 #[test]
@@ -149,7 +157,7 @@ fn commit_needs_the_election_restriction() {
 
 #[test]
 fn leader_must_confirm_a_read() {
-    assert_raft_step("reads", &["linearizability"], 7, &isolations(2000, 7));
+    assert_raft_step("reads", &["read-unconfirmed"], 7, &isolations(2000, 7));
 }
 
 #[test]
@@ -171,7 +179,6 @@ fn assert_shortcut_breaks(step: &str, code: &str, rule: &str) {
     }
     let course = course();
     write_program(&course, code);
-    let workload = if step == "election" { "echo" } else { "lin-kv" };
     let partition = json!({ "kind": "partition", "blocks": [["n0"], ["n1", "n2"]] });
     // Step 4 has no way to do without its primary.
     let faults = if step == "copies" {
@@ -179,7 +186,7 @@ fn assert_shortcut_breaks(step: &str, code: &str, rule: &str) {
     } else {
         json!([{ "from": 0, "until": 5 * SECOND, "fault": partition }])
     };
-    write_case(&course, workload, 5, &faults);
+    write_case(&course, workload_of(step), 5, &faults);
     assert_breaks(&grade(&course, &format!("{step} --bin solutions/own.py --replay case.json")), &[rule]);
 }
 
@@ -193,6 +200,64 @@ fn write_program(course: &TempDir, code: &str) {
 fn copy_may_not_forward_a_read() {
     let code = "from copies import Copies\nCopies.on_read = Copies.on_write\nCopies().run()";
     assert_shortcut_breaks("copies", code, "read-elsewhere");
+}
+
+#[test]
+fn copy_may_not_refuse_every_read() {
+    let code = "from copies import Copies
+own = Copies.on_read
+refuse = lambda self, client, read: self.reply(client, read, type='error', code=11)
+Copies.on_read = lambda self, *request: (own if self.id == self.primary else refuse)(self, *request)
+Copies().run()";
+    assert_shortcut_breaks("copies", code, "no-copy");
+}
+
+#[test]
+fn read_may_not_use_an_earlier_confirmation() {
+    if is_skipped() {
+        return;
+    }
+    let course = with_planted_bugs();
+    // Late confirmations arrive when further reads wait.
+    let late = json!({ "kind": "late", "percent": 100, "max_delay": SECOND / 8 });
+    write_case(&course, "lin-kv", 5, &json!([{ "from": 0, "until": 5 * SECOND, "fault": late }]));
+    let run = grade(&course, "reads --bin solutions/planted.py EarlyConfirmation --replay case.json");
+    assert_breaks(&run, &["read-unconfirmed"]);
+}
+
+/// The course, with a Raft whose argument names a bug.
+fn with_planted_bugs() -> TempDir {
+    let course = course();
+    let planted = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/runs/planted.py");
+    fs::copy(planted, course.path().join("course/solutions/planted.py")).unwrap();
+    course
+}
+
+#[test]
+#[ignore = "night: takes long"]
+fn slow_raft_passes_and_planted_bugs_are_found() {
+    if is_skipped() {
+        return;
+    }
+    let course = with_planted_bugs();
+    grade(&course, "commit --bin solutions/planted.py StepBack").assert_verdict("valid");
+
+    let search = |program: &str| {
+        let words =
+            format!("maelstrom test --json --nemesis all --strict --no-shrink {SEARCH} --bin {program}");
+        let mut harness = Command::new(HARNESS);
+        Run::of(
+            harness
+                .args(words.split(' '))
+                .env("PATH", &*PYTHON_PATH)
+                .current_dir(course.path().join("course")),
+        )
+    };
+    search("solutions/reads.py").assert_verdict("valid");
+    let bugs = "OldReply VoteTwice EarlyConfirmation KeepConflict ForwardTwice ReplyOfReplacement TimersDie NoThirdElection";
+    for bug in bugs.split(' ') {
+        search(&format!("solutions/planted.py {bug}")).assert_verdict("invalid");
+    }
 }
 
 #[test]

@@ -201,7 +201,7 @@ fn paused_and_killed_nodes_come_back() {
     let folder = folder(&[]);
     // Each op is one swap of the whole state, so a kill loses nothing.
     let flags = "--nemesis pause,kill --nemesis-interval 0.2 --time-limit 2 --concurrency 20 --settle 2";
-    let mut harness = command(folder.path(), "g-set", &format!("{flags} --real-time"));
+    let mut harness = command(folder.path(), "g-set", &format!("{flags} --real-time --no-mix"));
     // On a busy machine, every add may be cut short by a kill.
     repeat_until(&mut harness, |run| run.report["rule"] != "no-success").assert_verdict("valid");
     let log =

@@ -113,6 +113,43 @@ fn failure_is_repeated_minimized_and_replayed() {
 }
 
 #[test]
+fn storm_is_cut_short_and_the_search_goes_on() {
+    if is_skipped() {
+        return;
+    }
+    let storm = r#"while :; do echo '{"src":"n0","dest":"n0","body":{"type":"storm"}}'; done"#;
+    let (_folder, mut harness) = echo(storm, "--seeds 0..2 --threads 1");
+    let run = Run::of(&mut harness);
+    run.assert_verdict("unknown");
+    assert_eq!(run.report["series"]["runs"], 2);
+    assert!(run.report["series"]["doubts"].to_string().contains("beyond the budget"), "{run}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn real_time_has_the_same_case_and_its_failure_is_minimized() {
+    if is_skipped() {
+        return;
+    }
+    let faults = |flags: &str| {
+        let (folder, mut harness) = echo(":", &format!("--nemesis loss,late,pause --seed 2{flags}"));
+        Run::of(&mut harness).assert_verdict("valid");
+        let history = fs::read_to_string(folder.path().join("store/latest/history.jsonl")).unwrap();
+        let lines = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let faults = lines.filter(|line| line["process"] == "nemesis");
+        faults.map(|line| (line["f"].clone(), line["value"].clone())).collect::<Vec<_>>()
+    };
+    assert!(!faults("").is_empty() && faults("") == faults(" --real-time"));
+
+    let (folder, mut harness) = echo("(( ++count < 3 )) || exit 3", "--rate 20");
+    Run::of(&mut harness).assert_verdict("invalid");
+    fs::copy(folder.path().join("store/latest/case.json"), folder.path().join("case.json")).unwrap();
+    harness.args(["--replay", "case.json", "--shrink"]);
+    assert_eq!(size(&Run::of(&mut harness), "ops"), 3);
+    assert_eq!(size(&Run::of(harness.arg("--real-time")), "ops"), 3);
+}
+
+#[test]
 fn op_that_never_succeeds_is_a_failure_unless_faults_explain_it() {
     if is_skipped() {
         return;

@@ -1,0 +1,56 @@
+//! When the fault `chase` strikes next.
+//!
+//! A protocol is most fragile while it changes its leader: a vote has arrived but no heartbeat has left, or one follower
+//! has an entry and the other does not. These moments last milliseconds, so a fault by the clock rarely hits one, and
+//! never three in a row. A chase counts changes of role, and then a few deliveries, instead.
+
+use rand::RngExt as _;
+use rand_chacha::ChaCha8Rng;
+
+use crate::SECOND;
+
+/// How long a chase waits for the first change of role. Some programs take seconds to miss their leader.
+const ELECTION_TIMEOUT: u64 = 4 * SECOND;
+
+pub(super) struct Chase {
+    /// The position of its fault in the script.
+    pub(super) position: usize,
+    pub(super) interval: u64,
+    /// When it strikes at the latest.
+    pub(super) due: u64,
+    /// Whether the leader can still send. It then keeps its followers, and fills their logs without committing.
+    pub(super) is_one_way: bool,
+    /// The changes of role that it still waits for.
+    changes: u32,
+    /// The deliveries that it waits for after them. None if only time counts.
+    deliveries: Option<u32>,
+}
+
+impl Chase {
+    pub(super) fn draw(position: usize, interval: u64, now: u64, rng: &mut ChaCha8Rng) -> Chase {
+        // Some leaders must get time to commit, or there would be nothing to lose.
+        let is_one_way = rng.random_ratio(1, 6);
+        if is_one_way || rng.random_ratio(1, 3) {
+            let due = now + rng.random_range(interval / 2..=2 * interval).max(1);
+            return Chase { position, interval, due, is_one_way, changes: 0, deliveries: None };
+        }
+        let (changes, deliveries) = (rng.random_range(1..=7), Some(rng.random_range(1..=4)));
+        Chase { position, interval, due: now + ELECTION_TIMEOUT, is_one_way, changes, deliveries }
+    }
+
+    pub(super) fn on_change_of_role(&mut self, now: u64) {
+        if self.changes > 0 {
+            self.changes -= 1;
+            // There may be no further change.
+            self.due = now + self.interval;
+        }
+    }
+
+    pub(super) fn on_delivery(&mut self, now: u64) {
+        let Some(deliveries) = self.deliveries.as_mut().filter(|_| self.changes == 0) else { return };
+        *deliveries = deliveries.saturating_sub(1);
+        if *deliveries == 0 {
+            self.due = self.due.min(now);
+        }
+    }
+}

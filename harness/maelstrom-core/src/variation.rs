@@ -1,0 +1,152 @@
+//! The settings that a seed draws, besides its faults.
+//!
+//! Many bugs need a certain load or timing: two candidates need latency, a long backlog needs many clients, and a wrong
+//! reply reaches only a client that still waits. No fixed choice shows them all.
+
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
+
+use crate::random::Stream;
+use crate::settings::{Distribution, FaultKind, Settings};
+use crate::workloads::Workload;
+use crate::{MILLISECOND, SECOND};
+
+/// A setting that a seed may draw, because no flag names it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Choice {
+    /// How many of the nodes run.
+    NodeCount,
+    /// [`Settings::concurrency`].
+    Concurrency,
+    /// [`Settings::rate`].
+    Rate,
+    /// [`Settings::time_limit`].
+    TimeLimit,
+    /// [`Settings::latency`].
+    Latency,
+    /// [`Settings::distribution`].
+    Distribution,
+    /// [`Settings::nemesis_interval`].
+    Interval,
+    /// The values and keys of ops, the timeout of clients, and the time of `init`.
+    Clients,
+}
+
+/// The drawn settings that a run from a [`Script`](crate::Script) still depends on, as a stored case keeps them.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Variation {
+    node_count: u8,
+    concurrency: u16,
+    rate: u16,
+    latency_ms: u16,
+    distribution: Distribution,
+    timeout_ms: Option<u32>,
+    init_delay_ms: u16,
+}
+
+impl Variation {
+    /// Draws every setting, so that a flag which names one changes no other.
+    pub fn draw(settings: &Settings) -> Variation {
+        let rng = &mut Stream::Settings.of(settings.seed);
+        let drawn_count = one_of(rng, [3, 3, 3, 5]);
+        let is_open = settings.choices.contains(&Choice::NodeCount);
+        let node_count =
+            if is_open { drawn_count } else { u8::try_from(settings.nodes.len()).unwrap_or(u8::MAX) };
+
+        // The other workloads do much more for one op.
+        let is_register = settings.workload == Workload::LinKv;
+        let loads = if is_register {
+            [(4, 20), (4, 30), (10, 50), (30, 150)]
+        } else {
+            [(1, 5), (1, 10), (2, 10), (2, 20)]
+        };
+        let (clients_per_node, rate) = one_of(rng, loads);
+        let delays_messages = settings.nemesis.contains(&FaultKind::Late);
+        Variation {
+            node_count,
+            concurrency: u16::from(node_count) * clients_per_node,
+            rate,
+            latency_ms: one_of(rng, [0, 3, 10, 30]),
+            distribution: one_of(
+                rng,
+                [Distribution::Constant, Distribution::Uniform, Distribution::Exponential],
+            ),
+            timeout_ms: one_of(rng, [None, Some(4000)]),
+            init_delay_ms: if rng.random_ratio(1, 8) && delays_messages { 1500 } else { 0 },
+        }
+    }
+
+    /// Changes those of the settings that are open to choice.
+    pub fn apply(&self, settings: &mut Settings) {
+        for choice in settings.choices.clone() {
+            match choice {
+                Choice::NodeCount => settings.nodes.truncate(self.node_count.max(1).into()),
+                Choice::Concurrency => settings.concurrency = self.concurrency.max(1).into(),
+                Choice::Rate => settings.rate = self.rate.into(),
+                Choice::Latency => settings.latency = u64::from(self.latency_ms) * MILLISECOND,
+                Choice::Distribution => settings.distribution = self.distribution,
+                Choice::Clients => {
+                    settings.reads_back = true;
+                    settings.min_timeout = self.timeout_ms.map_or(0, u64::from) * MILLISECOND;
+                    settings.init_delay = u64::from(self.init_delay_ms) * MILLISECOND;
+                }
+                // These shape only the script.
+                Choice::TimeLimit | Choice::Interval => {}
+            }
+        }
+    }
+}
+
+impl Settings {
+    /// These settings, with each that is open to choice drawn from the seed.
+    #[must_use]
+    pub fn varied(&self) -> Settings {
+        let mut varied = self.clone();
+        Variation::draw(self).apply(&mut varied);
+
+        // Most bugs need a few seconds, and many short runs try more mixes than a few long ones.
+        let rng = &mut Stream::Length.of(self.seed);
+        let time_limit = one_of(rng, [10, 10, 10, 25]) * SECOND;
+        let halvings = one_of(rng, [2, 1, 0]);
+        if self.choices.contains(&Choice::TimeLimit) {
+            varied.time_limit = time_limit;
+        }
+        if self.choices.contains(&Choice::Interval) {
+            // A short run must still have several faults.
+            let longest = if self.choices.contains(&Choice::TimeLimit) { 2 * SECOND } else { u64::MAX };
+            varied.nemesis_interval = self.nemesis_interval.min(longest) >> halvings;
+        }
+        varied
+    }
+}
+
+fn one_of<T: Copy, const N: usize>(rng: &mut ChaCha8Rng, values: [T; N]) -> T {
+    *values.choose(rng).expect("there is a value")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn only_open_settings_vary() {
+        let mut settings = Settings::new(Workload::LinKv, 5);
+        assert_eq!(settings.varied(), settings);
+
+        settings.choices = vec![Choice::Latency];
+        let mut latencies = BTreeSet::new();
+        for seed in 0..50 {
+            settings.seed = seed;
+            let varied = settings.varied();
+            latencies.insert(varied.latency);
+            assert_eq!(Settings { latency: 0, ..varied }, settings);
+        }
+        assert_eq!(latencies.len(), 4);
+    }
+}

@@ -1,0 +1,119 @@
+//! Ops of `lin-kv` that give a lost write no place to hide.
+//!
+//! Maelstrom writes five values to one key, so the next write covers a loss, and a stale value often looks current.
+//! Here each value is written once. Half of the ops go to one busy key, which shows a wrong order. The other keys are
+//! written once, and after the next fault they are read until a node answers.
+
+use std::collections::VecDeque;
+
+use history::Key;
+use rand::RngExt as _;
+use rand_chacha::ChaCha8Rng;
+
+use super::Op;
+
+/// The busy key is replaced after so many ops, since each timeout makes its check harder.
+const OPS_PER_KEY: u32 = 30;
+
+#[derive(Default)]
+pub(crate) struct ReadBack {
+    last_key: u64,
+    last_value: u64,
+    /// The busy key, how many ops it has had, and the last value that one of them tried to write.
+    busy_key: u64,
+    busy_ops: u32,
+    busy_value: u64,
+    /// The keys that were written since the last fault ended.
+    written: Vec<u64>,
+    /// The keys that were written before that, and not read since.
+    unread: VecDeque<u64>,
+}
+
+impl ReadBack {
+    pub(crate) fn next(&mut self, rng: &mut ChaCha8Rng) -> Op {
+        let (key, op) = match rng.random_range(0..10) {
+            0..2 => self.write_once(),
+            2..5 if !self.unread.is_empty() => {
+                // Its reply may get lost, so the key stays in the queue.
+                let key = self.unread[0];
+                self.unread.rotate_left(1);
+                (key, Op::new("read", ()))
+            }
+            // A later fault may still lose a write that was read back.
+            2 => (rng.random_range(0..=self.last_key), Op::new("read", ())),
+            _ => self.use_busy_key(rng),
+        };
+        Op { key: Some(Key::new(key.to_string())), ..op }
+    }
+
+    pub(crate) fn on_heal(&mut self) {
+        self.unread.extend(self.written.drain(..));
+    }
+
+    pub(crate) fn on_served(&mut self, op: &Op) {
+        if op.asked.f == "read" {
+            self.unread.retain(|key| op.key != Some(Key::new(key.to_string())));
+        }
+    }
+
+    fn write_once(&mut self) -> (u64, Op) {
+        self.last_key += 1;
+        self.last_value += 1;
+        self.written.push(self.last_key);
+        (self.last_key, Op::new("write", self.last_value))
+    }
+
+    fn use_busy_key(&mut self, rng: &mut ChaCha8Rng) -> (u64, Op) {
+        if self.busy_ops == OPS_PER_KEY {
+            self.written.push(self.busy_key);
+            self.last_key += 1;
+            (self.busy_key, self.busy_ops) = (self.last_key, 0);
+        }
+        self.busy_ops += 1;
+
+        let value = self.last_value + 1;
+        let op = match rng.random_range(0..4) {
+            kind if kind == 0 || self.busy_ops == 1 => Op::new("write", value),
+            1 => Op::new("cas", [self.busy_value, value]),
+            _ => return (self.busy_key, Op::new("read", ())),
+        };
+        (self.last_value, self.busy_value) = (value, value);
+        (self.busy_key, op)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::random::Stream;
+
+    #[test]
+    fn written_keys_are_read_after_a_fault_until_they_are_served() {
+        let (mut ops, rng) = (ReadBack::default(), &mut Stream::Ops.of(0));
+        let before: Vec<Op> = (0..50).map(|_| ops.next(rng)).collect();
+        ops.on_heal();
+        // The reads of an outage do not count.
+        let during: Vec<Op> = (0..100).map(|_| ops.next(rng)).collect();
+        let mut read = BTreeSet::new();
+        for _ in 0..100 {
+            let op = ops.next(rng);
+            ops.on_served(&op);
+            read.extend(op.key.filter(|_| op.asked.f == "read"));
+        }
+        assert!(ops.unread.is_empty());
+
+        let is_write = |op: &&Op| op.asked.f == "write";
+        let written_once = before.iter().filter(is_write).filter(|op| {
+            before
+                .iter()
+                .chain(&during)
+                .filter(|other| other.key == op.key && other.asked.f != "read")
+                .count()
+                == 1
+        });
+        let keys: BTreeSet<Key> = written_once.filter_map(|op| op.key.clone()).collect();
+        assert!(keys.len() > 3 && keys.is_subset(&read), "{keys:?} {read:?}");
+    }
+}

@@ -1,0 +1,89 @@
+//! What a majority must get done while it is cut off from the other nodes.
+//!
+//! A partition lasts seconds, and a correct Raft may need longer: its leader can step back through a long log, one entry
+//! for each refusal. So a majority that did nothing is only a suspect. The run is repeated with that partition
+//! extended, and the rule is broken only if the majority still does nothing in [`MAJORITY_TIME`].
+
+use maelstrom_core::{Fault, Finding, MILLISECOND, PlannedFault, Record, SECOND, Sent};
+
+use super::rules::of_type;
+
+/// A majority that is on its own for this long must get on without the other nodes.
+pub(crate) const MAJORITY_TIME: u64 = 60 * SECOND;
+/// In a shorter time, even a fast cluster may not be done with its election.
+const SUSPECT_TIME: u64 = 2 * SECOND;
+/// What a node sends so soon after a partition has begun may still stem from the time before.
+const AFTERMATH: u64 = 500 * MILLISECOND;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Duty {
+    Elect,
+    Commit,
+}
+
+impl Duty {
+    pub(crate) fn check(self, record: &Record) -> Option<Finding> {
+        let partition = self.neglected(record, MAJORITY_TIME).next()?;
+        let (rule, failure) = match self {
+            Duty::Elect => ("no-leader", "had no leader: none of them sent `append` with its `term`"),
+            Duty::Commit => ("no-commit", "acknowledged no write"),
+        };
+        let nodes = majority(partition)?.join(" and ");
+        let [from, until] = [partition.from, partition.until].map(|time| (record.began + time) / MILLISECOND);
+        Some(Finding::new(rule, format!("{nodes} were a majority from {from} to {until} ms, and {failure}")))
+    }
+
+    /// The partitions whose majority is a suspect.
+    pub(crate) fn suspects(self, record: &Record) -> Vec<PlannedFault> {
+        self.neglected(record, SUSPECT_TIME).cloned().collect()
+    }
+
+    /// Whether the last fault is a partition whose majority has done its duty.
+    pub(crate) fn is_done_at_end(self, record: &Record) -> bool {
+        record.script.faults.last().is_some_and(|last| self.is_done(record, last))
+    }
+
+    /// The partitions of at least this length whose majority has not done its duty.
+    fn neglected(self, record: &Record, length: u64) -> impl Iterator<Item = &PlannedFault> {
+        let long = record.script.faults.iter().filter(move |planned| planned.until - planned.from >= length);
+        long.filter(move |planned| {
+            let is_due = match self {
+                Duty::Elect => majority(planned).is_some(),
+                // Nothing can be acknowledged unless a client asks.
+                Duty::Commit => has_message(record, planned, "write", |sent| &sent.dest),
+            };
+            is_due && !self.is_done(record, planned)
+        })
+    }
+
+    fn is_done(self, record: &Record, partition: &PlannedFault) -> bool {
+        let proof = match self {
+            Duty::Elect => "append",
+            Duty::Commit => "write_ok",
+        };
+        has_message(record, partition, proof, |sent| &sent.from)
+    }
+}
+
+/// Whether a message of this type was sent during the partition, with this end of it in the majority.
+fn has_message(record: &Record, partition: &PlannedFault, kind: &str, end: fn(&Sent) -> &str) -> bool {
+    let nodes = majority(partition).unwrap_or_default();
+    let times = record.began + partition.from + AFTERMATH..record.began + partition.until;
+    of_type(record, kind).any(|sent| times.contains(&sent.time) && nodes.iter().any(|node| node == end(sent)))
+}
+
+fn majority(planned: &PlannedFault) -> Option<Vec<String>> {
+    let Fault::Partition { blocks } = &planned.fault else { return None };
+    let node_count: usize = blocks.iter().map(Vec::len).sum();
+    let block = blocks.iter().find(|block| 2 * block.len() > node_count)?;
+    Some(block.iter().map(ToString::to_string).collect())
+}
+
+/// These faults up to the end of the partition, and then that partition alone for some more time.
+pub(crate) fn extended(faults: &[PlannedFault], partition: &PlannedFault, time: u64) -> Vec<PlannedFault> {
+    let end = partition.until;
+    let earlier = faults.iter().filter(|planned| planned.from < end);
+    let earlier =
+        earlier.map(|planned| PlannedFault::new(planned.from, planned.until.min(end), planned.fault.clone()));
+    earlier.chain([PlannedFault::new(end, end + time, partition.fault.clone())]).collect()
+}
