@@ -27,10 +27,10 @@ struct Mix {
     /// When the last fault ends.
     end: u64,
     /// Whether the faults take their harder forms: `isolate` chases the leaders, `late` holds messages over elections,
-    /// and `partition` may separate all nodes.
+    /// and `partition` and `pause` may hit all nodes.
     chases: bool,
     holds: bool,
-    separates_all: bool,
+    hits_all: bool,
 }
 
 /// At most so long before the time limit, the faults of a mix end, so that clients can still read what was lost.
@@ -49,7 +49,7 @@ impl Script {
             end: settings.time_limit,
             chases: false,
             holds: false,
-            separates_all: false,
+            hits_all: false,
         };
         mix.script(settings, &mut Stream::Faults.of(settings.seed))
     }
@@ -67,6 +67,13 @@ impl Script {
         if chases {
             kinds.retain(|kind| matches!(kind, FaultKind::Loss | FaultKind::Late | FaultKind::Duplicates));
             kinds.push(FaultKind::Isolate);
+            // Elections are when a held message does harm.
+            if settings.nemesis.contains(&FaultKind::Late)
+                && !kinds.contains(&FaultKind::Late)
+                && rng.random()
+            {
+                kinds.push(FaultKind::Late);
+            }
         }
         let mix = Mix {
             kinds,
@@ -78,7 +85,7 @@ impl Script {
             end: settings.time_limit - CALM_END.min(settings.time_limit / 5),
             chases,
             holds: rng.random_ratio(2, 3),
-            separates_all: rng.random(),
+            hits_all: rng.random(),
         };
         mix.script(settings, rng)
     }
@@ -113,10 +120,16 @@ impl Mix {
             let fault = match kind {
                 FaultKind::Isolate if self.chases => Some(Fault::Chase { interval: self.interval }),
                 FaultKind::Isolate => Some(Fault::Isolate),
+                // When they continue, all timers have expired at once.
+                FaultKind::Pause if self.hits_all && rng.random_ratio(2, 3) => {
+                    let others = settings.nodes.iter().filter(|other| **other != node);
+                    faults.extend(others.map(|&node| PlannedFault::new(from, until, Fault::Pause { node })));
+                    Some(Fault::Pause { node })
+                }
                 FaultKind::Pause => Some(Fault::Pause { node }),
                 FaultKind::Kill => Some(Fault::Kill { node }),
                 // All nodes then ask for votes at about the same time.
-                _ if self.separates_all && rng.random() => {
+                _ if self.hits_all && rng.random() => {
                     Some(Fault::Partition { blocks: settings.nodes.iter().map(|node| vec![*node]).collect() })
                 }
                 _ => partition(&settings.nodes, rng),

@@ -91,7 +91,10 @@ impl Variation {
                 Choice::Distribution => settings.distribution = self.distribution,
                 Choice::Clients => {
                     settings.reads_back = true;
-                    settings.min_timeout = self.timeout_ms.map_or(0, u64::from) * MILLISECOND;
+                    // A few clients that all wait would leave a short run without ops.
+                    let timeout =
+                        self.timeout_ms.filter(|_| settings.concurrency >= 4 * settings.nodes.len());
+                    settings.min_timeout = timeout.map_or(0, u64::from) * MILLISECOND;
                     settings.init_delay = u64::from(self.init_delay_ms) * MILLISECOND;
                 }
                 // These shape only the script.

@@ -12,14 +12,23 @@ use crate::SECOND;
 /// How long a chase waits for the first change of role. Some programs take seconds to miss their leader.
 const ELECTION_TIMEOUT: u64 = 4 * SECOND;
 
+/// What a strike does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cut {
+    Leader,
+    /// The leader can still send. It keeps its followers, and fills their logs without committing.
+    OneWay,
+    /// A follower falls behind, and asks for votes that it must not get.
+    Follower,
+}
+
 pub(super) struct Chase {
     /// The position of its fault in the script.
     pub(super) position: usize,
     pub(super) interval: u64,
     /// When it strikes at the latest.
     pub(super) due: u64,
-    /// Whether the leader can still send. It then keeps its followers, and fills their logs without committing.
-    pub(super) is_one_way: bool,
+    pub(super) cut: Cut,
     /// The changes of role that it still waits for.
     changes: u32,
     /// The deliveries that it waits for after them. None if only time counts.
@@ -28,14 +37,18 @@ pub(super) struct Chase {
 
 impl Chase {
     pub(super) fn draw(position: usize, interval: u64, now: u64, rng: &mut ChaCha8Rng) -> Chase {
+        let cut = match rng.random_range(0..8) {
+            0 => Cut::OneWay,
+            1 | 2 => Cut::Follower,
+            _ => Cut::Leader,
+        };
         // Some leaders must get time to commit, or there would be nothing to lose.
-        let is_one_way = rng.random_ratio(1, 6);
-        if is_one_way || rng.random_ratio(1, 3) {
+        if cut != Cut::Leader || rng.random_ratio(1, 3) {
             let due = now + rng.random_range(interval / 2..=2 * interval).max(1);
-            return Chase { position, interval, due, is_one_way, changes: 0, deliveries: None };
+            return Chase { position, interval, due, cut, changes: 0, deliveries: None };
         }
         let (changes, deliveries) = (rng.random_range(1..=7), Some(rng.random_range(1..=4)));
-        Chase { position, interval, due: now + ELECTION_TIMEOUT, is_one_way, changes, deliveries }
+        Chase { position, interval, due: now + ELECTION_TIMEOUT, cut, changes, deliveries }
     }
 
     pub(super) fn on_change_of_role(&mut self, now: u64) {
@@ -50,7 +63,8 @@ impl Chase {
         let Some(deliveries) = self.deliveries.as_mut().filter(|_| self.changes == 0) else { return };
         *deliveries = deliveries.saturating_sub(1);
         if *deliveries == 0 {
-            self.due = self.due.min(now);
+            // A replay injects a fault before all else that happens at its time, so it must not share this moment.
+            self.due = self.due.min(now + 1);
         }
     }
 }

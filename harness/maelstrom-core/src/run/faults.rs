@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 
 use history::{Line, NemesisOp};
+use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
-use super::chase::Chase;
+use super::chase::{Chase, Cut};
 use super::{Phase, Run, Stop};
 use crate::MILLISECOND;
 use crate::place::Notice;
@@ -96,7 +97,7 @@ impl Run<'_> {
         self.begin(position, planned);
     }
 
-    /// Cuts off the node that the others follow, and lets the previous target of this chase return.
+    /// Cuts off a node, mostly the one that the others follow, and lets the previous target of this chase return.
     fn strike(&mut self, position: usize, interval: u64, from: u64) {
         // A node that is cut off keeps sending, but leads no other.
         let nodes = &self.settings.nodes;
@@ -110,7 +111,15 @@ impl Run<'_> {
         }
 
         let chase = Chase::draw(position, interval, self.now, &mut self.faults.rng);
-        let fault = if chase.is_one_way { self.deafness(leader) } else { self.isolation(leader) };
+        let fault = match chase.cut {
+            Cut::Leader => self.isolation(leader),
+            Cut::OneWay => self.deafness(leader),
+            Cut::Follower => {
+                let count = self.settings.nodes.len();
+                let distance = self.faults.rng.random_range(1..count.max(2));
+                self.isolation((leader + distance) % count)
+            }
+        };
         self.faults.chases.push((chase, self.played.faults.len()));
         self.begin(position, PlannedFault::new(from, self.faults.planned[position].until, fault));
     }

@@ -65,7 +65,7 @@ impl<'a> Generator<'a> {
                 ..0 if self.settings.workload == GCounter => self.next(time, client, process, ends),
                 delta => Op::new("add", delta),
             },
-            Workload::LinKv if self.settings.reads_back => self.read_back.next(&mut self.rng),
+            Workload::LinKv if self.settings.reads_back => self.op_with_read_back(client),
             Workload::LinKv => self.register_op(client, process),
             Workload::Kafka => self.log_op(time, ends),
             Workload::TxnListAppend => self.transaction("append"),
@@ -76,6 +76,15 @@ impl<'a> Generator<'a> {
     fn fresh(&mut self) -> u64 {
         self.next += 1;
         self.next - 1
+    }
+
+    /// One client of each node only reads. The others soon all wait for their writes at a leader that is cut off.
+    fn op_with_read_back(&mut self, client: usize) -> Op {
+        let nodes = self.settings.nodes.len();
+        if client < nodes && self.settings.concurrency >= 2 * nodes {
+            return self.read_back.read_busy_key();
+        }
+        self.read_back.next(&mut self.rng)
     }
 
     /// Each key has two clients per node: one that reads, and one that writes.

@@ -46,6 +46,10 @@ impl ReadBack {
         Op { key: Some(Key::new(key.to_string())), ..op }
     }
 
+    pub(crate) fn read_busy_key(&self) -> Op {
+        Op { key: Some(Key::new(self.busy_key.to_string())), ..Op::new("read", ()) }
+    }
+
     pub(crate) fn on_heal(&mut self) {
         self.unread.extend(self.written.drain(..));
     }

@@ -338,7 +338,11 @@ impl Trial {
             let sentence = format!("{}; {repetition}", broken.sentence);
             return Some(Finding::new(kind_of(broken.rule), broken.rule, sentence));
         }
-        if let Verdict::Unknown(why) = &results.verdict {
+        // If no read has succeeded, the check has nothing to decide.
+        let is_overwhelmed = !self.case.settings.needs_successes && record.ending == Ending::Complete;
+        if let Verdict::Unknown(why) = &results.verdict
+            && !is_overwhelmed
+        {
             if self.run.was_too_costly {
                 return Some(Finding::new(Kind::Inconclusive, TOO_COSTLY, why));
             }
@@ -349,7 +353,7 @@ impl Trial {
             };
             return Some(Finding::new(Kind::Undecided, signature, why));
         }
-        if self.case.settings.needs_successes {
+        if !is_overwhelmed {
             return None;
         }
         let sentence = if self.case.script.ops.is_some() {
