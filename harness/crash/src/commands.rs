@@ -7,15 +7,16 @@ use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use std::{fmt, thread};
+use std::{env, fmt, thread};
 
+use frontend::Scratch;
 use frontend::exit::Refusal;
+use frontend::flags::quote;
 use frontend::signals::stop_on_signal;
 use nemesis_net::process::describe;
 use nemesis_net::{Launch, Process, Supervisor};
 
 use crate::orphans::Orphans;
-use crate::scratch::Scratch;
 
 /// The most bytes that a command may print.
 pub(crate) const MAX_OUTPUT: u64 = 64 << 20;
@@ -72,7 +73,7 @@ impl Commands {
         Ok(Commands {
             interrupt: stop_on_signal(),
             supervisor: Supervisor::start().map_err(Refusal::broken)?,
-            scratch: Scratch::create().map_err(cannot("create a temporary folder"))?,
+            scratch: create_scratch().map_err(cannot("create a temporary folder"))?,
             orphans: Mutex::new(Orphans::adopt().map_err(cannot("adopt the daemons of commands"))?),
         })
     }
@@ -186,4 +187,11 @@ pub(crate) fn last_lines(output: &[u8]) -> String {
 /// For `map_err`: says what the machine did not allow.
 pub(crate) fn cannot(what: &str) -> impl FnOnce(io::Error) -> Refusal {
     move |error| Refusal::broken(format_args!("cannot {what}: {error}"))
+}
+
+/// The path needs no quotes in a shell, so a placeholder works both inside and outside of quotes.
+fn create_scratch() -> io::Result<Scratch> {
+    let is_plain = |path: &PathBuf| path.to_str().is_some_and(|text| quote(text) == text);
+    let parent = env::temp_dir().canonicalize().ok().filter(is_plain).unwrap_or_else(|| "/tmp".into());
+    Scratch::create(&parent, "harness-crash-")
 }

@@ -23,7 +23,6 @@ mod record;
 mod recording;
 mod remedy;
 mod report;
-mod scratch;
 mod shrink;
 mod states;
 mod steps;

@@ -13,9 +13,11 @@ pub mod exit;
 pub mod flags;
 mod output;
 mod released;
+mod scratch;
 pub mod series;
 pub mod signals;
 pub mod threads;
 
 pub use crate::output::board::Board;
 pub use crate::output::{Output, formats, overwrite, page, render};
+pub use crate::scratch::Scratch;

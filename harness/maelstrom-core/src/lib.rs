@@ -33,7 +33,6 @@ mod settings;
 mod variation;
 mod workloads;
 
-pub use check::hints::has_stack_trace;
 pub use check::{Counts, Results, SetFigures, Stall, Verdict, check, is_write};
 pub use journal::{Entry, Fate, Journal, LogLine, Sent, Traffic};
 pub use place::{Event, Notice, Observer, Place};

@@ -117,7 +117,8 @@ impl<'a> Router<'a> {
             };
         }
 
-        let (mut duplicate, mut is_held) = (None, false);
+        let mut duplicate = None;
+        let mut is_held = false;
         for fault in self.faults.values().filter(|_| between_nodes.is_some()) {
             match *fault {
                 Fault::Loss { percent } if rng.random_range(0..100) < percent => {

@@ -62,15 +62,15 @@ impl Script {
         kinds.shuffle(rng);
         kinds.truncate(rng.random_range(1..=kinds.len().max(1)));
 
-        // Most bugs of consensus need several changes of leader, so half of the cases do little else.
-        let chases = rng.random() && settings.nemesis.contains(&FaultKind::Isolate);
+        // Most bugs of consensus need several changes of leader, so most cases do little else.
+        let chases = rng.random_ratio(2, 3) && settings.nemesis.contains(&FaultKind::Isolate);
         if chases {
             kinds.retain(|kind| matches!(kind, FaultKind::Loss | FaultKind::Late | FaultKind::Duplicates));
             kinds.push(FaultKind::Isolate);
             // Elections are when a held message does harm.
             if settings.nemesis.contains(&FaultKind::Late)
                 && !kinds.contains(&FaultKind::Late)
-                && rng.random()
+                && rng.random_ratio(2, 3)
             {
                 kinds.push(FaultKind::Late);
             }
@@ -84,7 +84,7 @@ impl Script {
             has_calm: rng.random_ratio(2, 3),
             end: settings.time_limit - CALM_END.min(settings.time_limit / 5),
             chases,
-            holds: rng.random_ratio(2, 3),
+            holds: rng.random_ratio(3, 4),
             hits_all: rng.random(),
         };
         mix.script(settings, rng)
@@ -93,7 +93,7 @@ impl Script {
 
 impl Mix {
     fn script(&self, settings: &Settings, rng: &mut ChaCha8Rng) -> Script {
-        let (percent, max_delay, end) = (self.percent, self.max_delay, self.end);
+        let Mix { percent, max_delay, end, .. } = *self;
         let (mut faults, mut in_turns) = (Vec::new(), Vec::new());
         for kind in &self.kinds {
             let mut throughout = |fault| faults.push(PlannedFault::new(0, end, fault));

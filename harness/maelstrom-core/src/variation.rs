@@ -60,7 +60,7 @@ impl Variation {
         // The other workloads do much more for one op.
         let is_register = settings.workload == Workload::LinKv;
         let loads = if is_register {
-            [(4, 20), (4, 30), (10, 50), (30, 150)]
+            [(4, 20), (4, 30), (30, 30), (30, 60)]
         } else {
             [(1, 5), (1, 10), (2, 10), (2, 20)]
         };

@@ -60,6 +60,7 @@ impl Gossip {
             "gossip" => {
                 return values.extend(body["values"].as_array().unwrap().iter().filter_map(Value::as_u64));
             }
+            "generate" => reply["id"] = json!(self.now.min(3 * SECOND)),
             "read" => reply["messages"] = json!(values),
             "broadcast" => {
                 values.extend(body["message"].as_u64());
@@ -181,6 +182,18 @@ fn recorded_script_repeats_the_run() {
         let (second, _) = play(&settings, &serde_json::from_str(&saved).unwrap(), true);
         assert!(first == second, "seed {seed}");
     }
+}
+
+#[test]
+fn drawn_case_ends_soon_after_its_first_violation() {
+    // From the third second on, all ids are equal.
+    let mut settings = settings(0, &[]);
+    settings.workload = Workload::UniqueIds;
+    settings.reads_back = true;
+    let (record, results) = play(&settings, &with_fault(Fault::Isolate), true);
+    assert_eq!(results.verdict.word(), "invalid");
+    assert!(record.history.attempts.last().unwrap().invoked.time < 5 * SECOND);
+    assert!(record.script.faults.iter().all(|fault| fault.until < 5 * SECOND));
 }
 
 #[test]

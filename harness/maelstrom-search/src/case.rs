@@ -64,7 +64,7 @@ impl<'a> Subject<'a> {
 
     /// An empty directory for the nodes of one run, which is removed when it is dropped.
     pub fn working_directory(&self) -> io::Result<TempDir> {
-        tempfile::Builder::new().prefix("running-").tempdir_in(self.scratch)
+        tempfile::tempdir_in(self.scratch)
     }
 }
 
@@ -174,7 +174,8 @@ impl Case {
 
         let directory = subject.working_directory()?;
         let program = subject.program.clone().in_directory(directory.path());
-        let (meter, nodes) = (Cell::default(), self.settings.nodes.len());
+        let meter = Cell::default();
+        let nodes = self.settings.nodes.len();
         let mut place = VirtualPlace::new(program, self.settings.seed, nodes, &meter);
         let mut budget = Budget { subject, meter: &meter, nodes: nodes as u64, ops: 0, messages: 0 };
         let mut record = maelstrom_core::run(&self.settings, &self.script, &mut place, &mut budget)?;

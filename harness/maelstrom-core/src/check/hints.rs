@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::journal::{Entry, Journal, Sent};
 use crate::json::{self, quoted};
+use crate::record::Finding;
 use crate::settings::Settings;
 use crate::{MILLISECOND, SECOND};
 
@@ -78,9 +79,11 @@ fn begins_trace(line: &str) -> bool {
     STACK_TRACES.iter().any(|start| line.contains(start))
 }
 
-/// Whether these lines of a log show a stack trace, or the indented frames at the end of one.
-pub fn has_stack_trace(lines: &[String]) -> bool {
-    lines.iter().any(|line| begins_trace(line) || line.starts_with(' '))
+impl Finding {
+    /// Whether its output shows a stack trace, or the indented frames at the end of one.
+    pub fn has_stack_trace(&self) -> bool {
+        self.output.iter().any(|line| begins_trace(line) || line.starts_with(' '))
+    }
 }
 
 /// Remarks on the first stack trace in any log.

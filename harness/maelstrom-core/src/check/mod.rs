@@ -25,6 +25,9 @@ use crate::random::real;
 use crate::record::{Complaint, Ending, Finding, PlainHistory, Record};
 use crate::settings::Settings;
 
+/// The steps that a checker gets for a history that is still growing.
+const INTERIM_STEPS: u64 = 200_000;
+
 /// Whether the nodes have kept the rules.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
@@ -129,21 +132,39 @@ impl Counts {
     }
 }
 
+impl Results {
+    fn empty() -> Results {
+        Results {
+            verdict: Verdict::Valid,
+            workload: Verdict::Valid,
+            stricter: Vec::new(),
+            remarks: Vec::new(),
+            stack_trace: None,
+            stall: None,
+            ops: Counts::default(),
+            by_f: BTreeMap::new(),
+            set: None,
+            fates: None,
+            strict_history: None,
+        }
+    }
+}
+
+/// Whether the start of a history is invalid, however it goes on. Its open ops count as unknown.
+pub(crate) fn is_already_invalid(settings: &Settings, history: &PlainHistory) -> bool {
+    // Steps are the same on every machine, so a seed ends at the same time everywhere.
+    let budget = Budget { steps: INTERIM_STEPS, ..Budget::default() };
+    let mut results = Results::empty();
+    let strict = rules::apply(settings, history, &budget, &mut results);
+    let verdict = if settings.strict { results.workload.and(strict) } else { results.workload };
+    matches!(verdict, Verdict::Invalid(_))
+}
+
 /// Checks a run.
 pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
-    let mut results = Results {
-        verdict: Verdict::Valid,
-        workload: Verdict::Valid,
-        stricter: Vec::new(),
-        remarks: Vec::new(),
-        stack_trace: hints::stack_trace(&record.journal),
-        stall: progress::stall(settings, record),
-        ops: Counts::default(),
-        by_f: BTreeMap::new(),
-        set: None,
-        fates: None,
-        strict_history: None,
-    };
+    let mut results = Results::empty();
+    results.stack_trace = hints::stack_trace(&record.journal);
+    results.stall = progress::stall(settings, record);
     for attempt in &record.history.attempts {
         results.ops.add(&attempt.outcome);
         results.by_f.entry(attempt.op.0.f.clone()).or_default().add(&attempt.outcome);
@@ -158,7 +179,7 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
     if let Some(verdict) = early {
         results.workload = Verdict::Unknown("the run ended early".to_owned());
         // A finding about one node comes with the end of its log, which need not be said twice.
-        if matches!(&verdict, Verdict::Invalid(finding) if hints::has_stack_trace(&finding.output)) {
+        if matches!(&verdict, Verdict::Invalid(finding) if finding.has_stack_trace()) {
             results.stack_trace = None;
         }
         results.remarks.extend(results.stack_trace.clone());
@@ -258,7 +279,8 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
     else {
         return Verdict::Valid;
     };
-    let (Counts { ok, count, .. }, example) = (results.ops, usual_failure(record, |_| true));
+    let Counts { ok, count, .. } = results.ops;
+    let example = usual_failure(record, |_| true);
     let sentence = format!(
         "only {ok} of {count} ops succeeded, and --availability asks for {}%; {example}",
         required * 100.0

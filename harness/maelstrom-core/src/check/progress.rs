@@ -133,10 +133,10 @@ impl Unserved<'_> {
         let last = self.ops.last().expect("a stall has an op");
         let why = if let Outcome::Fail(why) | Outcome::Info(why) = &last.outcome { why.as_str() } else { "" };
         let sentence = format!(
-            "no {} was served after {:.1} s: clients asked {} more times in {:.1} s, {when}; {} ended with: {why}",
+            "no {} was served after {:.1} s: clients asked again {} in {:.1} s, {when}; {} ended with: {why}",
             self.kind,
             seconds(self.since),
-            self.ops.len(),
+            if self.ops.len() == 1 { "once".to_owned() } else { format!("{} times", self.ops.len()) },
             seconds(length),
             typed::named(last)
         );

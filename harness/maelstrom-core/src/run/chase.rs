@@ -29,6 +29,8 @@ pub(super) struct Chase {
     /// When it strikes at the latest.
     pub(super) due: u64,
     pub(super) cut: Cut,
+    /// Whether the clients of the leader all write at once, so that its log runs far ahead of another one.
+    pub(super) has_burst: bool,
     /// The changes of role that it still waits for.
     changes: u32,
     /// The deliveries that it waits for after them. None if only time counts.
@@ -36,19 +38,36 @@ pub(super) struct Chase {
 }
 
 impl Chase {
-    pub(super) fn draw(position: usize, interval: u64, now: u64, rng: &mut ChaCha8Rng) -> Chase {
+    /// The next strike of a chase. `previous` is the one that has just ended.
+    pub(super) fn draw(
+        position: usize,
+        interval: u64,
+        previous: Option<&Chase>,
+        now: u64,
+        rng: &mut ChaCha8Rng,
+    ) -> Chase {
+        // Only a leader that has had time to settle has followers to fill. It is then cut off wholly, or they would stay.
+        let is_settled = previous.is_none_or(|previous| previous.deliveries.is_none());
         let cut = match rng.random_range(0..8) {
-            0 => Cut::OneWay,
-            1 | 2 => Cut::Follower,
+            _ if previous.is_some_and(|previous| previous.cut == Cut::OneWay) => Cut::Leader,
+            0..4 if is_settled => Cut::OneWay,
+            7 => Cut::Follower,
             _ => Cut::Leader,
         };
-        // Some leaders must get time to commit, or there would be nothing to lose.
-        if cut != Cut::Leader || rng.random_ratio(1, 3) {
-            let due = now + rng.random_range(interval / 2..=2 * interval).max(1);
-            return Chase { position, interval, due, cut, changes: 0, deliveries: None };
+        let has_burst = cut == Cut::OneWay || rng.random();
+        let due = now + ELECTION_TIMEOUT;
+        let mut chase = Chase { position, interval, due, cut, has_burst, changes: 0, deliveries: None };
+
+        if cut == Cut::OneWay {
+            chase.due = now + rng.random_range(interval / 8..=interval / 2).max(1);
+        } else if cut == Cut::Follower || rng.random_ratio(1, 3) {
+            // Some leaders must get time to commit, or there would be nothing to lose.
+            chase.due = now + rng.random_range(interval / 2..=2 * interval).max(1);
+        } else {
+            chase.changes = rng.random_range(1..=7);
+            chase.deliveries = Some(rng.random_range(1..=4));
         }
-        let (changes, deliveries) = (rng.random_range(1..=7), Some(rng.random_range(1..=4)));
-        Chase { position, interval, due: now + ELECTION_TIMEOUT, cut, changes, deliveries }
+        chase
     }
 
     pub(super) fn on_change_of_role(&mut self, now: u64) {

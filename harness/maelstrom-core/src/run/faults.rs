@@ -80,11 +80,23 @@ impl Run<'_> {
             self.update_nodes()?;
         }
         while let Some((chase, played)) = self.faults.chases.iter().find(|(chase, _)| chase.due <= self.now) {
-            let (position, interval) = (chase.position, chase.interval);
+            let Chase { position, interval, .. } = *chase;
             self.played.faults[*played].until = self.now - self.began;
             self.strike(position, interval, self.now - self.began);
         }
         Ok(())
+    }
+
+    /// Heals the active faults, and drops those that are still to come.
+    pub(super) fn end_faults(&mut self) -> Result<(), Stop> {
+        self.faults.changes.clear();
+        while let Some((&position, _)) = self.router.faults.first_key_value() {
+            self.heal(position);
+        }
+        for played in &mut self.played.faults {
+            played.until = played.until.min(self.now - self.began);
+        }
+        self.update_nodes()
     }
 
     fn inject(&mut self, position: usize) {
@@ -106,11 +118,13 @@ impl Run<'_> {
             nodes.iter().any(|other| *other != nodes[*node] && !is_cut(*other))
         };
         let leader = self.activity.leader((0..nodes.len()).filter(is_heard)).unwrap_or_default();
+        let previous =
+            self.faults.chases.iter().map(|(chase, _)| chase).find(|chase| chase.position == position);
+        let chase = Chase::draw(position, interval, previous, self.now, &mut self.faults.rng);
         if self.router.faults.contains_key(&position) {
             self.heal(position);
         }
 
-        let chase = Chase::draw(position, interval, self.now, &mut self.faults.rng);
         let fault = match chase.cut {
             Cut::Leader => self.isolation(leader),
             Cut::OneWay => self.deafness(leader),
@@ -120,6 +134,9 @@ impl Run<'_> {
                 self.isolation((leader + distance) % count)
             }
         };
+        if chase.has_burst {
+            self.begin_burst(leader);
+        }
         self.faults.chases.push((chase, self.played.faults.len()));
         self.begin(position, PlannedFault::new(from, self.faults.planned[position].until, fault));
     }

@@ -2,7 +2,8 @@
 //!
 //! 1. The nodes start, and answer `init`, and `topology` if the workload has one.
 //! 2. Until the time limit, clients invoke ops, and faults come and go. If progress is required, clients go on
-//!    until each kind of op is served again. Open ops may then still end.
+//!    until each kind of op is served again. Open ops may then still end. A drawn case gets there sooner if its history
+//!    is already invalid.
 //! 3. If the workload has final reads, the healed nodes get time to settle, and every client reads.
 //!
 //! One thread does everything, in one loop: deliver what has arrived, do what is due, wait for the nodes. The parts of
@@ -22,7 +23,9 @@ use history::{Answered, Pairing, Plain};
 use self::faults::Faults;
 use self::nodes::Node;
 use self::ops::Source;
+use crate::SECOND;
 use crate::activity::Activity;
+use crate::check::is_already_invalid;
 use crate::check::progress::RECOVERY_TIME;
 use crate::clients::Client;
 use crate::journal::Journal;
@@ -34,7 +37,10 @@ use crate::router::Router;
 use crate::script::Script;
 use crate::services::Services;
 use crate::settings::Settings;
-use crate::workloads::Ends;
+use crate::workloads::{Ends, Workload};
+
+/// The least time between two checks of the history during a run.
+const CHECK_INTERVAL: u64 = 2 * SECOND;
 
 /// Runs a test. With the same settings, script and events of the place, the record is the same.
 ///
@@ -53,6 +59,7 @@ pub fn run(
         observer,
         phase: Phase::Setup,
         began: 0,
+        checked: 0,
         directory: Directory::new(&settings.nodes),
         router: Router::new(settings),
         activity: Activity::new(settings.nodes.len()),
@@ -93,6 +100,8 @@ struct Run<'a> {
     phase: Phase,
     /// When the setup ended.
     began: u64,
+    /// For how long after that the history is known to have no violation.
+    checked: u64,
 
     directory: Directory,
     router: Router<'a>,
@@ -161,6 +170,7 @@ impl Run<'_> {
             self.expire_setups()?;
             self.expire_ops();
             self.play_faults()?;
+            self.stop_at_violation()?;
             self.invoke_ops()?;
             if self.advance_phase()? {
                 continue;
@@ -179,6 +189,27 @@ impl Run<'_> {
                 self.on_event(node, event)?;
             }
         }
+    }
+
+    /// Ends the ops and faults of a drawn case if its history is already invalid.
+    fn stop_at_violation(&mut self) -> Result<(), Stop> {
+        // The rules of the other workloads need final reads, or an answer to each op.
+        let can_tell = self.settings.reads_back
+            && !self.settings.workload.has_final_reads()
+            && self.settings.workload != Workload::Echo;
+        // Each check reads the whole history, so the checks of a long run get rarer.
+        let elapsed = self.now - self.began;
+        let is_due = elapsed >= self.checked + CHECK_INTERVAL.max(self.checked / 2);
+        if !can_tell || !is_due || !matches!(self.phase, Phase::Ops { .. }) || !self.source.is_drawn() {
+            return Ok(());
+        }
+        self.checked = elapsed;
+        if is_already_invalid(self.settings, &self.history.clone().finish()) {
+            self.end_faults()?;
+            self.awaited.clear();
+            self.phase = Phase::Ops { until: self.now };
+        }
+        Ok(())
     }
 
     /// Begins the next phase if this one is over, and says so.

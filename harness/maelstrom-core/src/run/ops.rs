@@ -18,6 +18,7 @@ use crate::place::Notice;
 use crate::random::{Stream, real, whole};
 use crate::script::{PlannedOp, Script};
 use crate::settings::Settings;
+use crate::variation::Choice;
 use crate::workloads::rpc::{self, Reply, Request, Step};
 use crate::workloads::{Generator, Op, Positions, Workload};
 use crate::{MILLISECOND, SECOND};
@@ -43,19 +44,25 @@ pub(super) struct Drawn<'a> {
     generator: Generator<'a>,
     pace: ChaCha8Rng,
     due: u64,
+    /// The idle clients that are to write at once.
+    burst: VecDeque<usize>,
 }
 
 impl<'a> Source<'a> {
     pub(super) fn new(settings: &'a Settings, script: &'a Script) -> Source<'a> {
         if script.ops.is_none() && settings.rate > 0.0 {
             let (generator, pace) = (Generator::new(settings), Stream::Pace.of(settings.seed));
-            return Source::Drawn(Box::new(Drawn { generator, pace, due: 0 }));
+            return Source::Drawn(Box::new(Drawn { generator, pace, due: 0, burst: VecDeque::new() }));
         }
         let mut queues = vec![VecDeque::new(); settings.concurrency];
         for op in script.ops.iter().flatten() {
             queues[op.client % settings.concurrency].push_back(op);
         }
         Source::Planned(queues)
+    }
+
+    pub(super) fn is_drawn(&self) -> bool {
+        matches!(self, Source::Drawn(_))
     }
 
     pub(super) fn on_heal(&mut self) {
@@ -83,9 +90,23 @@ impl Run<'_> {
         (0..self.clients.len()).filter(|client| self.clients[*client].open.is_none())
     }
 
+    /// Lets the idle writers of a node write at once, unless a flag has fixed the rate.
+    pub(super) fn begin_burst(&mut self, node: usize) {
+        let Settings { workload, reads_back, ref choices, .. } = *self.settings;
+        if workload != Workload::LinKv || !reads_back || !choices.contains(&Choice::Rate) {
+            return;
+        }
+        let is_writer = |client: &usize| *client >= self.nodes.len() && client % self.nodes.len() == node;
+        let writers = self.idle_clients().filter(is_writer).collect();
+        if let Source::Drawn(drawn) = &mut self.source {
+            drawn.burst = writers;
+        }
+    }
+
     /// When the next op is due that has an idle client.
     pub(super) fn next_op(&self) -> Option<u64> {
         let due = match &self.source {
+            Source::Drawn(drawn) if !drawn.burst.is_empty() => Some(0),
             Source::Drawn(drawn) => self.idle_clients().next().map(|_| drawn.due),
             Source::Planned(queues) => {
                 self.idle_clients().filter_map(|client| Some(queues[client].front()?.time)).min()
@@ -132,6 +153,9 @@ impl Run<'_> {
         let (idle, time) = (self.idle_clients().collect::<Vec<_>>(), self.now - self.began);
         match &mut self.source {
             Source::Drawn(drawn) => {
+                if let Some(client) = drawn.burst.pop_front() {
+                    return (client, drawn.generator.read_back.write_once());
+                }
                 let gap = whole(drawn.pace.random::<f64>() * 2.0 * real(SECOND) / self.settings.rate);
                 drawn.due = drawn.due.max(time.saturating_sub(CATCH_UP)).saturating_add(gap.max(1));
                 let client = *idle.choose(&mut drawn.pace).expect("a client is idle");

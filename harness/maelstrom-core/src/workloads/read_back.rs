@@ -31,23 +31,22 @@ pub(crate) struct ReadBack {
 
 impl ReadBack {
     pub(crate) fn next(&mut self, rng: &mut ChaCha8Rng) -> Op {
-        let (key, op) = match rng.random_range(0..10) {
+        match rng.random_range(0..10) {
             0..2 => self.write_once(),
             2..5 if !self.unread.is_empty() => {
                 // Its reply may get lost, so the key stays in the queue.
                 let key = self.unread[0];
                 self.unread.rotate_left(1);
-                (key, Op::new("read", ()))
+                read(key)
             }
             // A later fault may still lose a write that was read back.
-            2 => (rng.random_range(0..=self.last_key), Op::new("read", ())),
+            2 => read(rng.random_range(0..=self.last_key)),
             _ => self.use_busy_key(rng),
-        };
-        Op { key: Some(Key::new(key.to_string())), ..op }
+        }
     }
 
     pub(crate) fn read_busy_key(&self) -> Op {
-        Op { key: Some(Key::new(self.busy_key.to_string())), ..Op::new("read", ()) }
+        read(self.busy_key)
     }
 
     pub(crate) fn on_heal(&mut self) {
@@ -60,18 +59,19 @@ impl ReadBack {
         }
     }
 
-    fn write_once(&mut self) -> (u64, Op) {
+    pub(crate) fn write_once(&mut self) -> Op {
         self.last_key += 1;
         self.last_value += 1;
         self.written.push(self.last_key);
-        (self.last_key, Op::new("write", self.last_value))
+        at(self.last_key, Op::new("write", self.last_value))
     }
 
-    fn use_busy_key(&mut self, rng: &mut ChaCha8Rng) -> (u64, Op) {
+    fn use_busy_key(&mut self, rng: &mut ChaCha8Rng) -> Op {
         if self.busy_ops == OPS_PER_KEY {
             self.written.push(self.busy_key);
             self.last_key += 1;
-            (self.busy_key, self.busy_ops) = (self.last_key, 0);
+            self.busy_key = self.last_key;
+            self.busy_ops = 0;
         }
         self.busy_ops += 1;
 
@@ -79,11 +79,20 @@ impl ReadBack {
         let op = match rng.random_range(0..4) {
             kind if kind == 0 || self.busy_ops == 1 => Op::new("write", value),
             1 => Op::new("cas", [self.busy_value, value]),
-            _ => return (self.busy_key, Op::new("read", ())),
+            _ => return read(self.busy_key),
         };
-        (self.last_value, self.busy_value) = (value, value);
-        (self.busy_key, op)
+        self.last_value = value;
+        self.busy_value = value;
+        at(self.busy_key, op)
     }
+}
+
+fn at(key: u64, op: Op) -> Op {
+    Op { key: Some(Key::new(key.to_string())), ..op }
+}
+
+fn read(key: u64) -> Op {
+    at(key, Op::new("read", ()))
 }
 
 #[cfg(test)]

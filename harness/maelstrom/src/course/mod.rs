@@ -99,7 +99,7 @@ const STEPS: [Step; 9] = [
         title: "elect at most one leader per term",
         flags: "-w echo --node-count 3 --rate 1 --time-limit 20 --latency 40 --latency-dist uniform --nemesis all",
         seeds: "0..30",
-        rules: &[rules::one_leader_per_term, rules::leader_was_elected],
+        rules: &[rules::one_leader_per_term, rules::leader_was_elected, rules::nodes_talk],
         majority: Some(Duty::Elect),
     },
     Step {

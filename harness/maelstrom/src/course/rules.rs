@@ -77,6 +77,15 @@ pub(crate) fn one_leader_per_term(record: &Record) -> Option<Finding> {
     })
 }
 
+/// However slow an election is, it begins with a message.
+pub(crate) fn nodes_talk(record: &Record) -> Option<Finding> {
+    let nodes: BTreeSet<&str> = of_type(record, "init").map(|init| &*init.dest).collect();
+    let is_between_nodes = |sent: &Sent| nodes.contains(&*sent.from) && nodes.contains(&*sent.dest);
+    let is_silent = nodes.len() > 1 && !record.journal.messages().any(is_between_nodes);
+    let sentence = "no election began: the nodes sent each other no message";
+    is_silent.then(|| Finding::new("no-leader", sentence.to_owned()))
+}
+
 /// A vote may have any type. So this only requires that a majority has spoken to the leader in its term.
 pub(crate) fn leader_was_elected(record: &Record) -> Option<Finding> {
     let nodes: BTreeSet<&str> = of_type(record, "init").map(|init| &*init.dest).collect();

@@ -157,7 +157,8 @@ impl Seeds {
     pub(super) fn case(&self, test: &Test, seed: u64) -> Case {
         let Some(file) = &self.replay else { return test.with_seed(seed).case() };
         let mut settings = test.settings.clone();
-        (settings.seed, settings.time_limit) = (file.seed, file.time_limit);
+        settings.seed = file.seed;
+        settings.time_limit = file.time_limit;
         if let Some(drawn) = &file.drawn {
             drawn.apply(&mut settings);
         }
@@ -175,7 +176,8 @@ impl CaseFile {
             Some(replayed) => replayed.drawn.clone(),
             None => test.draws_settings().then(|| Variation::draw(&test.settings)),
         };
-        let (workload, script) = (settings.workload.to_string(), script.clone());
+        let workload = settings.workload.to_string();
+        let script = script.clone();
         CaseFile { workload, seed: settings.seed, time_limit: settings.time_limit, drawn, script }
     }
 

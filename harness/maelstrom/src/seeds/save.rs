@@ -9,7 +9,7 @@ use frontend::exit::Refusal;
 use frontend::flags::count;
 use frontend::render::Lines;
 use frontend::signals::stop_on_signal;
-use maelstrom_core::{Entry, Fate, Finding, Notice, Observer as _, Record};
+use maelstrom_core::{Entry, Fate, Notice, Observer as _, Record};
 use maelstrom_search::{Case, Run, Shrunk};
 use serde_json::{Value, json};
 
@@ -92,12 +92,12 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
 
 /// What else may explain a node that crashed or stayed silent.
 fn doubt(Trial { seed, run, .. }: &Trial) -> Option<String> {
-    let Finding { rule, output, .. } = run.finding()?;
+    let finding = run.finding()?;
     // Then the program has said what went wrong.
-    if run.results.stack_trace.is_some() || maelstrom_core::has_stack_trace(output) {
+    if run.results.stack_trace.is_some() || finding.has_stack_trace() {
         return None;
     }
-    if !["crash", "setup", "no-success", "unanswered", "availability"].contains(rule) {
+    if !["crash", "setup", "no-success", "unanswered", "availability"].contains(&finding.rule) {
         return None;
     }
     Some(format!(
@@ -119,7 +119,7 @@ fn describe_minimizing(lines: &mut Lines, whole: &Run, case: &Case, smaller: &Ru
         lines.add(format_args!("minimized from {before}: the failure needs none of them"));
     } else {
         let limit = if is_finished { "" } else { ", until the search was stopped" };
-        lines.add(format_args!("minimized from {before} to {after}{limit}:"));
+        lines.add(format_args!("minimized from {before} to {after}{limit}; times count from the first:"));
     }
     for line in timeline.iter().take(MAX_LISTED) {
         lines.add(format_args!("  {line}"));

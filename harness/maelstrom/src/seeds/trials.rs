@@ -8,17 +8,14 @@ use std::{fs, io};
 use checker::Budget;
 use engine::run_log::RunKind;
 use engine::{Example, Finding, Kind, Outcome};
-use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::series::Engine;
 use frontend::signals::{is_interrupted, stop_on_signal};
-use maelstrom_core::{
-    Ending, Entry, PlannedFault, Record, Results, SECOND, Settings, Stall, Verdict, Workload,
-};
+use frontend::{Board, Scratch};
+use maelstrom_core::{Ending, Entry, Record, Results, Settings, Verdict};
 use maelstrom_search::{Case, Program, Run, Subject};
 
 use super::{Seeds, save};
-use crate::course::{self, Duty, MAJORITY_TIME};
 use crate::coverage::coverage;
 use crate::pipes::Pipes;
 use crate::report;
@@ -30,8 +27,6 @@ const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but
 const TOO_COSTLY: &str = "a run was cut short by its budget";
 /// How many runs a case from another time gets to fail again, before it is minimized.
 const REPLAY_TRIES: u64 = 8;
-/// The time that an idle majority gets first.
-const SHORT_EXTENSION: u64 = 5 * SECOND;
 /// How the name of a situation begins in which real time or chance got into a run.
 const NOT_REPEATABLE: &str = "not repeatable";
 
@@ -47,6 +42,8 @@ pub(super) struct Trials<'a> {
     /// False with `--real-time`, and on a machine that does not allow tracing.
     pub(super) is_virtual: bool,
     program: Program,
+    /// Holds the working directories of the nodes.
+    scratch: Scratch,
 }
 
 /// The run of a seed.
@@ -83,12 +80,13 @@ impl<'a> Trials<'a> {
         let seeds = test.seeds.as_ref().expect("all tests of a command have the same flags");
         seeds.use_threads()?;
         fs::create_dir_all(&test.out).map_err(frontend::flags::of("--out"))?;
+        let scratch = Scratch::create(&test.out, "running-").map_err(frontend::flags::of("--out"))?;
         let tracing = if seeds.is_real_time { Ok(()) } else { maelstrom_search::check_machine() };
         if let Err(why) = &tracing {
             Board::new().line(&format!("note: runs are in real time, and do not repeat exactly: {why}"));
         }
         let program = Program::new(&test.program.path, &test.program.arguments);
-        Ok(Trials { test, seeds, is_virtual: tracing.is_ok() && !seeds.is_real_time, program })
+        Ok(Trials { test, seeds, is_virtual: tracing.is_ok() && !seeds.is_real_time, program, scratch })
     }
 
     pub(super) fn announcement(&self) -> String {
@@ -108,7 +106,7 @@ impl<'a> Trials<'a> {
         work: impl FnOnce(Subject<'_>) -> io::Result<T>,
     ) -> Result<T, Refusal> {
         let check = |settings: &Settings, record: &Record| self.check(settings, record);
-        let subject = Subject::new(&self.program, &self.test.out, &check, stop_on_signal());
+        let subject = Subject::new(&self.program, self.scratch.path(), &check, stop_on_signal());
         let real_run = |Case { settings, script, .. }: &Case| {
             let directory = subject.working_directory()?;
             let mut pipes = Pipes::open(&self.test.program, directory.path(), settings.nodes.len())?;
@@ -131,7 +129,7 @@ impl<'a> Trials<'a> {
         results
     }
 
-    fn run_case(&self, case: &Case) -> Result<Run, Refusal> {
+    pub(super) fn run_case(&self, case: &Case) -> Result<Run, Refusal> {
         self.with_subject(|subject| case.run(subject))
     }
 
@@ -147,104 +145,6 @@ impl<'a> Trials<'a> {
             run = self.run_case(case)?;
         }
         Ok(run)
-    }
-
-    /// Whether some kind of op never succeeded, and does without the faults. Among many mixes of faults, a few leave even
-    /// a correct program no chance. That is not the program's failure.
-    fn is_overwhelmed(&self, case: &Case, run: &Run) -> Result<bool, Refusal> {
-        let lacks_success = |run: &Run| run.finding().is_some_and(|finding| finding.rule == "no-success");
-        // In real time, the few ops of a minimized case may all meet an election.
-        if lacks_success(run) && !self.is_virtual && case.script.ops.is_some() {
-            return Ok(true);
-        }
-        if !lacks_success(run) || case.script.faults.is_empty() {
-            return Ok(false);
-        }
-        let mut calm = case.clone();
-        calm.script.faults.clear();
-        Ok(!lacks_success(&self.run_case(&calm)?))
-    }
-
-    /// Whether a run that would pass has ended in a stall, although progress is required. Ops from a list cannot go on.
-    fn may_be_stuck(&self, case: &Case, run: &Run) -> bool {
-        let is_required = self.test.settings.needs_progress && !case.settings.needs_progress;
-        let would_pass = run.results.verdict == Verdict::Valid;
-        is_required && would_pass && case.script.ops.is_none() && run.results.stall.is_some()
-    }
-
-    /// Repeats a run, and lets it go on after its time limit. Returns that longer run if the cluster stays stuck.
-    fn await_recovery(&self, case: Case, mut run: Run) -> Result<(Case, Run), Refusal> {
-        let mut longer_case = case.clone();
-        longer_case.settings.needs_progress = true;
-        let longer = self.run_case(&longer_case)?;
-
-        let is_same_stall = |stall: &Stall| stall.since < case.settings.time_limit;
-        if longer.results.stall.as_ref().is_some_and(is_same_stall)
-            && longer.results.verdict != Verdict::Valid
-        {
-            return Ok((longer_case, longer));
-        }
-        run.results.stall = longer.results.stall.filter(is_same_stall);
-        Ok((case, run))
-    }
-
-    /// Gives each majority more time that has not got on by itself. Returns the first longer run that is not valid.
-    fn await_majorities(&self, case: &Case, run: &Run) -> Result<Option<(Case, Run)>, Refusal> {
-        let is_strict_register = case.settings.strict && case.settings.workload == Workload::LinKv;
-        let is_implied = is_strict_register && self.test.is_mixed && self.test.rules.is_empty();
-        let Some(duty) = self.test.majority.or(is_implied.then_some(Duty::Commit)) else { return Ok(None) };
-        if run.finding().is_some() || run.record.ending != Ending::Complete {
-            return Ok(None);
-        }
-        for partition in duty.suspects(&run.record) {
-            if let Some(longer) = self.await_majority(case, &run.record.script.faults, &partition, duty)? {
-                return Ok(Some(longer));
-            }
-        }
-        Ok(None)
-    }
-
-    fn await_majority(
-        &self,
-        case: &Case,
-        faults: &[PlannedFault],
-        partition: &PlannedFault,
-        duty: Duty,
-    ) -> Result<Option<(Case, Run)>, Refusal> {
-        let run_with = |faults: Vec<PlannedFault>| {
-            let mut other = case.clone();
-            other.settings.time_limit = faults.last().map_or(0, |last| last.until);
-            (other.settings.needs_progress, other.settings.needs_successes) = (false, false);
-            // Ops from a list cannot go on.
-            (other.script.faults, other.script.ops) = (faults, None);
-            self.run_case(&other).map(|run| (other, run))
-        };
-
-        // Most majorities are only a little slow, which a short extension shows.
-        let (short_case, short) = run_with(course::extended(faults, partition, SHORT_EXTENSION))?;
-        if short.finding().is_some() {
-            return Ok(Some((short_case, short)));
-        }
-        if duty.is_done_at_end(&short.record) {
-            return Ok(None);
-        }
-
-        // A store with a fixed primary does not promise this. One that serves if this partition is its only fault does.
-        if self.test.majority.is_none() {
-            let alone =
-                PlannedFault::new(partition.from, partition.from + SHORT_EXTENSION, partition.fault.clone());
-            if !duty.is_done_at_end(&run_with(vec![alone])?.1.record) {
-                return Ok(None);
-            }
-        }
-        let (long_case, mut long) = run_with(course::extended(faults, partition, MAJORITY_TIME))?;
-        if long.results.verdict == Verdict::Valid
-            && let Some(mut finding) = duty.check(&long.record)
-        {
-            finding.sentence += "; without the earlier faults, they do";
-            long.results.verdict = Verdict::Invalid(finding);
-        }
-        Ok((long.results.verdict != Verdict::Valid).then_some((long_case, long)))
     }
 
     /// Records a run when its result is taken: how far the threads are ahead when a search ends depends on the load.

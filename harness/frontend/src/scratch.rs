@@ -4,27 +4,23 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::{env, fs, io};
+use std::{fs, io};
 
-use frontend::flags::quote;
-
-/// Waits until the harness has closed the pipe, and deletes the folder. The second attempt is for folders that a check
-/// has made read-only, and for checks that were still being killed.
+/// Waits until the harness has closed the pipe, and deletes the folder. The second attempt is for folders that a program
+/// has made read-only, and for programs that were still being killed.
 const CLEANER: &str = r#"read -r _; rm -rf "$1" || { sleep 1; chmod -R u+rwx "$1"; rm -rf "$1"; }"#;
 
-/// The folder. Its path needs no quotes in a shell, so a placeholder works both inside and outside of quotes.
-pub(crate) struct Scratch {
+/// A temporary folder, which a process of its own deletes when it is dropped, or when the harness has ended.
+pub struct Scratch {
     path: PathBuf,
     cleaner: Child,
 }
 
 impl Scratch {
-    pub(crate) fn create() -> io::Result<Scratch> {
-        let is_plain = |path: &PathBuf| path.to_str().is_some_and(|text| quote(text) == text);
-        let parent = env::temp_dir().canonicalize().ok().filter(is_plain).unwrap_or_else(|| "/tmp".into());
+    /// Creates it in `parent`, with a name that begins with `prefix`.
+    pub fn create(parent: &Path, prefix: &str) -> io::Result<Scratch> {
         let private = fs::Permissions::from_mode(0o700);
-        let folder =
-            tempfile::Builder::new().prefix("harness-crash-").permissions(private).tempdir_in(parent)?;
+        let folder = tempfile::Builder::new().prefix(prefix).permissions(private).tempdir_in(parent)?;
 
         // In its own group, so Ctrl-C does not reach it.
         let cleaner = Command::new("/bin/sh")
@@ -38,7 +34,8 @@ impl Scratch {
         Ok(Scratch { path: folder.keep(), cleaner })
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// Where it is.
+    pub fn path(&self) -> &Path {
         &self.path
     }
 }

@@ -1,0 +1,115 @@
+//! Tells a cluster that is stuck from one that is slow, or that had no chance under its faults.
+//!
+//! One short run cannot tell these apart. So its case is run again: for longer, or without faults.
+
+use frontend::exit::Refusal;
+use maelstrom_core::{Ending, PlannedFault, SECOND, Stall, Verdict, Workload};
+use maelstrom_search::{Case, Run};
+
+use super::trials::Trials;
+use crate::course::{self, Duty, MAJORITY_TIME};
+
+/// The time that an idle majority gets first.
+const SHORT_EXTENSION: u64 = 5 * SECOND;
+
+impl Trials<'_> {
+    /// Whether some kind of op never succeeded, and does without the faults. Among many mixes of faults, a few leave even
+    /// a correct program no chance. That is not the program's failure.
+    pub(super) fn is_overwhelmed(&self, case: &Case, run: &Run) -> Result<bool, Refusal> {
+        let lacks_success = |run: &Run| run.finding().is_some_and(|finding| finding.rule == "no-success");
+        // In real time, the few ops of a minimized case may all meet an election.
+        if lacks_success(run) && !self.is_virtual && case.script.ops.is_some() {
+            return Ok(true);
+        }
+        if !lacks_success(run) || case.script.faults.is_empty() {
+            return Ok(false);
+        }
+        let mut calm = case.clone();
+        calm.script.faults.clear();
+        Ok(!lacks_success(&self.run_case(&calm)?))
+    }
+
+    /// Whether a run that would pass has ended in a stall, although progress is required. Ops from a list cannot go on.
+    pub(super) fn may_be_stuck(&self, case: &Case, run: &Run) -> bool {
+        let is_required = self.test.settings.needs_progress && !case.settings.needs_progress;
+        let would_pass = run.results.verdict == Verdict::Valid;
+        is_required && would_pass && case.script.ops.is_none() && run.results.stall.is_some()
+    }
+
+    /// Repeats a run, and lets it go on after its time limit. Returns that longer run if the cluster stays stuck.
+    pub(super) fn await_recovery(&self, case: Case, mut run: Run) -> Result<(Case, Run), Refusal> {
+        let mut longer_case = case.clone();
+        longer_case.settings.needs_progress = true;
+        let longer = self.run_case(&longer_case)?;
+
+        let is_same_stall = |stall: &Stall| stall.since < case.settings.time_limit;
+        if longer.results.stall.as_ref().is_some_and(is_same_stall)
+            && longer.results.verdict != Verdict::Valid
+        {
+            return Ok((longer_case, longer));
+        }
+        run.results.stall = longer.results.stall.filter(is_same_stall);
+        Ok((case, run))
+    }
+
+    /// Gives each majority more time that has not got on by itself. Returns the first longer run that is not valid.
+    pub(super) fn await_majorities(&self, case: &Case, run: &Run) -> Result<Option<(Case, Run)>, Refusal> {
+        let is_strict_register = case.settings.strict && case.settings.workload == Workload::LinKv;
+        let is_implied = is_strict_register && self.test.is_mixed && self.test.rules.is_empty();
+        let Some(duty) = self.test.majority.or(is_implied.then_some(Duty::Commit)) else { return Ok(None) };
+        if run.finding().is_some() || run.record.ending != Ending::Complete {
+            return Ok(None);
+        }
+        for partition in duty.suspects(&run.record) {
+            if let Some(longer) = self.await_majority(case, &run.record.script.faults, &partition, duty)? {
+                return Ok(Some(longer));
+            }
+        }
+        Ok(None)
+    }
+
+    fn await_majority(
+        &self,
+        case: &Case,
+        faults: &[PlannedFault],
+        partition: &PlannedFault,
+        duty: Duty,
+    ) -> Result<Option<(Case, Run)>, Refusal> {
+        let run_with = |faults: Vec<PlannedFault>| {
+            let mut other = case.clone();
+            other.settings.time_limit = faults.last().map_or(0, |last| last.until);
+            other.settings.needs_progress = false;
+            other.settings.needs_successes = false;
+            other.script.faults = faults;
+            // Ops from a list cannot go on.
+            other.script.ops = None;
+            self.run_case(&other).map(|run| (other, run))
+        };
+
+        // Most majorities are only a little slow, which a short extension shows.
+        let (short_case, short) = run_with(course::extended(faults, partition, SHORT_EXTENSION))?;
+        if short.finding().is_some() {
+            return Ok(Some((short_case, short)));
+        }
+        if duty.is_done_at_end(&short.record) {
+            return Ok(None);
+        }
+
+        // A store with a fixed primary does not promise this. One that serves if this partition is its only fault does.
+        if self.test.majority.is_none() {
+            let alone =
+                PlannedFault::new(partition.from, partition.from + SHORT_EXTENSION, partition.fault.clone());
+            if !duty.is_done_at_end(&run_with(vec![alone])?.1.record) {
+                return Ok(None);
+            }
+        }
+        let (long_case, mut long) = run_with(course::extended(faults, partition, MAJORITY_TIME))?;
+        if long.results.verdict == Verdict::Valid
+            && let Some(mut finding) = duty.check(&long.record)
+        {
+            finding.sentence += "; without the earlier faults, they do";
+            long.results.verdict = Verdict::Invalid(finding);
+        }
+        Ok((long.results.verdict != Verdict::Valid).then_some((long_case, long)))
+    }
+}
