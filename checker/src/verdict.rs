@@ -94,6 +94,11 @@ pub struct By {
     pub since: Cow<'static, str>,
 }
 
+impl By {
+    /// The engine of a witness that a user's invariant has given. Its ops need not contradict each other.
+    pub const INVARIANT: &str = "invariant";
+}
+
 /// The order of one key's ops.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeyOrder {

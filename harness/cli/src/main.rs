@@ -76,6 +76,9 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Err(refusal) => return refusal.tell_all(json),
     };
     let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    if let Err(refusal) = passwords::move_secret_settings(&words) {
+        return refusal.tell_all(json);
+    }
     #[cfg(feature = "full")]
     if let [name, flags @ ..] = &words[..]
         && name == search::process::NAME

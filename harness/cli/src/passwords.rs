@@ -1,9 +1,13 @@
-//! Takes passwords out of the command line, before any message or record can repeat them.
+//! Takes passwords and other secrets out of the command line, before any message or record can repeat them.
 
+use std::env;
 use std::ffi::OsString;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
 
 use frontend::exit::Refusal;
 use runner::Password;
+use runner::system::FROM_ENVIRONMENT;
 
 /// These commands pass words on to the user's programs, which need them unchanged.
 const PASSING_ON: [&str; 4] = ["crash", "maelstrom", "challenge", "course"];
@@ -37,6 +41,37 @@ pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refus
         previous = word;
     }
     Ok(password)
+}
+
+/// If `--set` gives a secret option of the system file, starts this program again with that value in an environment
+/// variable. Returns only if there is no such option, or with an error.
+pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
+    // The position and the value of each use of a flag.
+    let values_of = |flag: &'static str| {
+        words.iter().enumerate().skip(1).filter_map(move |(position, word)| {
+            let attached = word.strip_prefix(flag).and_then(|rest| rest.strip_prefix('='));
+            Some((position, attached.or((words[position - 1] == flag).then_some(word.as_str()))?))
+        })
+    };
+    let file = values_of("--system").map(|(_, name)| name).find(|name| runner::system::is_file(name));
+    let Some(system) = file.and_then(|file| runner::system::find(file).ok()) else { return Ok(()) };
+
+    let mut hidden = words.to_vec();
+    let mut variables = Vec::new();
+    for (position, setting) in values_of("--set") {
+        let Some((name, value)) = setting.split_once('=') else { continue };
+        if system.is_secret_setting(name) && !value.starts_with(FROM_ENVIRONMENT) {
+            let variable = format!("SECRET_{}", name.to_ascii_uppercase().replace(['-', ':'], "_"));
+            let start = words[position].strip_suffix(value).expect("the value ends the word");
+            hidden[position] = format!("{start}{FROM_ENVIRONMENT}{variable}");
+            variables.push((variable, value));
+        }
+    }
+    if variables.is_empty() {
+        return Ok(());
+    }
+    let program = env::current_exe().map_err(Refusal::broken)?;
+    Err(Refusal::broken(Command::new(program).arg0(&hidden[0]).args(&hidden[1..]).envs(variables).exec()))
 }
 
 #[cfg(test)]

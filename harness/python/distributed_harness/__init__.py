@@ -6,12 +6,15 @@
 import os
 import sys
 
-from .commands import Finding, Harness, HarnessError, Result, Verdict, check, crash, run
+from .commands import Finding, Harness, HarnessError, Result, Verdict, check, crash, run, search
+from .flags import CheckFlags, CrashFlags, RunFlags, SearchFlags
 from .history import Op, read_history
 from .programs import Answer, Failed, Impossible, Refused, Violation, check_invariant, serve_client, serve_model
 
 __all__ = [
     "Answer",
+    "CheckFlags",
+    "CrashFlags",
     "Failed",
     "Finding",
     "Harness",
@@ -20,6 +23,8 @@ __all__ = [
     "Op",
     "Refused",
     "Result",
+    "RunFlags",
+    "SearchFlags",
     "Verdict",
     "Violation",
     "check",
@@ -27,6 +32,7 @@ __all__ = [
     "crash",
     "read_history",
     "run",
+    "search",
     "serve_client",
     "serve_model",
 ]

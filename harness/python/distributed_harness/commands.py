@@ -1,4 +1,4 @@
-"""`harness run`, `harness check` and `harness crash` as functions."""
+"""`harness run`, `search`, `check` and `crash` as functions."""
 
 from __future__ import annotations
 
@@ -7,13 +7,17 @@ import os
 import shutil
 import subprocess
 import sysconfig
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
-# Python 3.9 cannot evaluate this.
+from .flags import CheckFlags, CrashFlags, RunFlags, SearchFlags, _words_of
+
+# Python 3.9 has no `Unpack`, but type checkers bring their own `typing_extensions`.
 if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
     PathLike = str | os.PathLike[str]
 
 Verdict = Literal["valid", "invalid", "unknown"]
@@ -26,7 +30,7 @@ class HarnessError(Exception):
 
 @dataclass(frozen=True)
 class Finding:
-    """The result of an invariant of the system file."""
+    """The result of an invariant of the system file, or what a search has found."""
 
     name: str
     verdict: Verdict
@@ -36,7 +40,7 @@ class Finding:
 
 @dataclass(frozen=True)
 class Result:
-    """A verdict, and where to find its evidence."""
+    """A verdict, and where to find its evidence. It is true only if the verdict is `valid`."""
 
     verdict: Verdict
     #: Why the verdict is not `valid`.
@@ -50,6 +54,21 @@ class Result:
     #: The result of each invariant of a run.
     invariants: tuple[Finding, ...] = ()
 
+    def __bool__(self) -> bool:
+        return self.verdict == "valid"
+
+    @property
+    def runs(self) -> tuple[Result, ...]:
+        """The result of each seed, if `run` got `seeds`."""
+        runs = self.report.get("runs") if "series" in self.report else None
+        return tuple(_result_in_folder(run["verdict"], run) for run in runs or ())
+
+    @property
+    def findings(self) -> tuple[Finding, ...]:
+        """Each kind of failure that `search` has found."""
+        findings = self.report.get("findings") if "series" in self.report else None
+        return tuple(Finding(found["name"], "invalid", found["sentence"]) for found in findings or ())
+
     def assert_valid(self) -> None:
         """Fails for `unknown`, too: such a run has shown nothing."""
         __tracebackhide__ = True
@@ -59,7 +78,8 @@ class Result:
         """Shows that a test can fail. `because` is a part of the reason, such as the name of an invariant."""
         __tracebackhide__ = True
         # The reason names only the first invariant that is violated.
-        violated = [finding for finding in self.invariants if finding.verdict == "invalid"]
+        findings = [*self.invariants, *self.findings, *(finding for run in self.runs for finding in run.invariants)]
+        violated = [finding for finding in findings if finding.verdict == "invalid"]
         reasons = [self.reason or "", *(f'"{finding.name}": {finding.reason}' for finding in violated)]
         holds = self.verdict == "invalid" and any(because in reason for reason in reasons)
         self._expect(holds, f"invalid because of {because!r}" if because else "invalid")
@@ -76,6 +96,8 @@ class _Arguments:
     """The words of a command. They are not in its `repr`."""
 
     def __init__(self, command: str, flags: Mapping[str, object], rest: Sequence[PathLike] = ()) -> None:
+        flags = dict(flags)
+        self.variables: Any = flags.pop("env", None) or {}
         self.words = [command, "--json", *_words_of(flags), *(["--", *rest] if rest else [])]
 
 
@@ -84,7 +106,7 @@ class Harness:
     """The program. Each keyword argument of its methods is a flag: `time_limit=20` is `--time-limit 20`.
 
     `True` gives a flag without a value, `False` and `None` leave it out, a list is joined by commas, and a
-    dictionary repeats the flag for each `NAME=VALUE`.
+    dictionary repeats the flag for each `NAME=VALUE`. A time may be a `timedelta`, and `seeds` a `range`.
     """
 
     #: By default, the program of this Python environment, or else the one in `PATH`.
@@ -92,18 +114,26 @@ class Harness:
     #: The folder for the folders of runs.
     out: PathLike | None = None
 
-    def run(self, system: PathLike, **flags: object) -> Result:
-        """Tests a system of `harness list`, or that of a system file."""
+    def run(self, system: PathLike, **flags: Unpack[RunFlags]) -> Result:
+        """Tests a system of `harness list`, or that of a system file. With `seeds`, each seed has a run."""
         __tracebackhide__ = True
         # A URL or a flag may have a password, and tracebacks show the variables of each frame.
         arguments = _Arguments("run", {"system": system, "out": self.out, **flags})
-        is_one_run = "seeds" not in flags and "check" not in flags
+        has_verdict = "check" not in flags
         del system, flags
-        if not is_one_run:
-            raise TypeError("a result is about one whole run: use `seed` in place of `seeds`, and omit `check`")
-        return _result_in_folder(*self._call(arguments))
+        if not has_verdict:
+            raise TypeError("a result is about a whole run: omit `check`")
+        verdict, report = self._call(arguments)
+        return _result_of_series(verdict, report) if "series" in report else _result_in_folder(verdict, report)
 
-    def check(self, history: PathLike, **flags: object) -> Result:
+    def search(self, system: PathLike, **flags: Unpack[SearchFlags]) -> Result:
+        """Looks for bugs in many short runs, for the time `for_`, and reduces each finding."""
+        __tracebackhide__ = True
+        arguments = _Arguments("search", {"system": system, "out": self.out, **flags})
+        del system, flags
+        return _result_of_series(*self._call(arguments))
+
+    def check(self, history: PathLike, **flags: Unpack[CheckFlags]) -> Result:
         """Checks a history file, or the folder of a run. `html=PATH` also writes a page."""
         __tracebackhide__ = True
         verdict, report = self._call(_Arguments("check", flags, [history]))
@@ -113,7 +143,7 @@ class Harness:
         reasons = [file.get("witness", {}).get("sentence"), file.get("run", {}).get("reason"), file.get("reason")]
         return Result(verdict, next(filter(None, reasons), file.get("why")), page, None, file)
 
-    def crash(self, program: Sequence[PathLike], *, check: str, **flags: object) -> Result:
+    def crash(self, program: Sequence[PathLike], *, check: str, **flags: Unpack[CrashFlags]) -> Result:
         """Runs the shell command `check` on each state that a power failure during `program` can leave."""
         __tracebackhide__ = True
         if isinstance(program, str):
@@ -148,10 +178,14 @@ class _Process(subprocess.Popen[str]):
 
 
 def _start(program: PathLike, arguments: _Arguments) -> subprocess.Popen[str]:
+    __tracebackhide__ = True
     try:
         # `python3` in a system file should be this Python, even if its environment is not activated.
         return _Process(
-            [program, *arguments.words], stdout=subprocess.PIPE, text=True, env={**os.environ, "PATH": _search_path()}
+            [program, *arguments.words],
+            stdout=subprocess.PIPE,
+            text=True,
+            env={**os.environ, "PATH": _search_path(), **arguments.variables},
         )
     except (OSError, ValueError) as error:
         # The frames of `subprocess` have the command line and the environment.
@@ -165,30 +199,29 @@ def _result_in_folder(verdict: Verdict, report: dict[str, Any]) -> Result:
     return Result(verdict, report.get("reason"), page, repeat, report, tuple(invariants))
 
 
+def _result_of_series(verdict: Verdict, report: dict[str, Any]) -> Result:
+    """Its reason and its command are those of an example with the same verdict."""
+    series = report["series"]
+    groups = series["failures" if verdict == "invalid" else "unknown"].values()
+    example = next((group["smallest"] for group in groups if verdict != "valid"), {})
+    reason = example.get("sentence") or "; ".join(series["doubts"]) or None
+    page = Path(series["page"]).absolute() if series.get("page") else None
+    return Result(verdict, reason, page, example.get("repeat"), report)
+
+
 def _search_path() -> str:
     return os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
 
 
 def _installed_program() -> str:
+    __tracebackhide__ = True
     program = shutil.which("harness", path=_search_path())
     if program is None:
         raise HarnessError("the program `harness` is neither in this Python environment nor in PATH")
     return program
 
 
-def _words_of(flags: Mapping[str, object]) -> Iterator[str]:
-    for name, value in flags.items():
-        flag = "--" + name.replace("_", "-")
-        if value is True:
-            yield flag
-        elif isinstance(value, Mapping):
-            yield from (f"{flag}={key}={setting}" for key, setting in value.items())
-        elif isinstance(value, (list, tuple)):
-            yield f"{flag}={','.join(map(str, value))}"
-        elif value is not False and value is not None:
-            yield f"{flag}={value}"
-
-
 run = Harness().run
+search = Harness().search
 check = Harness().check
 crash = Harness().crash

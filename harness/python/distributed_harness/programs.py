@@ -95,9 +95,15 @@ def serve_client(client: object, *, has_failed: Callable[[str, Exception], bool]
 
 
 def check_invariant(invariant: Callable[[list[Op]], object]) -> None:
-    """Calls `invariant` with the ops of the run. It holds unless it raises `Violation`."""
+    """Calls `invariant` with the ops of the run. It holds unless it raises `Violation`, or an `assert` fails."""
+    ops = read_history(os.environ["HARNESS_HISTORY"])
     try:
-        returned = invariant(read_history(os.environ["HARNESS_HISTORY"]))
+        returned = invariant(ops)
+    except AssertionError as error:
+        if _is_from_library(error):
+            raise
+        _print({"verdict": "invalid", "reason": _describe(error)})
+        return
     except Violation as violation:
         _print({"verdict": "invalid", "reason": str(violation), "ops": [op.invoked for op in violation.ops]})
         return
@@ -170,6 +176,15 @@ def _find(kind: type[Exception], error: BaseException) -> BaseException | None:
     return next((member for member in found if member is not None), None)
 
 
+def _is_from_library(error: BaseException) -> bool:
+    """An `assert` of a library says that the library was misused, and nothing about the system."""
+    import traceback
+
+    file = traceback.extract_tb(error.__traceback__)[-1].filename
+    is_standard = os.path.dirname(os.__file__) in file and os.path.join("unittest", "") not in file
+    return is_standard or "site-packages" in file or "dist-packages" in file
+
+
 def _describe(error: BaseException) -> str:
     """One line that says where the user's code has failed, and how."""
     import traceback
@@ -180,6 +195,9 @@ def _describe(error: BaseException) -> str:
     skipped = (__file__, os.path.join(standard, "asyncio"), os.path.join(standard, "concurrent"))
     frames = [frame for frame in traceback.extract_tb(error.__traceback__) if not frame.filename.startswith(skipped)]
     own = [frame for frame in frames if frame.filename == frames[0].filename]
+    # A plain `assert` has no message, but its line says what has failed.
+    if own and own[-1].line and isinstance(error, AssertionError) and not error.args:
+        message += f": {own[-1].line}"
     return f"{own[-1].filename}, line {own[-1].lineno}: {message}" if own else message
 
 

@@ -3,23 +3,31 @@
 import io
 import json
 import os
+import re
+import subprocess
 import sys
 import tempfile
 import traceback
 import unittest
+from datetime import timedelta
 from pathlib import Path
 from unittest import mock
 
 from distributed_harness import (
     Answer,
+    CheckFlags,
+    CrashFlags,
     Harness,
     HarnessError,
     Refused,
+    RunFlags,
+    SearchFlags,
     Violation,
     check_invariant,
     read_history,
     serve_client,
 )
+from distributed_harness.flags import _words_of
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -165,6 +173,40 @@ class PackageTest(unittest.TestCase):
         result = self.harness.check(ROOT / "histories/corpus/bad/stale-read.jsonl", html=self.folder / "page.html")
         result.assert_invalid("read")
         self.assertTrue(result.page.exists())
+        self.assertFalse(result)
+        self.assertTrue(self.harness.check(ROOT / "histories/corpus/good/two-keys.jsonl"))
+
+    def test_keywords_are_the_flags_of_the_program(self):
+        for command, keywords in {"run": RunFlags, "search": SearchFlags, "check": CheckFlags, "crash": CrashFlags}.items():
+            usage = subprocess.check_output(["harness", command, "--help"], text=True)
+            flags = set(re.findall(r"(?m)^ {2,6}(?:-\w, )?--([\w-]+)", usage)) - {"help", "json", "system", "check", "part"}
+            self.assertEqual({name.rstrip("_").replace("_", "-") for name in keywords.__annotations__} - {"env"}, flags)
+
+    def test_values_are_written_as_their_flags_need(self):
+        second = timedelta(seconds=1)
+        flags = {"for_": 60 * second, "link_delay": second, "interval": [second, 2], "nemesis": [], "seeds": range(3)}
+        self.assertEqual(
+            list(_words_of(flags)), ["--for=60000ms", "--link-delay=1000", "--interval=1.0,2", "--seeds=0..3"]
+        )
+
+    @unittest.skipUnless(os.environ.get("HARNESS_NIGHT"), "night: real runs")
+    def test_seeds_and_search_have_one_verdict(self):
+        result = self.harness.run("raft", seeds=range(2), time_limit=timedelta(seconds=2), nemesis=[])
+        self.assertEqual([run.report["seed"] for run in result.runs], [0, 1])
+        result = self.harness.search("raft", reads="local", workload="register", fail_fast=True, no_shrink=True)
+        result.assert_invalid(result.findings[0].name)
+        self.assertTrue(result.reason and result.repeat and result.page.exists())
+
+    def test_assert_in_an_invariant_is_a_violation(self):
+        def invariant(ops):
+            assert not ops
+
+        history, output = str(ROOT / "histories/corpus/bad/stale-read.jsonl"), io.StringIO()
+        with mock.patch.dict(os.environ, HARNESS_HISTORY=history), mock.patch.object(sys, "stdout", output):
+            check_invariant(invariant)
+        answer = json.loads(output.getvalue())
+        self.assertEqual(answer["verdict"], "invalid")
+        self.assertRegex(answer["reason"], r"line \d+: AssertionError: assert not ops")
 
     def test_invariant_cannot_hold_by_returning_false(self):
         history = str(ROOT / "histories/corpus/bad/stale-read.jsonl")
@@ -179,7 +221,7 @@ class PackageTest(unittest.TestCase):
 
     def test_traceback_has_no_password(self):
         url = "postgres://user:s3cr@localhost/db?no=1"
-        for harness, flags in [(self.harness, {}), (self.harness, {"seeds": 1}), (Harness("/no/harness"), {})]:
+        for harness, flags in [(self.harness, {}), (self.harness, {"check": True}), (Harness("/no/harness"), {})]:
             # `assertRaises` would clear the frames.
             try:
                 harness.run(url, **flags)

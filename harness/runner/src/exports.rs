@@ -23,7 +23,7 @@ pub mod system {
     #[doc(hidden)]
     pub use crate::released::systems::{PROTOCOLS, named, systems};
     pub use crate::settings::layout::{Layout, LeaderSource, Ports};
-    pub use crate::systems::{catalogue, find, find_with};
+    pub use crate::systems::{FROM_ENVIRONMENT, catalogue, find, find_with};
 }
 
 pub mod etcd {

@@ -4,17 +4,15 @@
 //! read these lists. To add a client, write its folder and a line here. Workloads have their line in
 //! [`workload::registry`], and places in `cluster/places`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connection::Transport;
 use nemesis::NodeId;
-use system_file::HttpRequest;
 pub use workload::registry::entries as workloads;
 
 use crate::clients::command::{Command, LaunchClient};
-use crate::clients::http::Http;
+pub(crate) use crate::clients::http::Service as HttpService;
+use crate::clients::http::{Http, OptionsOf};
 use crate::clients::{etcd, kurrent, redis, sql};
 pub use crate::cluster::interface::client_entry::ClientEntry;
 use crate::cluster::interface::protocol::Protocol;
@@ -35,13 +33,9 @@ pub fn client(name: &str) -> Option<&'static ClientEntry> {
     CLIENTS.iter().find(|entry| entry.name == name)
 }
 
-/// The client that sends these requests. `primary` is the node that is assumed to lead.
-pub(crate) fn http_client(
-    requests: Arc<BTreeMap<String, HttpRequest>>,
-    primary: NodeId,
-    transport: Transport,
-) -> Box<dyn Protocol> {
-    Box::new(Http { requests, primary, transport })
+/// The client that sends the requests of a system file. `primary` is the node that is assumed to lead.
+pub(crate) fn http_client(service: HttpService, primary: NodeId, options: OptionsOf) -> Box<dyn Protocol> {
+    Box::new(Http { service: Arc::new(service), primary, options })
 }
 
 /// The client that runs a program of the user. If the system file has ops of its own, the program knows no others.

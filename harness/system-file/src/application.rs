@@ -2,18 +2,18 @@
 //!
 //! The generator and the checker are in [`workload::application`]. `docs/testing/applications.md` is the guide.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderName, Method};
 use serde_json::Value;
 use workload::application::Ops;
 
 use crate::files::CommandLine;
+use crate::http::HttpApi;
 use crate::placeholders::Placeholders;
 
-/// The name of the protocol in which each op is one [`HttpRequest`].
+/// The name of the protocol in which each op is an [`HttpRequest`](crate::HttpRequest), or a few of them.
 pub const HTTP: &str = "http";
 
 /// The tables `[op.NAME]` and `[[invariant]]` of a system file.
@@ -22,30 +22,14 @@ pub const HTTP: &str = "http";
 pub struct Application {
     /// Empty if the file is not about an application.
     pub ops: Arc<Ops>,
-    /// The request of each op, for the protocol `http`.
-    pub requests: Arc<BTreeMap<String, HttpRequest>>,
+    /// The requests of the ops, for the protocol `http`.
+    pub http: Arc<HttpApi>,
+    /// The names of the fields, arguments and options whose values are secret.
+    pub secrets: BTreeSet<String>,
     /// The statements of each op, for a SQL protocol.
     pub statements: Arc<BTreeMap<String, Vec<String>>>,
     /// In the order of the file.
     pub invariants: Vec<InvariantSpec>,
-}
-
-/// The request of one kind of op. Its texts have placeholders for arguments.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct HttpRequest {
-    /// Such as `POST`.
-    pub method: Method,
-    /// The path, with the query.
-    pub path: String,
-    /// The name and the value of each header.
-    pub headers: Vec<(HeaderName, String)>,
-    /// It is sent as JSON.
-    pub body: Option<Value>,
-    /// The statuses that mean `ok`.
-    pub ok: Vec<u16>,
-    /// The statuses that mean `fail`.
-    pub fail: Vec<u16>,
 }
 
 /// An invariant as the file has it.
@@ -56,6 +40,8 @@ pub struct InvariantSpec {
     pub name: String,
     /// What decides whether it holds.
     pub rule: Rule,
+    /// How long after the last op it may take to become true.
+    pub eventually: Option<Duration>,
 }
 
 /// What decides whether an invariant holds.

@@ -182,6 +182,10 @@ pub struct RoleSpec {
     pub templates: Vec<Template>,
     /// How a node is written in `{members}` and `{peers}`.
     pub member: String,
+    /// Whether its nodes accept connections. A worker does not.
+    pub listens: bool,
+    /// Whether a node that ends by itself is started again.
+    pub is_supervised: bool,
     /// The port for clients in a private network.
     pub port: Option<u16>,
     /// The same for the other nodes.

@@ -15,4 +15,8 @@ impl ParseError {
     pub(crate) fn new(line: usize, message: impl Display) -> ParseError {
         ParseError { line, message: message.to_string() }
     }
+
+    pub(crate) fn with_hint(self, hint: &str) -> ParseError {
+        ParseError::new(self.line, format_args!("{}; {hint}", self.message))
+    }
 }

@@ -16,6 +16,7 @@ mod application;
 mod description;
 mod error;
 mod files;
+mod http;
 mod node_limits;
 mod output;
 mod parse;
@@ -24,7 +25,7 @@ mod templates;
 mod timeouts;
 mod variation;
 
-pub use application::{HTTP, HttpRequest, InvariantSpec, Rule, Scope, fill_arguments};
+pub use application::{HTTP, InvariantSpec, Rule, Scope, fill_arguments};
 pub use description::{
     Check, DISK_FAULTS, Description, FaultCommands, FaultSpec, Need, NetworkKind, OptionSpec, RoleSpec, Runs,
     Speaks,
@@ -37,3 +38,5 @@ pub use parse::{ParseContext, parse};
 pub use placeholders::{Placeholders, node_number};
 pub use timeouts::Timeouts;
 pub use variation::Variation;
+
+pub use self::http::{HttpApi, HttpBody, HttpHeader, HttpRequest, LOGIN, Origin, Take};

@@ -67,6 +67,11 @@ impl Placeholders {
         self.0.insert(name.to_owned(), value.to_string());
     }
 
+    /// One value.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
     /// Adds the values of `other`, with a prefix before each name.
     pub fn add(&mut self, prefix: &str, other: &Placeholders) {
         self.0.extend(other.0.iter().map(|(name, value)| (format!("{prefix}{name}"), value.clone())));
@@ -128,6 +133,10 @@ pub(crate) struct Known {
 impl Known {
     pub(crate) fn new(roles: Vec<String>, options: Vec<String>) -> Known {
         Known { roles, options }
+    }
+
+    pub(crate) fn options(&self) -> impl Iterator<Item = &str> {
+        self.options.iter().map(String::as_str)
     }
 
     /// Refuses a name that cannot be written in a placeholder.

@@ -94,6 +94,9 @@ pub trait Generator: Send {
 
     /// The next op of this process should be a read. A generator whose clients follow a script ignores that.
     fn read_next(&mut self, _process: Process) {}
+
+    /// The system no longer accepts the login of this process.
+    fn end_login(&mut self, _process: Process) {}
 }
 
 impl<G: Generator + ?Sized> Generator for Box<G> {
@@ -130,6 +133,10 @@ impl<G: Generator + ?Sized> Generator for Box<G> {
 
     fn read_next(&mut self, process: Process) {
         (**self).read_next(process);
+    }
+
+    fn end_login(&mut self, process: Process) {
+        (**self).end_login(process);
     }
 }
 

@@ -92,6 +92,10 @@ impl<G: Generator> Generator for Stagger<G> {
     fn read_next(&mut self, process: Process) {
         self.inner.read_next(process);
     }
+
+    fn end_login(&mut self, process: Process) {
+        self.inner.end_login(process);
+    }
 }
 
 /// Ends the main phase at a certain time.

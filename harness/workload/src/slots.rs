@@ -273,6 +273,11 @@ impl<G: Generator> ClientSlots<G> {
         self.generator.observe(seen);
     }
 
+    /// The system no longer accepts the login of this process.
+    pub fn end_login(&mut self, process: Process) {
+        self.generator.end_login(process);
+    }
+
     /// The faults are healed and no op is open: from now on, only the final reads.
     pub fn conclude(&mut self) {
         assert!(self.idle(), "all ops end before the final reads");

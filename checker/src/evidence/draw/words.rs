@@ -6,7 +6,7 @@ use std::time::Duration;
 use history::{Attempt, History, Key, Operation, printable_lines};
 
 use crate::evidence::draw::text::{label, shortened};
-use crate::verdict::{Verdict, Why, Witness, WitnessOp};
+use crate::verdict::{By, Verdict, Why, Witness, WitnessOp};
 
 /// How many characters of a value are shown.
 const VALUE: usize = 40;
@@ -48,6 +48,11 @@ pub(super) fn facts<O: Operation>(history: &History<O, O::Ret>, verdict: &Verdic
             )
         }
         Verdict::Valid { .. } | Verdict::Unknown { .. } => torn.trim_start().to_owned(),
+        Verdict::Invalid { witness } if witness.by.engine == By::INVARIANT => {
+            format!(
+                "An invariant of the system file is violated. This is one example; there may be more.{torn}"
+            )
+        }
         Verdict::Invalid { witness } => {
             let of_key = of_key(witness.key.as_ref());
             let needed = witness.ops.iter().filter(|op| op.needed).count();

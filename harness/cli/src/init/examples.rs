@@ -49,6 +49,16 @@ pub(super) static EXAMPLES: &[Example] = &[
         commands: &["sh cluster.sh {harness} run --system ./system.toml --nemesis isolate --fail-fast"],
     },
     Example {
+        name: "services",
+        about: "Django with its login, simplejwt, Kinto, and the workers of a job queue",
+        files: files!("docs/examples/services":
+            "django.toml", "simplejwt.toml", "shop.py", "kinto.toml", "kinto.ini", "once.py", "jobs.toml", "jobs.py"),
+        commands: &[
+            "{harness} run --system django.toml --time-limit 10",
+            "{harness} run --system jobs.toml --nemesis kill:worker --interval 2 --time-limit 15",
+        ],
+    },
+    Example {
         name: "schedules",
         about: "schedules of faults",
         files: files!("docs/examples":

@@ -8,10 +8,13 @@ use std::io::{self, Write as _};
 
 pub use checker::draw::text::abridged;
 use checker::draw::text::draw;
-use checker::{Verdict, Why, Witness};
+use checker::{By, Verdict, Why, Witness};
 use history::{printable, printable_lines};
 
 use crate::exit::Refusal;
+
+/// How many characters of an answer are listed.
+const RESULT_SHOWN: usize = 300;
 
 /// A text for people, made line by line.
 #[derive(Clone, Debug, Default)]
@@ -94,8 +97,27 @@ pub fn evidence(verdict: &Verdict) -> String {
     lines.0
 }
 
+/// The ops that an invariant has named. Only the user knows which of their arguments matter, so all are shown.
+fn list_ops(out: &mut Lines, witness: &Witness) {
+    if witness.ops.is_empty() {
+        return;
+    }
+    out.add("");
+    draw(witness).lines().for_each(|row| out.add(row));
+    out.add("");
+    for op in &witness.ops {
+        let result = op.result.as_ref().map_or_else(String::new, |result| format!(" = {result}"));
+        let shown: String = result.chars().take(RESULT_SHOWN).collect();
+        let more = if shown.len() < result.len() { "…" } else { "" };
+        out.add(format_args!("index {}: {} {}{shown}{more}", op.invoked, op.f, op.value));
+    }
+}
+
 fn describe(out: &mut Lines, start: &str, witness: &Witness) {
     out.add(format_args!("{start}{}", witness.sentence));
+    if witness.by.engine == By::INVARIANT {
+        return list_ops(out, witness);
+    }
     out.add("");
     draw(witness).lines().for_each(|row| out.add(row));
     out.add("");

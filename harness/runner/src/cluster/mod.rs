@@ -20,6 +20,7 @@ pub(crate) mod places;
 pub mod probe;
 pub(crate) mod programs;
 mod start;
+mod supervision;
 mod target;
 pub(crate) mod upgrade;
 
@@ -121,6 +122,7 @@ struct Member {
     endpoints: Endpoints,
     /// For systems that do not make their clocks wrong themselves.
     clock: Option<ForeignClock>,
+    is_supervised: bool,
     /// None before the start, and while a fault keeps the node down.
     process: Option<Process>,
 }
@@ -141,6 +143,9 @@ impl Member {
         disks: &mut MountedDisks,
     ) -> Result<u32, LaunchError> {
         let mut launch = self.launch.clone();
+        if self.is_supervised {
+            launch = supervision::supervised(launch, &self.endpoints);
+        }
         if let Some(clock) = &self.clock {
             launch = clock.launch(launch);
         }
@@ -379,6 +384,12 @@ impl Cluster {
         Ok(states)
     }
 
+    /// Whether a node answers in its protocol, or passes the check `ready` of its file.
+    async fn answers(&self, node: NodeId) -> bool {
+        let probe = self.probes.of(node);
+        probe.status().await.is_some() || self.system.is_user_defined() && probe.serves().await
+    }
+
     /// Waits until these nodes answer or end. They need not serve clients: they may have no quorum.
     fn await_answer(&mut self, nodes: &Nodes) {
         let is_cut = |node| self.cut_from_clients.iter().any(|link| link.from == node || link.to == node);
@@ -386,7 +397,7 @@ impl Cluster {
         let runtime = self.runtime.clone();
         let answer = async {
             for node in reachable {
-                while self.probes.of(node).status().await.is_none() && !self.has_ended(node).unwrap_or(true) {
+                while !self.answers(node).await && !self.has_ended(node).unwrap_or(true) {
                     tokio::time::sleep(POLL).await;
                 }
             }

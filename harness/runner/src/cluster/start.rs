@@ -68,7 +68,9 @@ impl Member {
         launch.stdout = endpoints.folder.join("stdout");
         launch.stderr = endpoints.folder.join("stderr");
         let joining = system.joining(launch.clone());
-        Ok(Member { launch, joining, url: system.peer_url(node, map), endpoints, clock, process: None })
+        let url = system.peer_url(node, map);
+        let is_supervised = settings.layout.supervised.contains(&node);
+        Ok(Member { launch, joining, url, endpoints, clock, is_supervised, process: None })
     }
 }
 
@@ -266,7 +268,7 @@ impl Cluster {
             Readiness::Serving => self.probes.only(nodes).missing().await,
             Readiness::Listening => {
                 let mut silent = Vec::new();
-                for node in nodes {
+                for node in nodes.difference(&self.layout.without_port) {
                     if TcpStream::connect(self.members[node].endpoints.client).await.is_err() {
                         silent.push(*node);
                     }
@@ -290,12 +292,20 @@ impl Cluster {
                 format!(", but other nodes cannot reach it at {local}")
             };
             format!("accepts connections at {client}{refusal}{local}")
+        } else if self.layout.without_port.contains(&node) {
+            "does not pass its check `ready`".to_owned()
+        } else if listening.is_empty()
+            && self.system.is_user_defined()
+            && !self.layout.clients.contains(&node)
+        {
+            format!("does not accept connections at {client} (a worker needs `port = false`)")
         } else if listening.is_empty() {
             format!("does not accept connections at {client}")
         } else {
             format!("must listen on {client}, but listens on {}", listening.iter().join(" "))
         };
-        format!("{node} {state}, and its output is in {}", folder.display())
+        let restarts = self.supervised_restarts().iter().map(|sentence| format!("; {sentence}")).join("");
+        format!("{node} {state}, and its output is in {}{restarts}", folder.display())
     }
 
     /// Fails if a node has ended.

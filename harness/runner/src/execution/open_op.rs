@@ -1,5 +1,6 @@
 //! An op that a client is carrying out, in the terms of each protocol that its workload supports.
 
+use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use workload::store::{Call, InvalidResponse, Reply, Request};
 
 use super::ops::AnyOp;
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
+use crate::settings::secrets::Secrets;
 
 const IS_SERVED: &str = "a client gets only the ops of workloads that it serves";
 
@@ -26,6 +28,8 @@ pub(super) struct Open<W: Workload> {
     pub(super) since: Instant,
     timeout: Duration,
     sql: Option<Terms>,
+    /// Those of an application. The op has their stand-ins, and only the client sees their values.
+    pub(super) secrets: Option<Arc<Secrets>>,
     /// Its calls to a store, once the first one was made.
     exchange: Option<Box<dyn Exchange<W>>>,
     pub(super) outcome: Option<Outcome<W::Ret>>,
@@ -39,6 +43,8 @@ pub(super) enum Cause {
     Conflict,
     /// The data.
     Refusal,
+    /// The end of a login.
+    Logout,
     /// A check in the client, with its message.
     Doubt(String),
 }
@@ -61,10 +67,28 @@ impl<W: Workload> Open<W> {
             since,
             timeout,
             sql,
+            secrets: None,
             exchange: None,
             outcome: None,
             cause: None,
         }
+    }
+
+    /// An answer as the history records it.
+    fn concealed<'a>(&self, answer: &'a Answered) -> Cow<'a, Answered> {
+        let Some(secrets) = &self.secrets else { return Cow::Borrowed(answer) };
+        let mut answer = answer.clone();
+        answer.result.iter_mut().for_each(|result| secrets.conceal(result));
+        if answer.value == self.asked().1.value {
+            answer.value = self.op.ask().value;
+        } else {
+            secrets.conceal(&mut answer.value);
+        }
+        Cow::Owned(answer)
+    }
+
+    fn concealed_error(&self, why: String) -> String {
+        self.secrets.as_ref().map(|secrets| secrets.concealed(&why)).unwrap_or(why)
     }
 
     fn redis(&self) -> &dyn Commands<Op = W::Op, Ret = W::Ret> {
@@ -84,10 +108,15 @@ impl<W: Workload> PendingOp for Open<W> {
     }
 
     fn asked(&self) -> (Option<&Key>, Asked) {
-        (self.key.as_ref(), self.op.ask())
+        let mut asked = self.op.ask();
+        if let Some(secrets) = &self.secrets {
+            secrets.reveal(&mut asked.value);
+        }
+        (self.key.as_ref(), asked)
     }
 
     fn answered(&mut self, answer: &Answered) -> Result<(), ClientError> {
+        let answer = &*self.concealed(answer);
         let ret = self.op.read_answer(answer).map_err(|why| {
             if self.op.is_impossible(answer) {
                 InvalidResponse(format!("something that no correct system returns: {why}")).into()
@@ -100,7 +129,7 @@ impl<W: Workload> PendingOp for Open<W> {
     }
 
     fn failed(&mut self, why: String) {
-        self.outcome = Some(Outcome::Fail(why));
+        self.outcome = Some(Outcome::Fail(self.concealed_error(why)));
     }
 
     fn conflicted(&mut self, why: String) {
@@ -113,13 +142,18 @@ impl<W: Workload> PendingOp for Open<W> {
         self.failed(why);
     }
 
+    fn logged_out(&mut self, why: String) {
+        self.cause = Some(Cause::Logout);
+        self.failed(why);
+    }
+
     fn doubted(&mut self, why: String) {
-        self.cause = Some(Cause::Doubt(why.clone()));
+        self.cause = Some(Cause::Doubt(self.concealed_error(why.clone())));
         self.unknown(why);
     }
 
     fn unknown(&mut self, why: String) {
-        self.outcome = Some(Outcome::Info(why));
+        self.outcome = Some(Outcome::Info(self.concealed_error(why)));
     }
 
     fn request(&mut self) -> Request {

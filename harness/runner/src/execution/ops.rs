@@ -22,7 +22,9 @@ use crate::execution::online_check::{OnlineCheck, WAITING};
 use crate::execution::open_op::{Cause, Open};
 use crate::execution::recorder::{Meaning, PlainLine, Recorder};
 use crate::execution::untyped::{AnyHistory, untyped};
+use crate::settings::Settings;
 use crate::settings::plan::Plan;
+use crate::settings::secrets::Secrets;
 
 /// The ops of a workload: which comes next, what has become of them, and whether the results are correct.
 pub(crate) trait Ops: Send {
@@ -96,20 +98,18 @@ pub(crate) struct Checked {
     pub(crate) fates: Option<Fates>,
 }
 
-/// The ops of this workload, with the settings of the plan.
-pub(crate) fn ops_of<'a>(
-    choice: &Choice,
-    plan: &Plan,
-    timeout: Duration,
-    recorder: &'a Recorder,
-) -> Box<dyn Ops + 'a> {
-    choice.entry().visit(Start { choice, plan, timeout, recorder })
+/// The ops of a run with these settings.
+pub(crate) fn ops_of<'a>(settings: &Settings, recorder: &'a Recorder) -> Box<dyn Ops + 'a> {
+    let Settings { plan, layout, workload: choice, .. } = settings;
+    let secrets = (!layout.ops.is_empty()).then(|| Arc::clone(&layout.secrets));
+    choice.entry().visit(Start { choice, plan, timeout: layout.timeouts.for_op(), secrets, recorder })
 }
 
 struct Start<'p, 'a> {
     choice: &'p Choice,
     plan: &'p Plan,
     timeout: Duration,
+    secrets: Option<Arc<Secrets>>,
     recorder: &'a Recorder,
 }
 
@@ -133,7 +133,7 @@ impl<'a> Visitor for Start<'_, 'a> {
         let ops = OpsOf::new(workload, translations, self.recorder, nodes, concurrency, generator);
         let other_checker = Some((definition.other_checker(), self.choice.clone()));
         let clients = ops.clients.persistent();
-        Box::new(OpsOf { clients, sql, timeout: self.timeout, other_checker, ..ops })
+        Box::new(OpsOf { clients, sql, timeout: self.timeout, secrets: self.secrets, other_checker, ..ops })
     }
 }
 
@@ -149,6 +149,7 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     sql: Option<Terms>,
     /// How long clients wait for the outcome of an op.
     timeout: Duration,
+    secrets: Option<Arc<Secrets>>,
     /// The flags of the run, which may ask for another checker than the workload's.
     other_checker: Option<(OtherChecker<W>, Choice)>,
 }
@@ -173,6 +174,7 @@ impl<'a, W: Workload> OpsOf<'a, W> {
             online: Vec::new(),
             sql: None,
             timeout: PATIENCE,
+            secrets: None,
             other_checker: None,
         }
     }
@@ -210,7 +212,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 self.observe(line, Kind::Invoke(op.clone()));
                 let workload = Arc::clone(&self.workload);
                 let sql = self.sql.map(|terms| Terms { stays_open: workload.stays_open(&op), ..terms });
-                let open = Open::new(workload, self.translations, key.clone(), op, sql, self.timeout);
+                let mut open = Open::new(workload, self.translations, key.clone(), op, sql, self.timeout);
+                open.secrets.clone_from(&self.secrets);
                 Turn::Ask { process, node, key, op: Box::new(open) }
             }
             Turn::Wait { until } => Turn::Wait { until },
@@ -227,6 +230,10 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let op: Box<dyn Any> = op;
         let Open { op, outcome, since, cause, .. } =
             *op.downcast::<Open<W>>().expect("an op returns to its workload");
+        let invalid = invalid.map(|response| match &self.secrets {
+            Some(secrets) => InvalidResponse(secrets.concealed(&response.0)),
+            None => response,
+        });
         let outcome = if let Some(what) = &invalid {
             invalid_outcome(what)
         } else {
@@ -240,7 +247,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             Outcome::Ok(ret) => op.is_write() && op.is_refused(ret),
             _ => has_failed && cause == Some(Cause::Refusal),
         };
-        if let Some(Cause::Doubt(why)) = cause {
+        if let Some(Cause::Doubt(why)) = &cause {
             self.recorder
                 .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.ask().f));
         }
@@ -250,6 +257,9 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         self.observe(line, outcome.into());
         if is_conflict {
             self.clients.conflicted(process);
+        }
+        if cause == Some(Cause::Logout) {
+            self.clients.end_login(process);
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use crate::folder::Folder;
 use crate::paths::find_program_of;
 use crate::settings::Settings;
 use crate::settings::plan::NetworkKind;
+use crate::settings::secrets::for_each_text;
 
 /// What is known of the nodes so far.
 #[derive(Default)]
@@ -69,6 +70,7 @@ impl RunRecord {
         for (key, value) in workload.plan_fields() {
             run[key] = value.into();
         }
+        for_each_text(&mut run, &mut |text| *text = layout.secrets.concealed(text));
         folder.write_json("run.json", &run)
     }
 }

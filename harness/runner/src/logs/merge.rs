@@ -41,6 +41,8 @@ pub(crate) struct Merge<'a> {
     /// From this time on, the harness stops the nodes, which some servers call fatal.
     pub(crate) stopped: f64,
     pub(crate) patterns: &'a BTreeMap<NodeId, OutputPatterns>,
+    /// Replaces the secrets in a line. The page and the report quote this file.
+    pub(crate) conceal: &'a dyn Fn(&str) -> String,
 }
 
 /// The bytes of a file up to `end` that had not been there before.
@@ -166,7 +168,7 @@ impl Merge<'_> {
                 return Ok(());
             }
             source.position += length;
-            let line = String::from_utf8_lossy(&bytes);
+            let line = (self.conceal)(&String::from_utf8_lossy(&bytes));
             let line = line.trim_end();
             let reported =
                 if is_searched { sink.report.search(node, chunk.seconds, line, patterns) } else { 0 };

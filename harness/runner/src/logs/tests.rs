@@ -34,7 +34,14 @@ impl Nodes {
     fn merge(&self, copied: u64, searched: u64) -> (String, LogReport) {
         let marks = vec![Mark { seconds: 2.0, node: None, text: "kill n1 begins".to_owned() }];
         let zero = self.start + Duration::from_secs(1);
-        let merge = Merge { files: &self.files, zero, marks, stopped: 9.0, patterns: &BTreeMap::new() };
+        let merge = Merge {
+            files: &self.files,
+            zero,
+            marks,
+            stopped: 9.0,
+            patterns: &BTreeMap::new(),
+            conceal: &str::to_owned,
+        };
         let path = self.folder.path().join(FILE);
         let report = merge.write_within(File::create(&path).unwrap(), copied, searched).unwrap();
         (fs::read_to_string(path).unwrap(), report)

@@ -11,6 +11,8 @@ use serde::Serialize;
 use system_file::{OutputPatterns, Timeouts};
 use workload::application::Ops;
 
+use crate::settings::secrets::Secrets;
+
 /// How a run knows which node leads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "source", content = "node", rename_all = "kebab-case")]
@@ -48,6 +50,12 @@ pub struct Layout {
     pub(crate) warnings: Vec<String>,
     /// The ops that it defines.
     pub(crate) ops: Arc<Ops>,
+    /// What must not be recorded of them.
+    pub(crate) secrets: Arc<Secrets>,
+    /// The nodes that accept no connections.
+    pub(crate) without_port: Nodes,
+    /// The nodes that are started again when they end by themselves.
+    pub(crate) supervised: Nodes,
     /// The roles whose nodes the harness does not start. Only the place of the nodes reads this.
     pub(crate) running: Vec<(Nodes, Remote)>,
 }
@@ -72,6 +80,9 @@ impl Layout {
             defaults: BTreeMap::new(),
             warnings: Vec::new(),
             ops: Arc::default(),
+            secrets: Arc::default(),
+            without_port: Nodes::new(),
+            supervised: Nodes::new(),
             running: Vec::new(),
         }
     }

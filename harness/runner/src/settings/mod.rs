@@ -7,6 +7,7 @@
 pub(crate) mod layout;
 pub(crate) mod overrides;
 pub mod plan;
+pub(crate) mod secrets;
 
 use std::sync::Arc;
 

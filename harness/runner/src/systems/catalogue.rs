@@ -42,6 +42,7 @@ macro_rules! python_files {
 pub const PYTHON_PACKAGE: &[(&str, &str)] = python_files!(
     "__init__.py",
     "commands.py",
+    "flags.py",
     "history.py",
     "programs.py",
     "pytest_plugin.py",

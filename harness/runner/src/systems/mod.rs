@@ -12,6 +12,7 @@ use std::sync::Arc;
 use system_url::is_url;
 
 use self::described::Described;
+pub use self::described::secrets::FROM_ENVIRONMENT;
 use crate::cluster::interface::system::System;
 use crate::error::Error;
 use crate::paths::is_file;

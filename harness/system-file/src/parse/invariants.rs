@@ -16,6 +16,7 @@ pub(super) struct InvariantEntry {
     pub(super) sql: Option<String>,
     on: Option<String>,
     every: Option<Spanned<String>>,
+    eventually: Option<Spanned<String>>,
     command: Option<Spanned<Vec<String>>>,
     model: Option<Spanned<Vec<String>>>,
     key: Option<Spanned<String>>,
@@ -35,7 +36,7 @@ impl Reader<'_> {
     }
 
     fn invariant(&self, entry: InvariantEntry, ops: &Ops) -> Result<InvariantSpec, ParseError> {
-        let InvariantEntry { name, sql, on, every, command, model, key, ops: chosen } = entry;
+        let InvariantEntry { name, sql, on, every, eventually, command, model, key, ops: chosen } = entry;
         let refuse = |why| Err(self.error(name.span(), why));
         if ops.is_empty() {
             return refuse("an invariant needs ops of your own: add a table [op.NAME]");
@@ -46,6 +47,12 @@ impl Reader<'_> {
         if model.is_none() && (key.is_some() || chosen.is_some()) {
             return refuse("`key` and `ops` are only for an invariant with `model`");
         }
+        if eventually.is_some() && (model.is_some() || every.is_some()) {
+            return refuse(
+                "`eventually` is for a rule that may be broken meanwhile, so not for `every` or `model`",
+            );
+        }
+        let eventually = self.timeout(eventually.as_ref())?;
         let rule = match (sql, command, model) {
             (Some(sql), None, None) => Rule::Query { sql, on, every: self.timeout(every.as_ref())? },
             (None, Some(command), None) => Rule::Program(self.command(command)?),
@@ -54,7 +61,7 @@ impl Reader<'_> {
             }
             _ => return refuse("an invariant needs exactly one of `sql`, `command` and `model`"),
         };
-        Ok(InvariantSpec { name: name.into_inner(), rule })
+        Ok(InvariantSpec { name: name.into_inner(), rule, eventually })
     }
 
     /// An op without the key could change what the model does not see, so it must be left out on purpose.

@@ -4,12 +4,14 @@ mod invariants;
 mod ops;
 mod order;
 mod reader;
+mod requests;
 mod role;
 mod running;
 mod sql_text;
 #[cfg(test)]
 mod tests;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
@@ -33,16 +35,19 @@ use crate::timeouts::Timeouts;
 use crate::variation::Variation;
 
 /// The keys that describe the whole system.
-const FILE_KEYS: [&str; 24] = [
+const FILE_KEYS: [&str; 28] = [
     "about",
     "agree",
     "client",
     "connect-to",
+    "cookies",
     "database",
     "defaults",
     "fault",
     "forgets",
+    "headers",
     "invariant",
+    "login",
     "name",
     "needs",
     "network",
@@ -53,6 +58,7 @@ const FILE_KEYS: [&str; 24] = [
     "primary",
     "protocol",
     "role",
+    "secrets",
     "timeouts",
     "unsupported",
     "user",
@@ -173,7 +179,7 @@ impl ParseContext {
 
 /// Parses the text of a system file, beside which these files are.
 pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Description, ParseError> {
-    let mut reader = Reader { text, files, context, known: Known::default() };
+    let mut reader = Reader { text, files, context, known: Known::default(), warnings: RefCell::default() };
     reader.check_keys()?;
     let document: Document = reader.toml()?;
 
@@ -236,8 +242,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         default_nodes: if login.is_some() { 1 } else { 3 },
         options: &options,
     };
-    let mut warnings = Vec::new();
-    let roles = reader.roles(document.role, &facts, &mut warnings)?;
+    let roles = reader.roles(document.role, &facts)?;
 
     Ok(Description {
         name: reader.name(document.name)?,
@@ -266,7 +271,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         needs: reader.needs(document.needs)?,
         path: document.path.iter().map(|folder| files.resolve(folder)).collect(),
         files: files.clone(),
-        warnings,
+        warnings: reader.warnings.take(),
     })
 }
 
@@ -330,7 +335,6 @@ impl Reader<'_> {
         &self,
         mut entries: BTreeMap<Spanned<String>, RoleEntry>,
         file: &FileFacts<'_>,
-        warnings: &mut Vec<String>,
     ) -> Result<Vec<RoleSpec>, ParseError> {
         if entries.is_empty() {
             entries
@@ -341,7 +345,7 @@ impl Reader<'_> {
 
         let mut roles = Vec::new();
         for (name, entry) in entries {
-            warnings.extend(self.misplaced_keys(&entry));
+            self.warnings.borrow_mut().extend(self.misplaced_keys(&entry));
             roles.push(self.role(name.get_ref(), name.span(), entry, file)?);
         }
         Ok(order.into_iter().map(|index| roles[index].clone()).collect())
@@ -413,6 +417,10 @@ impl Reader<'_> {
         let last = destinations.last().and_then(|last| roles.iter().find(|role| role.name == last.role));
         if last.is_none_or(|role| role.only_if.is_some()) {
             return Err(self.error(entry.span(), "`connect-to` must end with a role that has no `only-if`"));
+        }
+        let is_used = |role: &&RoleSpec| destinations.iter().any(|destination| destination.role == role.name);
+        if let Some(role) = roles.iter().filter(is_used).find(|role| !role.listens) {
+            return Err(ParseError::new(role.line, "clients connect to these nodes, so they need a port"));
         }
         Ok(destinations)
     }

@@ -1,25 +1,29 @@
-//! Reads the tables `[op.NAME]`: the ops of an application, and how each is sent.
+//! Reads the tables `[op.NAME]` and `[login]`: the ops of an application, and how each is sent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use http::{HeaderName, Method, Uri};
 use itertools::Itertools as _;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use toml::Spanned;
 use workload::application::{Argument, OpSpec, Ops};
 
 use super::reader::{Keys, Names, Reader};
+use super::requests::{Headers, REQUEST_KEYS, RequestEntry, Surroundings, names_in_braces};
 use super::sql_text::{self, Part};
-use crate::application::{Application, HTTP, HttpRequest};
+use crate::application::{Application, HTTP};
 use crate::description::Speaks;
 use crate::error::ParseError;
+use crate::http::{HttpApi, LOGIN, Origin};
 use crate::placeholders::{Known, names_in_op};
 
 const KEYS: [&str; 4] = ["arguments", "final", "only-reads", "weight"];
-const HTTP_KEYS: [&str; 5] = ["body", "fail", "headers", "ok", "request"];
+const LOGIN_KEYS: [&str; 2] = ["arguments", "ends"];
+/// The keys at the top of a file that only the protocol `http` has.
+const HTTP_FILE_KEYS: [&str; 3] = ["cookies", "headers", "login"];
 
 const ENDS_TRANSACTION: [&str; 4] = ["BEGIN", "COMMIT", "END", "START"];
 const COMMITS_IN_MYSQL: [&str; 6] = ["ALTER", "CREATE", "DROP", "LOCK", "RENAME", "TRUNCATE"];
@@ -28,6 +32,17 @@ const COMMITS_IN_MYSQL: [&str; 6] = ["ALTER", "CREATE", "DROP", "LOCK", "RENAME"
 struct Tables<T> {
     #[serde(default = "BTreeMap::new")]
     op: BTreeMap<Spanned<String>, T>,
+    login: Option<Spanned<T>>,
+}
+
+/// The keys at the top of the file that concern all ops.
+#[derive(Deserialize)]
+struct SharedEntry {
+    #[serde(default)]
+    headers: Headers,
+    cookies: Option<bool>,
+    #[serde(default)]
+    secrets: BTreeSet<String>,
 }
 
 #[derive(Deserialize)]
@@ -39,67 +54,45 @@ struct OpEntry {
     only_reads: Option<bool>,
     #[serde(default)]
     arguments: BTreeMap<Spanned<String>, ArgumentEntry>,
-    request: Option<Spanned<String>>,
-    #[serde(default)]
-    headers: BTreeMap<Spanned<String>, String>,
-    body: Option<Spanned<Value>>,
-    ok: Option<Vec<Spanned<u16>>>,
-    #[serde(default)]
-    fail: Vec<Spanned<u16>>,
+    ends: Option<Vec<Spanned<u16>>>,
     sql: Option<Spanned<Names>>,
 }
 
 #[derive(Deserialize)]
+struct StepKeys {
+    #[serde(default)]
+    steps: Vec<Keys>,
+}
+
+#[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields, rename_all_fields = "kebab-case")]
-#[serde(
-    expecting = "expected \"unique\", { min = 1, max = 9 }, { one-of = [\"a\", \"b\"] } or { earlier = \"OP.FIELD\" }"
-)]
+#[serde(expecting = "expected \"unique\", \"uuid\", { min = 1, max = 9 }, { one-of = [\"a\", \"b\"] }, \
+                     { text = \"user-{n}\" }, { earlier = \"OP.FIELD\" } or { last = \"OP.FIELD\" }")]
 enum ArgumentEntry {
     Word(String),
     Range { min: i64, max: i64 },
     OneOf { one_of: Vec<Value> },
+    Text { text: String },
     Earlier { earlier: String },
+    Last { last: String },
 }
 
 impl Reader<'_> {
     /// The ops of the file, without its invariants. `span` is the place of its protocol.
     pub(super) fn ops(&self, protocol: &Speaks, span: Range<usize>) -> Result<Application, ParseError> {
-        // The protocol decides which keys an op can have.
-        let Tables { op: keys } = self.toml::<Tables<Keys>>()?;
-        let own_keys: &[&str] = match protocol {
-            Speaks::Known(HTTP) if keys.is_empty() => {
-                return Err(self.error(span, "the protocol `http` needs at least one table [op.NAME]"));
-            }
-            _ if keys.is_empty() => return Ok(Application::default()),
-            Speaks::Known(HTTP) => &HTTP_KEYS,
-            Speaks::Known("postgres" | "mysql") => &["sql"],
-            Speaks::Command(_) => &[],
-            Speaks::Known(_) => {
-                return Err(self.error(span, "[op.NAME] needs the protocol http, postgres, mysql or command"));
-            }
-        };
-        for key in keys.values().flat_map(Keys::keys) {
-            self.check_name("key", key.get_ref(), key.span(), &[&KEYS, own_keys].concat())?;
+        if !self.check_keys_of_ops(protocol, span.clone())? {
+            return Ok(Application::default());
         }
+        let has_login = self.toml::<Tables<Keys>>()?.login.is_some();
 
-        // Read each op, and how it is sent.
-        let Tables { op: entries } = self.toml::<Tables<OpEntry>>()?;
+        // Read what clients choose from.
+        let entries = self.op_tables::<OpEntry>()?;
         let known = entries.keys().map(|name| name.get_ref().as_str()).collect_vec();
         let mut ops = Ops::new();
-        let mut requests = BTreeMap::new();
-        let mut statements = BTreeMap::new();
         for (name, entry) in &entries {
             Known::check_spelling_in_op(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
-            let mut spec = self.op(entry, &known)?;
-            if own_keys == HTTP_KEYS {
-                let request = self.request(entry, name.span())?;
-                spec.only_reads = entry.only_reads.unwrap_or(request.method.is_safe());
-                requests.insert(name.get_ref().clone(), request);
-            } else if !own_keys.is_empty() {
-                let is_postgres = *protocol == Speaks::Known("postgres");
-                statements.insert(name.get_ref().clone(), self.statements(entry, name.span(), is_postgres)?);
-            }
-            ops.insert(name.get_ref().clone(), spec);
+            let is_login = has_login && name.get_ref() == LOGIN;
+            ops.insert(name.get_ref().clone(), self.op(entry, is_login, &known)?);
         }
 
         // An op that never runs would look tested.
@@ -110,95 +103,196 @@ impl Reader<'_> {
         if ops.values().all(|op| op.weight == 0) {
             return Err(self.error(span, "at least one op needs a `weight` above 0"));
         }
+
+        // Read how each op is sent.
+        let shared: SharedEntry = self.toml()?;
+        self.refuse_drawn_secrets(&entries, &shared.secrets)?;
+        let mut http = HttpApi::default();
+        let mut statements = BTreeMap::new();
+        match protocol {
+            Speaks::Known(HTTP) => http = self.http_api(&entries, &shared, &mut ops)?,
+            Speaks::Known(dialect) => {
+                for (name, entry) in &entries {
+                    let of_op = self.statements(entry, name.span(), *dialect == "postgres")?;
+                    statements.insert(name.get_ref().clone(), of_op);
+                }
+            }
+            Speaks::Command(_) => {}
+        }
         Ok(Application {
+            secrets: &shared.secrets | &credentials(&http, &ops),
             ops: Arc::new(ops),
-            requests: Arc::new(requests),
+            http: Arc::new(http),
             statements: Arc::new(statements),
             invariants: Vec::new(),
         })
     }
 
-    fn op(&self, entry: &OpEntry, ops: &[&str]) -> Result<OpSpec, ParseError> {
+    /// What follows from the seed cannot be kept secret.
+    fn refuse_drawn_secrets(
+        &self,
+        entries: &BTreeMap<Spanned<String>, OpEntry>,
+        secrets: &BTreeSet<String>,
+    ) -> Result<(), ParseError> {
+        for (name, argument) in entries.values().flat_map(|entry| &entry.arguments) {
+            let is_drawn = match argument {
+                ArgumentEntry::Word(_) | ArgumentEntry::Range { .. } => true,
+                ArgumentEntry::Text { text } => text.contains('{'),
+                _ => false,
+            };
+            if is_drawn && secrets.contains(name.get_ref()) {
+                let why = "the harness draws this value from the seed, so it cannot be one of the `secrets`";
+                return Err(self.error(name.span(), why));
+            }
+        }
+        Ok(())
+    }
+
+    /// The table of each op, with that of the login.
+    fn op_tables<T: DeserializeOwned>(&self) -> Result<BTreeMap<Spanned<String>, T>, ParseError> {
+        let Tables { op: mut tables, login } = self.toml::<Tables<T>>()?;
+        if let Some(login) = login {
+            let span = login.span();
+            if tables.insert(Spanned::new(span.clone(), LOGIN.to_owned()), login.into_inner()).is_some() {
+                return Err(self.error(span, "[login] is recorded as the op `login`; rename [op.login]"));
+            }
+        }
+        Ok(tables)
+    }
+
+    /// Refuses the keys that this protocol does not have. Returns whether the file has any op.
+    fn check_keys_of_ops(&self, protocol: &Speaks, span: Range<usize>) -> Result<bool, ParseError> {
+        let Tables { op: ops, login } = self.toml::<Tables<Keys>>()?;
+        let is_http = *protocol == Speaks::Known(HTTP);
+        for key in self.toml::<Keys>()?.keys() {
+            if !is_http && HTTP_FILE_KEYS.contains(&key.get_ref().as_str()) {
+                return Err(self.error(key.span(), format!("`{key}` is only for the protocol `http`")));
+            }
+            if ops.is_empty() && !is_http && key.get_ref() == "secrets" {
+                return Err(self.error(key.span(), "`secrets` needs ops of your own: add a table [op.NAME]"));
+            }
+        }
+        let own_keys: &[&str] = match protocol {
+            _ if ops.is_empty() && is_http => {
+                return Err(self.error(span, "the protocol `http` needs at least one table [op.NAME]"));
+            }
+            _ if ops.is_empty() => return Ok(false),
+            Speaks::Known(HTTP) => &[&REQUEST_KEYS[..], &["steps"]].concat(),
+            Speaks::Known("postgres" | "mysql") => &["sql"],
+            Speaks::Command(_) => &[],
+            Speaks::Known(_) => {
+                return Err(self.error(span, "[op.NAME] needs the protocol http, postgres, mysql or command"));
+            }
+        };
+
+        let of_login = login.iter().map(|keys| (keys.get_ref(), &LOGIN_KEYS[..]));
+        for (keys, general) in ops.values().map(|keys| (keys, &KEYS[..])).chain(of_login) {
+            for key in keys.keys() {
+                self.check_name("key", key.get_ref(), key.span(), &[general, own_keys].concat())?;
+                if keys.contains_key("steps") && REQUEST_KEYS.contains(&key.get_ref().as_str()) {
+                    return Err(
+                        self.error(key.span(), format!("with `steps`, `{key}` belongs into each step"))
+                    );
+                }
+            }
+        }
+        for key in self.op_tables::<StepKeys>()?.values().flat_map(|op| &op.steps).flat_map(Keys::keys) {
+            self.check_name("key", key.get_ref(), key.span(), &REQUEST_KEYS)?;
+        }
+        Ok(true)
+    }
+
+    fn op(&self, entry: &OpEntry, is_login: bool, ops: &[&str]) -> Result<OpSpec, ParseError> {
         let mut spec = OpSpec::default();
-        spec.weight = entry.weight.unwrap_or((!entry.is_final).into());
+        spec.weight = entry.weight.unwrap_or((!entry.is_final && !is_login).into());
         spec.is_final = entry.is_final;
-        spec.only_reads = entry.only_reads.unwrap_or(entry.is_final);
+        spec.is_login = is_login;
+        // A login does not show that the application takes writes.
+        spec.only_reads = entry.only_reads.unwrap_or(entry.is_final || is_login);
+
+        let is_text = |argument: &ArgumentEntry| matches!(argument, ArgumentEntry::Text { .. });
+        let drawn = entry.arguments.iter().filter(|(_, argument)| !is_text(argument));
+        let drawn = drawn.map(|(name, _)| name.get_ref().as_str()).collect_vec();
         for (name, argument) in &entry.arguments {
             Known::check_spelling_in_op(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
-            spec.arguments.insert(name.get_ref().clone(), self.argument(argument, name.span(), ops)?);
+            let argument = self.argument(argument, name.span(), ops, &drawn)?;
+            if is_login && argument.source().is_some() {
+                return Err(self.error(name.span(), "the login comes first, so it has no earlier answers"));
+            }
+            if spec.is_final && matches!(argument, Argument::Last { .. }) {
+                return Err(self.error(name.span(), "any client may invoke a final op: use `earlier`"));
+            }
+            spec.arguments.insert(name.get_ref().clone(), argument);
         }
         Ok(spec)
     }
 
+    /// `drawn` are the arguments of the op that a text can contain.
     fn argument(
         &self,
         entry: &ArgumentEntry,
         span: Range<usize>,
         ops: &[&str],
+        drawn: &[&str],
     ) -> Result<Argument, ParseError> {
+        let source = |text: &str| {
+            let mut path = text.split('.').map(str::to_owned);
+            let op = path.next().unwrap_or_default();
+            self.check_name("op", &op, span.clone(), ops).map(|()| (op, path.collect()))
+        };
         let why = match entry {
             ArgumentEntry::Word(word) if word == "unique" => return Ok(Argument::Unique),
+            ArgumentEntry::Word(word) if word == "uuid" => return Ok(Argument::Uuid),
             ArgumentEntry::Word(word) => {
-                format!("expected \"unique\"; for a constant, write {{ one-of = [{word:?}] }}")
+                format!("expected \"unique\" or \"uuid\"; for a text, write {{ text = {word:?} }}")
             }
             ArgumentEntry::Range { min, max } if min <= max => return Ok(Argument::Range(*min..=*max)),
             ArgumentEntry::Range { .. } => "`min` is greater than `max`".to_owned(),
             ArgumentEntry::OneOf { one_of } if one_of.is_empty() => "`one-of` needs a value".to_owned(),
             ArgumentEntry::OneOf { one_of } => return Ok(Argument::OneOf(one_of.clone())),
+            ArgumentEntry::Text { text } => {
+                self.check_arguments(drawn, text, &span)?;
+                return Ok(Argument::Text(text.clone()));
+            }
             ArgumentEntry::Earlier { earlier } => {
-                let mut path = earlier.split('.').map(str::to_owned);
-                let op = path.next().unwrap_or_default();
-                self.check_name("op", &op, span, ops)?;
-                return Ok(Argument::Earlier { op, path: path.collect() });
+                return source(earlier).map(|(op, path)| Argument::Earlier { op, path });
+            }
+            ArgumentEntry::Last { last } => {
+                return source(last).map(|(op, path)| Argument::Last { op, path });
             }
         };
         Err(self.error(span, why))
     }
 
-    fn request(&self, entry: &OpEntry, span: Range<usize>) -> Result<HttpRequest, ParseError> {
-        const EXAMPLE: &str = "a method and a path, such as \"POST /bookings\"";
-        let Some(line) = &entry.request else {
-            return Err(self.error(span, format!("missing field `request`: {EXAMPLE}")));
-        };
-        let (method, path) = line.get_ref().split_once(' ').unwrap_or_default();
-        let is_path = path.starts_with('/') && path.replace(['{', '}'], "").parse::<Uri>().is_ok();
-        let Some(method) = method.to_uppercase().parse::<Method>().ok().filter(|_| is_path) else {
-            return Err(self.error(line.span(), format!("`request` must be {EXAMPLE}")));
-        };
-        self.check_arguments(entry, path, line.span())?;
-
-        let mut headers = Vec::new();
-        for (name, text) in &entry.headers {
-            self.check_arguments(entry, text, name.span())?;
-            let parsed =
-                name.get_ref().parse::<HeaderName>().map_err(|error| self.error(name.span(), error))?;
-            headers.push((parsed, text.clone()));
-        }
-
-        let body = match &entry.body {
-            Some(body) => {
-                self.check_arguments(entry, &body.get_ref().to_string(), body.span())?;
-                Some(body.get_ref().clone())
+    /// Also decides which of the `ops` only read.
+    fn http_api(
+        &self,
+        entries: &BTreeMap<Spanned<String>, OpEntry>,
+        shared: &SharedEntry,
+        ops: &mut Ops,
+    ) -> Result<HttpApi, ParseError> {
+        let has_login = ops.values().any(|op| op.is_login);
+        let mut api = HttpApi { keeps_cookies: shared.cookies.unwrap_or(has_login), ..HttpApi::default() };
+        for (name, sent) in self.op_tables::<RequestEntry>()? {
+            let entry = &entries[&name];
+            let spec = ops.get_mut(name.get_ref()).expect("each table is an op");
+            let around = Surroundings {
+                shared_headers: &shared.headers,
+                arguments: entry.argument_names(),
+                keeps_cookies: api.keeps_cookies,
+                has_login,
+                is_login: spec.is_login,
+            };
+            let requests = self.requests(&sent, name.span(), &around)?;
+            if spec.is_login {
+                api.login_ends = Some(entry.ends.as_ref().map_or(Ok(vec![401]), |ends| self.statuses(ends))?);
+            } else {
+                let is_safe = requests.iter().all(|request| request.method.is_safe());
+                spec.only_reads = entry.only_reads.unwrap_or(is_safe);
             }
-            None if [Method::POST, Method::PUT, Method::PATCH].contains(&method) => {
-                let arguments = entry.arguments.keys().map(Spanned::get_ref);
-                Some(arguments.map(|name| (name.clone(), format!("{{{name}}}"))).collect())
-            }
-            None => None,
-        };
-
-        let mut statuses = entry.ok.iter().flatten().chain(&entry.fail);
-        if let Some(status) = statuses.clone().find(|status| !(200..600).contains(status.get_ref())) {
-            return Err(self.error(status.span(), "a status must be between 200 and 599"));
+            api.ops.insert(name.into_inner(), requests);
         }
-        if let Some(status) = statuses.by_ref().duplicates().next() {
-            return Err(self.error(status.span(), format!("the status {} is listed twice", status.get_ref())));
-        }
-        let numbers =
-            |statuses: &Vec<Spanned<u16>>| statuses.iter().map(|status| *status.get_ref()).collect();
-        // 202 only says that the request was queued.
-        let ok = entry.ok.as_ref().map_or_else(|| vec![200, 201, 204], numbers);
-        Ok(HttpRequest { method, path: path.to_owned(), headers, body, ok, fail: numbers(&entry.fail) })
+        Ok(api)
     }
 
     fn statements(
@@ -226,7 +320,7 @@ impl Reader<'_> {
                     }
                 }
             }
-            self.check_arguments(entry, &code, sql.span())?;
+            self.check_arguments(&entry.argument_names(), &code, &sql.span())?;
             if code.trim_end_matches([';', ' ', '\n']).contains(';') {
                 return refuse("write several statements as a list".to_owned());
             }
@@ -242,21 +336,50 @@ impl Reader<'_> {
         Ok(sql.get_ref().as_slice().to_vec())
     }
 
-    /// Refuses a placeholder that is no argument of the op, also one with capitals.
-    fn check_arguments(&self, entry: &OpEntry, text: &str, span: Range<usize>) -> Result<(), ParseError> {
-        let known = entry.arguments.keys().map(|name| name.get_ref().as_str()).collect_vec();
-        let is_name = |name: &&str| {
-            !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter))
-        };
-        let in_braces = text.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
-        in_braces.filter(is_name).try_for_each(|name| self.check_name("argument", name, span.clone(), &known))
+    /// Refuses a placeholder that is not one of these arguments.
+    fn check_arguments(&self, known: &[&str], text: &str, span: &Range<usize>) -> Result<(), ParseError> {
+        names_in_braces(text).try_for_each(|name| self.check_name("argument", name, span.clone(), known))
+    }
+}
+
+impl OpEntry {
+    fn argument_names(&self) -> Vec<&str> {
+        self.arguments.keys().map(|name| name.get_ref().as_str()).collect()
     }
 }
 
 /// Whether clients can ever invoke this op. A chain of earlier ops that is longer than `depth` is a cycle.
 fn can_run(ops: &Ops, name: &str, depth: usize) -> bool {
     let op = &ops[name];
-    let mut sources = op.earlier().map(|(_, source, _)| source).unique();
-    let has_answers = |source: &str| ops[source].weight > 0 && can_run(ops, source, depth - 1);
-    depth > 0 && (op.weight > 0 || op.is_final) && sources.all(has_answers)
+    let mut sources = op.sources().map(|(source, _)| source).unique();
+    let is_chosen = |op: &OpSpec| op.weight > 0 || op.is_login;
+    let has_answers = |source: &str| is_chosen(&ops[source]) && can_run(ops, source, depth - 1);
+    depth > 0 && (is_chosen(op) || op.is_final) && sources.all(has_answers)
+}
+
+/// The names of all values that end up in `Authorization` and the like, and of the fields that they come from. They are
+/// secret from the first answer that has them.
+fn credentials(api: &HttpApi, ops: &Ops) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for (f, requests) in &api.ops {
+        for request in requests {
+            let headers = request.headers.iter().filter(|header| header.has_credentials());
+            for name in headers.flat_map(|header| header.placeholders()) {
+                let source = ops[f].arguments.get(name).and_then(Argument::source);
+                match request.placeholders.get(name) {
+                    // What the harness draws, such as the name of a user, is no secret.
+                    Some(Origin::Op) if source.is_none() && ops[f].arguments.contains_key(name) => {
+                        let is_given = matches!(ops[f].arguments[name], Argument::OneOf(_));
+                        names.extend(is_given.then(|| name.to_owned()));
+                    }
+                    Some(Origin::Op | Origin::Option) => {
+                        names.insert(name.to_owned());
+                        names.extend(source.and_then(|(_, path)| path.last()).cloned());
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+    names
 }

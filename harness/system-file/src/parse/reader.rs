@@ -1,5 +1,6 @@
 //! Reads single values of a system file. Each error names the line.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::Range;
@@ -92,6 +93,8 @@ pub(super) struct Reader<'a> {
     pub(super) files: &'a Files,
     pub(super) context: &'a ParseContext,
     pub(super) known: Known,
+    /// What is probably a mistake, with its line.
+    pub(super) warnings: RefCell<Vec<String>>,
 }
 
 impl Reader<'_> {

@@ -20,7 +20,7 @@ use crate::placeholders::Known;
 use crate::templates::Template;
 
 /// The keys that describe nodes. A file without roles has them at its top level.
-pub(super) const NODE_KEYS: [&str; 25] = [
+pub(super) const NODE_KEYS: [&str; 26] = [
     "addresses",
     "environment",
     "faults",
@@ -44,6 +44,7 @@ pub(super) const NODE_KEYS: [&str; 25] = [
     "setup",
     "start",
     "stop-signal",
+    "supervised",
     "templates",
     "unset",
 ];
@@ -59,6 +60,7 @@ pub(super) const DEFAULT_FAULTS: [Kind; 5] =
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent keys of a file")]
 pub(super) struct RoleEntry {
     start: Option<Spanned<Vec<String>>>,
     system: Option<Spanned<String>>,
@@ -90,7 +92,9 @@ pub(super) struct RoleEntry {
     #[serde(default)]
     templates: Vec<Spanned<String>>,
     member: Option<Spanned<String>>,
-    port: Option<Spanned<i64>>,
+    port: Option<Spanned<PortEntry>>,
+    #[serde(default)]
+    supervised: bool,
     peer_port: Option<Spanned<i64>>,
     #[serde(default)]
     one_port: bool,
@@ -109,6 +113,13 @@ struct NodeLimitsEntry {
     allowed: Scalar,
     #[serde(default)]
     why: String,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected the number of a port, or false for nodes without one")]
+enum PortEntry {
+    Number(i64),
+    Listens(bool),
 }
 
 #[derive(Deserialize, Default)]
@@ -194,6 +205,13 @@ impl Reader<'_> {
             protocol = self.context.client(running.url.protocol());
         }
 
+        let (port, listens) = match entry.port.map(|port| (port.span(), port.into_inner())) {
+            Some((span, PortEntry::Number(port))) => {
+                (Some(self.port(&Spanned::new(span, port), file.network)?), true)
+            }
+            Some((_, PortEntry::Listens(listens))) => (None, listens),
+            None => (None, true),
+        };
         let mut environment = BTreeMap::new();
         for (variable, value) in entry.environment {
             environment.insert(variable.into_inner(), self.text(value)?);
@@ -222,7 +240,9 @@ impl Reader<'_> {
             output: self.output(&entry.output)?,
             templates: entry.templates.iter().map(|name| self.template(name)).try_collect()?,
             member: entry.member.map_or(Ok("{address}".to_owned()), |member| self.member(member))?,
-            port: entry.port.map(|port| self.port(&port, file.network)).transpose()?,
+            port,
+            listens,
+            is_supervised: entry.supervised,
             peer_port: entry.peer_port.map(|port| self.port(&port, file.network)).transpose()?,
             one_port: entry.one_port,
             environment,

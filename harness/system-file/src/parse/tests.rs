@@ -46,6 +46,51 @@ fn ops_and_arguments_may_have_capitals() {
     assert_eq!(crate::fill_arguments("/{bookingId}", &arguments, ToString::to_string), "/7");
 }
 
+const SERVICE: &str = "protocol = 'http'\nstart = ['app']\n";
+
+#[test]
+fn values_that_reach_authorization_are_secret() {
+    let ops = "options.key.default = ''
+        headers.Authorization = 'Bearer {login.data.access} {key}'
+        login.request = 'POST /login'
+        op.open.request = 'POST /open'
+        [op.use]
+        request = 'GET /'
+        arguments = { pass.last = 'open.ticket', user = 'unique' }
+        headers.Authorization = '{user}:{pass}'";
+    let secrets = parse(&format!("{SERVICE}{ops}")).unwrap().application.secrets;
+    assert_eq!(secrets.iter().collect_vec(), ["key", "pass", "ticket"]);
+}
+
+#[test]
+fn op_that_cannot_be_sent_is_refused() {
+    for (ops, said) in [
+        ("op.a.request = 'GET /{cookie.id}'", "only with a table [login], or with `cookies = true`"),
+        ("op.a.request = 'GET /{login.id}'", "the file has no table [login]"),
+        ("op.a = { request = 'POST /', body.query = '{user{id}}' }", "as in GraphQL, { id }"),
+        ("op.a.steps = [{ request = 'GET /{id}', take.id = 'id' }]", "unknown argument `id`"),
+        ("op.a.steps = [{ request = 'GET /', taek = 1 }]", "did you mean `take`?"),
+        ("op.a = { fail = [409], steps = [{ request = 'GET /' }] }", "`fail` belongs into each step"),
+        ("op.a = { request = 'GET /', take.id.pattern = 'id' }", "needs a group"),
+        ("op.a = { request = 'PUT /', body = {}, form = {} }", "`body` or `form`, not both"),
+        ("op.a = { request = 'GET /', arguments.id.last = 'a.id' }", "this op would never run"),
+        ("op.login.request = 'GET /'\nlogin.request = 'GET /'", "rename [op.login]"),
+        ("op.a.request = 'GET /'\nlogin.request = 'GET /{login.id}'", "cannot use its own answer"),
+        (
+            "op.a = { request = 'PUT /', arguments.pin = 'uuid' }\nsecrets = ['pin']",
+            "cannot be one of the `secrets`",
+        ),
+        ("op.a.request = 'GET /'\nport = false", "so they need a port"),
+        (
+            "op.a.request = 'GET /'\ninvariant = [{ name = 'x', sql = '', every = '1s', eventually = '1s' }]",
+            "not for `every`",
+        ),
+    ] {
+        let error = parse(&format!("{SERVICE}{ops}")).unwrap_err();
+        assert!(error.contains(said), "{ops}: {error}");
+    }
+}
+
 #[test]
 fn output_patterns_match_a_part_of_a_line() {
     let file =
@@ -220,7 +265,7 @@ fn mistakes_in_ops_and_invariants_are_refused() {
         (get("body = { n = ['{m}'] }"), "unknown argument `m`"),
         (get("ok = [200]\nfail = [200]"), "line 6: the status 200 is listed twice"),
         (get("arguments.n = { min = 2, max = 1 }"), "`min` is greater than `max`"),
-        (get("arguments.n = { min = 2 }"), "expected \"unique\", { min"),
+        (get("arguments.n = { min = 2 }"), "expected \"unique\", \"uuid\", { min"),
         (get("arguments.n.earlier = 'b.id'"), "unknown op `b`"),
         (get("arguments.n.earlier = 'a.id'"), "would never run"),
         (get("final = true"), "at least one op needs a `weight`"),

@@ -66,7 +66,7 @@ impl Finding {
         // Ops that failed explain the least.
         ops.sort_by_key(|attempt| matches!(attempt.outcome, history::Outcome::Fail(_)));
         ops.truncate(MAX_SHOWN);
-        let by = By { engine: "invariant".into(), since: "the system file defines it".into() };
+        let by = By { engine: By::INVARIANT.into(), since: "the system file defines it".into() };
         let witness = Witness::of_rule(by, format!("\"{}\": {}", self.name, self.reason), &ops);
         Witness { prefix_ends: if ops.is_empty() { line } else { witness.prefix_ends }, ..witness }
     }

@@ -1,4 +1,6 @@
 //! Chooses the ops of an application by their weights, and draws their arguments.
+//!
+//! A process is one user: it logs in first, and remembers its own last answers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -9,13 +11,15 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Map, Value};
 
-use super::call::Call;
-use super::ops::{Argument, OpSpec, Ops};
+use super::call::{Call, text_of};
+use super::ops::{Argument, OpSpec, Ops, part_of};
 use crate::final_reads::FinalReads;
 use crate::generator::{Generator, Next, Now};
 
 /// An argument comes from one of this many latest answers. Old ones mostly name things that are gone.
 const RECENT: usize = 100;
+/// How often clients try to log in for the final ops.
+const FINAL_LOGINS: u32 = 10;
 
 type Arguments = Map<String, Value>;
 
@@ -27,9 +31,19 @@ pub(super) struct Clients {
     /// stay together.
     offers: BTreeMap<String, BTreeMap<String, VecDeque<Arguments>>>,
     open: BTreeMap<Process, Call>,
+    sessions: BTreeMap<Process, Session>,
     /// The processes whose next op is a read, if there is one.
     readers: BTreeSet<Process>,
     final_ops: Option<FinalReads<Call>>,
+    final_logins: u32,
+}
+
+/// What a process has learned since it logged in.
+#[derive(Default)]
+struct Session {
+    is_logged_in: bool,
+    /// For each op: the arguments that the last answers to this process offer.
+    offers: BTreeMap<String, Arguments>,
 }
 
 impl Clients {
@@ -44,18 +58,37 @@ impl Clients {
             last_unique: 0,
             offers,
             open: BTreeMap::new(),
+            sessions: BTreeMap::new(),
             readers: BTreeSet::new(),
             final_ops: None,
+            final_logins: 0,
         }
     }
 
-    /// Whether there are answers for all arguments of this op.
-    fn is_possible(&self, f: &str) -> bool {
-        self.offers[f].values().all(|offers| !offers.is_empty())
+    /// The op that this process must invoke before any other.
+    fn due_login(&self, process: Process) -> Option<String> {
+        let (f, _) = self.ops.iter().find(|(_, spec)| spec.is_login)?;
+        let is_logged_in = self.sessions.get(&process).is_some_and(|session| session.is_logged_in);
+        (!is_logged_in).then(|| f.clone())
     }
 
-    fn call(&mut self, f: &str, spec: &OpSpec) -> Call {
-        let mut arguments = Arguments::new();
+    /// The arguments of this op that the process has from its own last answers.
+    fn own_offer(&self, f: &str, process: Option<Process>) -> Option<&Arguments> {
+        self.sessions.get(&process?)?.offers.get(f)
+    }
+
+    /// Whether there are answers for all arguments of this op.
+    fn is_possible(&self, f: &str, process: Option<Process>) -> bool {
+        let needed =
+            self.ops[f].arguments.values().filter(|argument| matches!(argument, Argument::Last { .. }));
+        let has_own = needed.count() == self.own_offer(f, process).map_or(0, Map::len);
+        has_own && self.offers[f].values().all(|offers| !offers.is_empty())
+    }
+
+    fn call(&mut self, f: &str, process: Option<Process>) -> Call {
+        let ops = Arc::clone(&self.ops);
+        let spec = &ops[f];
+        let mut arguments = self.own_offer(f, process).cloned().unwrap_or_default();
         for offers in self.offers[f].values() {
             arguments.extend(offers[self.rng.random_range(0..offers.len())].clone());
         }
@@ -65,11 +98,18 @@ impl Clients {
                     self.last_unique += 1;
                     (spec.unique_offset + self.last_unique).into()
                 }
+                // A seed that runs again on the same database must not repeat its UUIDs.
+                Argument::Uuid => uuid(self.rng.random::<u128>() ^ u128::from(spec.unique_offset)).into(),
                 Argument::Range(range) => self.rng.random_range(range.clone()).into(),
                 Argument::OneOf(values) => values.choose(&mut self.rng).cloned().unwrap_or_default(),
-                Argument::Earlier { .. } => continue,
+                Argument::Earlier { .. } | Argument::Last { .. } | Argument::Text(_) => continue,
             };
             arguments.insert(name.clone(), value);
+        }
+        for (name, argument) in &spec.arguments {
+            if let Argument::Text(text) = argument {
+                arguments.insert(name.clone(), filled(text, &arguments).into());
+            }
         }
         Call {
             f: f.to_owned(),
@@ -79,28 +119,81 @@ impl Clients {
         }
     }
 
+    fn invoke(&mut self, f: &str, process: Process) -> Next<Call> {
+        let op = self.call(f, Some(process));
+        self.open.insert(process, op.clone());
+        Next::Invoke { process, key: None, op }
+    }
+
     /// Keeps the parts of an answer that other ops take as arguments.
-    fn remember(&mut self, call: &Call, answer: &Value) {
+    fn remember(&mut self, process: Process, call: &Call, answer: &Value) {
+        let part = |path: &[String]| part_of(answer, path).or_else(|| part_of(&call.value, path)).cloned();
         for (f, sources) in &mut self.offers {
             let Some(offers) = sources.get_mut(&call.f) else { continue };
             let wanted = self.ops[f].earlier().filter(|(_, op, _)| *op == call.f);
-            let found = wanted.map(|(name, _, path)| {
-                let value = part(answer, path).or_else(|| part(&call.value, path))?;
-                Some((name.to_owned(), value.clone()))
-            });
+            let found = wanted.map(|(name, _, path)| Some((name.to_owned(), part(path)?)));
             offers.extend(found.collect::<Option<Arguments>>());
             if offers.len() > RECENT {
                 offers.pop_front();
             }
         }
+
+        let session = self.sessions.entry(process).or_default();
+        session.is_logged_in |= self.ops[&call.f].is_login;
+        for (f, spec) in self.ops.iter() {
+            for (name, argument) in &spec.arguments {
+                let Argument::Last { op, path } = argument else { continue };
+                if *op != call.f {
+                    continue;
+                }
+                // A part of an older answer must not be combined with those of this one.
+                let offer = session.offers.entry(f.clone()).or_default();
+                offer.shift_remove(name);
+                offer.extend(part(path).map(|value| (name.clone(), value)));
+            }
+        }
+    }
+
+    /// Gives a final op to a process that is logged in, or else lets one log in.
+    fn next_final(&mut self, now: Now<'_>) -> Next<Call> {
+        // Without a login, the ops fail and are counted as given up.
+        let has_given_up = self.final_logins == FINAL_LOGINS && self.open.is_empty();
+        let is_ready = |process: &Process| has_given_up || self.due_login(*process).is_none();
+        let ready: Vec<Process> = now.free.iter().copied().filter(is_ready).collect();
+        let final_ops = self.final_ops.as_mut().expect("the final ops have begun");
+        let next = final_ops.next(Now { free: &ready, ..now });
+
+        let has_session = self.sessions.values().any(|session| session.is_logged_in);
+        if matches!(next, Next::Wait { .. })
+            && !has_session
+            && !has_given_up
+            && self.open.is_empty()
+            && let Some(&process) = now.free.choose(&mut self.rng)
+            && let Some(login) = self.due_login(process)
+        {
+            self.final_logins += 1;
+            return self.invoke(&login, process);
+        }
+        next
     }
 }
 
-fn part<'a>(whole: &'a Value, path: &[String]) -> Option<&'a Value> {
-    path.iter().try_fold(whole, |value, step| match value {
-        Value::Array(elements) => elements.get(step.parse::<usize>().ok()?),
-        _ => value.get(step),
-    })
+/// A UUID of version 4 with these bits.
+fn uuid(bits: u128) -> String {
+    const VERSION: u128 = 0xf << 76;
+    const VARIANT: u128 = 0b11 << 62;
+    let bits = (bits & !VERSION & !VARIANT) | (4 << 76) | (0b10 << 62);
+    let digits = format!("{bits:032x}");
+    [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
+}
+
+/// The text with each `{name}` of an argument replaced by its value.
+fn filled(text: &str, arguments: &Arguments) -> String {
+    let fill = |piece: &str| {
+        let (before, name) = piece.strip_suffix('}')?.rsplit_once('{')?;
+        Some(before.to_owned() + &text_of(arguments.get(name)?))
+    };
+    text.split_inclusive('}').map(|piece| fill(piece).unwrap_or_else(|| piece.to_owned())).collect()
 }
 
 impl Generator for Clients {
@@ -108,42 +201,52 @@ impl Generator for Clients {
     type Ret = Value;
 
     fn next(&mut self, now: Now<'_>) -> Next<Call> {
-        if let Some(final_ops) = &mut self.final_ops {
-            return final_ops.next(now);
+        if self.final_ops.is_some() {
+            return self.next_final(now);
         }
         let Some(&process) = now.free.choose(&mut self.rng) else { return Next::Wait { until: None } };
+        if let Some(login) = self.due_login(process) {
+            return self.invoke(&login, process);
+        }
         let ops = Arc::clone(&self.ops);
-        let mut possible: Vec<_> = ops.iter().filter(|(f, _)| self.is_possible(f)).collect();
+        let mut possible: Vec<_> = ops.iter().filter(|(f, _)| self.is_possible(f, Some(process))).collect();
         let is_read = |(_, spec): &(&String, &OpSpec)| spec.only_reads && spec.weight > 0;
         if self.readers.remove(&process) && possible.iter().any(is_read) {
             possible.retain(is_read);
         }
-        let Ok((f, spec)) = possible.choose_weighted(&mut self.rng, |(_, spec)| u64::from(spec.weight))
-        else {
-            return Next::Wait { until: None };
-        };
-        let op = self.call(f, spec);
-        self.open.insert(process, op.clone());
-        Next::Invoke { process, key: None, op }
+        match possible.choose_weighted(&mut self.rng, |(_, spec)| u64::from(spec.weight)) {
+            Ok((f, _)) => self.invoke(f, process),
+            Err(_) => Next::Wait { until: None },
+        }
     }
 
     fn observe(&mut self, seen: &Observation<Call, Value>) {
         if let Some(final_ops) = &mut self.final_ops {
-            return final_ops.observe(seen);
+            final_ops.observe(seen);
         }
         if matches!(seen.kind, Kind::Invoke(_)) {
             return;
         }
         if let (Some(call), Kind::Ok(answer)) = (self.open.remove(&seen.process), &seen.kind) {
-            self.remember(&call, answer);
+            self.remember(seen.process, &call, answer);
+        }
+        // This process invokes no further op.
+        if matches!(seen.kind, Kind::Info(_)) {
+            self.sessions.remove(&seen.process);
         }
     }
 
     fn conclude(&mut self) {
+        // Logins may have expired while the clients were idle.
+        self.sessions.clear();
         let ops = Arc::clone(&self.ops);
-        let due: Vec<_> = ops.iter().filter(|(f, spec)| spec.is_final && self.is_possible(f)).collect();
-        let calls: Vec<_> = due.into_iter().map(|(f, spec)| (None, self.call(f, spec))).collect();
+        let due: Vec<_> = ops.iter().filter(|(f, spec)| spec.is_final && self.is_possible(f, None)).collect();
+        let calls: Vec<_> = due.into_iter().map(|(f, _)| (None, self.call(f, None))).collect();
         self.final_ops = Some(FinalReads::new(calls));
+    }
+
+    fn end_login(&mut self, process: Process) {
+        self.sessions.remove(&process);
     }
 
     fn read_next(&mut self, process: Process) {

@@ -20,7 +20,7 @@ use serde_json::Value;
 pub use self::call::{Call, calls_of, text_of};
 pub use self::findings::{Finding, Ruling};
 pub use self::model::{Steps, UserModel};
-pub use self::ops::{Argument, OpSpec, Ops};
+pub use self::ops::{Argument, OpSpec, Ops, part_of};
 use crate::generator::{Generator, Workload};
 use crate::registry::{Choice, Definition};
 

@@ -44,6 +44,47 @@ fn arguments_are_unique_in_range_or_from_one_earlier_answer() {
     assert_eq!((named("list").count(), history.attempts.last().unwrap().op.f.as_str()), (1, "list"));
 }
 
+#[test]
+fn each_process_logs_in_first_and_uses_its_own_last_answer() {
+    let last = Argument::Last { op: "read".to_owned(), path: vec!["version".to_owned()] };
+    let write =
+        [("version", last), ("id", Argument::Uuid), ("name", Argument::Text("{v{version}}".to_owned()))];
+    let ops = Ops::from([
+        ("login".to_owned(), OpSpec { is_login: true, ..OpSpec::default() }),
+        ("read".to_owned(), op(1, &[])),
+        ("write".to_owned(), op(1, &write)),
+        ("list".to_owned(), op(0, &[])),
+    ]);
+    let mut version = 0;
+    let history = run(&Application(Arc::new(ops)), 1, 300, |_, _| {
+        version += 1;
+        if version % 23 == 0 {
+            Outcome::Info("lost".to_owned())
+        } else {
+            Outcome::Ok(json!({ "version": version }))
+        }
+    });
+
+    for (position, attempt) in history.attempts.iter().enumerate() {
+        let mut earlier =
+            history.attempts[..position].iter().filter(|other| other.process == attempt.process);
+        assert!(attempt.op.f == "login" || earlier.clone().any(|other| other.op.f == "login"));
+        if attempt.op.f == "write" {
+            let read =
+                &earlier.rfind(|other| other.op.f == "read" && other.ret().is_some()).unwrap().ret().unwrap()
+                    ["version"];
+            assert_eq!(attempt.op.value["version"], *read);
+            assert_eq!(attempt.op.value["name"], format!("{{v{read}}}"));
+            assert_eq!(
+                text_of(&attempt.op.value["id"]).split('-').map(str::len).collect::<Vec<_>>(),
+                [8, 4, 4, 4, 12]
+            );
+        }
+    }
+    let names: Vec<&str> = history.attempts.iter().map(|attempt| attempt.op.f.as_str()).collect();
+    assert!(names.contains(&"write") && names.ends_with(&["login", "list"]), "{names:?}");
+}
+
 /// A model's program that is a function.
 struct Function(fn(&Value) -> Value, Value);
 

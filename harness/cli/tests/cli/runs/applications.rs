@@ -8,7 +8,8 @@ use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
 use super::{
-    EXAMPLES, Run, check_again, decided, detects, folder, has_fuse, has_namespaces, has_postgres, run,
+    EXAMPLES, Run, check_again, command, decided, detects, folder, has_fuse, has_namespaces, has_postgres,
+    run,
 };
 
 /// A counter over HTTP. With the argument `on`, it forgets every fifth addition.
@@ -106,6 +107,140 @@ fn application_without_invariants_is_unknown() {
     assert_eq!(run.reason(), "no invariant was evaluated");
 }
 
+/// A login lasts for four requests. All secrets begin with `hush`, and each refusal and log line repeats them.
+const SERVER_WITH_LOGIN: &str = r#"
+import json, sys, uuid
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from urllib.parse import parse_qs
+uses = {}
+class Handler(BaseHTTPRequestHandler):
+    def respond(self, status, body, *headers):
+        self.send_response_only(status)
+        for header in headers:
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode())
+    def is_known(self):
+        token, cookie = self.headers["Authorization"].split()[1], self.headers["Cookie"]
+        print(token, cookie, flush=True)
+        uses[token, cookie] += 1
+        if uses[token, cookie] > 4:
+            self.respond(401, [token, cookie])
+        return uses[token, cookie] <= 4
+    def do_GET(self):
+        if self.is_known():
+            self.respond(200, {"note": {"key": f"hush-{uuid.uuid4()}"}}, ("ETag", "7"))
+    def do_POST(self):
+        form = parse_qs(self.rfile.read(int(self.headers["Content-Length"])).decode())
+        if self.path == "/login":
+            assert form == {"password": ["hush &password"], "tenant": ["hush-tenant"]}
+            token, cookie = f"hush-{uuid.uuid4()}", f"id=hush-{uuid.uuid4()}"
+            uses[token, cookie] = 0
+            self.respond(200, {"jwt": token, "form": form}, ("Set-Cookie", cookie + "; Secure; Path=/"))
+        elif self.is_known():
+            assert form["key"][0].startswith("hush") and self.headers["If-Match"] == "7"
+            self.respond(200, form)
+HTTPServer((sys.argv[1], int(sys.argv[2])), Handler).serve_forever()
+"#;
+
+const SYSTEM_WITH_LOGIN: &str = r#"
+protocol = "http"
+nodes = 1
+start = ["python3", "server.py", "{host}", "{port}", "{password}"]
+timeouts = { op = "60s" }
+defaults = { rate = 100, concurrency = 1 }
+options.password.default = ""
+secrets = ["password", "key"]
+headers.Authorization = "Bearer {login.jwt}"
+login = { request = "POST /login", form = { password = "{password}", tenant = "{env.TENANT}" } }
+invariant = [{ name = "anything", command = ["echo", '{"verdict":"valid"}'] }]
+op.read = { request = "GET /", final = true, weight = 1 }
+[op.write]
+arguments.key.last = "read.note.key"
+steps = [
+    { request = "GET /", take.version.header = "ETag" },
+    { request = "POST /", headers.If-Match = "{version}", form.key = "{key}", take.echo = "key.0" },
+]
+"#;
+
+#[test]
+fn clients_log_in_again_and_no_secret_is_recorded() {
+    let folder = folder(&[("server.py", SERVER_WITH_LOGIN), ("system.toml", SYSTEM_WITH_LOGIN)]);
+    let mut harness = command(folder.path(), "--system system.toml --time-limit 3 --seed 1");
+    harness.args(["--set", "password=hush &password"]);
+    assert!(Run::of(harness.env_remove("TENANT")).stderr.contains("variable TENANT is needed"));
+
+    let run = Run::of(harness.env("TENANT", "hush-tenant"));
+    let counts = &run.report["figures"]["by_f"];
+    assert!(counts["login"]["ok"].as_u64() > Some(1) && counts["write"]["ok"].as_u64() > Some(0), "{run}");
+    assert_eq!(run.report["figures"]["ops"]["info"], 0, "{run}");
+
+    assert!(!run.to_string().contains("hush"), "{run}");
+    for file in fs::read_dir(folder.path().join("latest")).unwrap().map(|entry| entry.unwrap().path()) {
+        assert!(!fs::read_to_string(&file).unwrap_or_default().contains("hush"), "{}", file.display());
+    }
+    assert!(fs::read_to_string(folder.path().join("latest/nodes.log")).unwrap().contains("id=secret-"));
+}
+
+/// The worker ends after each step of its work, and the last step comes only when the invariant has been asked.
+#[test]
+fn supervised_worker_without_a_port_finishes_in_time() {
+    if !has_namespaces() {
+        return;
+    }
+    let system = r#"
+        protocol = "http"
+        connect-to = "app"
+        timeouts = { op = "60s" }
+        defaults = { rate = 50 }
+        role.app = { nodes = 1, start = ["python3", "server.py", "{host}", "{port}", "off"] }
+        op.add = { request = "POST /total", arguments.n.one-of = [1] }
+        invariant = [
+            { name = "asked last", command = ["sh", "done.sh", "last"] },
+            { name = "the work ends", command = ["sh", "done.sh", "asked"], eventually = "60s" },
+        ]
+        [role.worker]
+        nodes = 1
+        port = false
+        supervised = true
+        start = ["sh", "-c", "test -e asked && touch done; exit 0"]"#;
+    let done = r#"test -e done && verdict=valid; touch "$1"; echo "{\"verdict\":\"${verdict:-invalid}\"}""#;
+    let folder = folder(&[("server.py", SERVER), ("done.sh", done), ("system.toml", system)]);
+    let run = run(&folder, "--system system.toml --time-limit 1");
+    let verdicts = run.report["invariants"].as_array().unwrap().iter().map(|finding| &finding["verdict"]);
+    assert_eq!(verdicts.collect::<Vec<_>>(), ["valid", "valid"], "{run}");
+    assert!(run.report["notes"].to_string().contains("after it had ended, last with exit 0"), "{run}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn worker_that_keeps_failing_is_not_valid() {
+    if !has_namespaces() {
+        return;
+    }
+    let system = r#"
+        protocol = "http"
+        connect-to = "app"
+        role.app = { nodes = 1, start = ["python3", "server.py", "{host}", "{port}", "off"] }
+        role.worker = { nodes = 1, port = false, supervised = true, start = ["false"] }
+        op.add = { request = "POST /total", arguments.n.one-of = [1] }
+        invariant = [{ name = "anything", command = ["echo", '{"verdict":"valid"}'] }]"#;
+    let run = briefly(&folder(&[("server.py", SERVER), ("system.toml", system)]));
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("n2 keeps failing"), "{run}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn work_that_never_ends_is_invalid() {
+    let run = briefly(&counter(
+        r#"command = ["echo", '{"verdict":"invalid"}']
+        eventually = "1s""#,
+    ));
+    run.assert_verdict("invalid");
+    assert!(run.reason().ends_with("s after the last op"), "{run}");
+}
+
 const DATABASE: &str = r#"
 protocol = "postgres"
 timeouts = { op = "60s" }
@@ -144,6 +279,12 @@ fn queries_name_their_ops_and_cannot_write() {
     let run = with("SELECT FROM notes WHERE (SELECT id FROM notes) < 0", "--time-limit 3");
     run.assert_verdict("unknown");
     assert!(run.reason().contains("more than one row"), "{run}");
+
+    let run = with("SELECT 0 AS id", "--time-limit 3");
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("violated before the run began, by (id 0)"), "{run}");
+    let run = with("SELECT 0 AS id UNION SELECT id FROM notes WHERE id = 3", "--time-limit 3");
+    assert!(run.reason().ends_with("returned (id 3), besides rows from before the run"), "{run}");
 
     let run = with("SELECT id FROM notes FOR UPDATE", "");
     assert!(run.code == Some(254) && format!("{run}").contains("read-only transaction"), "{run}");

@@ -21,13 +21,10 @@ use super::transaction::Transaction;
 use super::{Client, Sql, open};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::Statements;
-use crate::cluster::interface::invariant::{Query, QueryError, QuerySession, Row};
+use crate::cluster::interface::invariant::{MAX_ROWS, Query, QueryError, QuerySession, Row};
 use crate::cluster::interface::protocol::{self, Protocol};
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
-
-/// A query returns at most so many rows.
-const MAX_ROWS: usize = 20;
 
 /// The protocol of a database whose tables and ops are the user's.
 pub(super) fn protocol(dialect: Dialect, login: Login, statements: Statements) -> Box<dyn Protocol> {

@@ -15,6 +15,8 @@ use system_file::Scope;
 pub(crate) struct Invariant {
     pub(crate) name: String,
     pub(crate) subject: Subject,
+    /// How long after the last op it may take to become true.
+    pub(crate) eventually: Option<Duration>,
 }
 
 /// What is asked, and where.
@@ -24,6 +26,9 @@ pub(crate) enum Subject {
     Program(Launch),
     Model { launch: Launch, scope: Scope },
 }
+
+/// A query returns at most so many rows.
+pub(crate) const MAX_ROWS: usize = 200;
 
 /// The name and the text of each column.
 pub(crate) type Row = Vec<(String, Option<String>)>;

@@ -206,6 +206,11 @@ pub trait PendingOp: Send {
         self.failed(why);
     }
 
+    /// It did not happen, since the system no longer accepts the client's login.
+    fn logged_out(&mut self, why: String) {
+        self.failed(why);
+    }
+
     /// It may have happened, or may still happen.
     fn unknown(&mut self, why: String);
 

@@ -58,6 +58,11 @@ pub trait System: Send + Sync {
         self.faults().iter().copied().chain(self.faults_by_name()).unique().collect()
     }
 
+    /// Whether the value of this setting must not be recorded.
+    fn is_secret_setting(&self, _name: &str) -> bool {
+        false
+    }
+
     /// Why it does not support this fault, if there is more to say than that.
     fn obstacle(&self, _fault: Kind) -> Option<String> {
         None

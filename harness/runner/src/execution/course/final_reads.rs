@@ -45,11 +45,14 @@ impl Run {
             self.ending.explanations.extend(output);
             return Ok(());
         }
+        let failing = self.cancel.run_until_cancelled(cluster.await_stable_nodes()).await;
+        self.ending.doubts.extend(failing.unwrap_or_default());
         self.await_service(drive, recorder).await?;
 
         // Only the nodes of SQL databases are compared row by row.
         let agree = self.await_agreement(cluster).await && protocol.isolates();
         self.ending.agreed_from = agree.then(|| recorder.next_index());
+        self.cancel.run_until_cancelled(self.invariants.await_background_work()).await;
         self.progress.phase(Phase::FinalReads);
         self.read_all(drive).await?;
         if outlive_all_nodes && cluster.can_restart_all() && !self.ending.interrupted {
@@ -72,6 +75,7 @@ impl Run {
             closing: recorder.time(),
             nodes: &layout.clients,
             has_plain_refusals: self.system.protocol().starts_programs(),
+            login: layout.ops.iter().find(|(_, op)| op.is_login).map(|(f, _)| f.as_str()),
         };
         let timeouts = layout.timeouts;
         let limit = if requirement.faults.is_some() {
@@ -111,7 +115,7 @@ impl Run {
         let tally = recorder.tally();
         for (f, op) in self.settings.layout.ops.iter().filter(|(f, _)| !tally.by_f.contains_key(*f)) {
             let mut sources =
-                op.earlier().map(|(_, source, path)| format!("`{source}` with `{}`", path.join(".")));
+                op.sources().map(|(source, path)| format!("`{source}` with `{}`", path.join(".")));
             let why = sources.next().map_or_else(String::new, |first| {
                 format!(
                     "; it needs an answer to {}",

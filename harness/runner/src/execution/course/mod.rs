@@ -123,9 +123,8 @@ impl Run {
         }
 
         // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
-        let Settings { plan, layout, workload, .. } = &self.settings;
         let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
-        let mut ops = ops_of(workload, plan, layout.timeouts.for_op(), &recorder);
+        let mut ops = ops_of(&self.settings, &recorder);
         if let Some(cluster) = cluster {
             Box::pin(self.carry_out_on(cluster, &mut *ops, &recorder, &mut record)).await?;
         } else {
@@ -161,7 +160,7 @@ impl Run {
     async fn set_up(&mut self, cluster: &mut Cluster, record: &mut RunRecord) -> Result<(), Error> {
         let layout = &self.settings.layout;
         let invariants = std::mem::take(&mut cluster.invariants);
-        self.invariants = Evaluation::new(invariants, &layout.ops, layout.timeouts.for_setup());
+        self.invariants = Evaluation::new(invariants, layout);
         record.nodes = table(cluster);
         record.write(&self.settings, &self.folder)?;
         cluster.record_own_faults_in(&self.cleanup);
@@ -284,6 +283,7 @@ impl Run {
         self.ending.failings.ended.extend(cluster.unexpected_exits());
         self.ending.failings.stuck.extend(cluster.doubts());
         self.ending.notes.extend(cluster.losses());
+        self.ending.notes.extend(cluster.supervised_restarts());
         self.ending.upgrades = cluster.upgrades(&record.versions).await;
         self.ending.notes.extend(cluster.mounted.note_on_syncs());
         self.ending.explanations.splice(..0, std::mem::take(&mut cluster.mounted.losses));

@@ -25,6 +25,8 @@ pub(crate) struct Requirement<'a> {
     pub(crate) nodes: &'a Nodes,
     /// Whether clients may report a refusal as a plain failure, as client programs do.
     pub(crate) has_plain_refusals: bool,
+    /// The op that a client makes only when its login has ended, so that it may never come again.
+    pub(crate) login: Option<&'a str>,
 }
 
 /// Ops that must go on being served.
@@ -98,7 +100,9 @@ impl Requirement<'_> {
             ];
             for group in groups.into_iter().flatten() {
                 let service = services.entry(group).or_default();
-                service.last_invoked = service.last_invoked.max(op.began);
+                if self.login != Some(log.name(op.name)) {
+                    service.last_invoked = service.last_invoked.max(op.began);
+                }
                 if refusals.is_served(op) {
                     service.last_served = service.last_served.max(Some(op.began));
                     service.errors = 0;

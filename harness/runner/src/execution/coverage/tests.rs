@@ -77,8 +77,13 @@ impl Recording {
     /// Why a run with these nodes is unknown, if it ends now.
     fn doubt(&self, nodes: u16, has_plain_refusals: bool) -> Option<String> {
         let faults = self.fault.zip(self.healed);
-        let requirement =
-            Requirement { faults, closing: self.now, nodes: &cluster(nodes), has_plain_refusals };
+        let requirement = Requirement {
+            faults,
+            closing: self.now,
+            nodes: &cluster(nodes),
+            has_plain_refusals,
+            login: None,
+        };
         requirement.gaps(&self.log).into_iter().find(|gap| gap.is_decisive).map(|gap| gap.sentence)
     }
 
@@ -250,8 +255,13 @@ fn rare_op_is_awaited_after_the_last_fault() {
         run.writes(before, &[Success]).op(1, &("cancel".to_owned(), true), Success);
         run.writes(after, &[Success]).inject().heal().writes(1, &[Success]);
         let faults = run.fault.zip(run.healed);
-        let requirement =
-            Requirement { faults, closing: run.now, nodes: &cluster(1), has_plain_refusals: false };
+        let requirement = Requirement {
+            faults,
+            closing: run.now,
+            nodes: &cluster(1),
+            has_plain_refusals: false,
+            login: None,
+        };
         !requirement.gaps(&run.log).is_empty()
     };
     assert!(is_awaited(20, 5));

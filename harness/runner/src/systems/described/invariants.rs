@@ -21,7 +21,7 @@ pub(super) fn of_cluster(
     map: &ClusterMap,
     launcher: &Launcher,
 ) -> Vec<Invariant> {
-    let bind = |(InvariantSpec { name, rule, .. }, number): (&InvariantSpec, usize)| {
+    let bind = |(InvariantSpec { name, rule, eventually, .. }, number): (&InvariantSpec, usize)| {
         let launch = |command: &CommandLine| {
             let output = |stream| map.run_folder().join(format!("invariant-{number}.{stream}"));
             Launch { stdout: output("stdout"), stderr: output("stderr"), ..launcher.launch(command) }
@@ -40,7 +40,7 @@ pub(super) fn of_cluster(
             }
             _ => unreachable!("the parser has no other rule"),
         };
-        Invariant { name: name.clone(), subject }
+        Invariant { name: name.clone(), subject, eventually: *eventually }
     };
     system.file.application.invariants.iter().zip(1..).map(bind).collect()
 }

@@ -18,6 +18,7 @@ mod probe;
 mod question;
 mod roster;
 mod running;
+pub(super) mod secrets;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -33,7 +34,7 @@ use nix::sys::signal::Signal;
 use system_file::{CommandLine, DISK_FAULTS, Description, Files, HTTP, Runs, Speaks, Variation};
 
 use self::launcher::{Launcher, Launchers};
-use self::probe::{FileProbe, LeaderQuestion};
+use self::probe::{FileProbe, LeaderQuestion, WithoutPort};
 use self::question::Question;
 use self::roster::{Role, Roster, Settings};
 use self::running::RunningRoles;
@@ -49,6 +50,7 @@ use crate::registry;
 use crate::settings::layout::{Layout, LeaderSource, Ports};
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{NetworkKind, Plan};
+use crate::settings::secrets::Secrets;
 
 /// A system that a file describes.
 pub(super) struct Described {
@@ -65,6 +67,7 @@ pub(super) struct Described {
     programs: Programs,
     launchers: Launchers,
     running: RunningRoles,
+    secrets: Arc<Secrets>,
     /// The cluster that was started last; before that, the default one.
     current: Mutex<Arc<Current>>,
 }
@@ -116,7 +119,8 @@ impl Described {
 
         let programs = Programs::default();
         let launchers = Launchers::default();
-        let protocol = protocol_of(&file, overrides, &running, &launchers, &programs);
+        let secrets = Arc::new(Secrets::new(file.application.secrets.clone()));
+        let protocol = protocol_of(&file, overrides, &running, &launchers, &programs, &secrets);
         let current = Mutex::new(Current::of(roster, &running, None));
         Ok(Described {
             file,
@@ -129,6 +133,7 @@ impl Described {
             programs,
             launchers,
             running,
+            secrets,
             current,
         })
     }
@@ -181,6 +186,9 @@ impl Described {
     ) -> Arc<dyn Probe> {
         let is_client_role = role.nodes == roster.roles[roster.client_role].nodes;
         let speaks_known = self.file.protocol.built_in().is_some();
+        if !role.spec.listens {
+            return Arc::new(WithoutPort(node));
+        }
         if let Some(protocol) = self.current().clients.get(&role.spec.name) {
             return protocol.probe(node, endpoints);
         }
@@ -245,6 +253,10 @@ impl System for Described {
                 .as_ref()
                 .map(|check| LeaderQuestion::new(node, question(check, "leader"), claims)),
         })
+    }
+
+    fn is_secret_setting(&self, name: &str) -> bool {
+        secrets::is_secret_option(&self.file, name)
     }
 
     fn is_user_defined(&self) -> bool {
@@ -323,6 +335,7 @@ impl System for Described {
     }
 
     fn check(&self, plan: &Plan) -> Result<(), Error> {
+        secrets::resolve(&self.file, &plan.settings, &self.secrets)?;
         check::plan(self, &self.roster_of(plan)?, plan)
     }
 
@@ -382,6 +395,9 @@ impl System for Described {
         let needs_leader = roster.roles[default].spec.leader.is_some() || roster.follows_leader;
         // A URL has no key to correct, and may name a cluster with several primaries.
         let is_correctable = self.is_user_defined() && self.running.is_empty();
+        let nodes_where = |is_meant: fn(&&Role) -> bool| {
+            roster.roles.iter().filter(is_meant).flat_map(|role| role.nodes.clone()).collect()
+        };
         Ok(Layout {
             roles,
             running: self.running.nodes(&roster),
@@ -399,7 +415,10 @@ impl System for Described {
             output_patterns,
             timeouts: roster.timeouts,
             defaults: self.file.defaults.clone(),
-            ops: self.running.ops(&self.file),
+            ops: secrets::with_stand_ins(self.running.ops(&self.file), &self.secrets),
+            secrets: Arc::clone(&self.secrets),
+            without_port: nodes_where(|role| !role.spec.listens),
+            supervised: nodes_where(|role| role.spec.is_supervised),
             warnings: self
                 .file
                 .warnings
@@ -410,6 +429,8 @@ impl System for Described {
     }
 
     fn commands(&self, map: &ClusterMap, plan: &Plan) -> Result<Commands, Error> {
+        let settings = secrets::resolve(&self.file, &plan.settings, &self.secrets)?;
+        let plan = &Plan { settings, ..plan.clone() };
         let roster = self.roster_of(plan)?;
         let launchers: BTreeMap<NodeId, Launcher> =
             map.nodes.keys().map(|node| (*node, self.launcher(*node, &roster, map, plan))).collect();
@@ -461,7 +482,10 @@ impl System for Described {
             _ => return Launch::default(),
         };
         let (_, passed_on) = roster.settings_of(node, &plan.settings);
-        commands::start(start, role, &self.launcher(node, &roster, map, plan), passed_on)
+        let settings =
+            secrets::resolve(&self.file, &plan.settings, &self.secrets).expect("the plan was checked");
+        let launcher = self.launcher(node, &roster, map, &Plan { settings, ..plan.clone() });
+        commands::start(start, role, &launcher, passed_on)
     }
 
     fn program(&self, launch: &Launch) -> PathBuf {
@@ -489,6 +513,7 @@ fn protocol_of(
     running: &RunningRoles,
     launchers: &Launchers,
     programs: &Programs,
+    secrets: &Arc<Secrets>,
 ) -> Box<dyn Protocol> {
     let has_own_ops = !file.application.ops.is_empty();
     let name = match &file.protocol {
@@ -513,7 +538,15 @@ fn protocol_of(
     let login = running.login(&file.default_client_role().name).cloned();
     let login = login.unwrap_or_else(|| file.login.clone().unwrap_or_default().into());
     if name == HTTP {
-        registry::http_client(Arc::clone(&file.application.requests), file.primary, login.transport)
+        let service = registry::HttpService {
+            api: Arc::clone(&file.application.http),
+            transport: login.transport,
+            secrets: Arc::clone(secrets),
+            login_timeout: overrides.timeouts.or(file.timeouts).for_client(),
+        };
+        let launchers = launchers.clone();
+        let options = move |node, endpoints: &Endpoints| launchers.of(node, endpoints).values;
+        registry::http_client(service, file.primary, Box::new(options))
     } else if has_own_ops {
         let sql = client(name).for_sql.expect("the file was checked");
         (sql.create)(login, Arc::clone(&file.application.statements))

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, ready};
 use nemesis::NodeId;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -43,6 +43,20 @@ impl Probe for FileProbe {
 
     fn refusal(&self) -> BoxFuture<'_, Option<String>> {
         self.protocol.refusal()
+    }
+}
+
+/// A node that cannot be asked anything. The cluster notices if its process ends.
+pub(super) struct WithoutPort(pub(super) NodeId);
+
+impl Probe for WithoutPort {
+    fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
+        ready(Some(NodeStatus { member: self.0.0.into(), term: 0, leader: 0, version: String::new() }))
+            .boxed()
+    }
+
+    fn serves(&self) -> BoxFuture<'_, bool> {
+        ready(true).boxed()
     }
 }
 

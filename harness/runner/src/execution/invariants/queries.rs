@@ -1,0 +1,191 @@
+//! The invariants that a SQL query decides.
+//!
+//! A query runs at every node of its role: a replica, or a primary that was replaced, shows a state that has existed, too.
+//! During the run, a node may not answer. At the end, each must.
+//!
+//! A row that the query has returned before the run is not the run's fault, but it may hide one that is. So it makes
+//! the invariant undecided. Such a row is recognized by its first column, since the others may change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use checker::proof;
+use futures_util::future::join_all;
+use itertools::Itertools as _;
+use nemesis::NodeId;
+use serde_json::json;
+use tokio::time::sleep;
+use workload::application::{Argument, Finding, Ruling};
+
+use crate::cluster::interface::invariant::{Invariant, MAX_ROWS, Query, QueryError, Row, Subject};
+use crate::error::Error;
+use crate::execution::recorder::Recorder;
+use crate::settings::layout::Layout;
+use crate::settings::secrets::Secrets;
+
+/// How long a query may take during the run. Then the next one uses a new connection.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many rows a report quotes.
+const QUOTED_ROWS: usize = 4;
+
+/// An invariant, and what has become of it during the run.
+pub(super) struct Watched {
+    pub(super) invariant: Invariant,
+    pub(super) secrets: Arc<Secrets>,
+    /// The names of the arguments that identify an op.
+    unique: BTreeSet<String>,
+    /// What the query has returned before the run, at all nodes.
+    old_rows: OnceLock<Vec<Row>>,
+    pub(super) evaluations: AtomicU64,
+    pub(super) is_violated: AtomicBool,
+    /// The first reason why a violation may have gone unnoticed, such as an error that no fault explains.
+    doubt: OnceLock<String>,
+}
+
+type Answers = Vec<(NodeId, Result<Vec<Row>, QueryError>)>;
+
+async fn ask_all(query: &dyn Query, nodes: &BTreeMap<NodeId, SocketAddr>, limit: Duration) -> Answers {
+    join_all(nodes.iter().map(async |(node, address)| (*node, query.at(*address).rows(limit).await))).await
+}
+
+impl Watched {
+    pub(super) fn new(invariant: Invariant, layout: &Layout) -> Watched {
+        let arguments = layout.ops.values().flat_map(|op| &op.arguments);
+        let unique = arguments.filter(|(_, argument)| matches!(argument, Argument::Unique | Argument::Uuid));
+        Watched {
+            invariant,
+            secrets: Arc::clone(&layout.secrets),
+            unique: unique.map(|(name, _)| name.clone()).collect(),
+            old_rows: OnceLock::new(),
+            evaluations: AtomicU64::new(0),
+            is_violated: AtomicBool::new(false),
+            doubt: OnceLock::new(),
+        }
+    }
+
+    /// Runs the query before the clients begin. Refuses it if no node can run it.
+    pub(super) async fn note_old_rows(&self, limit: Duration) -> Result<(), Error> {
+        let Invariant { name, subject: Subject::Query { query, nodes, .. }, .. } = &self.invariant else {
+            return Ok(());
+        };
+        let answers = ask_all(&**query, nodes, limit).await;
+        if let Some((node, Err(why))) =
+            answers.first().filter(|_| answers.iter().all(|(_, rows)| rows.is_err()))
+        {
+            return Err(Error::Plan(format!("the query of the invariant \"{name}\" fails at {node}: {why}")));
+        }
+        self.old_rows
+            .get_or_init(|| answers.into_iter().flat_map(|(_, rows)| rows).flatten().unique().collect());
+        Ok(())
+    }
+
+    /// Repeats the query at one node, if it has an interval, until it is violated.
+    pub(super) async fn watch(
+        self: Arc<Watched>,
+        node: NodeId,
+        recorder: Arc<Recorder>,
+    ) -> Result<(), Error> {
+        let Subject::Query { query, nodes, every: Some(every) } = &self.invariant.subject else {
+            return Ok(());
+        };
+        let mut session = query.at(nodes[&node]);
+        while !self.is_violated.load(Ordering::Relaxed) {
+            sleep(*every).await;
+            let rows = match session.rows(QUERY_TIMEOUT).await {
+                Ok(rows) => rows,
+                Err(QueryError::Unavailable(_)) => continue,
+                // The error may come from the very rows that violate the invariant.
+                Err(QueryError::Refused(why)) => {
+                    self.doubt.get_or_init(|| format!("during the run, its query failed at {node}: {why}"));
+                    continue;
+                }
+            };
+            self.evaluations.fetch_add(1, Ordering::Relaxed);
+            if let Some(violation) = self.violation(node, &rows) {
+                if !self.is_violated.swap(true, Ordering::Relaxed) {
+                    recorder.nemesis(proof::INVARIANTS, json!([violation]))?;
+                }
+            } else if !rows.is_empty() {
+                self.doubt.get_or_init(|| self.describe_old(&rows));
+            }
+        }
+        Ok(())
+    }
+
+    /// The result of the query after the last op. The error says why it is undecided.
+    pub(super) async fn ask_at_end(&self, limit: Duration) -> Result<Finding, String> {
+        let Subject::Query { query, nodes, every } = &self.invariant.subject else {
+            unreachable!("only a query is asked");
+        };
+        let answers = ask_all(&**query, nodes, limit).await;
+        let violation = answers.iter().find_map(|(node, rows)| self.violation(*node, rows.as_ref().ok()?));
+        if let Some(violation) = violation {
+            return Ok(violation);
+        }
+        for (node, rows) in answers {
+            let rows = rows.map_err(|why| format!("at the end, its query failed at {node}: {why}"))?;
+            if !rows.is_empty() {
+                return Err(self.describe_old(&rows));
+            }
+        }
+        if let Some(why) = self.doubt.get() {
+            return Err(why.clone());
+        }
+        let reason = match self.evaluations.load(Ordering::Relaxed) {
+            0 if every.is_some() => return Err("its query was never answered during the run".to_owned()),
+            0 => "no row at the end".to_owned(),
+            1 => "no row in one query during the run, or at the end".to_owned(),
+            count => format!("no row in {count} queries during the run, or at the end"),
+        };
+        Ok(Finding::new(&self.invariant.name, Ruling::Valid, reason))
+    }
+
+    /// The violation that the run has caused, if these rows show one.
+    fn violation(&self, node: NodeId, rows: &[Row]) -> Option<Finding> {
+        let old_rows = self.old_rows.get().map_or(&[][..], Vec::as_slice);
+        // Beyond the limit, there were old rows that are not known.
+        let is_new =
+            |row: &&Row| old_rows.len() < MAX_ROWS && old_rows.iter().all(|old| old.first() != row.first());
+        let new_rows = rows.iter().filter(is_new).cloned().collect_vec();
+        if new_rows.is_empty() {
+            return None;
+        }
+        let others = if new_rows.len() < rows.len() { ", besides rows from before the run" } else { "" };
+        let reason = format!("at {node}, its query returned {}{others}", self.quoted(&new_rows));
+
+        let mut finding = Finding::new(&self.invariant.name, Ruling::Invalid, reason);
+        // PostgreSQL folds the names of columns to lower case.
+        let argument = |column: &str| self.unique.iter().find(|name| name.eq_ignore_ascii_case(column));
+        let cells = new_rows.iter().take(QUOTED_ROWS).flatten();
+        let named = cells.filter_map(|(column, text)| Some((argument(column)?.clone(), text.clone()?)));
+        finding.arguments = named.unique().collect();
+        Some(finding)
+    }
+
+    fn describe_old(&self, rows: &[Row]) -> String {
+        format!(
+            "it was violated before the run began, by {}; repair such rows, or leave them out",
+            self.quoted(rows)
+        )
+    }
+
+    fn quoted(&self, rows: &[Row]) -> String {
+        let cell = |(column, text): &(String, Option<String>)| {
+            let text = match text {
+                Some(text) if self.secrets.is_named(column) => self.secrets.stand_in(&text.as_str().into()),
+                Some(text) => self.secrets.concealed(text),
+                None => "NULL".to_owned(),
+            };
+            format!("{column} {text:.80}")
+        };
+        let shown = rows
+            .iter()
+            .take(QUOTED_ROWS)
+            .map(|row| format!("({})", row.iter().map(cell).join(", ")))
+            .join(", ");
+        if rows.len() > QUOTED_ROWS { shown + " and more" } else { shown }
+    }
+}
