@@ -69,13 +69,21 @@ fn main() -> ExitCode {
     }
 }
 
+fn words_of(arguments: &[OsString]) -> Vec<String> {
+    arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect()
+}
+
 fn harness(mut arguments: Vec<OsString>) -> Exit {
+    #[cfg(feature = "full")]
+    if let Some(exit) = run::virtual_time::helper(&words_of(&arguments)) {
+        return exit;
+    }
     let json = arguments.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     let password = match passwords::take(&mut arguments) {
         Ok(password) => password,
         Err(refusal) => return refusal.tell_all(json),
     };
-    let words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    let words = words_of(&arguments);
     if let Err(refusal) = passwords::move_secret_settings(&words) {
         return refusal.tell_all(json);
     }

@@ -1,25 +1,29 @@
 //! `harness run`: runs clients against a real cluster, and prints the verdict.
 
+pub(crate) mod case;
 mod describe;
+pub(crate) mod finished;
 pub(crate) mod series;
 pub(crate) mod settings;
 mod trial;
+#[cfg(feature = "full")]
+pub(crate) mod virtual_time;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use engine::Folder;
 use frontend::Output;
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::render;
 use frontend::signals::on_signal;
-use runner::{Password, Plan, Progress, Results};
+use runner::{Password, Plan, Progress};
 use terminal::live::Screen;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
+use self::finished::{Failure, Finished};
 use self::settings::Settings;
 use crate::args::RunArgs;
 use crate::common::seeds;
@@ -32,15 +36,11 @@ pub(crate) fn run(args: RunArgs, argv: Vec<String>, password: Option<Password>) 
         return Err(Refusal::wrong("--part needs --seeds, such as 0..100"));
     }
     let part = seeds.as_ref().map(|seeds| args.part.part(seeds)).transpose()?.flatten();
-    let check = args.check;
-    let (mut runs, mut plan) = Runs::prepare(args, argv, password)?;
-    if check && seeds.is_none() {
-        plan = trial::plan(plan, &mut runs.settings.overrides);
-    }
+    let (runs, plan) = Runs::prepare(args, argv, password)?;
     match seeds {
         Some(seeds) => series::run(&runs, &plan, seeds, part),
-        None if check => runs.trial(&plan),
-        None => runs.one(plan),
+        None if runs.is_trial => runs.trial(&plan),
+        None => runs.one(&plan),
     }
 }
 
@@ -50,12 +50,11 @@ pub(crate) struct Runs {
     pub(crate) cancel: CancellationToken,
     output: Output,
     settings: Settings,
-}
-
-/// A run that has ended.
-struct Finished {
-    results: Results,
-    took: Duration,
+    /// Whether it is `--check`.
+    is_trial: bool,
+    /// Whether a run in virtual time that fails is made a second time.
+    #[cfg(feature = "full")]
+    pub(crate) repeats_failures: bool,
 }
 
 impl Runs {
@@ -66,8 +65,13 @@ impl Runs {
         password: Option<Password>,
     ) -> Result<(Runs, Plan), Refusal> {
         let output = args.common.output.clone();
+        let is_trial = args.check && args.seeds.is_none();
         let (mut plan, mut settings) = settings::of_flags(args, argv)?;
         settings.overrides.password = password;
+        #[cfg(not(feature = "full"))]
+        if settings.overrides.is_virtual {
+            return Err(crate::partial_build::build_and_continue("virtual time"));
+        }
         #[cfg(not(feature = "full"))]
         if let Some(server) = crate::partial_build::server(&plan) {
             return Err(crate::partial_build::build_and_continue(server));
@@ -88,85 +92,88 @@ impl Runs {
         let cancel = CancellationToken::new();
         let stop = cancel.clone();
         runtime.spawn(on_signal(move || stop.cancel()));
-        Ok((Runs { runtime, cancel, output, settings }, plan))
+        if is_trial {
+            plan = trial::plan(plan, &mut settings.overrides);
+        }
+        let runs = Runs {
+            runtime,
+            cancel,
+            output,
+            settings,
+            is_trial,
+            #[cfg(feature = "full")]
+            repeats_failures: true,
+        };
+        Ok((runs, plan))
+    }
+
+    #[cfg(feature = "full")]
+    pub(crate) fn is_virtual(&self) -> bool {
+        self.settings.overrides.is_virtual
     }
 
     /// Carries out one run.
-    pub(crate) fn carry_out(
-        &self,
-        plan: Plan,
-        progress: Arc<dyn Progress>,
-    ) -> Result<Results, runner::Error> {
-        self.runtime.block_on(runner::run_with(
-            plan,
-            self.settings.overrides.clone(),
-            progress,
-            self.cancel.clone(),
-        ))
+    pub(crate) fn carry_out(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, Failure> {
+        #[cfg(feature = "full")]
+        if self.is_virtual() {
+            return virtual_time::carry_out(self, plan);
+        }
+        self.carry_out_here(plan, progress)
     }
 
-    fn one(&self, plan: Plan) -> Result<Exit, Refusal> {
-        self.output.print(&describe::announce(&plan, &self.settings))?;
-        let title = describe::title(&plan, &self.settings);
-        let seed = plan.seed;
+    fn carry_out_here(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, Failure> {
+        let run =
+            runner::run_with(plan.clone(), self.settings.overrides.clone(), progress, self.cancel.clone());
+        let results = self.runtime.block_on(run).map_err(|error| Failure::of(&error))?;
+        Ok(Finished::of(self, plan, &results))
+    }
+
+    fn one(&self, plan: &Plan) -> Result<Exit, Refusal> {
+        self.output.print(&describe::announce(plan, &self.settings))?;
+        let title = describe::title(plan, &self.settings);
         match self.run(plan) {
-            Ok(finished) => self.output.report(&title, vec![finished.case()], self.print(&finished.results)),
+            Ok(finished) => self.output.report(&title, vec![finished.case()], self.print(&finished)),
             Err(error) => {
                 // The error of the run matters more than that of a file.
-                let _ = self.output.reports.write(&title, &[case_of_error(seed, &error)]);
+                let _ = self.output.reports.write(&title, &[case_of_error(plan.seed, &error)]);
                 Err(error)
             }
         }
     }
 
-    fn print(&self, results: &Results) -> Result<Exit, Refusal> {
+    fn print(&self, finished: &Finished) -> Result<Exit, Refusal> {
         if self.output.json {
-            render::json(results)?;
+            render::json(&finished.object)?;
         } else {
-            render::text(&describe::results(results))?;
+            render::text(&finished.text)?;
         }
-        Ok(left_by(results).map_or_else(Refusal::tell, |()| results.report.typed_verdict().into()))
+        Ok(finished.check_cleanup().map_or_else(Refusal::tell, |()| finished.verdict().into()))
     }
 
     fn trial(&self, plan: &Plan) -> Result<Exit, Refusal> {
-        let results = self.run(plan.clone())?.results;
-        left_by(&results)?;
+        let finished = self.run(plan)?;
+        finished.check_cleanup()?;
         if self.cancel.is_cancelled() {
             return render::text("interrupted\n").map(|()| Exit::Unknown);
         }
-        let (text, exit) = trial::report(plan, &self.settings.workload, &results);
-        render::text(&text)?;
-        Ok(exit)
+        render::text(&finished.text)?;
+        Ok(if finished.can_be_tested { Exit::Valid } else { Exit::Wrong })
     }
 
     /// The same with its progress on the screen.
-    fn run(&self, plan: Plan) -> Result<Finished, Refusal> {
+    fn run(&self, plan: &Plan) -> Result<Finished, Refusal> {
         let began = Instant::now();
         let screen = Arc::new(Screen::new(plan.time_limit));
         let result = self.carry_out(plan, screen.clone());
         screen.end();
-        Ok(Finished { results: result.map_err(|error| refusal(&error))?, took: began.elapsed() })
-    }
-}
-
-impl Finished {
-    fn case(&self) -> TestCase {
-        let report = &self.results.report;
-        let reason = report.reason.as_deref().unwrap_or_default();
-        let mut case = TestCase::new(&format!("seed {}", report.seed), report.typed_verdict(), reason);
-        case.took = self.took;
-        case.page = Some(report.folder.join(Folder::PAGE));
-        case
+        let mut finished = result.map_err(|failure| failure.refusal())?;
+        finished.took = began.elapsed();
+        Ok(finished)
     }
 }
 
 fn case_of_error(seed: u64, error: &Refusal) -> TestCase {
     TestCase::of_error(&format!("seed {seed}"), error)
-}
-
-/// What a run has left behind is the last thing that it says, and no other run may follow it.
-fn left_by(results: &Results) -> Result<(), Refusal> {
-    results.left.as_ref().map_or(Ok(()), |left| Err(Refusal::broken(left)))
 }
 
 pub(crate) fn refusal(error: &runner::Error) -> Refusal {

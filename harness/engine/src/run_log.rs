@@ -22,7 +22,7 @@ pub enum RunKind {
     Real,
     /// A run against a system that already runs.
     Attached,
-    /// A run of node programs in virtual time.
+    /// A run in virtual time.
     Virtual,
     /// A cluster without a run, such as a benchmark's.
     Cluster,

@@ -68,6 +68,7 @@ class RunFlags(_CheckerFlags, _DiskFlags, total=False):
     op_timeout: Time
     rate: float | None
     reads: str | None
+    replay: PathLike | None
     schedule: PathLike | None
     seeds: range | str | None
     set: Mapping[str, object] | str | None
@@ -78,6 +79,7 @@ class RunFlags(_CheckerFlags, _DiskFlags, total=False):
     sync_delay: Time
     toxiproxy: str | None
     upgrade_to: PathLike | None
+    virtual_time: bool
     workload: str | None
 
 

@@ -14,16 +14,22 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use engine::run_log::RunKind;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use nemesis_net::process::is_in_virtual_time;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::cleanup::Cleanup;
+use crate::cluster::places::traced::{Inspection, Request};
+use crate::cluster::start::log;
 use crate::error::Error;
 use crate::execution::course::Run;
+use crate::execution::outcome::Outcome;
 use crate::execution::progress::Progress;
 use crate::folder::Folder;
 use crate::logs::{Follower, Growth};
@@ -72,20 +78,28 @@ async fn start(
     let settings = Settings::new(plan, overrides, layout);
 
     // From here on, the run has a folder, and may have something to undo.
-    let folder = Folder::create_for(
-        &settings.plan,
-        system.name(),
-        workload,
-        &settings.fault_names(),
-        SystemTime::now(),
-    )?;
+    let name = system.name().to_owned();
+    let create_folder =
+        |started| Folder::create_for(&settings.plan, &name, workload, &settings.fault_names(), started);
+    let folder = if settings.overrides.is_virtual {
+        begin_in_machine(&settings.plan)?
+    } else {
+        create_folder(SystemTime::now())?
+    };
     let cleanup = Cleanup::new(folder.clone(), registry::client);
-    progress.begun(settings.plan.seed, folder.path());
+    if !settings.overrides.is_virtual {
+        progress.begun(settings.plan.seed, folder.path());
+    }
     let run = Run::new(system, settings.clone(), folder.clone(), cleanup.clone(), progress, cancel);
     let whole = async {
         let follower = follow_output(&settings, &folder)?;
-        let outcome = Box::pin(run.carry_out()).await?;
+        let outcome = Box::pin(run.carry_out()).await;
         let output = follower.finish();
+        let (outcome, folder) = if settings.overrides.is_virtual {
+            leave_machine(outcome, &folder, create_folder)?
+        } else {
+            (outcome?, folder.clone())
+        };
         // The recorded schedule has the faults as long as they were, so a repetition needs the longer run.
         requested.time_limit += Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
         conclude(outcome, &output, &settings, &folder, Commands::of_run(&requested, &settings, folder.path()))
@@ -109,6 +123,35 @@ async fn start(
             resume_unwind(panic)
         }
     }
+}
+
+/// Returns the folder for a run in virtual time. Nodes print its path and hash it, so it is the same for all runs.
+fn begin_in_machine(plan: &Plan) -> Result<Folder, Error> {
+    if !is_in_virtual_time() {
+        return Err(Error::Plan("a run in virtual time must be made inside a machine".to_owned()));
+    }
+    log(RunKind::Virtual, plan)?;
+    Request::Begin.send::<()>().map_err(machine_failed)?;
+    Folder::named(Path::new("/dev/shm"), "harness", "run")
+}
+
+/// Copies that folder to a lasting one, after the last thing that must repeat.
+fn leave_machine(
+    outcome: Result<Outcome, Error>,
+    folder: &Folder,
+    create_folder: impl FnOnce(SystemTime) -> Result<Folder, Error>,
+) -> Result<(Outcome, Folder), Error> {
+    let Inspection { started, obstacle, .. } = Request::Inspect.send().map_err(machine_failed)?;
+    let lasting = create_folder(started)?.filled_from(folder)?;
+    let explain = |error: Error| {
+        let [old, new] = [folder, &lasting].map(|folder| folder.path().display().to_string());
+        Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new)))
+    };
+    Ok((outcome.map_err(explain)?, lasting))
+}
+
+fn machine_failed(source: io::Error) -> Error {
+    Error::Machine { what: "virtual time", source }
 }
 
 /// Begins to note when the nodes print.

@@ -46,6 +46,8 @@ pub struct KeptData {
 #[derive(Clone, Debug)]
 pub struct Folder {
     inner: engine::Folder,
+    /// Where the data of the nodes still is, if the rest was copied from another folder.
+    origin: Option<PathBuf>,
 }
 
 impl Folder {
@@ -63,7 +65,7 @@ impl Folder {
 
     /// Creates `out/group/name`, or `name.2` and so on if that exists, and links `latest` to it.
     pub fn named(out: &Path, group: &str, name: &str) -> Result<Folder, Error> {
-        Ok(Folder { inner: engine::Folder::of_run(out, group, name)? })
+        Ok(Folder { inner: engine::Folder::of_run(out, group, name)?, origin: None })
     }
 
     /// The folder of an earlier run.
@@ -75,7 +77,7 @@ impl Folder {
                 inner.path().display()
             )));
         }
-        Ok(Folder { inner })
+        Ok(Folder { inner, origin: None })
     }
 
     /// Its path.
@@ -133,6 +135,21 @@ impl Folder {
         (bytes > 0).then_some(KeptData { path, bytes })
     }
 
+    /// Copies the files of another run's folder here. The data of its nodes is large, and mostly not kept, so it waits for
+    /// [`fetch_data`](Folder::fetch_data).
+    pub(crate) fn filled_from(self, other: &Folder) -> Result<Folder, Error> {
+        let is_data =
+            |path: &Path| path.ends_with("data") && path.parent().and_then(Folder::containing).is_some();
+        copy_files(other.path(), self.path(), &|path| !is_data(path)).map_err(Error::file(self.path()))?;
+        Ok(Folder { origin: Some(other.path().to_owned()), ..self })
+    }
+
+    /// Copies the data of the nodes, too, if that is still elsewhere.
+    pub(crate) fn fetch_data(&self) -> Result<(), Error> {
+        let Some(origin) = &self.origin else { return Ok(()) };
+        copy_files(&origin.join(NODES), &self.file(NODES), &|_| true).map_err(Error::file(self.path()))
+    }
+
     /// Deletes the data of all nodes.
     pub fn drop_data(&self) -> Result<(), Error> {
         let nodes = self.file(NODES);
@@ -157,6 +174,22 @@ fn size(path: &Path) -> u64 {
         return about.blocks() * 512;
     }
     fs::read_dir(path).into_iter().flatten().flatten().map(|entry| size(&entry.path())).sum()
+}
+
+/// Copies the chosen folders and regular files below `from`.
+fn copy_files(from: &Path, to: &Path, is_chosen: &dyn Fn(&Path) -> bool) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let target = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() && is_chosen(&entry.path()) {
+            copy_files(&entry.path(), &target, is_chosen)?;
+        } else if entry.file_type()?.is_file() {
+            // Each call is traced, so few large ones are much faster.
+            fs::write(target, fs::read(entry.path())?)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

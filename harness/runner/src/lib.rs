@@ -41,6 +41,8 @@ mod settings;
 mod systems;
 #[cfg(test)]
 mod testing;
+#[cfg(feature = "virtual-time")]
+pub mod virtual_time;
 
 #[cfg(feature = "bench")]
 pub use benchmarks::etcd as bench;
@@ -52,6 +54,7 @@ pub use report::again;
 pub use settings::plan;
 
 pub use cluster::leaders::LeaderChange;
+pub use cluster::places::traced::VIRTUAL_FAULTS;
 pub use error::Error;
 pub use execute::{run, run_with};
 pub use execution::findings::{Check, Failings, FaultReport, OwnFaultReport, Program, Standing};
@@ -62,7 +65,7 @@ pub use heal::heal;
 pub use logs::{LogReport, ReportedLine};
 pub use report::again::Commands;
 pub use report::{Report, Results};
-pub use settings::overrides::Overrides;
+pub use settings::overrides::{Overrides, ScriptedOp};
 pub use settings::plan::{Disk, Keep, NetworkKind, Plan, Reads};
 pub use system_file::Variation;
 pub use system_url::Password;

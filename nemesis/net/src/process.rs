@@ -29,6 +29,7 @@ use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -333,6 +334,8 @@ pub struct Process {
     ended: Option<ExitStatus>,
     /// The processes outside its group that were stopped or killed with it.
     outside: Vec<u32>,
+    /// Whether the last of SIGSTOP and SIGCONT that it got was SIGSTOP.
+    has_stop_signal: AtomicBool,
 }
 
 /// How a process ended.
@@ -367,7 +370,14 @@ pub fn describe(status: ExitStatus) -> String {
 
 impl Process {
     fn new(child: Child, requests: Option<mpsc::SyncSender<SpawnRequest>>, guard: Guard) -> Process {
-        Process { child, requests, guard, ended: None, outside: Vec::new() }
+        Process {
+            child,
+            requests,
+            guard,
+            ended: None,
+            outside: Vec::new(),
+            has_stop_signal: AtomicBool::new(false),
+        }
     }
 
     /// The process id.
@@ -635,6 +645,11 @@ impl Process {
                 .filter_map(|one| states(one.pid).ok())
                 .flatten(),
         );
+
+        // In virtual time, every thread but the running one is stopped for the tracer. That carries out a signal at once.
+        if is_in_virtual_time() && !self.has_stop_signal.load(Ordering::Relaxed) {
+            all.iter_mut().filter(|state| **state == STOPPED).for_each(|state| *state = SLEEPING);
+        }
         Ok(all)
     }
 
@@ -642,9 +657,20 @@ impl Process {
     fn signal(&self, signal: Signal) -> io::Result<()> {
         let group = i32::try_from(self.pid()).map_err(io::Error::other)?;
         killpg(Pid::from_raw(group), signal)?;
+        if matches!(signal, Signal::SIGSTOP | Signal::SIGCONT) {
+            self.has_stop_signal.store(signal == Signal::SIGSTOP, Ordering::Relaxed);
+        }
         self.outside.iter().for_each(|pid| signal_one(*pid, signal));
         Ok(())
     }
+}
+
+/// In a cluster in virtual time, this variable has the address of a program's host.
+pub const VIRTUAL_HOST: &str = "VIRTUAL_TIME_HOST";
+
+/// Whether this process belongs to a cluster in virtual time.
+pub fn is_in_virtual_time() -> bool {
+    std::env::var_os(VIRTUAL_HOST).is_some()
 }
 
 /// Signals a process that may have ended.
@@ -658,6 +684,7 @@ fn signal_one(pid: u32, signal: Signal) {
 const PROC: &str = "/proc";
 /// The state of a thread that was stopped by a signal.
 const STOPPED: char = 'T';
+const SLEEPING: char = 'S';
 /// What the kernel shows instead for a thread that has a tracer, such as a start script under a wrong clock.
 const STOPPED_WHILE_TRACED: char = 't';
 /// The states of a thread that has ended and was not reaped.

@@ -2,14 +2,37 @@
 
 use std::io;
 
+use crate::cluster::Cluster;
+use crate::network::Network;
 use crate::process::{Program, Record};
 use crate::scheduler::Time;
+
+fn unsupported() -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, "virtual time needs an x86-64 processor")
+}
+
+pub(crate) fn continue_in_child() -> io::Result<()> {
+    Err(unsupported())
+}
 
 pub(crate) enum Tracer {}
 
 impl Tracer {
-    pub(crate) fn start(_program: &Program, _seed: u64, _now: Time) -> io::Result<Tracer> {
-        Err(io::Error::new(io::ErrorKind::Unsupported, "virtual time needs an x86-64 processor"))
+    pub(crate) fn start(
+        _program: &Program,
+        _seed: u64,
+        _now: Time,
+        _: Option<&Cluster>,
+    ) -> io::Result<Tracer> {
+        Err(unsupported())
+    }
+
+    pub(crate) fn network(&mut self) -> Option<&mut Network> {
+        match *self {}
+    }
+
+    pub(crate) fn reseed(&mut self, _seed: u64, _now: Time) {
+        match *self {}
     }
 
     pub(crate) fn run(&mut self, _now: Time) -> io::Result<()> {

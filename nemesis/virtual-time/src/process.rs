@@ -8,6 +8,8 @@ use std::process::ExitStatus;
 use std::time::Duration;
 use std::{env, fmt, io, mem};
 
+use crate::cluster::Cluster;
+use crate::network::Network;
 use crate::scheduler::Time;
 use crate::tracer::Tracer;
 
@@ -84,6 +86,7 @@ pub(crate) struct Record {
     pub(crate) output: Vec<Output>,
     pub(crate) end: Option<End>,
     pub(crate) leaks: BTreeMap<&'static str, u64>,
+    pub(crate) obstacle: Option<String>,
     pub(crate) calls: u64,
 }
 
@@ -99,7 +102,31 @@ pub struct Process {
 impl Process {
     /// Starts a program, and stops it before its first instruction. If it cannot be executed, it exits as in a shell.
     pub fn start(program: &Program, seed: u64, now: Duration) -> io::Result<Process> {
-        Ok(Process { tracer: Tracer::start(program, seed, nanoseconds(now))?, same_thread: PhantomData })
+        Ok(Process {
+            tracer: Tracer::start(program, seed, nanoseconds(now), None)?,
+            same_thread: PhantomData,
+        })
+    }
+
+    /// Starts the first program of a cluster that this process has [entered](Cluster::enter), at the time 0.
+    pub fn start_cluster(program: &Program, seed: u64, cluster: &Cluster) -> io::Result<Process> {
+        Ok(Process { tracer: Tracer::start(program, seed, 0, Some(cluster))?, same_thread: PhantomData })
+    }
+
+    /// The links between the hosts, if it is a cluster.
+    pub fn network(&mut self) -> Option<&mut Network> {
+        self.tracer.network()
+    }
+
+    /// Sets the clock, and begins the random choices anew. What follows then does not depend on how many calls the program
+    /// has made so far.
+    pub fn reseed(&mut self, seed: u64, now: Duration) {
+        self.tracer.reseed(seed, nanoseconds(now));
+    }
+
+    /// What a program has asked for that a cluster does not have, such as `n1 listens for UDP`.
+    pub fn obstacle(&self) -> Option<&str> {
+        self.tracer.record().obstacle.as_deref()
     }
 
     /// Adds bytes to the standard input. They are kept until the program reads them.

@@ -72,6 +72,8 @@ struct Thread {
     state: State,
     weight: u32,
     next_nap: Time,
+    /// Whether a signal has stopped its process.
+    is_suspended: bool,
 }
 
 pub(crate) struct Scheduler {
@@ -83,6 +85,7 @@ pub(crate) struct Scheduler {
     calls_left: u32,
     /// When the load will have been taken off.
     loaded_until: Time,
+    call_load: Time,
 }
 
 impl Scheduler {
@@ -96,7 +99,23 @@ impl Scheduler {
             futex_queue: Vec::new(),
             calls_left: 0,
             loaded_until: 0,
+            call_load: CALL_LOAD,
         }
+    }
+
+    /// Lets threads make calls without a pause, as a server does under load. The time that each call takes still ends a run.
+    pub(crate) fn allow_any_load(&mut self) {
+        self.call_load = 0;
+    }
+
+    /// Begins the random choices anew.
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.random = ChaCha8Rng::seed_from_u64(seed);
+    }
+
+    /// Keeps a thread from running, or lets it run again. Its wait can end meanwhile.
+    pub(crate) fn suspend(&mut self, id: ThreadId, is_suspended: bool) {
+        self.thread(id).is_suspended = is_suspended;
     }
 
     pub(crate) fn now(&self) -> Time {
@@ -110,7 +129,7 @@ impl Scheduler {
 
     pub(crate) fn add(&mut self, id: ThreadId) {
         let state = State::Runnable(Wakeup::Ready);
-        self.threads.push(Thread { id, state, weight: 0, next_nap: SHORTEST_NAP });
+        self.threads.push(Thread { id, state, weight: 0, next_nap: SHORTEST_NAP, is_suspended: false });
     }
 
     pub(crate) fn remove(&mut self, id: ThreadId) {
@@ -143,7 +162,7 @@ impl Scheduler {
             State::Runnable(_) => Some(self.now),
             State::Waiting { deadline } => deadline,
         };
-        self.threads.iter().filter_map(wakeup).min()
+        self.threads.iter().filter(|thread| !thread.is_suspended).filter_map(wakeup).min()
     }
 
     /// Charges the running thread for a call.
@@ -151,7 +170,7 @@ impl Scheduler {
         self.now += self.random.random_range(CALL_COST);
         self.calls_left = self.calls_left.saturating_sub(1);
         self.thread(id).weight += 1;
-        self.add_load(CALL_LOAD);
+        self.add_load(self.call_load);
     }
 
     /// Charges for a thread that had to be interrupted.
@@ -171,7 +190,7 @@ impl Scheduler {
     /// Whether the running thread has to stop before its next call. If it spins, it is put to sleep.
     pub(crate) fn preempts(&mut self, id: ThreadId) -> bool {
         if self.thread(id).weight < SPIN_WEIGHT {
-            return self.calls_left == 0;
+            return self.calls_left == 0 || self.thread(id).is_suspended;
         }
         self.nap(id, 0);
         true
@@ -233,8 +252,8 @@ impl Scheduler {
 
     fn runnable(&self) -> impl Iterator<Item = (ThreadId, Wakeup)> {
         self.threads.iter().filter_map(|thread| match thread.state {
-            State::Runnable(wakeup) => Some((thread.id, wakeup)),
-            State::Waiting { .. } => None,
+            State::Runnable(wakeup) if !thread.is_suspended => Some((thread.id, wakeup)),
+            _ => None,
         })
     }
 

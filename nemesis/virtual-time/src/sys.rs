@@ -9,8 +9,9 @@ use std::process::Command;
 use nix::errno::Errno;
 use nix::libc::{self, c_long};
 use nix::sys::signal::Signal;
+use nix::sys::wait::{WaitStatus, waitpid};
 use nix::sys::{prctl, ptrace};
-use nix::unistd::Pid;
+use nix::unistd::{ForkResult, Pid, fork};
 
 /// Makes the child of this command a tracee with this seccomp filter, which stops after its `exec`.
 pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filter>) {
@@ -41,8 +42,16 @@ pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filt
     unsafe { command.pre_exec(prepare) };
 }
 
-/// Waits until a thread of this process group stops or ends, and returns its id and wait status. Unlike `nix`, it
-/// accepts real-time signals.
+/// Returns in a new child process. This process waits for it, and exits with the same code.
+pub(crate) fn continue_in_child() -> io::Result<()> {
+    // SAFETY: the caller has just created a user namespace, which the kernel allows only to a process with one thread.
+    let ForkResult::Parent { child } = (unsafe { fork() })? else { return Ok(()) };
+    let code = if let WaitStatus::Exited(_, code) = waitpid(child, None)? { code } else { 255 };
+    std::process::exit(code)
+}
+
+/// Waits until a thread of this process group stops or ends, and returns its id and wait status. The group 1 stands for
+/// all threads. Unlike `nix`, it accepts real-time signals.
 pub(crate) fn wait(group: i32) -> Result<(i32, i32), Errno> {
     let mut status = 0;
     loop {

@@ -35,7 +35,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Timeouts", "start-timeout setup-timeout op-timeout failover-timeout"),
     (
         "Seeds and series",
-        "for seed seeds test-count part threads real-time replay ignore no-shrink reduce-for",
+        "for seed seeds test-count part threads real-time virtual-time replay ignore no-shrink reduce-for",
     ),
     (OUTPUT, "out keep html json trace log-stderr log-net-send log-net-recv"),
 ];

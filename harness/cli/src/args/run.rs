@@ -100,6 +100,14 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "NETWORK", value_parser = network())]
     pub(crate) network: Option<NetworkKind>,
 
+    /// Run nodes and clients under a tracer, so that a seed repeats exactly; the default rate is then 50
+    #[arg(long)]
+    pub(crate) virtual_time: bool,
+
+    /// Make the run of a case.json again, with --virtual-time or in real time; other flags replace those of the case
+    #[arg(long, value_name = "FILE")]
+    pub(crate) replay: Option<PathBuf>,
+
     /// Capture all packets for Wireshark in traffic.pcapng in the run folder, with the faults as comments
     #[arg(long)]
     pub(crate) capture: bool,

@@ -62,6 +62,7 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     let disk = if plan.disk == Disk::Lossy { ", lossy disks" } else { "" };
     let reads = if plan.reads == Reads::Local { ", local reads" } else { "" };
     let network = if plan.is_private() { " in a private network" } else { "" };
+    let network = if settings.overrides.is_virtual { " in virtual time" } else { network };
     let first_ends = plan.rhythm.calm + plan.rhythm.on;
     let are_drawn = settings.overrides.requested_faults(plan).are_drawn();
     let too_short = if are_drawn && plan.time_limit < first_ends {

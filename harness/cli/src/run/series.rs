@@ -11,7 +11,7 @@ use frontend::series::{Definition, Engine, Part, Series, Summary};
 use runner::{Overrides, Plan, Report, Results};
 use serde_json::json;
 
-use super::{Finished, Runs, Settings, case_of_error, describe, left_by};
+use super::{Finished, Runs, Settings, case_of_error, describe};
 
 struct Processes<'a> {
     runs: &'a Runs,
@@ -26,8 +26,8 @@ pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part
 
     let mut finished = Vec::new();
     let ended = series.run(&Processes { runs, plan }, &mut |_, run| {
-        output.print(&describe::summary_line(&run.results.report))?;
-        let left = left_by(&run.results);
+        output.print(&run.line)?;
+        let left = run.check_cleanup();
         if part.is_none() {
             finished.push(run);
         }
@@ -43,8 +43,8 @@ pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part
     let mut cases: Vec<_> = finished.iter().map(Finished::case).collect();
     if let Some(error) = &error {
         // The error is that of the next seed, unless the last run has left something behind.
-        let has_left = finished.last().filter(|run| run.results.left.is_some());
-        let seed = has_left.map_or(series.unfinished().start, |run| run.results.report.seed);
+        let has_left = finished.last().filter(|run| run.check_cleanup().is_err());
+        let seed = has_left.map_or(series.unfinished().start, |run| run.outcome.seed);
         cases.push(case_of_error(seed, error));
     } else if !summary.doubts().is_empty() {
         cases.push(summary.case_of_series());
@@ -52,7 +52,7 @@ pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part
     if output.json {
         render::json(&json!({
             "verdict": summary.verdict(),
-            "runs": finished.iter().map(|run| &run.results).collect::<Vec<_>>(),
+            "runs": finished.iter().map(|run| &run.object).collect::<Vec<_>>(),
             "error": error.as_ref().map(Refusal::why),
             "coverage": summary.totals().coverage,
             "series": summary.object(),
@@ -77,18 +77,18 @@ impl Engine for Processes<'_> {
     const IS_PARALLEL: bool = false;
 
     fn run(&self, seed: u64, out: &Path) -> Result<Finished, Refusal> {
-        self.runs.run(Plan { out: out.to_owned(), ..with_seed(self.plan, seed) })
+        self.runs.run(&Plan { out: out.to_owned(), ..with_seed(self.plan, seed) })
     }
 
-    fn outcome(&self, _: u64, Finished { results, .. }: &Finished) -> Option<Outcome> {
+    fn outcome(&self, _: u64, finished: &Finished) -> Option<Outcome> {
         // An interrupted run counts only if it has found something.
-        let counts = !self.runs.cancel.is_cancelled() || results.report.typed_verdict() == Verdict::Invalid;
-        counts.then(|| outcome(self.runs, self.plan, results))
+        let counts = !self.runs.cancel.is_cancelled() || finished.verdict() == Verdict::Invalid;
+        counts.then(|| finished.outcome.clone())
     }
 }
 
 /// What a run adds to its series.
-pub(crate) fn outcome(runs: &Runs, plan: &Plan, results: &Results) -> Outcome {
+pub(super) fn outcome(runs: &Runs, plan: &Plan, results: &Results) -> Outcome {
     let report = &results.report;
     let ops = report.figures.ops;
     let requested = runs.settings.overrides.requested_faults(plan);
@@ -108,7 +108,7 @@ pub(crate) fn outcome(runs: &Runs, plan: &Plan, results: &Results) -> Outcome {
     outcome
 }
 
-pub(crate) fn finding(results: &Results) -> Option<Finding> {
+pub(super) fn finding(results: &Results) -> Option<Finding> {
     let report = &results.report;
     let (kind, signature) = match report.typed_verdict() {
         Verdict::Valid => return None,

@@ -14,7 +14,11 @@ use runner::{Disk, Overrides, Plan};
 use transactions::Isolation;
 use workload::registry::{Choice, Flag};
 
+use super::case::CaseFile;
 use crate::args::{Command, DiskArg, Harness, RunArgs};
+
+/// Without a limit, clients would keep the tracer busy, and hardly any virtual time would pass.
+const VIRTUAL_RATE: f64 = 50.0;
 
 /// All that the runs of one command have in common, beside their plan.
 pub(crate) struct Settings {
@@ -23,11 +27,28 @@ pub(crate) struct Settings {
     pub(crate) layout: Layout,
     /// The faults of `all` that need more nodes.
     pub(super) left_out: Kinds,
+    /// The same run as a file, if it is in virtual time.
+    #[cfg_attr(not(feature = "full"), expect(dead_code, reason = "that build has no virtual time"))]
+    pub(super) case: CaseFile,
 }
 
 /// The plan and the settings for these flags, which were parsed from `argv`.
-pub(crate) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Settings), Refusal> {
+pub(crate) fn of_flags(args: RunArgs, argv: Vec<String>) -> Result<(Plan, Settings), Refusal> {
+    let Some(path) = &args.replay else {
+        let schedule = args.common.schedule.as_deref().and_then(|path| history::read_text(path).ok());
+        let case = if args.virtual_time { CaseFile::of(&argv)? } else { CaseFile::default() };
+        return of_case(args, argv, CaseFile { schedule, ..case });
+    };
+    let case = CaseFile::read(path)?;
+    let (args, merged) = case.merged_with(&argv)?;
+    let case = CaseFile { flags: CaseFile::of(&merged)?.flags, ..case };
+    let (plan, settings) = of_case(args, merged, case)?;
+    Ok((Plan { argv, ..plan }, settings))
+}
+
+fn of_case(mut args: RunArgs, argv: Vec<String>, case: CaseFile) -> Result<(Plan, Settings), Refusal> {
     let (bin, mut overrides) = overrides(&args)?;
+    overrides.script.clone_from(&case.ops);
     let system = runner::system::find_with(&args.common.system, &overrides).map_err(|error| {
         let near = did_you_mean(&args.common.system, &catalogue::names());
         let is_name = !runner::system::is_file(&args.common.system)
@@ -57,13 +78,16 @@ pub(crate) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
     args.common.nemesis = with_upgrade(&args)?;
     let common = &args.common;
     let nodes = common.nodes(MOST_NODES)?;
-    let (drawn, left_out) = faults(&common.nemesis, &*system, &layout)?;
+    let (drawn, left_out) = faults(&common.nemesis, &*system, &layout, args.virtual_time)?;
     if args.chain.is_some() && drawn.is_empty() {
         return Err(Refusal::wrong("--chain needs faults, such as --nemesis partition,kill"));
     }
     let drawn = drawn.in_chain(args.chain);
     let nemesis = drawn.kinds();
-    let faults = common.schedule_for(layout.roles())?.map_or(drawn, Faults::from);
+    let of_case = |text: &String| AnySchedule::parse(text, layout.roles()).map_err(of("--replay"));
+    let schedule =
+        common.schedule_for(layout.roles())?.map(Ok).or_else(|| case.schedule.as_ref().map(of_case));
+    let faults = schedule.transpose()?.map_or(drawn, Faults::from);
     let schedule = faults.schedule();
 
     // Without a limit, the run is long enough for each fault at each of its targets.
@@ -104,7 +128,7 @@ pub(crate) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
         time_limit,
         rhythm,
         concurrency: Some(common.concurrency(MOST_CLIENTS)?),
-        rate: common.rate(0.0)?,
+        rate: common.rate(if args.virtual_time { VIRTUAL_RATE } else { 0.0 })?,
         fail_fast: args.fail_fast,
         seed: args.seed.unwrap_or_else(|| u64::from(rand::random::<u32>())),
         bugs: common.bugs()?,
@@ -132,7 +156,7 @@ pub(crate) fn of_flags(mut args: RunArgs, argv: Vec<String>) -> Result<(Plan, Se
     };
     overrides.faults = Some(faults);
     plan.check_with(&overrides).map_err(Refusal::wrong)?;
-    Ok((plan, Settings { workload, overrides, layout, left_out }))
+    Ok((plan, Settings { workload, overrides, layout, left_out, case }))
 }
 
 /// The program of the role that clients use, and what the flags say about other roles, time and disks.
@@ -141,6 +165,7 @@ fn overrides(args: &RunArgs) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     overrides.role_nodes = args.common.role_nodes();
     overrides.upgrade_to.clone_from(&args.upgrade_to);
     overrides.keeps_fault_durations = args.interval.is_some();
+    overrides.is_virtual = args.virtual_time;
     overrides.keeps_time_limit = args.common.is_limited();
 
     overrides.mounts_disks = args.disk == DiskArg::Faulty;
@@ -223,13 +248,21 @@ fn with_upgrade(args: &RunArgs) -> Result<String, Refusal> {
 }
 
 /// The faults of `--nemesis`, and those of `all` that need more nodes.
-fn faults(text: &str, system: &dyn System, layout: &Layout) -> Result<(Faults, Kinds), Refusal> {
+fn faults(
+    text: &str,
+    system: &dyn System,
+    layout: &Layout,
+    is_virtual: bool,
+) -> Result<(Faults, Kinds), Refusal> {
     let mut names = text.split(',').filter_map(|entry| entry.split(':').next()?.trim().parse::<Kind>().ok());
     if let Some((kind, why)) = names.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
         return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
     }
     let is_all = text.split(',').any(|name| name.trim() == "all");
-    let supported = if is_all { system.faults().to_vec() } else { system.allowed_faults() };
+    let mut supported = if is_all { system.faults().to_vec() } else { system.allowed_faults() };
+    if is_all && is_virtual {
+        supported.retain(|kind| runner::VIRTUAL_FAULTS.contains(kind));
+    }
     let mut faults = Faults::parse(text, layout.roles(), &supported).map_err(|error| {
         let own = layout.roles().own_faults().join(", ");
         let lists_names = matches!(error, BadFaults::Fault(_)) && !own.is_empty();

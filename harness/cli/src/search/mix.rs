@@ -10,11 +10,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::parser::ValueSource;
 use engine::Rule;
 use frontend::exit::Refusal;
 use frontend::flags::{count, quote};
-use frontend::formats;
 use frontend::series::Definition;
 use itertools::Itertools as _;
 use nemesis::{Kind, Roles};
@@ -25,8 +23,7 @@ use runner::system::System;
 use runner::{Keep, Plan, Variation};
 use workload::registry;
 
-use super::process::parse;
-use crate::args::Harness;
+use crate::run::case::{given_flags, parse};
 use crate::run::series::checksum_of_files;
 use crate::run::settings::{Settings, of_flags};
 
@@ -66,7 +63,7 @@ pub(super) struct Mix {
 impl Mix {
     /// The mix for this command line of `harness search`. Refuses flags that no run would accept.
     pub(super) fn new(argv: &[String]) -> Result<Mix, Refusal> {
-        let mut fixed = flags_of_runs(argv)?;
+        let mut fixed = given_flags(argv, &OWN_FLAGS)?;
         let chain = fixed.extract_if(.., |flag| name_of(flag) == "chain").last();
         let (plan, settings) = planned(&fixed)?;
         let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
@@ -267,6 +264,9 @@ impl Mix {
         let usual_rate = self.plan.rate;
         let rate = if defaults.contains_key("rate") {
             pick(rng, &[usual_rate, 3.0 * usual_rate])
+        } else if self.settings.overrides.is_virtual {
+            // Each op costs many traced calls.
+            pick(rng, &[50.0, 50.0, 100.0, 200.0])
         } else if self.system.protocol().isolates() {
             // Anomalies need transactions that overlap.
             pick(rng, &[300.0, 0.0, 0.0])
@@ -329,31 +329,6 @@ impl fmt::Display for Mix {
             faults => write!(f, " and the faults {}", faults.join(", ")),
         }
     }
-}
-
-/// The flags of `harness run` on this command line of `harness search`, each as one word under its main name.
-fn flags_of_runs(argv: &[String]) -> Result<Vec<String>, Refusal> {
-    let harness = Harness::organized();
-    let matches = harness.clone().try_get_matches_from(argv).map_err(Refusal::wrong)?;
-    let (name, matches) = matches.subcommand().expect("the command is `search`");
-    let command = harness.find_subcommand(name).expect("it was just parsed");
-    let mut flags = Vec::new();
-    for arg in command.get_arguments() {
-        let id = arg.get_id().as_str();
-        let is_passed_on =
-            |long: &&str| !OWN_FLAGS.contains(long) && !formats::flags().any(|own| own == *long);
-        let Some(long) = arg.get_long().filter(is_passed_on) else { continue };
-        if matches.value_source(id) != Some(ValueSource::CommandLine) {
-            continue;
-        }
-        if arg.get_action().takes_values() {
-            let values = matches.get_raw(id).into_iter().flatten();
-            flags.extend(values.map(|value| format!("--{long}={}", value.to_string_lossy())));
-        } else {
-            flags.push(format!("--{long}"));
-        }
-    }
-    Ok(flags)
 }
 
 /// The plan of a run with these flags, unless it would be refused.

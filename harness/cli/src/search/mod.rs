@@ -7,6 +7,7 @@ mod admission;
 mod bug_report;
 mod mix;
 mod novelty;
+mod ops;
 pub(crate) mod process;
 pub(crate) mod reduce;
 
@@ -31,10 +32,11 @@ use serde_json::{Value, json};
 use self::admission::Admission;
 use self::mix::Mix;
 use self::novelty::{Novelty, line_kinds};
-use self::process::{Ended, Failure, Launcher};
+use self::process::{Ended, Launcher};
 use self::reduce::Reduction;
 use crate::args::RunArgs;
 use crate::common::seeds;
+use crate::run::finished::Failure;
 
 /// How many seeds a search has without `--seeds`. Its budget ends first.
 const SEEDS: u64 = 1_000_000_000;
@@ -108,8 +110,8 @@ pub(crate) fn search(
     password: Option<Password>,
 ) -> Result<Exit, Refusal> {
     let RunArgs { common, part, .. } = &args.run;
-    if args.run.check {
-        return Err(Refusal::wrong("--check belongs to `harness run`"));
+    if args.run.check || args.run.replay.is_some() {
+        return Err(Refusal::wrong("--check and --replay belong to `harness run`"));
     }
     let output = &common.output;
     output.reports.check()?;
@@ -118,7 +120,8 @@ pub(crate) fn search(
     let reduce_for = seconds("--reduce-for", args.reduce_for, LONGEST)?;
     let mix = Mix::new(argv)?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let usual_threads = (cores * RUNS_PER_CORE).min(threads::MOST);
+    // A run in virtual time never waits.
+    let usual_threads = if args.run.virtual_time { cores } else { cores * RUNS_PER_CORE }.min(threads::MOST);
     threads::use_threads(Some(if mix.has_running_nodes() {
         1
     } else {
@@ -270,7 +273,7 @@ impl Engine for Search<'_> {
             Ended::NotStarted => return None,
             // Results count in the order of the seeds, so this run must not hide the finding of a later one.
             Ended::Interrupted => Finding::new(Kind::Inconclusive, "interrupted", "the run was interrupted"),
-            Ended::Failure(Failure { why, is_users: true }) => {
+            Ended::Failure(Failure { why, is_users: true, .. }) => {
                 outcome.notes.insert("error".to_owned(), format!("no result: {why}"));
                 Finding::new(Kind::Inconclusive, "no result", why)
             }

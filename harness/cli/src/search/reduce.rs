@@ -2,6 +2,8 @@
 //!
 //! Real runs do not repeat, so each candidate runs several times at once. A candidate that fails once by luck would lead to
 //! a case that hardly ever does. So if the original run fails often, a candidate must fail twice.
+//!
+//! In virtual time one run of a candidate is enough, and single ops can be left out, too.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -21,19 +23,26 @@ use frontend::{Board, Output};
 use itertools::Itertools as _;
 use nemesis::{Aim, AnySchedule, AnyStep, End, Start, Time, Trigger, Who};
 use runner::again::flags_with;
-use runner::{Disk, Password, Plan};
+use runner::{Disk, Password, Plan, ScriptedOp};
 use serde_json::{Value, json};
 
 use super::bug_report::{self, BugReport};
 use super::mix::planned;
+use super::ops;
 use super::process::{self, Ended, Launcher};
+use crate::run::case::CaseFile;
 use crate::run::settings::Settings;
 
 /// How often a candidate runs, and how often the result.
 const TRIES: u64 = 4;
 const FINAL_TRIES: u64 = 5;
+/// In virtual time: with how many seeds the first candidate is tried, and each list of ops. Any change to a case
+/// changes its timing.
+const FIRST_SEEDS: u64 = 6;
+const SEEDS: u64 = 2;
 /// The longest time without a fault that a reduced schedule keeps.
 const MAX_GAP: Duration = Duration::from_secs(1);
+const MAX_LISTED_OPS: usize = 20;
 const SCHEDULE: &str = "schedule.toml";
 
 /// Reduce a failed run, and write a bug report.
@@ -63,6 +72,8 @@ pub(crate) struct ReduceArgs {
 struct Case {
     plan: Plan,
     steps: Vec<AnyStep>,
+    /// None if the workload draws them.
+    ops: Option<Vec<ScriptedOp>>,
 }
 
 /// The runs of one case.
@@ -94,10 +105,13 @@ pub(super) struct Reduction {
     pub(super) folder: PathBuf,
     /// How many of the final tries have failed, unless they were interrupted.
     failures: Option<u64>,
+    tries: u64,
     before: Size,
     /// None if the run did not fail again.
     after: Option<(Size, Outcome)>,
     steps: Vec<String>,
+    /// The only ops of the reduced run, if it has a list of them.
+    ops: Option<Vec<String>>,
     repeat: String,
 }
 
@@ -147,9 +161,12 @@ pub(super) fn reduce_run(
     let folder = Folder::create(report.parent().unwrap_or(run), &name)?;
     // After an error, the tries stay: `harness heal` may need one of them.
     let scratch = folder.file("tries");
+    let is_virtual = settings.overrides.is_virtual;
+    let mut launcher = launcher.clone();
+    launcher.repeats_failures = false;
     let tries = Tries {
         settings,
-        launcher,
+        launcher: &launcher,
         scratch: &scratch,
         signature: signature.map_or_else(OnceLock::new, OnceLock::from),
         original: Verdict::of_word(results["verdict"].as_str().unwrap_or_default()),
@@ -161,6 +178,8 @@ pub(super) fn reduce_run(
         seed: case.plan.seed,
         folder: run.to_owned(),
         failures: None,
+        tries: if is_virtual { 2 } else { FINAL_TRIES },
+        ops: None,
         before: Size::of(&results),
         after: None,
         steps: Vec::new(),
@@ -170,7 +189,9 @@ pub(super) fn reduce_run(
     // Find the smallest case that fails in the same way.
     let mut progress =
         |case: &Case, _| board.state(|| format!("fails with {}", count(case.steps.len() as u64, "fault")));
-    let Some(mut reducer) = Reducer::start(&tries, case, 2, u64::MAX, &mut progress)? else {
+    let Some(mut reducer) =
+        Reducer::start(&tries, case, if is_virtual { FIRST_SEEDS } else { 2 }, u64::MAX, &mut progress)?
+    else {
         board.end();
         drop(fs::remove_dir_all(folder.path()));
         return Ok(reduction);
@@ -180,13 +201,19 @@ pub(super) fn reduce_run(
     drop_faults(&mut reducer);
     // On a system that already runs, other targets or settings could reach what the user has kept out of the test.
     if !tries.settings.layout.has_running_nodes() {
-        aim_at_leader(&mut reducer);
+        // In virtual time, the same node leads again.
+        if !is_virtual {
+            aim_at_leader(&mut reducer);
+        }
         drop_settings(&mut reducer);
+    }
+    if is_virtual && ops::REDUCIBLE.contains(&tries.settings.workload.entry().name()) {
+        drop_ops(&mut reducer);
     }
     let (case, batch) = reducer.finish()?;
 
     // The tries that have chosen the case would flatter it, so new ones measure it.
-    let measured = tries.batch(&case, if is_interrupted() { 0 } else { FINAL_TRIES })?;
+    let measured = tries.batch(&case, if is_interrupted() { 0 } else { reduction.tries })?;
     board.end();
     reduction.failures = (!is_interrupted()).then_some(measured.failed.len() as u64);
     let example = measured.failed.into_iter().chain(batch.failed).next().expect("the case has failed");
@@ -195,6 +222,7 @@ pub(super) fn reduce_run(
 
     let flags = tries.flags(&case, &folder)?;
     reduction.steps = case.steps.iter().map(bug_report::in_words).collect();
+    reduction.ops = case.ops.as_ref().map(|ops| ops.iter().map(ops::in_words).collect());
     reduction.repeat = process::command(&flags);
     folder.path().clone_into(&mut reduction.folder);
     let finding = example.finding.as_ref().expect("it has failed");
@@ -203,7 +231,7 @@ pub(super) fn reduce_run(
         plan: &case.plan,
         workload: &tries.settings.workload,
         flags: &flags,
-        steps: &reduction.steps,
+        steps: &reduction.all_steps(),
         finding,
         frequency: &frequency,
         run: &example_folder,
@@ -249,7 +277,7 @@ fn case_of(run: &Path, results: &Value) -> Result<(Case, Settings), Refusal> {
     let faults = settings.overrides.requested_faults(&plan);
     let steps = faults.schedule().map(|schedule| schedule.steps.clone()).unwrap_or_default();
     let plan = Plan { out: Plan::default().out, fail_fast: true, strict: false, ..plan };
-    Ok((Case { plan, steps }, settings))
+    Ok((Case { plan, steps, ops: None }, settings))
 }
 
 /// Tries fewer faults, and less time.
@@ -267,6 +295,20 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
             break;
         }
     }
+}
+
+/// Replaces the workload's ops by a list, and shortens that.
+fn drop_ops(reducer: &mut Reducer<'_, Tries<'_>>) {
+    let folder = reducer.run().failed[0].folder.clone().unwrap_or_default();
+    let lists = ops::suspects(&folder, &results_of(&folder).unwrap_or_default());
+    let Some(list) = lists.iter().find(|ops| reducer.attempt(SEEDS, |case| case.set_ops(ops))) else {
+        return;
+    };
+    reducer.drop_items(list, |_| 1, Case::set_ops);
+
+    // The ops keep their times, so the faults must, too.
+    let steps = reducer.case().steps.clone();
+    reducer.drop_items(&steps, |_| 1, |case, kept| case.steps = kept.to_vec());
 }
 
 /// Another node may lead next time, so a fault that has hit the leader by chance fails more often if it aims there.
@@ -314,6 +356,13 @@ fn drop_settings(reducer: &mut Reducer<'_, Tries<'_>>) {
 }
 
 impl Case {
+    fn set_ops(&mut self, ops: &[ScriptedOp]) {
+        self.ops = Some(ops.to_vec());
+        // The final reads came after the time limit.
+        let last = ops.iter().map(|op| Duration::from_nanos(op.time)).max().unwrap_or_default();
+        self.plan.time_limit = self.plan.time_limit.max(last + MAX_GAP);
+    }
+
     /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after them.
     fn set_steps(&mut self, steps: &[AnyStep]) {
         self.steps = steps.to_vec();
@@ -346,9 +395,16 @@ impl Tries<'_> {
     fn flags(&self, case: &Case, folder: &Folder) -> Result<Vec<String>, Refusal> {
         let flags = flags_with(&case.plan, &self.settings.overrides, &self.settings.layout);
         let mut flags = shlex::split(&flags).unwrap_or_default();
-        if !case.steps.is_empty() {
-            folder.write(SCHEDULE, AnySchedule::from(case.steps.clone()).to_toml())?;
-            flags.extend(["--schedule".to_owned(), folder.file(SCHEDULE).to_string_lossy().into_owned()]);
+        let path = |name| folder.file(name).to_string_lossy().into_owned();
+        let schedule = (!case.steps.is_empty()).then(|| AnySchedule::from(case.steps.clone()).to_toml());
+        if self.settings.overrides.is_virtual {
+            let of_flags = CaseFile::of(&[vec!["harness".to_owned(), "run".to_owned()], flags].concat())?;
+            folder.write_json(CaseFile::NAME, &CaseFile { schedule, ops: case.ops.clone(), ..of_flags })?;
+            return Ok(vec!["--virtual-time".to_owned(), "--replay".to_owned(), path(CaseFile::NAME)]);
+        }
+        if let Some(schedule) = schedule {
+            folder.write(SCHEDULE, schedule)?;
+            flags.extend(["--schedule".to_owned(), path(SCHEDULE)]);
         }
         Ok(flags)
     }
@@ -404,7 +460,13 @@ impl Reducible for Tries<'_> {
     type Error = Refusal;
 
     fn run(&self, case: &Case) -> Result<Batch, Refusal> {
-        self.batch(case, TRIES)
+        self.batch(case, if self.settings.overrides.is_virtual { 1 } else { TRIES })
+    }
+
+    fn vary(&self, case: &mut Case, try_number: u64) {
+        if self.settings.overrides.is_virtual {
+            case.plan.seed = case.plan.seed.wrapping_add(try_number);
+        }
     }
 
     fn fails_alike(&self, batch: &Batch) -> bool {
@@ -441,7 +503,9 @@ impl Reduction {
                 .to_owned();
         };
         let after = Size { faults: self.steps.len() as u64, ..*after };
-        format!("reduced from {} to {after}, which fails in {}", self.before, self.frequency())
+        let ops =
+            self.ops.as_ref().map(|ops| format!("{}, ", count(ops.len() as u64, "op"))).unwrap_or_default();
+        format!("reduced from {} to {ops}{after}, which fails in {}", self.before, self.frequency())
     }
 
     pub(super) fn has_failed_again(&self) -> bool {
@@ -450,12 +514,18 @@ impl Reduction {
 
     fn frequency(&self) -> String {
         self.failures
-            .map_or_else(|| "some runs".to_owned(), |failures| format!("{failures} of {FINAL_TRIES} runs"))
+            .map_or_else(|| "some runs".to_owned(), |failures| format!("{failures} of {} runs", self.tries))
+    }
+
+    /// The faults, and the ops if they are few.
+    fn all_steps(&self) -> Vec<String> {
+        let ops = self.ops.iter().filter(|ops| ops.len() <= MAX_LISTED_OPS).flatten();
+        self.steps.iter().chain(ops).cloned().collect()
     }
 
     /// Adds the steps, the report and the command.
     pub(super) fn add_lines(&self, out: &mut Lines) {
-        for step in &self.steps {
+        for step in self.all_steps() {
             out.add(format_args!("  {step}"));
         }
         let (name, file) =
@@ -471,7 +541,8 @@ impl Reduction {
             "faults": self.steps.len(),
             "seconds": self.after.as_ref().map(|(size, _)| size.seconds),
             "failures": self.failures,
-            "tries": FINAL_TRIES,
+            "tries": self.tries,
+            "ops": self.ops,
             "steps": self.steps,
             "report": self.after.as_ref().map(|_| self.folder.join(bug_report::FILE).to_string_lossy().into_owned()),
             "repeat": self.repeat,
@@ -508,7 +579,7 @@ mod tests {
                 Aim::telling(Kind::Kill),
             )
         };
-        let mut case = Case { plan: Plan::default(), steps: Vec::new() };
+        let mut case = Case { plan: Plan::default(), steps: Vec::new(), ops: None };
         case.set_steps(&[step(12, 13), step(10, 15), step(30, 32)]);
         assert_eq!(case.steps, [step(1, 6), step(3, 4), step(7, 9)]);
         assert_eq!(case.plan.time_limit, Duration::from_secs(10));

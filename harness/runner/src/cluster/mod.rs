@@ -19,7 +19,7 @@ pub(crate) mod own_faults;
 pub(crate) mod places;
 pub mod probe;
 pub(crate) mod programs;
-mod start;
+pub(crate) mod start;
 mod supervision;
 mod target;
 pub(crate) mod upgrade;
@@ -206,6 +206,11 @@ impl Cluster {
     /// Why the links are not disturbed any more, if so.
     pub(crate) fn breakdown(&self) -> Option<String> {
         self.place.breakdown()
+    }
+
+    /// Why nothing that the nodes did is a finding, if so.
+    pub(crate) fn own_failure(&self) -> Option<String> {
+        self.mounted.failure().or_else(|| self.place.obstacle())
     }
 
     /// Adds a line to the record of the traffic, if there is one.

@@ -90,6 +90,10 @@ impl Cluster {
         folder: &Folder,
     ) -> Result<Cluster, Error> {
         let (cluster, stages) = Cluster::open(system, settings, folder).await?;
+        // A run in virtual time is logged before it begins, since it must not depend on whether there is a log.
+        if settings.overrides.is_virtual {
+            return cluster.come_up(stages, folder).await;
+        }
         let kind = cluster.run_kind();
         if matches!(kind, RunKind::Real) {
             log(kind, &settings.plan)?;
@@ -344,7 +348,7 @@ fn with_output(launch: Launch, output: PathBuf) -> Launch {
     Launch { stdout: output.clone(), stderr: output, ..launch }
 }
 
-fn log(kind: RunKind, plan: &Plan) -> Result<(), Error> {
+pub(crate) fn log(kind: RunKind, plan: &Plan) -> Result<(), Error> {
     let recorded = run_log::record(kind, plan.time_limit, &plan.argv);
     recorded.map_err(|source| Error::Machine { what: "the log of runs", source })
 }

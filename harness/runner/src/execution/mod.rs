@@ -20,6 +20,7 @@ pub mod progress;
 pub mod recorder;
 mod run_record;
 mod schedule;
+mod script;
 mod untyped;
 
 pub use invariants::model::{ModelError, model_of};

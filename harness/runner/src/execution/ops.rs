@@ -21,8 +21,10 @@ use crate::execution::findings::Check;
 use crate::execution::online_check::{OnlineCheck, WAITING};
 use crate::execution::open_op::{Cause, Open};
 use crate::execution::recorder::{Meaning, PlainLine, Recorder};
+use crate::execution::script::Script;
 use crate::execution::untyped::{AnyHistory, untyped};
 use crate::settings::Settings;
+use crate::settings::overrides::ScriptedOp;
 use crate::settings::plan::Plan;
 use crate::settings::secrets::Secrets;
 
@@ -99,24 +101,26 @@ pub(crate) struct Checked {
 }
 
 /// The ops of a run with these settings.
-pub(crate) fn ops_of<'a>(settings: &Settings, recorder: &'a Recorder) -> Box<dyn Ops + 'a> {
-    let Settings { plan, layout, workload: choice, .. } = settings;
+pub(crate) fn ops_of<'a>(settings: &Settings, recorder: &'a Recorder) -> Result<Box<dyn Ops + 'a>, Error> {
+    let Settings { plan, layout, overrides, workload: choice, .. } = settings;
     let secrets = (!layout.ops.is_empty()).then(|| Arc::clone(&layout.secrets));
-    choice.entry().visit(Start { choice, plan, timeout: layout.timeouts.for_op(), secrets, recorder })
+    let script = overrides.script.as_deref();
+    choice.entry().visit(Start { choice, plan, script, timeout: layout.timeouts.for_op(), secrets, recorder })
 }
 
 struct Start<'p, 'a> {
     choice: &'p Choice,
     plan: &'p Plan,
+    script: Option<&'p [ScriptedOp]>,
     timeout: Duration,
     secrets: Option<Arc<Secrets>>,
     recorder: &'a Recorder,
 }
 
 impl<'a> Visitor for Start<'_, 'a> {
-    type Out = Box<dyn Ops + 'a>;
+    type Out = Result<Box<dyn Ops + 'a>, Error>;
 
-    fn visit<W: Workload>(self, definition: Definition<W>) -> Box<dyn Ops + 'a> {
+    fn visit<W: Workload>(self, definition: Definition<W>) -> Self::Out {
         let Plan { rate, seed, nodes, isolation, .. } = *self.plan;
         let mut workload = definition.build(self.choice);
         if self.plan.faults().as_slice().contains(&nemesis::Kind::Pause) {
@@ -128,12 +132,22 @@ impl<'a> Visitor for Start<'_, 'a> {
 
         let translations = definition.translations();
         let sql = translations.table(&workload).map(|table| Terms { table, isolation, stays_open: 0 });
-        let generator = Box::new(workload::stagger(rate, seed, workload.generator(seed)));
+        let generator: Box<dyn Generator<Op = W::Op, Ret = W::Ret>> = match self.script {
+            Some(ops) => Box::new(Script::new(ops, self.plan.concurrency())?),
+            None => Box::new(workload::stagger(rate, seed, workload.generator(seed))),
+        };
         let (nodes, concurrency) = (nemesis::cluster(nodes), self.plan.concurrency());
         let ops = OpsOf::new(workload, translations, self.recorder, nodes, concurrency, generator);
         let other_checker = Some((definition.other_checker(), self.choice.clone()));
         let clients = ops.clients.persistent();
-        Box::new(OpsOf { clients, sql, timeout: self.timeout, secrets: self.secrets, other_checker, ..ops })
+        Ok(Box::new(OpsOf {
+            clients,
+            sql,
+            timeout: self.timeout,
+            secrets: self.secrets,
+            other_checker,
+            ..ops
+        }))
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct Ending {
     /// What could not be healed or removed.
     pub(crate) left: Option<String>,
     /// Why a file system of the harness has failed.
-    pub(crate) disk_failure: Option<String>,
+    pub(crate) own_failure: Option<String>,
     /// The same, or why another part of the harness has not done its job.
     pub(crate) harness_failure: Option<String>,
     /// Whether the run was cancelled while clients and faults were active.

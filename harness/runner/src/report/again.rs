@@ -147,6 +147,9 @@ fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     if let Some(program) = &overrides.upgrade_to {
         let _ = write!(more, " --upgrade-to {}", quote(&absolute(program)));
     }
+    if overrides.is_virtual {
+        more.push_str(" --virtual-time");
+    }
     let Timeouts { start, setup, op, failover, .. } = overrides.timeouts;
     for (name, limit) in [("start", start), ("setup", setup), ("op", op), ("failover", failover)] {
         if let Some(limit) = limit {

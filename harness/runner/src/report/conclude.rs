@@ -33,7 +33,7 @@ pub(crate) fn conclude(
 ) -> Result<Results, Error> {
     let Outcome { recorder, ending, checked } = outcome;
     let Settings { plan, layout, .. } = settings;
-    let Ending { played, finding, disk_failure, mut doubts, mut explanations, .. } = ending;
+    let Ending { played, finding, own_failure, mut doubts, mut explanations, .. } = ending;
     let mut report = Report {
         program: ending.program,
         sent: ending.sent,
@@ -76,7 +76,7 @@ pub(crate) fn conclude(
         doubts.extend(checked.unproven.filter(|_| report.violations.is_empty()));
     }
 
-    // Decide the verdict. An excuse, or a failure of our own disk, takes a finding back.
+    // Decide the verdict. An excuse, or a failure of our own disk or tracer, takes a finding back.
     let of_nodes = finding.as_deref().or(report.failings.disagreement.as_deref());
     let (mut verdict, mut reason) = combined_verdict(&checked.checks, &report.violations, of_nodes, &doubts);
     explanations.extend(finding.filter(|finding| reason.as_ref() != Some(finding)));
@@ -89,9 +89,9 @@ pub(crate) fn conclude(
     if let Some(logged) = logs.findings().first().filter(|_| verdict != Invalid) {
         (verdict, reason) = (Invalid, Some(logged.to_string()));
     }
-    let has_other_cause = !doubts.is_empty() || is_excused || disk_failure.is_some();
+    let has_other_cause = !doubts.is_empty() || is_excused || own_failure.is_some();
     let checker_gave_up = verdict == Unknown && !has_other_cause && is_undecided(&checked.checks);
-    if let Some(why) = disk_failure {
+    if let Some(why) = own_failure {
         (verdict, reason) = (Unknown, Some(why));
     }
     report.verdict = verdict.word();
@@ -186,7 +186,9 @@ fn is_undecided(checks: &[Check]) -> bool {
 
 /// Deletes the data of the nodes unless it is to be kept, and returns what is left.
 fn keep_data(folder: &Folder, is_kept: bool) -> Result<Option<KeptData>, Error> {
-    if !is_kept {
+    if is_kept {
+        folder.fetch_data()?;
+    } else {
         folder.drop_data()?;
     }
     Ok(folder.data())

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use history::Key;
 use nemesis::{Faults, Targets};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use system_file::Timeouts;
 use system_url::Password;
 use workload::registry::Choice;
@@ -13,6 +16,7 @@ use crate::settings::plan::Plan;
 /// What the user changes about the workload, roles, time limits and disks. By default, the plan and the system decide.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub struct Overrides {
     /// Any workload of the registry with its flags, in place of the one that the plan names.
     pub workload: Option<Choice>,
@@ -41,6 +45,28 @@ pub struct Overrides {
     pub mounts_disks: bool,
     /// The password for a system that the plan names by URL.
     pub password: Option<Password>,
+    /// Whether the run is in virtual time. It must then be made inside a [machine](crate::virtual_time).
+    pub is_virtual: bool,
+    /// The only ops that clients invoke, in place of those that the workload draws.
+    pub script: Option<Vec<ScriptedOp>>,
+}
+
+/// An op at a fixed time, with the fields of the line of a history that invokes it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ScriptedOp {
+    /// In nanoseconds of the history.
+    pub time: u64,
+    /// It is invoked by the client that had this process.
+    pub process: u64,
+    /// Its key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<Key>,
+    /// Its name.
+    pub f: String,
+    /// Its argument.
+    #[serde(default)]
+    pub value: Value,
 }
 
 impl Overrides {

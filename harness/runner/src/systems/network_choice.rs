@@ -9,6 +9,7 @@ use nemesis::{Kind, Schedule};
 
 use crate::cluster::addresses::Links;
 use crate::cluster::interface::system::System;
+use crate::cluster::places::traced::VIRTUAL_FAULTS;
 use crate::error::Error;
 use crate::paths::{find_program_of, is_program};
 use crate::settings::overrides::Overrides;
@@ -45,6 +46,9 @@ fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
 
 /// Why no network fits the plan.
 pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
+    if overrides.is_virtual {
+        return virtual_conflict(plan, system, overrides);
+    }
     let flag = match plan.network {
         Some(NetworkKind::Proxy) => "--network proxy",
         _ if plan.toxiproxy.is_some() => "--toxiproxy",
@@ -54,6 +58,26 @@ pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) 
         "{} needs a private network, so it cannot be combined with {flag}",
         needs_private(plan, system, overrides)?
     ))
+}
+
+/// The part of a plan that is not possible in virtual time.
+fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
+    let kinds = overrides.requested_faults(plan).kinds();
+    let why = if let Some(kind) = kinds.as_slice().iter().find(|kind| !VIRTUAL_FAULTS.contains(kind)) {
+        let known = itertools::join(VIRTUAL_FAULTS, ", ");
+        format!(
+            "the fault `{kind}`: it has no packets, one clock and a disk in memory, so its faults are {known}"
+        )
+    } else if system.has_running_nodes() {
+        "nodes that already run: the tracer must start them".to_owned()
+    } else if plan.capture || plan.toxiproxy.is_some() || plan.network == Some(NetworkKind::Proxy) {
+        "--capture, --toxiproxy or --network proxy: it has a network of its own, without packets".to_owned()
+    } else if overrides.mounts_disks {
+        "--disk faulty: its disk is in memory".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!("--virtual-time cannot be combined with {why}"))
 }
 
 /// Refuses a `--bin` that is no program, where a script would start it.
@@ -76,6 +100,11 @@ impl Plan {
     /// The same, with what the user changes about roles.
     pub fn enter_network_with(&mut self, overrides: &Overrides) -> Result<Option<String>, Error> {
         let system = self.check_with(overrides)?;
+        if overrides.is_virtual {
+            // Nodes have the same addresses there.
+            self.network = Some(NetworkKind::Private);
+            return refuses_missing_program(self).map(|()| None);
+        }
         let needs = needs_private(self, &*system, overrides);
         if needs.is_none() && !prefers_private(self, &*system) {
             return Ok(None);

@@ -26,6 +26,7 @@ pub(super) type Answer = Result<Reply, Errno>;
 
 pub(super) const SUCCESS: Answer = Ok(Reply::Value(0));
 
+#[derive(Clone)]
 pub(super) struct Call {
     pub(super) process: ThreadId,
     pub(super) thread: ThreadId,

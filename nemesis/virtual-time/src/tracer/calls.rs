@@ -9,7 +9,8 @@ use nix::sys::sysinfo::sysinfo;
 use rand::Rng as _;
 
 use super::Tracer;
-use super::call::{Answer, Call, Reply, SUCCESS, int, size};
+use super::call::{Answer, Call, Reply, SUCCESS, size};
+use super::hosts::CLUSTER_CALLS;
 use super::ids::ID_CALLS;
 
 pub(super) type Handler = fn(&mut Tracer, &Call) -> Answer;
@@ -105,7 +106,7 @@ impl Tracer {
     pub(super) fn answer(&mut self, call: &Call) -> Answer {
         self.scheduler.charge(call.thread);
         if let Some((_, handler)) =
-            ANSWERED.iter().chain(ID_CALLS).find(|(number, _)| *number == call.number())
+            ANSWERED.iter().chain(CLUSTER_CALLS).chain(ID_CALLS).find(|(number, _)| *number == call.number())
         {
             return handler(self, call);
         }
@@ -118,7 +119,9 @@ impl Tracer {
     /// Fills memory of the program from the seed, and returns the number of bytes.
     pub(super) fn write_random(&mut self, call: &Call, address: u64, length: u64) -> Result<u64, Errno> {
         let mut bytes = vec![0; size(length).min(MAX_RANDOM)];
-        self.random.fill_bytes(&mut bytes);
+        let host = self.member(call.process).host;
+        let of_host = self.hosts.as_mut().and_then(|hosts| hosts.random.get_mut(&host));
+        of_host.unwrap_or(&mut self.random).fill_bytes(&mut bytes);
         call.write(address, &bytes)?;
         Ok(bytes.len() as u64)
     }
@@ -126,14 +129,6 @@ impl Tracer {
     fn getrandom(&mut self, call: &Call) -> Answer {
         let [buffer, length, ..] = call.arguments();
         self.write_random(call, buffer, length).map(Reply::Value)
-    }
-
-    fn socket(&mut self, call: &Call) -> Answer {
-        // libc opens local sockets to look up users, which does no harm.
-        if matches!(int(call.arguments()[0]), libc::AF_INET | libc::AF_INET6) {
-            self.count_leak("socket");
-        }
-        Ok(Reply::Kernel)
     }
 
     fn getcpu(&mut self, call: &Call) -> Answer {

@@ -1,18 +1,21 @@
 //! The processes and threads of a program: how they begin and end.
 #![expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
 
+use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::ExitStatus;
 
 use nix::errno::Errno;
-use nix::libc::{self, user_regs_struct};
+use nix::libc;
 use nix::sys::ptrace;
+use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
+use super::returns::Return;
 use super::signals::has_signal;
 use super::waits::Wait;
 use crate::process::End;
@@ -21,8 +24,10 @@ use crate::sys;
 
 /// A process of the program.
 pub(super) struct Member {
-    id: ThreadId,
+    pub(super) id: ThreadId,
     pub(super) parent: Option<ThreadId>,
+    /// Its host, if it belongs to a cluster.
+    pub(super) host: Ipv4Addr,
     pub(super) handle: OwnedFd,
     /// The thread that started it by `vfork`. That one cannot run before this process executes a program or ends.
     suspended_parent: Option<ThreadId>,
@@ -36,8 +41,8 @@ pub(super) struct Thread {
     pub(super) is_signalled: bool,
     /// Whether it ends alone, and not with its process.
     pub(super) is_exiting: bool,
-    /// The registers at the entry of a call that takes or returns a real id, until that call has returned.
-    pub(super) followed: Option<user_regs_struct>,
+    /// The call that the kernel is carrying out, if something is left to do at its end.
+    pub(super) followed: Option<(Call, Return)>,
     /// How many of its calls were traced only for an id.
     pub(super) id_queries: u32,
     /// The address of the futex on which other threads wait for its end.
@@ -55,6 +60,10 @@ impl Tracer {
 
     pub(super) fn member(&self, id: ThreadId) -> &Member {
         self.members.iter().find(|member| member.id == id).expect("the process is traced")
+    }
+
+    pub(super) fn member_mut(&mut self, id: ThreadId) -> &mut Member {
+        self.members.iter_mut().find(|member| member.id == id).expect("the process is traced")
     }
 
     pub(super) fn with_descendants(&self, process: ThreadId) -> Vec<ThreadId> {
@@ -89,8 +98,11 @@ impl Tracer {
         parent: Option<ThreadId>,
     ) -> Result<&mut Member, Errno> {
         let handle = sys::open_process(id)?;
-        self.name_process(id);
-        Ok(self.members.push_mut(Member { id, parent, handle, suspended_parent: None }))
+        let host = parent.map_or(Ipv4Addr::LOCALHOST, |parent| self.member(parent).host);
+        if self.hosts.is_none() {
+            self.name_process(id);
+        }
+        Ok(self.members.push_mut(Member { id, parent, host, handle, suspended_parent: None }))
     }
 
     /// Takes on the thread or process that a thread has just created. Returns whether the creator goes on.
@@ -114,9 +126,12 @@ impl Tracer {
         }
         self.early_threads.retain(|thread| *thread != child);
 
-        self.thread(creator).followed = Some(call.registers());
+        let has_virtual_ids = self.hosts.is_none();
+        self.thread(creator).followed = has_virtual_ids.then(|| (call.clone(), Return::Id));
         if flags & libc::CLONE_THREAD != 0 {
-            self.ids.name_thread(child);
+            if has_virtual_ids {
+                self.ids.name_thread(child);
+            }
             self.add_thread(child, call.process, join_address);
             return Ok(true);
         }
@@ -170,6 +185,7 @@ impl Tracer {
         self.timers.retain(|timer| timer.process != process);
         let parent = self.member(process).parent;
         self.members.retain(|member| member.id != process);
+        self.reap_orphans(process);
         match parent {
             Some(parent) => {
                 self.zombies.push((parent, process));
@@ -177,6 +193,17 @@ impl Tracer {
                 self.interrupt_wait(parent, None);
             }
             None => self.record.end = Some(End::Exited(ExitStatus::from_raw(status))),
+        }
+    }
+
+    /// In a cluster, this process inherits the ended children of one that has ended. They would otherwise be reaped while
+    /// another thread runs, which may be looking at them.
+    fn reap_orphans(&mut self, parent: ThreadId) {
+        if self.hosts.is_some() {
+            for (_, orphan) in self.zombies.extract_if(.., |(other, _)| *other == parent) {
+                // The parent may have reaped it already.
+                let _ = waitpid(Pid::from_raw(orphan), Some(WaitPidFlag::WNOHANG));
+            }
         }
     }
 

@@ -84,11 +84,11 @@ impl Tracer {
             libc::S_IFSOCK => receive_timeout(&file)?,
             _ => None,
         };
-        self.transfer(call, file, PollFlags::POLLIN, timeout)
+        self.transfer(call, file, &status, PollFlags::POLLIN, timeout)
     }
 
     pub(super) fn write_file(&mut self, call: &Call) -> Answer {
-        let [descriptor, _, length, ..] = call.arguments();
+        let [descriptor, _, length, fourth, ..] = call.arguments();
         let file = self.copy_descriptor(call, int(descriptor))?;
         let status = fstat(&file)?;
         if let Some((stream, ..)) = self.outputs.iter().find(|(_, id, _)| *id == FileId::from(&status)) {
@@ -100,15 +100,32 @@ impl Tracer {
                 let _ = fcntl(&file, FcntlArg::F_SETPIPE_SZ(LARGE_PIPE));
             }
             libc::S_IFIFO | libc::S_IFSOCK => {}
-            _ => return Ok(Reply::Kernel),
+            _ => {
+                self.touch(&status);
+                return Ok(Reply::Kernel);
+            }
         }
-        self.transfer(call, file, PollFlags::POLLOUT, None)
+        let flags = match call.number() {
+            libc::SYS_sendto => int(fourth),
+            libc::SYS_sendmsg => int(length),
+            _ => 0,
+        };
+        self.transfer(call, file, &status, PollFlags::POLLOUT, (flags & libc::MSG_DONTWAIT != 0).then_some(0))
     }
 
     /// Passes a read or write to the kernel as soon as its file is ready.
-    fn transfer(&mut self, call: &Call, file: OwnedFd, events: PollFlags, timeout: Option<Time>) -> Answer {
+    fn transfer(
+        &mut self,
+        call: &Call,
+        file: OwnedFd,
+        status: &FileStat,
+        events: PollFlags,
+        timeout: Option<Time>,
+    ) -> Answer {
         let never_waits = fcntl(&file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
-        let wait = FileWait::new(Question::Transfer, vec![Watched::new(file, events)]);
+        let is_socket = self.hosts.is_some() && status.st_mode & libc::S_IFMT == libc::S_IFSOCK;
+        let question = if is_socket { Question::Socket(status.st_ino) } else { Question::Transfer };
+        let wait = FileWait::new(question, vec![Watched::new(file, events)]);
         self.wait_for_files(call, wait, if never_waits { Some(0) } else { timeout })
     }
 

@@ -3,6 +3,8 @@
 use nix::libc::{self, c_long, sock_filter};
 
 use super::calls::{ANSWERED, LEAKS};
+use super::disk::LOCK_COMMANDS;
+use super::hosts::CLUSTER_CALLS;
 use super::ids::ID_CALLS;
 
 /// Calls that fail as on an old kernel, so that libraries fall back to others which the tracer understands.
@@ -17,25 +19,48 @@ const MISSING: &[c_long] = &[
     libc::SYS_splice,
 ];
 
-/// Calls that succeed and do nothing: the program stays in its process group, and on its core.
-const IGNORED: &[c_long] = &[libc::SYS_setpgid, libc::SYS_setsid, libc::SYS_sched_setaffinity];
+/// Calls that succeed and do nothing: the program stays on its core, and outside of a cluster in its process group.
+const IGNORED: &[c_long] = &[libc::SYS_sched_setaffinity];
+const OF_GROUPS: &[c_long] = &[libc::SYS_setpgid, libc::SYS_setsid];
+/// The offset of the second argument in the filter's input.
+const SECOND_ARGUMENT: u32 = 24;
 
-pub(super) fn program() -> Vec<sock_filter> {
-    let traced =
-        ANSWERED.iter().chain(ID_CALLS).map(|(call, _)| call).chain(LEAKS.iter().map(|(call, _)| call));
-    let traced = traced.map(|call| (call, libc::SECCOMP_RET_TRACE));
+pub(super) fn program(is_cluster: bool) -> Vec<sock_filter> {
+    // The ids in a cluster's own namespace are the same in each run.
+    let (own_calls, of_groups) = if is_cluster { (CLUSTER_CALLS, &[][..]) } else { (ID_CALLS, OF_GROUPS) };
+    let is_real = |call: &&c_long| is_cluster && [libc::SYS_getpid, libc::SYS_getppid].contains(call);
+    let answered = ANSWERED.iter().chain(own_calls).map(|(call, _)| call);
+    let traced = answered.filter(|call| !is_real(call) && **call != libc::SYS_fcntl);
+    let traced = traced.chain(LEAKS.iter().map(|(call, _)| call)).map(|call| (call, libc::SECCOMP_RET_TRACE));
     let missing = MISSING.iter().map(|call| (call, libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned()));
-    let ignored = IGNORED.iter().map(|call| (call, libc::SECCOMP_RET_ERRNO));
+    let ignored = IGNORED.iter().chain(of_groups).map(|call| (call, libc::SECCOMP_RET_ERRNO));
 
     // The number of the call is the first word of the filter's input.
     let mut program = vec![instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0)];
     for (call, action) in traced.chain(missing).chain(ignored) {
-        let call = u32::try_from(*call).expect("numbers of calls are small");
-        program.push(sock_filter { jf: 1, ..instruction(libc::BPF_JMP | libc::BPF_JEQ, call) });
-        program.push(instruction(libc::BPF_RET, action));
+        program.extend(if_equal(*call, action));
+    }
+
+    // Most commands of `fcntl` are frequent and harmless.
+    if is_cluster {
+        let [is_fcntl, allow] = if_equal(libc::SYS_fcntl, libc::SECCOMP_RET_ALLOW);
+        program.extend([sock_filter { jt: 1, jf: 0, ..is_fcntl }, allow]);
+        program.push(instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, SECOND_ARGUMENT));
+        for (command, _) in LOCK_COMMANDS {
+            program.extend(if_equal(command.into(), libc::SECCOMP_RET_TRACE));
+        }
     }
     program.push(instruction(libc::BPF_RET, libc::SECCOMP_RET_ALLOW));
     program
+}
+
+/// Ends the filter with this action if the word that it has loaded has this value.
+fn if_equal(value: c_long, action: u32) -> [sock_filter; 2] {
+    let value = u32::try_from(value).expect("numbers of calls and commands are small");
+    [
+        sock_filter { jf: 1, ..instruction(libc::BPF_JMP | libc::BPF_JEQ, value) },
+        instruction(libc::BPF_RET, action),
+    ]
 }
 
 fn instruction(code: u32, operand: u32) -> sock_filter {

@@ -27,6 +27,10 @@ impl Tracer {
                 let deadline = read_time(call, timeout, NANOSECOND)?.map(|time| time.saturating_sub(origin));
                 self.wait_on_futex(call, futex, int(value), deadline)
             }
+            // Other programs of a cluster have other words at this address, and must not use up the wakeup.
+            libc::FUTEX_WAKE if !is_private && self.hosts.is_some() => {
+                Ok(Reply::Value(self.scheduler.wake_futex(futex, usize::MAX).min(1) as u64))
+            }
             libc::FUTEX_WAKE => {
                 let limit = usize::try_from(int(value)).unwrap_or(1);
                 Ok(Reply::Value(self.scheduler.wake_futex(futex, limit) as u64))

@@ -8,14 +8,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use nix::errno::Errno;
-use nix::libc::{self, c_long, user_regs_struct};
-use nix::sys::ptrace;
-use nix::unistd::Pid;
+use nix::libc::{self, c_long};
 use rand::RngExt as _;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
 use super::calls::Handler;
+use super::returns::Return;
 use crate::scheduler::ThreadId;
 
 /// Above the largest id that Linux gives, so that a signal to such an id cannot reach another program. Threads are
@@ -94,31 +93,23 @@ impl Tracer {
         let argument = if is_second { &mut registers.rsi } else { &mut registers.rdi };
         if int(*argument) > 0 {
             *argument = self.ids.to_real(int(*argument)).unsigned_abs().into();
-            ptrace::setregs(Pid::from_raw(call.thread), registers)?;
         }
-        self.thread(call.thread).followed = Some(call.registers());
-        Ok(Reply::Kernel)
+        self.follow(call, registers, Return::Id)
     }
 
-    /// Handles a thread at the end of a call that was given a real id, or returns one.
-    pub(super) fn on_return(&mut self, id: ThreadId) -> Result<(), Errno> {
-        let Some(user_regs_struct { rdi, rsi, .. }) = self.thread(id).followed.take() else { return Ok(()) };
-        let call = Call::of(self.thread(id).process, id)?;
-
-        // A system call must leave its arguments as they were.
-        let mut registers = user_regs_struct { rdi, rsi, ..call.registers() };
+    /// The result of a call that has succeeded, with the virtual id in place of a real one.
+    pub(super) fn with_virtual_id(&self, call: &Call, result: u64) -> Result<u64, Errno> {
         let [_, _, information, ..] = call.arguments();
-        let returns_id =
-            matches!(call.number(), libc::SYS_clone | libc::SYS_fork | libc::SYS_vfork | libc::SYS_wait4);
-        if returns_id && int(registers.rax) > 0 {
-            registers.rax = self.ids.to_virtual(int(registers.rax)).unsigned_abs().into();
-        } else if call.number() == libc::SYS_waitid && registers.rax == 0 && information != 0 {
+        if matches!(call.number(), libc::SYS_clone | libc::SYS_fork | libc::SYS_vfork | libc::SYS_wait4) {
+            return Ok(self.ids.to_virtual(int(result)).unsigned_abs().into());
+        }
+        if call.number() == libc::SYS_waitid && information != 0 {
             let mut child = [0; 4];
             call.read(information + SENDER_OFFSET, &mut child)?;
             let child = self.ids.to_virtual(i32::from_ne_bytes(child));
             call.write(information + SENDER_OFFSET, &child.to_ne_bytes())?;
         }
-        ptrace::setregs(Pid::from_raw(id), registers)
+        Ok(result)
     }
 }
 

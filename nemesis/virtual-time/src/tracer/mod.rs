@@ -5,19 +5,23 @@
 //! the kernel only when it cannot block there.
 //!
 //! The program has a process group of its own, which it cannot leave. So the tracer waits for that group, and never
-//! sees other children of this process.
+//! sees other children of this process. In a cluster, this process has no other children, and groups are real.
 
 mod call;
 mod calls;
 mod clocks;
+mod disk;
 mod family;
 mod files;
 mod filter;
 mod futex;
+mod hosts;
 mod ids;
 mod input;
 mod polling;
+mod returns;
 mod signals;
+mod sockets;
 mod start;
 mod timers;
 mod waits;
@@ -34,14 +38,17 @@ use rand_chacha::ChaCha8Rng;
 use self::call::{Call, Reply};
 use self::family::{Member, Thread};
 use self::files::FileId;
+use self::hosts::Hosts;
 use self::ids::{ID_CALLS, Ids};
 use self::input::Input;
 use self::timers::Timer;
 use self::waits::Wait;
 use self::watchdog::Watchdog;
+use crate::network::Network;
 use crate::process::{End, Record, Stream};
 use crate::scheduler::{Scheduler, ThreadId, Time, Wakeup};
 use crate::sys;
+pub(crate) use crate::sys::continue_in_child;
 
 /// How far a busy program may get ahead of the time that its caller has set.
 const MAX_LEAD: Time = 1_000_000;
@@ -53,20 +60,32 @@ const FREE_ID_QUERIES: u32 = 100;
 /// The signal that reports the end of a system call.
 const END_OF_CALL: i32 = libc::SIGTRAP | 0x80;
 /// The errors with which calls are answered. Any other is the tracer's own, such as a lack of descriptors.
-const PROGRAM_ERRORS: [Errno; 8] = [
+const PROGRAM_ERRORS: &[Errno] = &[
+    Errno::EADDRINUSE,
+    Errno::EADDRNOTAVAIL,
+    Errno::EAFNOSUPPORT,
     Errno::EAGAIN,
+    Errno::EALREADY,
     Errno::EBADF,
+    Errno::ECONNABORTED,
+    Errno::ECONNREFUSED,
+    Errno::ECONNRESET,
     Errno::EFAULT,
+    Errno::EINPROGRESS,
     Errno::EINTR,
     Errno::EINVAL,
+    Errno::EISCONN,
+    Errno::ENETUNREACH,
     Errno::ENOSYS,
+    Errno::ENOTCONN,
     Errno::ESRCH,
     Errno::ETIMEDOUT,
 ];
 
 pub(crate) struct Tracer {
-    /// The id of the first process, and of the process group.
+    /// The process group of the program, which has the id of its first process. In a cluster it is 1, for all groups.
     group: ThreadId,
+    hosts: Option<Hosts>,
     scheduler: Scheduler,
     /// The source of the program's random bytes and process ids.
     random: ChaCha8Rng,
@@ -95,6 +114,18 @@ impl Tracer {
         &mut self.record
     }
 
+    pub(crate) fn network(&mut self) -> Option<&mut Network> {
+        Some(&mut self.hosts.as_mut()?.network)
+    }
+
+    pub(crate) fn reseed(&mut self, seed: u64, now: Time) {
+        self.scheduler.reseed(seed);
+        self.scheduler.advance_to(now);
+        if let Some(hosts) = &mut self.hosts {
+            hosts.reseed(seed);
+        }
+    }
+
     pub(crate) fn write(&mut self, bytes: &[u8]) {
         if self.record.end.is_none() {
             self.input.push(bytes);
@@ -118,7 +149,8 @@ impl Tracer {
             return None;
         }
         let input = self.input.has_changed().then(|| self.scheduler.now());
-        [input, self.scheduler.next_wakeup(), self.next_timer()].into_iter().flatten().min()
+        let arrival = self.hosts.as_ref().and_then(|hosts| hosts.network.next_arrival(self.scheduler.now()));
+        [input, arrival, self.scheduler.next_wakeup(), self.next_timer()].into_iter().flatten().min()
     }
 
     pub(crate) fn run(&mut self, now: Time) -> io::Result<()> {
@@ -132,6 +164,9 @@ impl Tracer {
             self.fire_timers();
             if look_at_files {
                 self.input.fill_pipe();
+                if let Some(hosts) = &mut self.hosts {
+                    hosts.network.exchange(self.scheduler.now())?;
+                }
                 self.wake_for_files()?;
             }
             let must_stop = self.scheduler.now() > limit || self.output_size > MAX_OUTPUT;
@@ -182,10 +217,7 @@ impl Tracer {
                     self.on_clone(id)?
                 }
                 (libc::PTRACE_EVENT_EXEC, _) => return self.on_exec(id),
-                (_, END_OF_CALL) => {
-                    self.on_return(id)?;
-                    true
-                }
+                (_, END_OF_CALL) => self.on_return(id)?,
                 (_, libc::SIGSEGV) if self.emulate_cycle_counter(id)? => !self.scheduler.preempts(id),
                 (_, libc::SIGSTOP) => return self.on_interruption(id),
                 // A stopped process would wait for a real signal to continue.

@@ -14,6 +14,7 @@ use super::call::{Answer, Call, Reply, SUCCESS, int, size};
 use super::clocks::{MICROSECOND, MILLISECOND, NANOSECOND, read_time, write_time};
 use super::signals::has_signal;
 use super::waits::Wait;
+use crate::network::SocketId;
 use crate::scheduler::{ThreadId, Time, Wakeup};
 
 /// The most files in one call. The tracer needs a descriptor for each.
@@ -40,6 +41,8 @@ impl Watched {
 /// The kind of call, with what is needed to write its result.
 pub(super) enum Question {
     Transfer,
+    /// The same in a cluster, for the socket with this inode.
+    Socket(SocketId),
     Epoll,
     /// The program's array of `pollfd`, and the position in it of each watched file.
     Poll {
@@ -237,7 +240,10 @@ impl Tracer {
         if is_signalled && has_signal(call.thread, wait.blocked) {
             // The kernel knows whether the handler wants a read to be restarted, and only it can change the mask. It does
             // not block with a signal pending.
-            return if matches!(wait.question, Question::Transfer) || wait.blocked.is_some() {
+            return if matches!(wait.question, Question::Transfer | Question::Socket(_))
+                && call.number() != libc::SYS_connect
+                || wait.blocked.is_some()
+            {
                 Ok(Reply::Kernel)
             } else {
                 Err(Errno::EINTR)
@@ -249,7 +255,7 @@ impl Tracer {
     }
 
     /// Ends a call with these events, which may all be empty.
-    fn report(&mut self, call: &Call, wait: FileWait, events: &[PollFlags]) -> Answer {
+    fn report(&mut self, call: &Call, mut wait: FileWait, events: &[PollFlags]) -> Answer {
         if events.iter().any(|events| events.contains(PollFlags::POLLIN)) {
             self.scheduler.got_input(call.thread);
         }
@@ -257,7 +263,8 @@ impl Tracer {
         let [first, readable, writable, urgent, timeout, _] = call.arguments();
         match wait.question {
             Question::Transfer | Question::Epoll if ready > 0 => return Ok(Reply::Kernel),
-            Question::Transfer => return Err(Errno::EAGAIN),
+            Question::Socket(id) if ready > 0 => return self.use_socket(call, id, wait.files.remove(0).file),
+            Question::Transfer | Question::Socket(_) => return Err(Errno::EAGAIN),
             Question::Epoll => return SUCCESS,
             Question::Poll { mut entries, positions } => {
                 for (position, events) in positions.into_iter().zip(events) {

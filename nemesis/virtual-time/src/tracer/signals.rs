@@ -7,6 +7,7 @@ use std::fs;
 
 use nix::errno::Errno;
 use nix::libc;
+use nix::unistd::{Pid, getpgid};
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int};
@@ -47,6 +48,9 @@ pub(super) fn has_signal(thread: ThreadId, blocked: Option<u64>) -> bool {
 impl Tracer {
     pub(super) fn kill(&mut self, call: &Call) -> Answer {
         let [target, signal, ..] = call.arguments().map(int);
+        if target <= 0 && self.hosts.is_some() {
+            return self.kill_group(call, -target, signal);
+        }
         let named = if target == 0 { self.group } else { self.ids.to_real(target.saturating_abs()) };
         if !self.threads.iter().any(|thread| thread.process == named) {
             // A process that has ended takes signals until its parent has waited for it.
@@ -57,6 +61,24 @@ impl Tracer {
 
         // No process can really start a group, so its descendants stand for the group that it would lead.
         let processes = if target > 0 { vec![named] } else { self.with_descendants(named) };
+        for process in processes {
+            if self.is_traced(process) {
+                self.send_signal(process, None, signal)?;
+            }
+        }
+        SUCCESS
+    }
+
+    /// Signals a real process group. 0 is that of the caller.
+    fn kill_group(&mut self, call: &Call, group: ThreadId, signal: i32) -> Answer {
+        let group_of = |process| getpgid(Some(Pid::from_raw(process))).map(Pid::as_raw);
+        let group = if group == 0 { group_of(call.process)? } else { group };
+        let members = self.members.iter().map(|member| member.id);
+        let processes: Vec<ThreadId> = members.filter(|process| group_of(*process) == Ok(group)).collect();
+        if processes.is_empty() {
+            // The kernel knows whether the group has an ended process. But to it, -1 means every process.
+            return if group == 1 { Err(Errno::ESRCH) } else { Ok(Reply::Kernel) };
+        }
         for process in processes {
             if self.is_traced(process) {
                 self.send_signal(process, None, signal)?;
@@ -100,6 +122,15 @@ impl Tracer {
         thread: Option<ThreadId>,
         signal: i32,
     ) -> Result<(), Errno> {
+        // A process that the kernel has stopped would wait for it in real time.
+        if matches!(signal, libc::SIGSTOP | libc::SIGCONT) {
+            for thread in self.threads.iter().filter(|thread| thread.process == process) {
+                self.scheduler.suspend(thread.id, signal == libc::SIGSTOP);
+            }
+        }
+        if signal == libc::SIGSTOP {
+            return Ok(());
+        }
         let thread = thread.or_else(|| self.receiver(process, signal));
         sys::signal(process, thread, signal)?;
         if signal == libc::SIGKILL {

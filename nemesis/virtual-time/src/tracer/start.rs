@@ -14,10 +14,12 @@ use rand_chacha::ChaCha8Rng;
 
 use super::call::Call;
 use super::files::FileId;
+use super::hosts::Hosts;
 use super::ids::Ids;
 use super::input::Input;
 use super::watchdog::Watchdog;
 use super::{Tracer, filter};
+use crate::cluster::{Cluster, HOST_VARIABLE};
 use crate::process::{Program, Record, Stream};
 use crate::scheduler::{Scheduler, ThreadId, Time};
 use crate::sys;
@@ -28,7 +30,12 @@ const WORD: u64 = 8;
 const OPEN_FILES: libc::rlim_t = 65_536;
 
 impl Tracer {
-    pub(crate) fn start(program: &Program, seed: u64, now: Time) -> io::Result<Tracer> {
+    pub(crate) fn start(
+        program: &Program,
+        seed: u64,
+        now: Time,
+        cluster: Option<&Cluster>,
+    ) -> io::Result<Tracer> {
         // If this is refused, the present limit may still do.
         let _ = sys::raise_file_limit(OPEN_FILES);
         let (stdin_reader, stdin) = io::pipe()?;
@@ -38,6 +45,7 @@ impl Tracer {
         let outputs =
             [(Stream::Stdout, FileId::of(&stdout)?, stdout), (Stream::Stderr, FileId::of(&stderr)?, stderr)];
         let watchdog = Watchdog::start()?;
+        let hosts = cluster.map(|cluster| Hosts::new(cluster, seed)).transpose()?;
 
         // The first `exec` must not fail: the filter is on, but no tracer would answer the calls that report the error.
         // So the first program is a shell.
@@ -47,13 +55,15 @@ impl Tracer {
         command.current_dir(&program.directory).process_group(0);
         command.stdin(stdin_reader).stdout(stdout_writer).stderr(stderr_writer);
         forbid_lasting_files(&mut command);
-        sys::trace_child(&mut command, filter::program());
-        let group = command.spawn().map_err(explain)?.id().cast_signed();
+        command.envs(hosts.as_ref().map(|hosts| (HOST_VARIABLE, hosts.first().to_string())));
+        sys::trace_child(&mut command, filter::program(hosts.is_some()));
+        let first = command.spawn().map_err(explain)?.id().cast_signed();
 
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         random.set_stream(1);
         let mut tracer = Tracer {
-            group,
+            group: if hosts.is_some() { 1 } else { first },
+            hosts,
             scheduler: Scheduler::new(seed, now),
             random,
             ids: Ids::default(),
@@ -68,12 +78,15 @@ impl Tracer {
             watchdog,
             record: Record::default(),
         };
-        tracer.add_thread(group, group, 0);
-        tracer.attach().map_err(|error| explain(error.into()))?;
+        if tracer.hosts.is_some() {
+            tracer.scheduler.allow_any_load();
+        }
+        tracer.add_thread(first, first, 0);
+        tracer.attach(first).map_err(|error| explain(error.into()))?;
         Ok(tracer)
     }
 
-    fn attach(&mut self) -> Result<(), Errno> {
+    fn attach(&mut self, first: ThreadId) -> Result<(), Errno> {
         sys::wait(self.group)?;
         let options = Options::PTRACE_O_EXITKILL
             | Options::PTRACE_O_TRACESYSGOOD
@@ -82,17 +95,17 @@ impl Tracer {
             | Options::PTRACE_O_TRACECLONE
             | Options::PTRACE_O_TRACEFORK
             | Options::PTRACE_O_TRACEVFORK;
-        ptrace::setoptions(Pid::from_raw(self.group), options)?;
-        self.add_member(self.group, None)?;
+        ptrace::setoptions(Pid::from_raw(first), options)?;
+        self.add_member(first, None)?;
         // Containers may allow ptrace and forbid this.
-        sys::copy_descriptor(&self.member(self.group).handle, libc::STDIN_FILENO)?;
+        sys::copy_descriptor(&self.member(first).handle, libc::STDIN_FILENO)?;
 
-        let personality = fs::read_to_string(format!("/proc/{}/personality", self.group)).unwrap_or_default();
+        let personality = fs::read_to_string(format!("/proc/{first}/personality")).unwrap_or_default();
         if i32::from_str_radix(personality.trim(), 16).is_ok_and(|flags| flags & libc::ADDR_NO_RANDOMIZE == 0)
         {
             self.count_leak("random addresses");
         }
-        self.prepare_program(self.group)
+        self.prepare_program(first)
     }
 
     /// Edits what the kernel tells a new program on its stack. Without the address of the vDSO, the program reads clocks
@@ -102,8 +115,11 @@ impl Tracer {
 
         // The stack holds the number of arguments, two lists that end with null, and then pairs of key and value.
         let mut address = stopped.stack_pointer() + WORD;
-        for _list in ["arguments", "environment"] {
-            while stopped.read_words(address)? != [0] {
+        for is_environment in [false, true] {
+            while let [entry @ (1..)] = stopped.read_words(address)? {
+                if is_environment && self.hosts.is_some() {
+                    self.read_host(&stopped, entry);
+                }
                 address += WORD;
             }
             address += WORD;

@@ -1,10 +1,11 @@
-//! The interface for a place where nodes run: behind [`proxies`] on loopback, in a [`private`] network, or on
-//! hosts where they are [`running`] already.
+//! The interface for a place where nodes run: behind [`proxies`] on loopback, in a [`private`] network, on hosts
+//! where they are [`running`] already, or [`traced`] in virtual time.
 
 mod private;
 mod proxies;
 mod running;
 mod toxiproxy;
+pub(crate) mod traced;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -109,6 +110,11 @@ pub(crate) trait Place: Send + Sync {
     /// Why faults of links are not carried out any more, if so.
     fn breakdown(&self) -> Option<String>;
 
+    /// What a node has needed that this place does not have, if anything. Then nothing that it did is a finding.
+    fn obstacle(&self) -> Option<String> {
+        None
+    }
+
     /// Called when all nodes have stopped. Returns notes for the report.
     fn close(&mut self) -> Vec<String>;
 }
@@ -134,6 +140,9 @@ pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap
 }
 
 fn choose(run: Opening<'_>) -> &'static PlaceEntry {
+    if run.settings.overrides.is_virtual {
+        return &traced::ENTRY;
+    }
     // The system decides on this place, and no flag does.
     if run.settings.layout.has_running_nodes() {
         return &running::ENTRY;

@@ -124,7 +124,7 @@ impl Run {
 
         // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
         let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
-        let mut ops = ops_of(&self.settings, &recorder);
+        let mut ops = ops_of(&self.settings, &recorder)?;
         if let Some(cluster) = cluster {
             Box::pin(self.carry_out_on(cluster, &mut *ops, &recorder, &mut record)).await?;
         } else {
@@ -287,9 +287,9 @@ impl Run {
         self.ending.upgrades = cluster.upgrades(&record.versions).await;
         self.ending.notes.extend(cluster.mounted.note_on_syncs());
         self.ending.explanations.splice(..0, std::mem::take(&mut cluster.mounted.losses));
-        self.ending.disk_failure = cluster.mounted.failure();
+        self.ending.own_failure = cluster.own_failure();
         let overflow = cluster.mounted.overflows().next();
-        self.ending.harness_failure = self.ending.disk_failure.clone().or(overflow).or(cluster.breakdown());
+        self.ending.harness_failure = self.ending.own_failure.clone().or(overflow).or(cluster.breakdown());
 
         // Stop the nodes, and undo what would outlive them.
         let left = self.stop(&mut cluster).await.err();
@@ -345,7 +345,9 @@ impl Run {
         if self.settings.layout.follows_leader {
             drive.follow(observer.leader.clone());
         }
-        if protocol.starts_programs() && !self.warm_up(&mut drive, recorder).await? {
+        // The ops of a script have their times.
+        let warms_up = protocol.starts_programs() && self.settings.overrides.script.is_none();
+        if warms_up && !self.warm_up(&mut drive, recorder).await? {
             return Ok(cluster);
         }
 

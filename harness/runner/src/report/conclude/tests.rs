@@ -164,7 +164,7 @@ fn loss_is_excused_only_after_the_excuse() {
 fn nothing_is_a_finding_after_our_disk_has_failed() {
     assert_verdict("unknown", "the mount is gone", |run| {
         contradict(run);
-        run.ending.disk_failure = Some("the mount is gone".to_owned());
+        run.ending.own_failure = Some("the mount is gone".to_owned());
     });
 }
 

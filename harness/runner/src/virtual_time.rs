@@ -1,0 +1,112 @@
+//! The machine in which a run in virtual time is made.
+//!
+//! The machine traces one program, which makes the run with [`Overrides::is_virtual`](crate::Overrides::is_virtual) and
+//! so starts the nodes. It moves the clock, and carries out what that run asks of the network.
+
+use std::io::{self, Write as _};
+use std::time::{Duration, SystemTime};
+use std::{env, process, thread};
+
+use nemesis::NodeId;
+use private_net::address;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use virtual_time::{Cluster, Cut, End, OneCore, Process, Program, Stopped, Stream};
+
+use crate::cluster::places::traced::{Inspection, REQUEST, Request};
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::{MOST_NODES, Plan};
+
+/// The time at which a run begins, however long its program took to read its settings.
+const BEGINNING: Duration = Duration::from_secs(60);
+
+/// What a machine must know of its run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Machine {
+    seed: u64,
+    link_delay: Duration,
+    sync_time: Duration,
+}
+
+impl Machine {
+    /// The machine for this run.
+    pub fn new(plan: &Plan, overrides: &Overrides) -> Machine {
+        Machine { seed: plan.seed, link_delay: plan.link_delay, sync_time: overrides.disks.sync_delay }
+    }
+
+    /// Makes this process the machine, and runs its own program with these arguments there. The output of that program
+    /// becomes this one's. Returns why the tracer has ended it, if so.
+    ///
+    /// The process must have a single thread. It exits, with all that it has started, when its standard input ends.
+    pub fn run(&self, arguments: &[String]) -> io::Result<Option<String>> {
+        let nodes = (1..=MOST_NODES).map(NodeId).map(|node| (address(node), node.to_string()));
+        let mut cluster = Cluster::new(nodes.chain([(address(NodeId::CLIENTS), "clients".to_owned())]));
+        cluster.delay = self.link_delay;
+        cluster.sync_time = self.sync_time;
+        let program = Program::new(env::current_exe()?, arguments).in_directory(env::current_dir()?);
+        let started = SystemTime::now();
+
+        cluster.enter()?;
+        thread::spawn(|| {
+            drop(io::copy(&mut io::stdin(), &mut io::sink()));
+            process::exit(1);
+        });
+        let _core = OneCore::claim();
+        let mut run = Process::start_cluster(&program, self.seed, &cluster)?;
+
+        let mut unfinished = Vec::new();
+        while let Some(time) = run.next_wakeup() {
+            run.run(time)?;
+            for output in run.take_output() {
+                match output.stream {
+                    Stream::Stdout => unfinished.extend(output.bytes),
+                    // Progress that cannot be shown does not end the run.
+                    _ => drop(io::stderr().write_all(&output.bytes)),
+                }
+            }
+            while let Some(end) = unfinished.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = unfinished.drain(..=end).collect();
+                if let Some(request) = line.strip_prefix(REQUEST.as_bytes()) {
+                    let answer = self.answer(&serde_json::from_slice(request)?, &mut run, started);
+                    run.write(format!("{answer}\n").as_bytes());
+                } else {
+                    io::stdout().write_all(&line)?;
+                }
+            }
+        }
+        Ok(match run.end() {
+            Some(End::Exited(_)) => None,
+            Some(end) => Some(format!("a program {end}")),
+            None => Some("all programs wait for something that never comes".to_owned()),
+        })
+    }
+
+    fn answer(&self, request: &Request, run: &mut Process, started: SystemTime) -> Value {
+        let network = run.network().expect("it is a cluster");
+        match *request {
+            Request::Begin => run.reseed(self.seed, BEGINNING),
+            Request::Cut { from, to, resets } => {
+                network.cut(from, to, if resets { Cut::Reset } else { Cut::Hold })
+            }
+            Request::Restore { from, to } => {
+                let Stopped { refused, held, bytes, .. } = network.restore(from, to);
+                return json!([refused, held, bytes]);
+            }
+            Request::Listening(host) => return json!(network.listening(host)),
+            Request::Inspect => {
+                let obstacle = run.obstacle().map(|what| format!("{what}, which virtual time does not have"));
+                let leaks = run.leaks().iter().map(|(name, times)| ((*name).to_owned(), *times)).collect();
+                return json!(Inspection { obstacle, leaks, started });
+            }
+        }
+        Value::Null
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn places_agree_with_the_tracer() {
+        assert_eq!(nemesis_net::process::VIRTUAL_HOST, virtual_time::HOST_VARIABLE);
+    }
+}

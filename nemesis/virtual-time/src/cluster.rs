@@ -1,0 +1,89 @@
+//! Several hosts in one virtual time: a program, and all that it starts on other hosts.
+//!
+//! A run repeats only if programs find the same process ids, files and ports each time. So a cluster has namespaces of
+//! its own, in which the tracer is process 1. When that ends for any reason, the kernel kills all others.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use nix::unistd::{getegid, geteuid};
+
+/// A program that is executed with this variable runs on the host with that address, and so do its descendants.
+pub const HOST_VARIABLE: &str = "VIRTUAL_TIME_HOST";
+/// An empty file system in memory. Only its files have virtual times, and they are gone when the cluster has ended.
+pub const FILES: &str = "/dev/shm";
+
+/// Some servers refuse to run as root.
+const UNPRIVILEGED: u32 = 65_534;
+const HOSTS: &str = "/etc/hosts";
+
+/// The hosts of a cluster.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Cluster {
+    /// The name of each. The first program runs on the host with the highest address.
+    pub names: BTreeMap<Ipv4Addr, String>,
+    /// What a link between two of the other hosts takes, beyond a tenth of a millisecond.
+    pub delay: Duration,
+    /// What `fsync` takes.
+    pub sync_time: Duration,
+}
+
+impl Cluster {
+    /// These hosts, with fast links and disks.
+    pub fn new(names: impl IntoIterator<Item = (Ipv4Addr, String)>) -> Cluster {
+        Cluster {
+            names: names.into_iter().collect(),
+            delay: Duration::ZERO,
+            sync_time: Duration::from_millis(1),
+        }
+    }
+
+    /// Continues as process 1 of new namespaces, where [`Process::start_cluster`](crate::Process::start_cluster) can be
+    /// called once. The original process only waits, and exits with the same code. It must have a single thread.
+    pub fn enter(&self) -> io::Result<()> {
+        self.try_to_enter().map_err(|error| {
+            let remedy = "set `kernel.apparmor_restrict_unprivileged_userns` to 0, or start a container with `--privileged`";
+            io::Error::new(io::ErrorKind::Unsupported, format!("user namespaces are not allowed: {error}; {remedy}"))
+        })
+    }
+
+    fn try_to_enter(&self) -> io::Result<()> {
+        let map = |id: u32| format!("{} {id} 1", if id == 0 { UNPRIVILEGED } else { id });
+        let users = map(geteuid().as_raw());
+        let groups = map(getegid().as_raw());
+        let of_files = CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC;
+        unshare(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWNET | of_files)?;
+        // Without the second file, the kernel refuses the third.
+        for (file, content) in [("uid_map", &*users), ("setgroups", "deny"), ("gid_map", &groups)] {
+            fs::write(Path::new("/proc/self").join(file), content)?;
+        }
+        crate::tracer::continue_in_child()?;
+
+        let none = None::<&str>;
+        mount(
+            Some("proc"),
+            "/proc",
+            Some("proc"),
+            MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC,
+            none,
+        )?;
+        mount(Some("tmpfs"), FILES, Some("tmpfs"), MsFlags::empty(), none)?;
+        if Path::new(HOSTS).exists() {
+            let mut text = "127.0.0.1 localhost\n".to_owned();
+            for (address, name) in &self.names {
+                let _ = writeln!(text, "{address} {name}");
+            }
+            let file = Path::new(FILES).join("hosts");
+            fs::write(&file, text)?;
+            mount(Some(&file), HOSTS, none, MsFlags::MS_BIND, none)?;
+        }
+        Ok(())
+    }
+}

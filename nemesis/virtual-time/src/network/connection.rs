@@ -1,0 +1,242 @@
+//! One connection: what each end sends, and what happens when that arrives.
+
+use std::collections::VecDeque;
+use std::net::{Ipv4Addr, Shutdown, SocketAddrV4};
+use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::os::unix::net::UnixStream;
+
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::{self, AddressFamily, MsgFlags, SockFlag, SockType};
+
+use super::{Cut, FILLER, Network, SocketId, State, name_of, prepare, unix_address};
+use crate::scheduler::Time;
+
+/// When so many bytes are on their way, the sender's socket fills up.
+const WINDOW: usize = 1 << 20;
+/// The most bytes that are taken from a socket at once. It holds no more.
+const MAX_SEGMENT: usize = 1 << 18;
+
+pub(super) enum Segment {
+    Open,
+    Accept,
+    Bytes(Vec<u8>),
+    /// The sender will write no more.
+    Finish,
+    Reset,
+}
+
+/// The end of the client, and that of the server.
+pub(super) struct Connection {
+    pub(super) ends: [End; 2],
+}
+
+pub(super) struct End {
+    pub(super) host: Ipv4Addr,
+    address: SocketAddrV4,
+    /// The network's side of the program's socket. None before it is opened, and after a reset.
+    pub(super) stream: Option<UnixStream>,
+    /// The program's side, once the program has it.
+    pub(super) socket: Option<SocketId>,
+    /// What is on its way from this end, with the time of arrival.
+    pub(super) sent: VecDeque<(Time, Segment)>,
+    pub(super) queued: usize,
+    /// Whether it is connected, and its program may still write.
+    is_sending: bool,
+    /// Whether the other end has got its last segment.
+    is_done: bool,
+    pub(super) is_watched: bool,
+}
+
+impl End {
+    pub(super) fn new(host: Ipv4Addr, address: SocketAddrV4) -> End {
+        let sent = VecDeque::new();
+        End {
+            host,
+            address,
+            stream: None,
+            socket: None,
+            sent,
+            queued: 0,
+            is_sending: false,
+            is_done: false,
+            is_watched: false,
+        }
+    }
+
+    pub(super) fn push(&mut self, due: Time, segment: Segment) {
+        if let Segment::Bytes(bytes) = &segment {
+            self.queued += bytes.len();
+        }
+        let due = self.sent.back().map_or(due, |(earlier, _)| due.max(*earlier));
+        self.sent.push_back((due, segment));
+    }
+
+    pub(super) fn takes_more(&self) -> bool {
+        self.is_sending && self.queued < WINDOW
+    }
+
+    /// Whether its program has closed the socket.
+    fn is_abandoned(&self) -> bool {
+        let Some(stream) = &self.stream else { return true };
+        let mut entry = [PollFd::new(stream.as_fd(), PollFlags::empty())];
+        poll(&mut entry, PollTimeout::ZERO).is_ok_and(|ready| ready > 0)
+    }
+}
+
+impl Network {
+    fn end(&mut self, number: u64, side: usize) -> &mut End {
+        &mut self.connections.get_mut(&number).expect("the connection is open").ends[side]
+    }
+
+    /// Sends what the program at this end has written, or the news that it has closed its socket.
+    pub(super) fn take_from(&mut self, number: u64, side: usize, now: Time) -> Result<(), Errno> {
+        let mut buffer = std::mem::take(&mut self.buffer);
+        buffer.resize(MAX_SEGMENT, 0);
+        let end = self.end(number, side);
+        let stream = end.stream.as_ref().expect("only an open end is watched");
+        let segment = match socket::recv(stream.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
+            Ok(0) => Segment::Finish,
+            Ok(length) => Segment::Bytes(buffer[..length].to_vec()),
+            // The program has closed a socket with unread bytes, which TCP answers with a reset, too.
+            Err(Errno::ECONNRESET) => Segment::Reset,
+            Err(error) => return Err(error),
+        };
+        end.is_sending = matches!(segment, Segment::Bytes(_));
+        self.buffer = buffer;
+        self.send(number, side, segment, now);
+        self.update_watch(number, side)
+    }
+
+    /// Delivers all of a connection that has arrived, and forgets the connection when it is over.
+    pub(super) fn deliver(&mut self, number: u64, now: Time) -> Result<(), Errno> {
+        let Some(Connection { ends: [client, server] }) = self.connections.get(&number) else {
+            return Ok(());
+        };
+        let links = [(client.host, server.host), (server.host, client.host)];
+        let resetting = links.iter().find(|link| matches!(self.cuts.get(link), Some((Cut::Reset, _))));
+        if let Some((_, stopped)) = resetting.and_then(|link| self.cuts.get_mut(link)) {
+            stopped.refused += 1;
+            self.reset(number);
+            return Ok(());
+        }
+
+        for (side, link) in links.iter().enumerate() {
+            while !self.cuts.contains_key(link)
+                && let Some((_, segment)) = self.end(number, side).sent.pop_front_if(|(due, _)| *due <= now)
+            {
+                let is_whole = self.receive(number, 1 - side, segment, now)?;
+                if !self.connections.contains_key(&number) {
+                    return Ok(());
+                }
+                if !is_whole {
+                    break;
+                }
+            }
+            self.update_watch(number, side)?;
+        }
+
+        let ends = &self.connections[&number].ends;
+        if ends.iter().all(|end| end.is_done) {
+            self.connections.remove(&number);
+        } else if ends.iter().any(|end| !end.sent.is_empty()) {
+            self.busy.insert(number);
+        }
+        Ok(())
+    }
+
+    /// Hands a segment to this side. Returns false if a part of it must wait until the program has read.
+    fn receive(&mut self, number: u64, side: usize, segment: Segment, now: Time) -> Result<bool, Errno> {
+        match segment {
+            // A client that has given up sends no further request to open.
+            Segment::Open if self.end(number, 0).is_abandoned() => drop(self.connections.remove(&number)),
+            Segment::Open => {
+                let answer = if self.open_server(number)? { Segment::Accept } else { Segment::Reset };
+                self.send(number, side, answer, now);
+            }
+            Segment::Accept => self.open_client(number)?,
+            Segment::Bytes(bytes) => return self.write(number, side, bytes, now),
+            Segment::Finish => {
+                // It fails if the program has closed its socket, and so needs no news.
+                let _ = self.end(number, side).stream.as_ref().map(|stream| stream.shutdown(Shutdown::Write));
+                self.end(number, 1 - side).is_done = true;
+            }
+            Segment::Reset => self.reset(number),
+        }
+        Ok(true)
+    }
+
+    /// Connects to the socket that listens at the server's address. Returns whether there is one.
+    fn open_server(&mut self, number: u64) -> Result<bool, Errno> {
+        let peer = self.end(number, 0).address;
+        let End { host, address, .. } = *self.end(number, 1);
+        for bound in [address, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, address.port())] {
+            let name = name_of(host, bound);
+            let Some(&listener) = self.listeners.get(&name) else { continue };
+            let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+            let stream =
+                UnixStream::from(socket::socket(AddressFamily::Unix, SockType::Stream, flags, None)?);
+            match socket::connect(stream.as_raw_fd(), &unix_address(name.as_bytes())) {
+                Err(Errno::ECONNREFUSED | Errno::EAGAIN) => continue,
+                connected => connected?,
+            }
+            prepare(&stream)?;
+            if let State::Listening(waiting) = &mut self.known(listener).state {
+                waiting.push_back((address, peer));
+            }
+            self.unaccepted.insert((peer, host), number);
+            let server = self.end(number, 1);
+            server.stream = Some(stream);
+            server.is_sending = true;
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Takes the filler out of the client's socket, which makes that writable.
+    fn open_client(&mut self, number: u64) -> Result<(), Errno> {
+        let peer = self.end(number, 1).address;
+        let client = self.end(number, 0);
+        let stream = client.stream.as_ref().expect("a client is open from the start");
+        socket::recv(stream.as_raw_fd(), &mut vec![0; FILLER], MsgFlags::empty())?;
+        client.is_sending = true;
+        let id = client.socket.expect("a client has its socket");
+        self.known(id).state = State::Connected(peer);
+        self.update_watch(number, 0)
+    }
+
+    fn write(&mut self, number: u64, side: usize, mut bytes: Vec<u8>, now: Time) -> Result<bool, Errno> {
+        let stream = self.end(number, side).stream.as_ref().expect("bytes follow the opening");
+        let written = match socket::send(stream.as_raw_fd(), &bytes, MsgFlags::MSG_NOSIGNAL) {
+            Ok(written) => written,
+            Err(Errno::EAGAIN) => 0,
+            // The receiver has closed its socket. The sender learns that after all that the receiver had sent.
+            Err(Errno::EPIPE | Errno::ECONNRESET) => {
+                while self.end(number, side).is_sending {
+                    self.take_from(number, side, now)?;
+                }
+                self.send(number, side, Segment::Reset, now);
+                bytes.len()
+            }
+            Err(error) => return Err(error),
+        };
+        let sender = self.end(number, 1 - side);
+        sender.queued -= written;
+        if written == bytes.len() {
+            return Ok(true);
+        }
+        sender.sent.push_front((now, Segment::Bytes(bytes.split_off(written))));
+        Ok(false)
+    }
+
+    /// Ends a connection at both ends at once.
+    fn reset(&mut self, number: u64) {
+        let Some(Connection { ends }) = self.connections.remove(&number) else { return };
+        for id in ends.iter().filter_map(|end| end.socket) {
+            let socket = self.known(id);
+            let is_refused = matches!(socket.state, State::Connecting);
+            socket.error = Some(if is_refused { Errno::ECONNREFUSED } else { Errno::ECONNRESET });
+            socket.state = State::Closed;
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! What only a cluster has: the host of each process, with its name, its random bytes and its files.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::SystemTime;
+use std::{io, str};
+
+use nix::errno::Errno;
+use nix::libc::{self, c_long};
+use nix::sys::stat::stat;
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
+
+use super::Tracer;
+use super::call::{Answer, Call};
+use super::calls::Handler;
+use super::returns::Return;
+use crate::cluster::{Cluster, FILES, HOST_VARIABLE};
+use crate::network::Network;
+use crate::scheduler::{ThreadId, Time};
+
+/// The calls that are traced only in a cluster. Of `fcntl`, those are only the commands that wait for a lock.
+pub(super) const CLUSTER_CALLS: &[(c_long, Handler)] = &[
+    (libc::SYS_sendto, Tracer::write_file),
+    (libc::SYS_sendmsg, Tracer::write_file),
+    (libc::SYS_statx, Tracer::stat),
+    (libc::SYS_newfstatat, Tracer::stat),
+    (libc::SYS_fstat, Tracer::stat),
+    (libc::SYS_stat, Tracer::stat),
+    (libc::SYS_lstat, Tracer::stat),
+    (libc::SYS_pwrite64, Tracer::write_file),
+    (libc::SYS_pwritev, Tracer::write_file),
+    (libc::SYS_fsync, Tracer::sync),
+    (libc::SYS_fdatasync, Tracer::sync),
+    (libc::SYS_flock, Tracer::lock),
+    (libc::SYS_fcntl, Tracer::lock),
+    (libc::SYS_bind, Tracer::bind),
+    (libc::SYS_listen, Tracer::listen),
+    (libc::SYS_connect, Tracer::connect),
+    (libc::SYS_getsockname, Tracer::socket_address),
+    (libc::SYS_getpeername, Tracer::socket_address),
+    (libc::SYS_getsockopt, Tracer::get_option),
+    (libc::SYS_setsockopt, Tracer::set_option),
+    (libc::SYS_uname, Tracer::uname),
+];
+
+/// The offset of the host's name in a `utsname`.
+const NAME_OFFSET: u64 = 65;
+
+pub(super) struct Hosts {
+    pub(super) cluster: Cluster,
+    pub(super) network: Network,
+    /// The random bytes of each host, so that what one host does changes no other's.
+    pub(super) random: BTreeMap<Ipv4Addr, ChaCha8Rng>,
+    /// The device of the cluster's own files, and the virtual time of each by its inode.
+    pub(super) device: libc::dev_t,
+    pub(super) file_times: BTreeMap<libc::ino_t, Time>,
+    /// The real time of the start.
+    pub(super) started: SystemTime,
+}
+
+impl Hosts {
+    pub(super) fn new(cluster: &Cluster, seed: u64) -> io::Result<Hosts> {
+        let mut hosts = Hosts {
+            cluster: cluster.clone(),
+            network: Network::new(cluster.names.keys().copied().collect(), cluster.delay, seed)?,
+            random: BTreeMap::new(),
+            device: stat(FILES)?.st_dev,
+            file_times: BTreeMap::new(),
+            started: SystemTime::now(),
+        };
+        hosts.reseed(seed);
+        Ok(hosts)
+    }
+
+    pub(super) fn reseed(&mut self, seed: u64) {
+        for address in self.cluster.names.keys() {
+            let mut random = ChaCha8Rng::seed_from_u64(seed);
+            random.set_stream(address.to_bits().into());
+            self.random.insert(*address, random);
+        }
+    }
+
+    pub(super) fn first(&self) -> Ipv4Addr {
+        self.cluster.names.keys().last().copied().unwrap_or(Ipv4Addr::LOCALHOST)
+    }
+}
+
+impl Tracer {
+    pub(super) fn hosts(&mut self) -> &mut Hosts {
+        self.hosts.as_mut().expect("only a cluster traces this call")
+    }
+
+    pub(super) fn name_of_host(&self, process: ThreadId) -> &str {
+        let name = self.hosts.as_ref().and_then(|hosts| hosts.cluster.names.get(&self.member(process).host));
+        name.map_or("", String::as_str)
+    }
+
+    /// Moves a process to the host that this entry of its environment names, if it names one.
+    pub(super) fn read_host(&mut self, stopped: &Call, entry: u64) {
+        let mut bytes = [0; HOST_VARIABLE.len() + "=255.255.255.255".len()];
+        // A short entry at the very end of the stack cannot be read so far.
+        if stopped.read(entry, &mut bytes).is_err() {
+            return;
+        }
+        let text = bytes.split(|byte| *byte == 0).next().and_then(|text| str::from_utf8(text).ok());
+        let value = text.and_then(|text| text.strip_prefix(HOST_VARIABLE)?.strip_prefix('='));
+        if let Some(host) = value.and_then(|value| value.parse().ok())
+            && self.hosts().cluster.names.contains_key(&host)
+        {
+            self.member_mut(stopped.process).host = host;
+        }
+    }
+
+    fn uname(&mut self, call: &Call) -> Answer {
+        self.follow(call, call.registers(), Return::HostName)
+    }
+
+    pub(super) fn write_host_name(&self, call: &Call) -> Result<(), Errno> {
+        let name = format!("{:\0<64}", self.name_of_host(call.process));
+        call.write(call.arguments()[0] + NAME_OFFSET, name.as_bytes())
+    }
+}

@@ -1,0 +1,78 @@
+//! The calls that the kernel carries out, and that the tracer sees again at their end to finish them.
+
+use std::os::fd::OwnedFd;
+
+use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::libc::user_regs_struct;
+use nix::sys::ptrace;
+use nix::unistd::Pid;
+
+use super::Tracer;
+use super::call::{Answer, Call, Reply, int};
+use crate::network::SocketId;
+use crate::scheduler::{ThreadId, Time};
+
+/// The length of the instruction `syscall`.
+const INSTRUCTION: u64 = 2;
+/// The time between two attempts to get a lock.
+const LOCK_INTERVAL: Time = 500_000;
+
+/// What is left to do at the end of a call.
+pub(super) enum Return {
+    /// It may return a real id of a process or thread.
+    Id,
+    /// It returns a Unix socket that stands for a TCP socket.
+    Socket,
+    /// The same for a connection to this listener.
+    Accepted(SocketId),
+    /// It has described a file.
+    Status,
+    HostName,
+    /// It was a write to this socket, which had these flags before it was kept from blocking.
+    Write(OwnedFd, OFlag),
+    /// It has tried to get a lock without waiting, and is made again if that has failed.
+    Lock,
+}
+
+impl Tracer {
+    /// Passes a call to the kernel with these registers. At its end, it gets its own arguments back.
+    pub(super) fn follow(&mut self, call: &Call, registers: user_regs_struct, then: Return) -> Answer {
+        if registers != call.registers() {
+            ptrace::setregs(Pid::from_raw(call.thread), registers)?;
+        }
+        self.thread(call.thread).followed = Some((call.clone(), then));
+        Ok(Reply::Kernel)
+    }
+
+    /// Handles a thread at the end of such a call. Returns whether it goes on.
+    pub(super) fn on_return(&mut self, id: ThreadId) -> Result<bool, Errno> {
+        let Some((call, then)) = self.thread(id).followed.take() else { return Ok(true) };
+        let user_regs_struct { rdi, rsi, rdx, orig_rax, .. } = call.registers();
+        let found = ptrace::getregs(Pid::from_raw(id))?;
+        let mut registers = user_regs_struct { rdi, rsi, rdx, ..found };
+        let result = int(found.rax);
+
+        let mut goes_on = true;
+        match then {
+            Return::Write(file, flags) => drop(fcntl(file, FcntlArg::F_SETFL(flags))?),
+            Return::Lock if [Errno::EAGAIN, Errno::EACCES].contains(&Errno::from_raw(-result)) => {
+                registers.rip -= INSTRUCTION;
+                registers.rax = orig_rax;
+                self.scheduler.nap(id, LOCK_INTERVAL);
+                goes_on = false;
+            }
+            _ if result < 0 => {}
+            Return::Id => registers.rax = self.with_virtual_id(&call, found.rax)?,
+            Return::Socket => self.add_socket(&call, result)?,
+            Return::Accepted(listener) => self.add_accepted(&call, listener, result)?,
+            Return::Status => self.write_file_times(&call)?,
+            Return::HostName => self.write_host_name(&call)?,
+            Return::Lock => {}
+        }
+        if registers != found {
+            ptrace::setregs(Pid::from_raw(id), registers)?;
+        }
+        Ok(goes_on)
+    }
+}
