@@ -46,12 +46,12 @@ impl Machine {
         let program = Program::new(env::current_exe()?, arguments).in_directory(env::current_dir()?);
         let started = SystemTime::now();
 
+        let _core = OneCore::claim();
         cluster.enter()?;
         thread::spawn(|| {
             drop(io::copy(&mut io::stdin(), &mut io::sink()));
             process::exit(1);
         });
-        let _core = OneCore::claim();
         let mut run = Process::start_cluster(&program, self.seed, &cluster)?;
 
         let mut unfinished = Vec::new();

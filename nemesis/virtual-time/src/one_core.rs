@@ -4,50 +4,50 @@
 //! On two it wakes an idle core, which costs several times as much.
 
 use std::marker::PhantomData;
-use std::sync::{Mutex, PoisonError};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixListener};
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 
-/// The cores that threads of this process are bound to, once for each thread.
-static CLAIMED: Mutex<Vec<usize>> = Mutex::new(Vec::new());
-
 const THIS_THREAD: Pid = Pid::from_raw(0);
+/// With more tracers for each core, the kernel is left to place them.
+const MAX_CLAIMS: usize = 16;
 
 /// Binds this thread, and the programs that it starts, to one core until it is dropped.
 #[derive(Debug)]
 pub struct OneCore {
-    core: usize,
+    /// Only its name matters, which the tracers of other processes see, too, and which ends with this process.
+    _claim: UnixListener,
     allowed: CpuSet,
     same_thread: PhantomData<*const ()>,
 }
 
 impl OneCore {
-    /// Takes the core with the fewest claims. None if the machine refuses, which only costs speed.
+    /// Takes a core with few claims. None if the machine refuses, which only costs speed.
     pub fn claim() -> Option<OneCore> {
         let allowed = sched_getaffinity(THIS_THREAD).ok()?;
         let current = sched_getcpu().ok()?;
-        let mut claimed = CLAIMED.lock().unwrap_or_else(PoisonError::into_inner);
 
-        // On a tie, stay where the kernel has put this thread: it knows the load of other processes.
-        let cores = (0..CpuSet::count()).filter(|core| allowed.is_set(*core) == Ok(true));
-        let claims = |core: usize| claimed.iter().filter(|other| **other == core).count();
-        let core = cores.min_by_key(|core| (claims(*core), *core != current))?;
+        // On a tie, stay where the kernel has put this thread: it knows the load of other programs.
+        let mut cores: Vec<usize> =
+            (0..CpuSet::count()).filter(|core| allowed.is_set(*core) == Ok(true)).collect();
+        cores.sort_by_key(|core| *core != current);
+        let mut candidates = (0..MAX_CLAIMS).flat_map(|number| cores.iter().map(move |core| (*core, number)));
+        let (core, claim) = candidates.find_map(|(core, number)| {
+            let name = SocketAddr::from_abstract_name(format!("virtual-time/core-{core}/{number}")).ok()?;
+            Some((core, UnixListener::bind_addr(&name).ok()?))
+        })?;
 
         let mut only = CpuSet::new();
         only.set(core).ok()?;
         sched_setaffinity(THIS_THREAD, &only).ok()?;
-        claimed.push(core);
-        Some(OneCore { core, allowed, same_thread: PhantomData })
+        Some(OneCore { _claim: claim, allowed, same_thread: PhantomData })
     }
 }
 
 impl Drop for OneCore {
     fn drop(&mut self) {
-        let mut claimed = CLAIMED.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(position) = claimed.iter().position(|core| *core == self.core) {
-            claimed.swap_remove(position);
-        }
         // This fails only if all of those cores have gone offline.
         let _ = sched_setaffinity(THIS_THREAD, &self.allowed);
     }

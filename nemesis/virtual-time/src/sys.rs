@@ -121,3 +121,73 @@ pub(crate) fn set_timer_file(file: &OwnedFd, expire: bool) -> Result<(), Errno> 
         unsafe { libc::timerfd_settime(file.as_raw_fd(), 0, &raw const setting, std::ptr::null_mut()) };
     Errno::result(result).map(drop)
 }
+
+pub(crate) const CLOCK_CODE_SIZE: usize = 256;
+
+/// The code of the library that [replaces the vDSO](crate::tracer). It runs only in traced programs.
+pub(crate) fn clock_code() -> &'static [u8; CLOCK_CODE_SIZE] {
+    unsafe extern "C" {
+        safe static VIRTUAL_TIME_CLOCK_CODE: [u8; CLOCK_CODE_SIZE];
+    }
+    &VIRTUAL_TIME_CLOCK_CODE
+}
+
+// Both functions put the clock's origin into r8, the unit of the fraction into r9, and the result's address into r10.
+std::arch::global_asm!(
+    r#"
+    .pushsection .rodata.virtual_time_clock_code, "a"
+    .globl VIRTUAL_TIME_CLOCK_CODE
+VIRTUAL_TIME_CLOCK_CODE:
+    # clock_gettime(clock, result)
+    mov eax, {clock_gettime}
+    cmp edi, 7
+    ja 3f
+    mov edi, edi
+    lea r8, [rip + 4f + 8]
+    mov r8, [r8 + 8 * rdi]
+    mov r9d, 1
+    mov r10, rsi
+    jmp 2f
+
+    # gettimeofday(result, zone)
+    .org 64
+    mov eax, {gettimeofday}
+    test rsi, rsi
+    jnz 3f
+    mov r8, [rip + 4f + 8]
+    mov r9d, 1000
+    mov r10, rdi
+
+2:  # Advance the word, unless it is used up.
+    test r10, r10
+    jz 3f
+    mov rcx, [rip + 4f]
+    mov rdx, [rcx]
+    add rdx, 4
+    test dl, 127
+    jz 3f
+    mov [rcx], rdx
+
+    # Write the seconds and the fraction.
+    lea rax, [rdx + r8]
+    xor edx, edx
+    mov ecx, 1000000000
+    div rcx
+    mov [r10], rax
+    mov rax, rdx
+    xor edx, edx
+    div r9
+    mov [r10 + 8], rax
+    xor eax, eax
+    ret
+
+3:  syscall
+    ret
+
+    .org {size}
+4:  .popsection
+    "#,
+    clock_gettime = const libc::SYS_clock_gettime,
+    gettimeofday = const libc::SYS_gettimeofday,
+    size = const CLOCK_CODE_SIZE,
+);

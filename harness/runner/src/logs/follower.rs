@@ -7,9 +7,12 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{fs, io};
 
 use nemesis::NodeId;
+use nemesis_net::process::is_in_virtual_time;
 
 /// The time between two looks at the files, and so the precision of the times.
 const INTERVAL: Duration = Duration::from_millis(10);
+/// The same in virtual time, where each look costs far more.
+const VIRTUAL_INTERVAL: Duration = Duration::from_millis(40);
 /// The most lengths that are kept for one file. Beyond that, its times become coarser.
 const MAX_SAMPLES: usize = 1 << 17;
 
@@ -73,10 +76,11 @@ impl Follower {
     /// The files need not exist yet.
     pub(crate) fn start(mut files: Vec<Growth>) -> io::Result<Follower> {
         let (stop, stopped) = mpsc::channel();
+        let interval = if is_in_virtual_time() { VIRTUAL_INTERVAL } else { INTERVAL };
         let follow = move || {
             let mut previous = Instant::now();
             loop {
-                let is_last = stopped.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Timeout);
+                let is_last = stopped.recv_timeout(interval) != Err(RecvTimeoutError::Timeout);
                 let now = Instant::now();
                 for file in &mut files {
                     file.look(now, now - previous);

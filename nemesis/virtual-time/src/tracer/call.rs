@@ -68,9 +68,7 @@ impl Call {
     }
 
     pub(super) fn write(&self, address: u64, bytes: &[u8]) -> Result<(), Errno> {
-        let remote = RemoteIoVec { base: size(address), len: bytes.len() };
-        let count = process_vm_writev(Pid::from_raw(self.thread), &[IoSlice::new(bytes)], &[remote])?;
-        if count == remote.len { Ok(()) } else { Err(Errno::EFAULT) }
+        write_memory(self.thread, address, bytes)
     }
 
     pub(super) fn read_words<const N: usize>(&self, address: u64) -> Result<[u64; N], Errno> {
@@ -86,6 +84,12 @@ impl Call {
         }
         self.write(address, words.map(u64::to_ne_bytes).as_flattened())
     }
+}
+
+pub(super) fn write_memory(thread: ThreadId, address: u64, bytes: &[u8]) -> Result<(), Errno> {
+    let remote = RemoteIoVec { base: size(address), len: bytes.len() };
+    let count = process_vm_writev(Pid::from_raw(thread), &[IoSlice::new(bytes)], &[remote])?;
+    if count == remote.len { Ok(()) } else { Err(Errno::EFAULT) }
 }
 
 /// An argument of the type `int`. The upper half of its register is undefined.

@@ -15,6 +15,7 @@ use super::call::{Answer, Call, Reply, int};
 use super::clocks::{NANOSECOND, origin, write_time};
 use super::returns::Return;
 use super::waits::Wait;
+use crate::cluster::FILES;
 
 /// The commands of `fcntl` that wait for a lock, each with the one that does not.
 pub(super) const LOCK_COMMANDS: [(i32, i32); 2] =
@@ -34,6 +35,14 @@ const MARGIN: Duration = Duration::from_secs(2);
 
 impl Tracer {
     pub(super) fn stat(&mut self, call: &Call) -> Answer {
+        // An interpreter looks at thousands of its own files, and the end of a call costs another stop.
+        let [first, second, ..] = call.arguments();
+        let path = if matches!(call.number(), libc::SYS_stat | libc::SYS_lstat) { first } else { second };
+        let mut start = [0; FILES.len()];
+        let has_path = call.number() != libc::SYS_fstat && call.read(path, &mut start).is_ok();
+        if has_path && start[0] == b'/' && start != FILES.as_bytes() {
+            return Ok(Reply::Kernel);
+        }
         self.follow(call, call.registers(), Return::Status)
     }
 

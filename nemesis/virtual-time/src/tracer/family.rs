@@ -17,6 +17,7 @@ use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
 use super::returns::Return;
 use super::signals::has_signal;
+use super::vdso::Clock;
 use super::waits::Wait;
 use crate::process::End;
 use crate::scheduler::{Futex, ThreadId};
@@ -28,6 +29,7 @@ pub(super) struct Member {
     pub(super) parent: Option<ThreadId>,
     /// Its host, if it belongs to a cluster.
     pub(super) host: Ipv4Addr,
+    pub(super) clock: Option<Clock>,
     pub(super) handle: OwnedFd,
     /// The thread that started it by `vfork`. That one cannot run before this process executes a program or ends.
     suspended_parent: Option<ThreadId>,
@@ -99,10 +101,11 @@ impl Tracer {
     ) -> Result<&mut Member, Errno> {
         let handle = sys::open_process(id)?;
         let host = parent.map_or(Ipv4Addr::LOCALHOST, |parent| self.member(parent).host);
+        let clock = parent.and_then(|parent| self.member(parent).clock);
         if self.hosts.is_none() {
             self.name_process(id);
         }
-        Ok(self.members.push_mut(Member { id, parent, host, handle, suspended_parent: None }))
+        Ok(self.members.push_mut(Member { id, parent, host, clock, handle, suspended_parent: None }))
     }
 
     /// Takes on the thread or process that a thread has just created. Returns whether the creator goes on.

@@ -24,6 +24,7 @@ mod signals;
 mod sockets;
 mod start;
 mod timers;
+mod vdso;
 mod waits;
 mod watchdog;
 
@@ -236,6 +237,7 @@ impl Tracer {
     /// Resumes a thread, and returns its wait status when it stops again. None if it has ended.
     fn run_to_next_stop(&mut self, id: ThreadId, signal: i32) -> Result<Option<i32>, Errno> {
         let process = self.thread(id).process;
+        self.set_clock(process, id)?;
         let _watch = self.watchdog.watch(process, id);
         let stops_at_return = self.thread(id).followed.is_some();
         sys::resume(id, signal, stops_at_return)?;

@@ -124,15 +124,26 @@ impl Tracer {
             }
             address += WORD;
         }
+        let mut vdso = None;
+        let mut file_name = 0;
         loop {
             match stopped.read_words(address)? {
-                [libc::AT_NULL, _] => return Ok(()),
-                [libc::AT_SYSINFO_EHDR, _] => stopped.write_words(address, &[libc::AT_IGNORE])?,
+                [libc::AT_NULL, _] => break,
+                [libc::AT_SYSINFO_EHDR, start] => vdso = Some((address, start)),
+                [libc::AT_EXECFN, text] => file_name = text,
                 [libc::AT_RANDOM, bytes] => drop(self.write_random(&stopped, bytes, 16)?),
                 _ => {}
             }
             address += 2 * WORD;
         }
+
+        self.member_mut(process).clock = None;
+        let Some((entry, start)) = vdso else { return Ok(()) };
+        // The stored cases of single programs were timed with a stop for each reading.
+        if self.hosts.is_some() && self.replace_vdso(&stopped, start, file_name).is_ok() {
+            return Ok(());
+        }
+        stopped.write_words(entry, &[libc::AT_IGNORE])
     }
 }
 
