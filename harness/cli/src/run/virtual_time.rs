@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, thread};
+use std::{env, fs, thread};
 
 use engine::{Finding, Folder, Kind, Verdict};
 use frontend::exit::{Exit, Refusal};
@@ -34,6 +34,10 @@ const TRACED: &str = "harness-traced";
 const POLL: Duration = Duration::from_millis(10);
 /// The files that are equal in two runs of a seed.
 const COMPARED: [&str; 2] = ["history.jsonl", "nodes.log"];
+/// Variables that describe a terminal or a login, and so differ between two shells of one user. A name that ends in `_`
+/// stands for all that begin with it. Even a program that only copies its environment runs differently with another one.
+const OF_THE_SHELL: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
+    SHLVL SSH_ STY TERM TERM_ TMUX TMUX_ VSCODE_ VTE_ WINDOW WINDOWID WT_ XDG_SESSION_ _";
 
 /// The run to make.
 #[derive(Clone, Serialize, Deserialize)]
@@ -83,6 +87,9 @@ fn start_machine(runs: &Runs, orders: &Orders, progress: Stdio) -> Result<Ended,
     let mut output = tempfile::tempfile().map_err(broken)?;
     let mut command = Command::new("/proc/self/exe");
     command.arg0("harness").args([MACHINE, &json!(orders).to_string()]);
+    for (name, _) in env::vars_os().filter(|(name, _)| is_of_the_shell(&name.to_string_lossy())) {
+        command.env_remove(name);
+    }
     // The machine ends when its input does. Ctrl-C reaches only this process, which passes it on in that way.
     command
         .stdin(Stdio::piped())
@@ -103,6 +110,11 @@ fn start_machine(runs: &Runs, orders: &Orders, progress: Stdio) -> Result<Ended,
         Err(_) if runs.cancel.is_cancelled() => Ok(Err("it was interrupted".to_owned())),
         Err(_) => Err(broken("the run has ended without a result")),
     }
+}
+
+fn is_of_the_shell(variable: &str) -> bool {
+    let is_prefix = |name: &str| name.len() > 1 && name.ends_with('_');
+    OF_THE_SHELL.split(' ').any(|name| name == variable || is_prefix(name) && variable.starts_with(name))
 }
 
 /// The result of a run that did not get as far as a check.

@@ -187,8 +187,10 @@ pub(super) fn reduce_run(
     };
 
     // Find the smallest case that fails in the same way.
-    let mut progress =
-        |case: &Case, _| board.state(|| format!("fails with {}", count(case.steps.len() as u64, "fault")));
+    let mut progress = |case: &Case, _| {
+        let ops = count_of(case.ops.as_deref());
+        board.state(|| format!("fails with {ops}{}", count(case.steps.len() as u64, "fault")));
+    };
     let Some(mut reducer) =
         Reducer::start(&tries, case, if is_virtual { FIRST_SEEDS } else { 2 }, u64::MAX, &mut progress)?
     else {
@@ -241,6 +243,11 @@ pub(super) fn reduce_run(
     drop(fs::remove_dir_all(&scratch));
     reduction.after = Some((Size::of(&example_results), example));
     Ok(reduction)
+}
+
+/// Such as `4 ops, `. Empty if the workload draws the ops.
+fn count_of<Op>(ops: Option<&[Op]>) -> String {
+    ops.map(|ops| format!("{}, ", count(ops.len() as u64, "op"))).unwrap_or_default()
 }
 
 fn results_of(run: &Path) -> Result<Value, Refusal> {
@@ -358,9 +365,12 @@ fn drop_settings(reducer: &mut Reducer<'_, Tries<'_>>) {
 impl Case {
     fn set_ops(&mut self, ops: &[ScriptedOp]) {
         self.ops = Some(ops.to_vec());
-        // The final reads came after the time limit.
-        let last = ops.iter().map(|op| Duration::from_nanos(op.time)).max().unwrap_or_default();
-        self.plan.time_limit = self.plan.time_limit.max(last + MAX_GAP);
+        let op_times = ops.iter().map(|op| Duration::from_nanos(op.time));
+        let fault_ends = self.steps.iter().filter_map(|step| match step.end {
+            End::Until(until) => Some(until.since(Time::default())),
+            _ => None,
+        });
+        self.plan.time_limit = op_times.chain(fault_ends).max().unwrap_or_default() + MAX_GAP;
     }
 
     /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after them.
@@ -503,8 +513,7 @@ impl Reduction {
                 .to_owned();
         };
         let after = Size { faults: self.steps.len() as u64, ..*after };
-        let ops =
-            self.ops.as_ref().map(|ops| format!("{}, ", count(ops.len() as u64, "op"))).unwrap_or_default();
+        let ops = count_of(self.ops.as_deref());
         format!("reduced from {} to {ops}{after}, which fails in {}", self.before, self.frequency())
     }
 

@@ -324,7 +324,7 @@ impl Cluster {
 
     async fn await_start(&mut self, nodes: &Nodes, readiness: Readiness) -> Result<(), Error> {
         let limit = self.layout.timeouts.for_start();
-        let deadline = Instant::now() + limit;
+        let began = Instant::now();
         loop {
             let asked = Instant::now();
             let missing = self.behind(nodes, readiness).await;
@@ -332,14 +332,15 @@ impl Cluster {
                 return Ok(());
             }
             self.check_running()?;
-            if Instant::now() >= deadline {
+            if began.elapsed() >= limit {
                 let why = self.why_not_ready(missing[0]).await + &self.last_answer(missing[0], "ready");
                 let missing =
                     format!("{}; {why}; --start-timeout allows more time", missing.iter().join(" "));
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
-            // A check that starts a program must leave processor time for the nodes.
-            tokio::time::sleep(asked.elapsed().clamp(POLL, SETTLE_POLL)).await;
+            // A check that starts a program must leave processor time for the nodes. A slow start needs few checks.
+            let pause = asked.elapsed().max(began.elapsed() / 25);
+            tokio::time::sleep(pause.clamp(POLL, SETTLE_POLL)).await;
         }
     }
 }

@@ -33,16 +33,20 @@ const STAT_TIMES: [usize; 3] =
 /// A time that is further from the real time of the run was set by a program, and stays.
 const MARGIN: Duration = Duration::from_secs(2);
 
+/// Whether this call asks for the status of a file that is not the cluster's own, by its absolute path.
+pub(super) fn looks_at_foreign_file(call: &Call) -> bool {
+    let [first, second, ..] = call.arguments();
+    let path = match call.number() {
+        libc::SYS_stat | libc::SYS_lstat => first,
+        libc::SYS_newfstatat | libc::SYS_statx => second,
+        _ => return false,
+    };
+    let mut start = [0; FILES.len()];
+    call.read(path, &mut start).is_ok() && start[0] == b'/' && start != FILES.as_bytes()
+}
+
 impl Tracer {
     pub(super) fn stat(&mut self, call: &Call) -> Answer {
-        // An interpreter looks at thousands of its own files, and the end of a call costs another stop.
-        let [first, second, ..] = call.arguments();
-        let path = if matches!(call.number(), libc::SYS_stat | libc::SYS_lstat) { first } else { second };
-        let mut start = [0; FILES.len()];
-        let has_path = call.number() != libc::SYS_fstat && call.read(path, &mut start).is_ok();
-        if has_path && start[0] == b'/' && start != FILES.as_bytes() {
-            return Ok(Reply::Kernel);
-        }
         self.follow(call, call.registers(), Return::Status)
     }
 

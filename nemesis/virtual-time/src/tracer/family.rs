@@ -45,8 +45,8 @@ pub(super) struct Thread {
     pub(super) is_exiting: bool,
     /// The call that the kernel is carrying out, if something is left to do at its end.
     pub(super) followed: Option<(Call, Return)>,
-    /// How many of its calls were traced only for an id.
-    pub(super) id_queries: u32,
+    /// How many of its calls have cost it no time.
+    pub(super) free_calls: u32,
     /// The address of the futex on which other threads wait for its end.
     join_address: u64,
 }
@@ -87,7 +87,7 @@ impl Tracer {
             is_signalled: false,
             is_exiting: false,
             followed: None,
-            id_queries: 0,
+            free_calls: 0,
             join_address,
         };
         self.threads.push(thread);

@@ -58,6 +58,8 @@ const MAX_OUTPUT: usize = 1 << 20;
 /// So many of the [`ID_CALLS`] cost a thread no time. Stored cases were timed without them, and only a thread that spins
 /// makes more.
 const FREE_ID_QUERIES: u32 = 100;
+/// So many looks at files outside of a cluster cost a thread no time. Otherwise, another `PATH` would make another run.
+const FREE_LOOKS: u32 = 50_000;
 /// The signal that reports the end of a system call.
 const END_OF_CALL: i32 = libc::SIGTRAP | 0x80;
 /// The errors with which calls are answered. Any other is the tracer's own, such as a lack of descriptors.
@@ -266,11 +268,15 @@ impl Tracer {
         self.record.calls += 1;
         let call = Call::of(self.thread(id).process, id)?;
         if let Some((_, handler)) = ID_CALLS.iter().find(|(number, _)| *number == call.number())
-            && self.thread(id).id_queries < FREE_ID_QUERIES
+            && self.thread(id).free_calls < FREE_ID_QUERIES
         {
-            self.thread(id).id_queries += 1;
+            self.thread(id).free_calls += 1;
             let reply = handler(self, &call);
             return self.carry_out(call, reply);
+        }
+        if disk::looks_at_foreign_file(&call) && self.thread(id).free_calls < FREE_LOOKS {
+            self.thread(id).free_calls += 1;
+            return Ok(true);
         }
         let must_stop = self.scheduler.preempts(id) || self.output_size > MAX_OUTPUT;
         let reply = if must_stop { Ok(Reply::Wait(Wait::Turn)) } else { self.answer(&call) };

@@ -51,7 +51,12 @@ impl Tracer {
         // So the first program is a shell.
         fs::metadata(SHELL).map_err(|error| io::Error::other(format!("cannot use {SHELL}: {error}")))?;
         let mut command = Command::new(SHELL);
-        command.args(["-c", r#"exec "$0" "$@""#]).arg(&program.path).args(&program.arguments);
+        // A cluster must run in the same way in any folder.
+        let forget_folder = if cluster.is_some() { "unset PWD OLDPWD; " } else { "" };
+        command
+            .args(["-c", &format!(r#"{forget_folder}exec "$0" "$@""#)])
+            .arg(&program.path)
+            .args(&program.arguments);
         command.current_dir(&program.directory).process_group(0);
         command.stdin(stdin_reader).stdout(stdout_writer).stderr(stderr_writer);
         forbid_lasting_files(&mut command);
@@ -109,7 +114,7 @@ impl Tracer {
     }
 
     /// Edits what the kernel tells a new program on its stack. Without the address of the vDSO, the program reads clocks
-    /// by system calls. The 16 random bytes there come from the seed.
+    /// by system calls; in a cluster, it gets [another one](super::vdso). The 16 random bytes there come from the seed.
     pub(super) fn prepare_program(&mut self, process: ThreadId) -> Result<(), Errno> {
         let stopped = Call::of(process, process)?;
 

@@ -254,7 +254,7 @@ fn slow_raft_passes_and_planted_bugs_are_found() {
         )
     };
     search("solutions/reads.py").assert_verdict("valid");
-    let bugs = "AckTooMuch OldReply EarlyConfirmation KeepConflict ForwardTwice ReplyOfReplacement TimersDie NoThirdElection";
+    let bugs = "VoteTwice OldReply EarlyConfirmation KeepConflict ForwardTwice ReplyOfReplacement TimersDie NoThirdElection";
     for bug in bugs.split(' ') {
         search(&format!("solutions/planted.py {bug}")).assert_verdict("invalid");
     }

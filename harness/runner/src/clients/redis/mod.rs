@@ -70,7 +70,7 @@ impl Protocol for Redis {
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
-        Arc::new(probe::Probe { node, redis: endpoints.client, sentinel: endpoints.metrics })
+        Arc::new(probe::Probe::new(node, endpoints.client, endpoints.metrics))
     }
 
     fn agreement<'a>(

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::SocketAddr;
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use connection::Login;
@@ -22,10 +23,43 @@ use crate::cluster::interface::protocol::{self, NodeStatus};
 
 /// A probe of one node.
 pub(super) struct Probe {
-    pub(super) node: NodeId,
-    pub(super) redis: SocketAddr,
-    /// The address of its Sentinel, if it has one.
-    pub(super) sentinel: SocketAddr,
+    node: NodeId,
+    redis: Server,
+    /// Its Sentinel, if it has one.
+    sentinel: Server,
+}
+
+/// A server that is asked many times a second, where a new connection would cost more than the question.
+struct Server {
+    address: SocketAddr,
+    idle: Mutex<Option<Connection>>,
+}
+
+impl Server {
+    /// Its reply, if that comes in time.
+    async fn call(&self, words: &[&'static str]) -> Option<Reply> {
+        let words: Vec<Bytes> = words.iter().map(|word| Bytes::from_static(word.as_bytes())).collect();
+        let login = Login::default();
+        let idle = self.idle.lock().expect("it is only swapped").take();
+        let call = async {
+            // The server may have closed the connection since.
+            if let Some(mut connection) = idle
+                && let Ok(answer) = connection.call(&words).await
+            {
+                return Some((connection, answer));
+            }
+            let mut connection = Connection::open_as(self.address, &login).await.ok()?;
+            let answer = connection.call(&words).await.ok()?;
+            Some((connection, answer))
+        };
+        let (connection, answer) = timeout(login.transport.probe_timeout(), call).await.ok()??;
+        *self.idle.lock().expect("it is only swapped") = Some(connection);
+        if let Answer::Reply(reply) = answer { Some(reply) } else { None }
+    }
+
+    async fn info(&self) -> Option<Fields> {
+        Some(Fields::of_lines(&text(&self.call(&["INFO"]).await?)?))
+    }
 }
 
 impl protocol::Probe for Probe {
@@ -38,18 +72,23 @@ impl protocol::Probe for Probe {
     }
 
     fn refusal(&self) -> BoxFuture<'_, Option<String>> {
-        async { ask(self.redis, ["GET", "health"]).await?.err() }.boxed()
+        async { ask(self.redis.address, ["GET", "health"]).await?.err() }.boxed()
     }
 }
 
 impl Probe {
+    pub(super) fn new(node: NodeId, redis: SocketAddr, sentinel: SocketAddr) -> Probe {
+        let server = |address| Server { address, idle: Mutex::default() };
+        Probe { node, redis: server(redis), sentinel: server(sentinel) }
+    }
+
     async fn read_status(&self) -> Option<NodeStatus> {
-        let info = info(self.redis).await?;
+        let info = self.redis.info().await?;
         // Valkey reports the last version of Redis that it is compatible with, too.
         let version = info.get("valkey_version").or(info.get("redis_version"))?.to_owned();
         if info.get("cluster_enabled") == Some("1") {
-            let member = member_id(text(&call(self.redis, &["CLUSTER", "MYID"]).await?)?);
-            let latest = primaries(self.redis, &Login::default()).await?.pop_last();
+            let member = member_id(text(&self.redis.call(&["CLUSTER", "MYID"]).await?)?);
+            let latest = primaries(self.redis.address, &Login::default()).await?.pop_last();
             let (term, leader) = latest.map_or((0, 0), |primary| (primary.epoch, member_id(primary.id)));
             return Some(NodeStatus { member, term, leader, version });
         }
@@ -60,8 +99,10 @@ impl Probe {
             return (announced == 0).then_some(NodeStatus { member, term: 0, leader, version });
         };
         // Sentinels know nodes by their addresses.
-        let own =
-            SocketAddr::new(self.redis.ip(), if announced == 0 { self.redis.port() } else { announced });
+        let own = SocketAddr::new(
+            self.redis.address.ip(),
+            if announced == 0 { self.redis.address.port() } else { announced },
+        );
         let primary =
             lookup_host((watched.get("ip")?, watched.get("port")?.parse().ok()?)).await.ok()?.next()?;
         Some(NodeStatus {
@@ -74,14 +115,13 @@ impl Probe {
 
     /// The port that the node announces to Sentinels, or 0.
     async fn announced(&self) -> Option<u16> {
-        let settings =
-            Fields::of_list(&call(self.redis, &["CONFIG", "GET", "replica-announce-port"]).await?)?;
+        let settings = Fields::of_list(&self.redis.call(&["CONFIG", "GET", "replica-announce-port"]).await?)?;
         settings.get("replica-announce-port").map_or(Some(0), |port| port.parse().ok())
     }
 
     /// What the Sentinel beside the node knows of the primary.
     async fn watched(&self) -> Option<Fields> {
-        let Reply::List(all) = call(self.sentinel, &["SENTINEL", "MASTERS"]).await? else { return None };
+        let Reply::List(all) = self.sentinel.call(&["SENTINEL", "MASTERS"]).await? else { return None };
         Fields::of_list(all.first()?)
     }
 
@@ -89,9 +129,9 @@ impl Probe {
     /// nodes for a failover.
     async fn is_in_order(&self) -> Option<bool> {
         let is_refused =
-            ask(self.redis, ["GET", "health"]).await?.is_err_and(|error| moved(&error).is_none());
+            ask(self.redis.address, ["GET", "health"]).await?.is_err_and(|error| moved(&error).is_none());
         if is_refused
-            || info(self.redis).await.is_some_and(|info| info.get("master_link_status") == Some("down"))
+            || self.redis.info().await.is_some_and(|info| info.get("master_link_status") == Some("down"))
         {
             return Some(false);
         }
@@ -123,10 +163,6 @@ pub(super) async fn primaries(address: SocketAddr, login: &Login) -> Option<BTre
     };
     let nodes = ask_as(address, login, ["CLUSTER", "NODES"]).await?.ok()?;
     Some(text(&nodes)?.lines().filter_map(primary).collect())
-}
-
-async fn info(address: SocketAddr) -> Option<Fields> {
-    Some(Fields::of_lines(&text(&call(address, &["INFO"]).await?)?))
 }
 
 /// The reply of a server, if it comes in time.
