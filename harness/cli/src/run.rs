@@ -10,6 +10,7 @@ mod trial;
 pub(crate) mod virtual_time;
 
 use std::io::{IsTerminal as _, Write as _};
+use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -57,6 +58,10 @@ pub(crate) struct Runs {
     pub(crate) repeats_failures: bool,
 }
 
+fn runtime() -> io::Result<Runtime> {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()
+}
+
 impl Runs {
     /// Prepares this process for the runs of these flags, which were parsed from `argv`. It must have no other thread yet.
     pub(crate) fn prepare(
@@ -81,13 +86,9 @@ impl Runs {
             return Err(crate::partial_build::build_and_continue("a faulty disk"));
         }
         if let Some(note) = plan.enter_network_with(&settings.overrides).map_err(|error| refusal(&error))? {
-            let _ = writeln!(std::io::stderr(), "note: {note}");
+            let _ = writeln!(io::stderr(), "note: {note}");
         }
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .enable_all()
-            .build()
-            .map_err(Refusal::broken)?;
+        let runtime = runtime().map_err(Refusal::broken)?;
         log_warnings();
         let cancel = CancellationToken::new();
         let stop = cancel.clone();

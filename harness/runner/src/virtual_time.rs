@@ -4,8 +4,9 @@
 //! so starts the nodes. It moves the clock, and carries out what that run asks of the network.
 
 use std::io::{self, Write as _};
+use std::thread::ScopedJoinHandle;
 use std::time::{Duration, SystemTime};
-use std::{env, process, thread};
+use std::{env, panic, process, thread};
 
 use nemesis::NodeId;
 use private_net::address;
@@ -17,8 +18,19 @@ use crate::cluster::places::traced::{Inspection, REQUEST, Request};
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_NODES, Plan};
 
-/// The time at which a run begins, however long its program took to read its settings.
-const BEGINNING: Duration = Duration::from_secs(60);
+/// A fresh start moves the clock to a multiple of this, however long the program has taken so far.
+const FRESH_START: Duration = Duration::from_secs(60);
+
+/// Calls `work` in such a way that nothing that the traced program has done so far changes it, such as reading other
+/// flags. It must create its own async runtime, whose timers count from then.
+pub fn start_afresh<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    Request::Begin.send::<()>()?;
+    // A new thread draws new keys for its hash maps.
+    let ended = thread::scope(|scope| {
+        thread::Builder::new().stack_size(8 << 20).spawn_scoped(scope, work).map(ScopedJoinHandle::join)
+    });
+    Ok(ended?.unwrap_or_else(|panic| panic::resume_unwind(panic)))
+}
 
 /// What a machine must know of its run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -84,7 +96,7 @@ impl Machine {
     fn answer(&self, request: &Request, run: &mut Process, started: SystemTime) -> Value {
         let network = run.network().expect("it is a cluster");
         match *request {
-            Request::Begin => run.reseed(self.seed, BEGINNING),
+            Request::Begin => run.reseed(self.seed, FRESH_START),
             Request::Cut { from, to, resets } => {
                 network.cut(from, to, if resets { Cut::Reset } else { Cut::Hold })
             }

@@ -118,10 +118,11 @@ impl Process {
         self.tracer.network()
     }
 
-    /// Sets the clock, and begins the random choices anew. What follows then does not depend on how many calls the program
-    /// has made so far.
-    pub fn reseed(&mut self, seed: u64, now: Duration) {
-        self.tracer.reseed(seed, nanoseconds(now));
+    /// Moves the clock to the next multiple of `period`, and begins the random choices anew. What follows then does not
+    /// depend on how many calls the program has made so far.
+    pub fn reseed(&mut self, seed: u64, period: Duration) {
+        let now = self.tracer.now().next_multiple_of(nanoseconds(period));
+        self.tracer.reseed(seed, now);
     }
 
     /// What a program has asked for that a cluster does not have, such as `n1 listens for UDP`.

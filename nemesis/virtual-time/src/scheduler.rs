@@ -111,6 +111,9 @@ impl Scheduler {
     /// Begins the random choices anew.
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.random = ChaCha8Rng::seed_from_u64(seed);
+        for thread in &mut self.threads {
+            thread.weight = 0;
+        }
     }
 
     /// Keeps a thread from running, or lets it run again. Its wait can end meanwhile.

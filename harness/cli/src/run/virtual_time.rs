@@ -19,7 +19,7 @@ use frontend::exit::{Exit, Refusal};
 use frontend::flags::{program, quote};
 use frontend::render::{self, Lines};
 use itertools::{EitherOrBoth, Itertools as _};
-use runner::virtual_time::Machine;
+use runner::virtual_time::{Machine, start_afresh};
 use runner::{Keep, Plan};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -244,6 +244,12 @@ fn run_traced(Orders { argv, seed, out, keeps_data, .. }: Orders) -> Result<Ende
     let (runs, plan) = prepared.map_err(|error| Failure::new(error.why(), error.is_wrong()))?;
     let keep = if keeps_data { plan.keep } else { Keep::Never };
     let plan = Plan { seed, out, keep, ..plan };
-    let ended = runs.carry_out_here(&plan, Arc::new(Screen::new(plan.time_limit)));
-    Ok(ended.map_err(|failure| failure.why))
+    let Runs { runtime, cancel, output, settings, is_trial, repeats_failures } = runs;
+    drop(runtime);
+    let ended = start_afresh(|| {
+        let runtime = super::runtime().map_err(broken)?;
+        let runs = Runs { runtime, cancel, output, settings, is_trial, repeats_failures };
+        runs.carry_out_here(&plan, Arc::new(Screen::new(plan.time_limit)))
+    });
+    Ok(ended.map_err(broken)?.map_err(|failure| failure.why))
 }

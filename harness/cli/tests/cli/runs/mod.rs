@@ -48,6 +48,7 @@ mod sql;
 mod sql_deployments;
 mod system_files;
 mod upgrade;
+mod virtual_clusters;
 mod virtual_time;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples");

@@ -1,0 +1,146 @@
+//! `run --virtual-time`: whole clusters under the tracer.
+
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::machine::PYTHON_PATH;
+use super::processes::{becomes_true, family, runs};
+use super::{Run, command, folder, has_namespaces, is_installed, record, run};
+
+const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
+const REDIS: &str = "exec redis-server --bind {host} --port {port} --dir {data} --protected-mode no";
+
+fn is_skipped() -> bool {
+    super::virtual_time::is_skipped() || !has_namespaces()
+}
+
+fn checksum(run: &Run) -> &str {
+    run.report["virtual_time"]["checksum"].as_str().unwrap_or_else(|| panic!("{run}"))
+}
+
+/// A folder with a system of one node, which runs this shell command and speaks the protocol of Redis.
+fn one_node(script: &str) -> TempDir {
+    let system = format!("protocol = 'redis'\nnodes = 1\nstart = ['sh', '-c', '''{script}''']");
+    folder(&[("system.toml", &system), ("machine_calls.py", include_str!("machine_calls.py"))])
+}
+
+#[test]
+fn failure_repeats_in_another_folder_and_shell() {
+    if is_skipped() {
+        return;
+    }
+    let flags =
+        "--virtual-time --bug execute-before-commit --nemesis partition,kill --interval 1,0.3 --time-limit 4";
+    let first_folder = folder(&[]);
+    let first = run(&first_folder, &format!("{flags} --seed 1"));
+    first.assert_verdict("invalid");
+    assert_eq!(first.report["virtual_time"]["repeated"], true, "{first}");
+
+    let other_folder = folder(&[]);
+    let case = first_folder.path().join("latest/case.json");
+    let mut replay = command(other_folder.path(), "--virtual-time --replay");
+    let replayed = Run::of(replay.arg(&case).env("TMUX_PANE", "%7"));
+    assert_eq!(checksum(&replayed), checksum(&first));
+    assert_eq!(replayed.reason(), first.reason());
+
+    let mut other_seed = command(other_folder.path(), "--virtual-time --seed 2 --time-limit 1 --replay");
+    assert_ne!(checksum(&Run::of(other_seed.arg(&case))), checksum(&first));
+}
+
+#[test]
+fn sockets_files_and_signals_behave_as_on_a_real_machine() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    let folder = one_node(&format!("python3 machine_calls.py {{host}} && {REDIS}"));
+    let mut python = Command::new("python3");
+    python.args(["machine_calls.py", "127.0.0.1"]).env("PATH", &*PYTHON_PATH).current_dir(&folder);
+    assert!(python.status().unwrap().success());
+
+    let trial = run(&folder, "--virtual-time --system system.toml --check");
+    assert_eq!(trial.code, Some(0), "{trial}");
+    assert_eq!(trial.report["virtual_time"]["repeated"], true, "{trial}");
+}
+
+#[test]
+fn trial_says_where_a_second_run_differs() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    let folder = one_node(&format!("echo uptime $(cat /proc/uptime); {REDIS}"));
+    let trial = run(&folder, "--virtual-time --system system.toml --check");
+    assert_eq!(trial.code, Some(254), "{trial}");
+    let difference = trial.report["virtual_time"]["difference"].as_str().unwrap_or_default();
+    assert!(difference.contains("nodes.log") && difference.contains("uptime"), "{trial}");
+}
+
+#[test]
+fn what_the_tracer_lacks_is_named() {
+    if is_skipped() {
+        return;
+    }
+    let folder = one_node(
+        r#"python3 -c "import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('', 7946)); s.recv(1)""#,
+    );
+    let gossip = run(&folder, "--virtual-time --system system.toml --start-timeout 1");
+    gossip.assert_verdict("unknown");
+    assert!(gossip.reason().contains("n1 listens for UDP at port 7946"), "{gossip}");
+
+    let power = run(&folder, "--virtual-time --nemesis power");
+    assert_eq!(power.code, Some(254), "{power}");
+    assert!(power.stderr.contains("virtual time"), "{power}");
+}
+
+#[test]
+fn nothing_outlives_a_killed_harness() {
+    if is_skipped() {
+        return;
+    }
+    let folder = folder(&[]);
+    let mut harness = command(folder.path(), "--virtual-time --time-limit 3000");
+    let mut harness = harness.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    // The harness, the two processes of the machine, the traced run, and three nodes.
+    assert!(becomes_true(|| family(harness.id()).len() >= 7));
+    let processes = family(harness.id());
+    harness.kill().unwrap();
+    harness.wait().unwrap();
+    assert!(becomes_true(|| !processes.iter().copied().any(runs)));
+}
+
+#[test]
+#[ignore = "night: takes long"]
+fn correct_clusters_are_valid_and_repeat() {
+    if is_skipped() || !is_installed("etcd") {
+        return;
+    }
+    for (system, seed) in itertools::iproduct!(["raft", "etcd"], 0..20) {
+        let flags = format!(
+            "--virtual-time --system {system} --nemesis partition,kill --time-limit 20 --seed {seed}"
+        );
+        let [first, second] = [(); 2].map(|()| run(&folder(&[]), &flags));
+        first.assert_verdict("valid");
+        assert_eq!(checksum(&first), checksum(&second), "{flags}");
+    }
+}
+
+#[test]
+#[ignore = "night: takes long"]
+fn lost_write_of_sentinel_is_reduced_to_a_few_ops() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    let folder = folder(&[]);
+    let words =
+        "search --json --out . --system redis-sentinel --workload set --virtual-time --fail-fast --seed 0";
+    let search = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&folder));
+    search.assert_verdict("invalid");
+    let reduction = &search.report["findings"][0]["reduction"];
+    let ops = reduction["ops"].as_array().unwrap_or_else(|| panic!("{search}"));
+    assert!(ops.len() <= 5 && reduction["faults"].as_u64() <= Some(2), "{search}");
+
+    let case = reduction["report"].as_str().unwrap().replace("README.md", "case.json");
+    run(&folder, &format!("--virtual-time --replay {case}")).assert_verdict("invalid");
+    assert_eq!(record(&folder, "results.json")["virtual_time"]["repeated"], Value::Bool(true));
+}
