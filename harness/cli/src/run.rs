@@ -9,8 +9,7 @@ mod trial;
 #[cfg(feature = "full")]
 pub(crate) mod virtual_time;
 
-use std::io::{IsTerminal as _, Write as _};
-use std::io;
+use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -184,8 +183,8 @@ pub(crate) fn refusal(error: &runner::Error) -> Refusal {
 /// Prints warnings of the crates below on standard error.
 pub(crate) fn log_warnings() {
     let lines = tracing_subscriber::fmt().with_max_level(tracing_subscriber::filter::LevelFilter::WARN);
-    let lines = lines.with_writer(std::io::stderr).log_internal_errors(false).without_time();
-    let lines = lines.with_ansi(std::io::stderr().is_terminal());
+    let lines = lines.with_writer(io::stderr).log_internal_errors(false).without_time();
+    let lines = lines.with_ansi(io::stderr().is_terminal());
     // Fails only if a logger is set already.
     let _ = lines.try_init();
 }

@@ -19,7 +19,7 @@ use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_NODES, Plan};
 
 /// A fresh start moves the clock to a multiple of this, however long the program has taken so far.
-const FRESH_START: Duration = Duration::from_secs(60);
+const FRESH_START: Duration = Duration::from_mins(1);
 
 /// Calls `work` in such a way that nothing that the traced program has done so far changes it, such as reading other
 /// flags. It must create its own async runtime, whose timers count from then.
@@ -98,7 +98,7 @@ impl Machine {
         match *request {
             Request::Begin => run.reseed(self.seed, FRESH_START),
             Request::Cut { from, to, resets } => {
-                network.cut(from, to, if resets { Cut::Reset } else { Cut::Hold })
+                network.cut(from, to, if resets { Cut::Reset } else { Cut::Hold });
             }
             Request::Restore { from, to } => {
                 let Stopped { refused, held, bytes, .. } = network.restore(from, to);

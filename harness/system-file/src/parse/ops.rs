@@ -17,7 +17,7 @@ use super::sql_text::{self, Part};
 use crate::application::{Application, HTTP};
 use crate::description::Speaks;
 use crate::error::ParseError;
-use crate::http::{HttpApi, LOGIN, Origin};
+use crate::http::{HttpApi, HttpHeader, LOGIN, Origin};
 use crate::placeholders::{Known, names_in_op};
 
 const KEYS: [&str; 4] = ["arguments", "final", "only-reads", "weight"];
@@ -364,7 +364,7 @@ fn credentials(api: &HttpApi, ops: &Ops) -> BTreeSet<String> {
     for (f, requests) in &api.ops {
         for request in requests {
             let headers = request.headers.iter().filter(|header| header.has_credentials());
-            for name in headers.flat_map(|header| header.placeholders()) {
+            for name in headers.flat_map(HttpHeader::placeholders) {
                 let source = ops[f].arguments.get(name).and_then(Argument::source);
                 match request.placeholders.get(name) {
                     // What the harness draws, such as the name of a user, is no secret.

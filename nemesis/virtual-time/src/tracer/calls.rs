@@ -1,5 +1,5 @@
 //! The table of traced system calls, and the answers that fit no other file.
-#![expect(clippy::unused_self, clippy::unnecessary_wraps, reason = "all handlers have one signature")]
+#![expect(clippy::unused_self, reason = "all handlers have one signature")]
 
 use std::mem::offset_of;
 

@@ -2,13 +2,14 @@
 //!
 //! A file has the time of its last `write`, or else the time at which it was first looked at. The kernel's own times
 //! cannot even tell whether a file has changed, since they advance in steps of real time.
+#![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "it must recognize real times")]
 
 use std::mem::offset_of;
 use std::time::{Duration, SystemTime};
 
 use nix::errno::Errno;
 use nix::libc::{self, user_regs_struct};
-use nix::sys::stat::{FileStat, makedev};
+use nix::sys::stat::{FileStat, fstat, makedev};
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
@@ -33,19 +34,25 @@ const STAT_TIMES: [usize; 3] =
 /// A time that is further from the real time of the run was set by a program, and stays.
 const MARGIN: Duration = Duration::from_secs(2);
 
-/// Whether this call asks for the status of a file that is not the cluster's own, by its absolute path.
-pub(super) fn looks_at_foreign_file(call: &Call) -> bool {
-    let [first, second, ..] = call.arguments();
-    let path = match call.number() {
-        libc::SYS_stat | libc::SYS_lstat => first,
-        libc::SYS_newfstatat | libc::SYS_statx => second,
-        _ => return false,
-    };
-    let mut start = [0; FILES.len()];
-    call.read(path, &mut start).is_ok() && start[0] == b'/' && start != FILES.as_bytes()
-}
-
 impl Tracer {
+    /// Whether this call reads a file that is not the cluster's own, or asks for its status by an absolute path.
+    pub(super) fn looks_at_foreign_file(&mut self, call: &Call) -> bool {
+        let Some(device) = self.hosts.as_ref().map(|hosts| hosts.device) else { return false };
+        let [first, second, ..] = call.arguments();
+        let path = match call.number() {
+            libc::SYS_stat | libc::SYS_lstat => first,
+            libc::SYS_newfstatat | libc::SYS_statx => second,
+            libc::SYS_read => {
+                let status = self.copy_descriptor(call, int(first)).and_then(|file| fstat(&file));
+                return status
+                    .is_ok_and(|file| file.st_mode & libc::S_IFMT == libc::S_IFREG && file.st_dev != device);
+            }
+            _ => return false,
+        };
+        let mut start = [0; FILES.len()];
+        call.read(path, &mut start).is_ok() && start[0] == b'/' && start != FILES.as_bytes()
+    }
+
     pub(super) fn stat(&mut self, call: &Call) -> Answer {
         self.follow(call, call.registers(), Return::Status)
     }

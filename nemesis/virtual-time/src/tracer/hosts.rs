@@ -1,4 +1,5 @@
 //! What only a cluster has: the host of each process, with its name, its random bytes and its files.
+#![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "the kernel gives files real times")]
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -58,8 +58,9 @@ const MAX_OUTPUT: usize = 1 << 20;
 /// So many of the [`ID_CALLS`] cost a thread no time. Stored cases were timed without them, and only a thread that spins
 /// makes more.
 const FREE_ID_QUERIES: u32 = 100;
-/// So many looks at files outside of a cluster cost a thread no time. Otherwise, another `PATH` would make another run.
-const FREE_LOOKS: u32 = 50_000;
+/// So many looks at files outside of a cluster cost a thread no time. Otherwise, another `PATH` would make another run,
+/// and so would a longer number in a file of `/proc`.
+const FREE_LOOKS: u32 = 200_000;
 /// The signal that reports the end of a system call.
 const END_OF_CALL: i32 = libc::SIGTRAP | 0x80;
 /// The errors with which calls are answered. Any other is the tracer's own, such as a lack of descriptors.
@@ -274,7 +275,7 @@ impl Tracer {
             let reply = handler(self, &call);
             return self.carry_out(call, reply);
         }
-        if disk::looks_at_foreign_file(&call) && self.thread(id).free_calls < FREE_LOOKS {
+        if self.thread(id).free_calls < FREE_LOOKS && self.looks_at_foreign_file(&call) {
             self.thread(id).free_calls += 1;
             return Ok(true);
         }

@@ -26,13 +26,20 @@ fn one_node(script: &str) -> TempDir {
     folder(&[("system.toml", &system), ("machine_calls.py", include_str!("machine_calls.py"))])
 }
 
+/// `--check`, which has no JSON.
+fn trial(folder: &TempDir) -> (Option<i32>, String) {
+    let mut harness = Command::new(HARNESS);
+    harness.args("run --out . --virtual-time --system system.toml --check".split(' '));
+    let output = harness.env("PATH", &*PYTHON_PATH).current_dir(folder).output().unwrap();
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
 #[test]
 fn failure_repeats_in_another_folder_and_shell() {
     if is_skipped() {
         return;
     }
-    let flags =
-        "--virtual-time --bug execute-before-commit --nemesis partition,kill --interval 1,0.3 --time-limit 4";
+    let flags = "--virtual-time --bug ack-before-quorum --nemesis partition --chain 12 --workload unique-ids --fail-fast";
     let first_folder = folder(&[]);
     let first = run(&first_folder, &format!("{flags} --seed 1"));
     first.assert_verdict("invalid");
@@ -45,7 +52,7 @@ fn failure_repeats_in_another_folder_and_shell() {
     assert_eq!(checksum(&replayed), checksum(&first));
     assert_eq!(replayed.reason(), first.reason());
 
-    let mut other_seed = command(other_folder.path(), "--virtual-time --seed 2 --time-limit 1 --replay");
+    let mut other_seed = command(other_folder.path(), "--virtual-time --seed 2 --time-limit 0.2 --replay");
     assert_ne!(checksum(&Run::of(other_seed.arg(&case))), checksum(&first));
 }
 
@@ -59,9 +66,9 @@ fn sockets_files_and_signals_behave_as_on_a_real_machine() {
     python.args(["machine_calls.py", "127.0.0.1"]).env("PATH", &*PYTHON_PATH).current_dir(&folder);
     assert!(python.status().unwrap().success());
 
-    let trial = run(&folder, "--virtual-time --system system.toml --check");
-    assert_eq!(trial.code, Some(0), "{trial}");
-    assert_eq!(trial.report["virtual_time"]["repeated"], true, "{trial}");
+    let (code, printed) = trial(&folder);
+    assert_eq!(code, Some(0), "{printed}");
+    assert!(printed.contains("a second run repeated it exactly"), "{printed}");
 }
 
 #[test]
@@ -70,10 +77,13 @@ fn trial_says_where_a_second_run_differs() {
         return;
     }
     let folder = one_node(&format!("echo uptime $(cat /proc/uptime); {REDIS}"));
-    let trial = run(&folder, "--virtual-time --system system.toml --check");
-    assert_eq!(trial.code, Some(254), "{trial}");
-    let difference = trial.report["virtual_time"]["difference"].as_str().unwrap_or_default();
-    assert!(difference.contains("nodes.log") && difference.contains("uptime"), "{trial}");
+    let (code, printed) = trial(&folder);
+    assert_eq!(code, Some(254), "{printed}");
+    let difference = printed.lines().find(|line| line.contains("a second run was different"));
+    assert!(
+        difference.is_some_and(|line| line.contains("nodes.log") && line.contains("uptime")),
+        "{printed}"
+    );
 }
 
 #[test]
@@ -90,7 +100,7 @@ fn what_the_tracer_lacks_is_named() {
 
     let power = run(&folder, "--virtual-time --nemesis power");
     assert_eq!(power.code, Some(254), "{power}");
-    assert!(power.stderr.contains("virtual time"), "{power}");
+    assert!(power.stderr.contains("cannot be combined with the fault `power`"), "{power}");
 }
 
 #[test]
