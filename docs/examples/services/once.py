@@ -17,6 +17,7 @@ for op in ops:
     value = {**op["result"], **op["value"]}[field]
     first = first_with.setdefault(value, op["index"])
     if first != op["index"]:
-        answer = {"verdict": "invalid", "reason": f"two ops succeeded with {field} {value}", "ops": [first, op["index"]]}
+        reason = f"two ops succeeded with {field} {value}"
+        answer = {"verdict": "invalid", "reason": reason, "ops": [first, op["index"]]}
         break
 print(json.dumps(answer))

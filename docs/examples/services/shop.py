@@ -1,4 +1,5 @@
 """A Django project in one file: a shop with Django's own login, and an API with the tokens of simplejwt."""
+# ruff: noqa: E402
 
 import os
 import sys

@@ -3,11 +3,14 @@
 use std::env;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use frontend::exit::Refusal;
 use runner::Password;
 use runner::system::FROM_ENVIRONMENT;
+
+use crate::run::case::CaseFile;
 
 /// These commands pass words on to the user's programs, which need them unchanged.
 const PASSING_ON: [&str; 4] = ["crash", "maelstrom", "challenge", "course"];
@@ -53,7 +56,11 @@ pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
             Some((position, attached.or((words[position - 1] == flag).then_some(word.as_str()))?))
         })
     };
-    let file = values_of("--system").map(|(_, name)| name).find(|name| runner::system::is_file(name));
+    let case =
+        values_of("--replay").find_map(|(_, path)| CaseFile::read(Path::new(path)).ok()).unwrap_or_default();
+    let of_case = case.flags.iter().filter_map(|flag| flag.strip_prefix("--system="));
+    let mut names = values_of("--system").map(|(_, name)| name).chain(of_case);
+    let file = names.find(|name| runner::system::is_file(name));
     let Some(system) = file.and_then(|file| runner::system::find(file).ok()) else { return Ok(()) };
 
     let mut hidden = words.to_vec();

@@ -203,7 +203,7 @@ def _result_of_series(verdict: Verdict, report: dict[str, Any]) -> Result:
     """Its reason and its command are those of an example with the same verdict."""
     series = report["series"]
     groups = series["failures" if verdict == "invalid" else "unknown"].values()
-    example = next((group["smallest"] for group in groups if verdict != "valid"), {})
+    example: dict[str, Any] = next((group["smallest"] for group in groups if verdict != "valid"), {})
     reason = example.get("sentence") or "; ".join(series["doubts"]) or None
     page = Path(series["page"]).absolute() if series.get("page") else None
     return Result(verdict, reason, page, example.get("repeat"), report)

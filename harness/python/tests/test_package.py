@@ -177,9 +177,11 @@ class PackageTest(unittest.TestCase):
         self.assertTrue(self.harness.check(ROOT / "histories/corpus/good/two-keys.jsonl"))
 
     def test_keywords_are_the_flags_of_the_program(self):
-        for command, keywords in {"run": RunFlags, "search": SearchFlags, "check": CheckFlags, "crash": CrashFlags}.items():
+        commands = {"run": RunFlags, "search": SearchFlags, "check": CheckFlags, "crash": CrashFlags}
+        for command, keywords in commands.items():
             usage = subprocess.check_output(["harness", command, "--help"], text=True)
-            flags = set(re.findall(r"(?m)^ {2,6}(?:-\w, )?--([\w-]+)", usage)) - {"help", "json", "system", "check", "part"}
+            flags = set(re.findall(r"(?m)^ {2,6}(?:-\w, )?--([\w-]+)", usage))
+            flags -= {"help", "json", "system", "check", "part"}
             self.assertEqual({name.rstrip("_").replace("_", "-") for name in keywords.__annotations__} - {"env"}, flags)
 
     def test_values_are_written_as_their_flags_need(self):

@@ -145,7 +145,9 @@ fn leave_machine(
     let lasting = create_folder(started)?.filled_from(folder)?;
     let explain = |error: Error| {
         let [old, new] = [folder, &lasting].map(|folder| folder.path().display().to_string());
-        Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new)))
+        let is_of_system = obstacle.is_some() || !matches!(error, Error::Plan(_));
+        let explained = Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new)));
+        if is_of_system { Error::OwnSystem(Box::new(explained)) } else { explained }
     };
     Ok((outcome.map_err(explain)?, lasting))
 }

@@ -138,9 +138,7 @@ impl Folder {
     /// Copies the files of another run's folder here. The data of its nodes is large, and mostly not kept, so it waits for
     /// [`fetch_data`](Folder::fetch_data).
     pub(crate) fn filled_from(self, other: &Folder) -> Result<Folder, Error> {
-        let is_data =
-            |path: &Path| path.ends_with("data") && path.parent().and_then(Folder::containing).is_some();
-        copy_files(other.path(), self.path(), &|path| !is_data(path)).map_err(Error::file(self.path()))?;
+        copy_without_data(other.path(), self.path()).map_err(Error::file(self.path()))?;
         Ok(Folder { origin: Some(other.path().to_owned()), ..self })
     }
 
@@ -174,6 +172,13 @@ fn size(path: &Path) -> u64 {
         return about.blocks() * 512;
     }
     fs::read_dir(path).into_iter().flatten().flatten().map(|entry| size(&entry.path())).sum()
+}
+
+/// Copies the folder of a run, except the data of its nodes.
+pub(crate) fn copy_without_data(from: &Path, to: &Path) -> io::Result<()> {
+    let is_data =
+        |path: &Path| path.ends_with("data") && path.parent().and_then(Folder::containing).is_some();
+    copy_files(from, to, &|path| !is_data(path))
 }
 
 /// Copies the chosen folders and regular files below `from`.

@@ -4,6 +4,7 @@
 //! so starts the nodes. It moves the clock, and carries out what that run asks of the network.
 
 use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
 use std::thread::ScopedJoinHandle;
 use std::time::{Duration, SystemTime};
 use std::{env, panic, process, thread};
@@ -12,9 +13,11 @@ use nemesis::NodeId;
 use private_net::address;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+pub use virtual_time::FILES;
 use virtual_time::{Cluster, Cut, End, OneCore, Process, Program, Stopped, Stream};
 
 use crate::cluster::places::traced::{Inspection, REQUEST, Request};
+use crate::folder::copy_without_data;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_NODES, Plan};
 
@@ -38,12 +41,19 @@ pub struct Machine {
     seed: u64,
     link_delay: Duration,
     sync_time: Duration,
+    /// Where the files of a run go that does not end.
+    pub rescue: PathBuf,
 }
 
 impl Machine {
     /// The machine for this run.
     pub fn new(plan: &Plan, overrides: &Overrides) -> Machine {
-        Machine { seed: plan.seed, link_delay: plan.link_delay, sync_time: overrides.disks.sync_delay }
+        Machine {
+            seed: plan.seed,
+            link_delay: plan.link_delay,
+            sync_time: overrides.disks.sync_delay,
+            rescue: plan.out.join(format!("unfinished-{}", plan.seed)),
+        }
     }
 
     /// Makes this process the machine, and runs its own program with these arguments there. The output of that program
@@ -60,8 +70,10 @@ impl Machine {
 
         let _core = OneCore::claim();
         cluster.enter()?;
-        thread::spawn(|| {
+        let machine = self.clone();
+        thread::spawn(move || {
             drop(io::copy(&mut io::stdin(), &mut io::sink()));
+            machine.rescue_files();
             process::exit(1);
         });
         let mut run = Process::start_cluster(&program, self.seed, &cluster)?;
@@ -86,11 +98,21 @@ impl Machine {
                 }
             }
         }
-        Ok(match run.end() {
-            Some(End::Exited(_)) => None,
-            Some(end) => Some(format!("a program {end}")),
-            None => Some("all programs wait for something that never comes".to_owned()),
-        })
+        let why = match run.end() {
+            Some(End::Exited(_)) => return Ok(None),
+            Some(end) => run.obstacle().map_or_else(|| format!("a program {end}"), str::to_owned),
+            None => "all programs wait for something that never comes".to_owned(),
+        };
+        self.rescue_files();
+        Ok(Some(why))
+    }
+
+    /// Copies the history and the output of the nodes so far. The run may not have begun, and then has none.
+    fn rescue_files(&self) {
+        let run = Path::new(FILES).join("harness/run");
+        if run.exists() {
+            drop(copy_without_data(&run, &self.rescue));
+        }
     }
 
     fn answer(&self, request: &Request, run: &mut Process, started: SystemTime) -> Value {
@@ -106,7 +128,7 @@ impl Machine {
             }
             Request::Listening(host) => return json!(network.listening(host)),
             Request::Inspect => {
-                let obstacle = run.obstacle().map(|what| format!("{what}, which virtual time does not have"));
+                let obstacle = run.obstacle().map(str::to_owned);
                 let leaks = run.leaks().iter().map(|(name, times)| ((*name).to_owned(), *times)).collect();
                 return json!(Inspection { obstacle, leaks, started });
             }

@@ -125,7 +125,7 @@ impl Process {
         self.tracer.reseed(seed, now);
     }
 
-    /// What a program has asked for that a cluster does not have, such as `n1 listens for UDP`.
+    /// Why a failure in a cluster may not be its programs' fault, such as that one listens for UDP.
     pub fn obstacle(&self) -> Option<&str> {
         self.tracer.record().obstacle.as_deref()
     }

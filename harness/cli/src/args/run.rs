@@ -19,11 +19,12 @@ use crate::common::Common;
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness run --workload register --nemesis partition,kill --time-limit 60"
 )]
+#[expect(clippy::struct_excessive_bools, reason = "they are switches of a command line")]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) common: Common,
 
-    /// Random seed for ops and faults; the timing of real processes still varies [default: chosen at random
+    /// Random seed for ops and faults; the timing varies, except with --virtual-time [default: chosen at random
     /// and printed]
     #[arg(long, value_name = "N", conflicts_with = "part", value_parser = seed, allow_negative_numbers = true)]
     pub(crate) seed: Option<u64>,

@@ -43,12 +43,27 @@ impl CaseFile {
         Ok(CaseFile { flags, ..CaseFile::default() })
     }
 
-    pub(super) fn read(path: &Path) -> Result<CaseFile, Refusal> {
+    /// Reads this file, or that in this folder.
+    pub(crate) fn read(path: &Path) -> Result<CaseFile, Refusal> {
+        let path = if path.is_dir() { path.join(CaseFile::NAME) } else { path.to_owned() };
         let wrong =
             |why: &dyn fmt::Display| Refusal::wrong(format_args!("--replay {}: {why}", path.display()));
-        let text = history::read_text(path).map_err(|error| wrong(&error))?;
-        serde_json::from_str(&text)
-            .map_err(|error| wrong(&format_args!("this is no case of `harness run`: {error}")))
+        let text = history::read_text(&path).map_err(|error| wrong(&error))?;
+        let mut case: CaseFile = serde_json::from_str(&text)
+            .map_err(|error| wrong(&format_args!("this is no case of `harness run`: {error}")))?;
+
+        // The reader of a bug report has the system file beside the case.
+        for flag in &mut case.flags {
+            let file = flag
+                .strip_prefix("--system=")
+                .map(Path::new)
+                .filter(|file| file.is_absolute() && !file.exists());
+            let beside = file.and_then(Path::file_name).map(|name| path.with_file_name(name));
+            if let Some(beside) = beside.filter(|file| file.is_file()) {
+                *flag = format!("--system={}", beside.display());
+            }
+        }
+        Ok(case)
     }
 
     /// The command line with the flags of the case that it does not have itself.

@@ -38,6 +38,8 @@ pub(crate) struct Finished {
 pub(crate) struct Failure {
     pub(crate) why: String,
     pub(crate) is_users: bool,
+    /// Whether the system did not work, rather than the command.
+    pub(super) is_of_system: bool,
     /// What a search takes from it.
     pub(crate) finding: Option<Box<Finding>>,
 }
@@ -83,11 +85,16 @@ impl Finished {
 
 impl Failure {
     pub(crate) fn new(why: impl Display, is_users: bool) -> Failure {
-        Failure { why: why.to_string(), is_users, finding: None }
+        Failure { why: why.to_string(), is_users, is_of_system: false, finding: None }
     }
 
     pub(super) fn of(error: &Error) -> Failure {
-        Failure { finding: finding_at_start(error).map(Box::new), ..Failure::new(error, error.is_users()) }
+        let is_of_system = matches!(error, Error::OwnSystem(_));
+        Failure {
+            is_of_system,
+            finding: finding_at_start(error).map(Box::new),
+            ..Failure::new(error, error.is_users())
+        }
     }
 
     pub(crate) fn refusal(&self) -> Refusal {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use frontend::exit::Refusal;
@@ -14,7 +15,7 @@ use runner::{Disk, Overrides, Plan};
 use transactions::Isolation;
 use workload::registry::{Choice, Flag};
 
-use super::case::CaseFile;
+use super::case::{CaseFile, given_flags};
 use crate::args::{Command, DiskArg, Harness, RunArgs};
 
 /// Without a limit, clients would keep the tracer busy, and hardly any virtual time would pass.
@@ -34,28 +35,36 @@ pub(crate) struct Settings {
 
 /// The plan and the settings for these flags, which were parsed from `argv`.
 pub(crate) fn of_flags(args: RunArgs, argv: Vec<String>) -> Result<(Plan, Settings), Refusal> {
+    let schedule = args.common.schedule.as_deref().and_then(|path| history::read_text(path).ok());
     let Some(path) = &args.replay else {
-        let schedule = args.common.schedule.as_deref().and_then(|path| history::read_text(path).ok());
         let case = if args.virtual_time { CaseFile::of(&argv)? } else { CaseFile::default() };
         return of_case(args, argv, CaseFile { schedule, ..case });
     };
-    let case = CaseFile::read(path)?;
+    let mut case = CaseFile::read(path)?;
+    let is_other_fault = |flag: &String| flag.starts_with("--nemesis=") || flag.starts_with("--schedule=");
+    if given_flags(&argv, &[])?.iter().any(is_other_fault) {
+        case.schedule = schedule;
+    }
     let (args, merged) = case.merged_with(&argv)?;
     let case = CaseFile { flags: CaseFile::of(&merged)?.flags, ..case };
     let (plan, settings) = of_case(args, merged, case)?;
     Ok((Plan { argv, ..plan }, settings))
 }
 
+fn find_system(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Refusal> {
+    runner::system::find_with(name, overrides).map_err(|error| {
+        let names = catalogue::names();
+        let is_known = names.iter().any(|known| known == name);
+        let is_misspelt = !runner::system::is_file(name) && !name.contains("://") && !is_known;
+        let near = if is_misspelt { did_you_mean(name, &names) } else { String::new() };
+        Refusal::wrong(format_args!("--system: {error}{near}"))
+    })
+}
+
 fn of_case(mut args: RunArgs, argv: Vec<String>, case: CaseFile) -> Result<(Plan, Settings), Refusal> {
     let (bin, mut overrides) = overrides(&args)?;
     overrides.script.clone_from(&case.ops);
-    let system = runner::system::find_with(&args.common.system, &overrides).map_err(|error| {
-        let near = did_you_mean(&args.common.system, &catalogue::names());
-        let is_name = !runner::system::is_file(&args.common.system)
-            && !args.common.system.contains("://")
-            && !catalogue::names().contains(&args.common.system);
-        Refusal::wrong(format_args!("--system: {error}{}", if is_name { &near } else { "" }))
-    })?;
+    let system = find_system(&args.common.system, &overrides)?;
     let settings: BTreeMap<String, String> = args.settings.iter().cloned().collect();
     args.common.nodes(MOST_NODES)?;
     let layout = system.layout(args.common.chosen_nodes(), &settings).map_err(Refusal::wrong)?;

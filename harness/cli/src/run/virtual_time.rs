@@ -8,7 +8,7 @@
 
 use std::io::{self, Read as _, Seek as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use frontend::exit::{Exit, Refusal};
 use frontend::flags::{program, quote};
 use frontend::render::{self, Lines};
 use itertools::{EitherOrBoth, Itertools as _};
-use runner::virtual_time::{Machine, start_afresh};
+use runner::virtual_time::{FILES, Machine, start_afresh};
 use runner::{Keep, Plan};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -54,6 +54,7 @@ type Ended = Result<Finished, String>;
 
 /// Makes a run. One that fails is made a second time.
 pub(super) fn carry_out(runs: &Runs, plan: &Plan) -> Result<Finished, Failure> {
+    refuse_hidden_paths(plan)?;
     let orders = Orders {
         machine: Machine::new(plan, &runs.settings.overrides),
         argv: plan.argv.clone(),
@@ -63,7 +64,15 @@ pub(super) fn carry_out(runs: &Runs, plan: &Plan) -> Result<Finished, Failure> {
     };
     let mut finished = match start_machine(runs, &orders, Stdio::inherit())? {
         Ok(finished) => finished,
-        Err(why) => return Ok(without_verdict(plan.seed, &why)),
+        Err(mut why) => {
+            if let Ok(rescued) = Folder::open(&orders.machine.rescue)
+                && rescued.path().is_dir()
+            {
+                save_case(runs, plan, &rescued)?;
+                why = format!("{why}; its files so far are in {}", rescued.path().display());
+            }
+            return Ok(without_verdict(plan.seed, &why));
+        }
     };
     let folder =
         Folder::open(finished.outcome.folder.as_deref().expect("a run has a folder")).map_err(broken)?;
@@ -72,11 +81,23 @@ pub(super) fn carry_out(runs: &Runs, plan: &Plan) -> Result<Finished, Failure> {
     let has_failed = finished.findings.iter().any(|finding| finding.verdict() == Verdict::Invalid);
     let mut repetition = None;
     if runs.is_trial || has_failed && runs.repeats_failures {
-        repetition = Some(repeat(runs, &orders, &folder)?);
+        repetition = Some(repeat(runs, &orders, &folder)?).filter(|_| !runs.cancel.is_cancelled());
     }
     save_case(runs, plan, &folder)?;
     describe(&mut finished, runs, &folder, repetition.as_ref())?;
     Ok(finished)
+}
+
+fn refuse_hidden_paths(plan: &Plan) -> Result<(), Failure> {
+    let paths = [Path::new("."), &plan.out, Path::new(&plan.system)].into_iter().chain(plan.bin.as_deref());
+    match paths.filter_map(|path| path::absolute(path).ok()).find(|path| path.starts_with(FILES)) {
+        Some(path) => {
+            let why =
+                format!("--virtual-time cannot use {}, since it has a {FILES} of its own", path.display());
+            Err(Failure::new(why, true))
+        }
+        None => Ok(()),
+    }
 }
 
 fn broken(why: impl std::fmt::Display) -> Failure {
@@ -119,8 +140,8 @@ fn is_of_the_shell(variable: &str) -> bool {
 
 /// The result of a run that did not get as far as a check.
 fn without_verdict(seed: u64, why: &str) -> Finished {
-    let reason = format!("the run did not end in virtual time: {why}");
-    let finding = Finding::new(Kind::Undecided, "the run did not end in virtual time", &reason);
+    let reason = format!("no verdict in virtual time: {why}");
+    let finding = Finding::new(Kind::Undecided, "no verdict in virtual time", &reason);
     let mut finished = Finished::default();
     finished.outcome.seed = seed;
     finished.outcome.finding = Some(finding.clone());
@@ -141,7 +162,8 @@ type Repetition = Result<(), String>;
 /// Makes the run of this folder again. The second one is kept there only if it differs.
 fn repeat(runs: &Runs, orders: &Orders, folder: &Folder) -> Result<Repetition, Failure> {
     let out = folder.file("second-run");
-    let again = Orders { out: out.clone(), keeps_data: false, ..orders.clone() };
+    let mut again = Orders { out: out.clone(), keeps_data: false, ..orders.clone() };
+    again.machine.rescue.clone_from(&out);
     let second = match start_machine(runs, &again, Stdio::null())? {
         Ok(second) => second.outcome.folder.expect("a run has a folder"),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),
@@ -202,6 +224,13 @@ fn describe(
         finished.can_be_tested &= repetition == Some(&Ok(()));
         finished.text += &lines.to_string();
     } else {
+        if runs.settings.case.ops.is_some()
+            && finished.findings.iter().all(|one| one.verdict() != Verdict::Invalid)
+        {
+            lines.add(format_args!(
+                "note: this case has only a few ops, so it proves no fix; for that, search again"
+            ));
+        }
         lines.add_whole(format_args!("replay: {replay}"));
         finished.text.insert_str(0, &lines.to_string());
     }
@@ -251,5 +280,9 @@ fn run_traced(Orders { argv, seed, out, keeps_data, .. }: Orders) -> Result<Ende
         let runs = Runs { runtime, cancel, output, settings, is_trial, repeats_failures };
         runs.carry_out_here(&plan, Arc::new(Screen::new(plan.time_limit)))
     });
-    Ok(ended.map_err(broken)?.map_err(|failure| failure.why))
+    match ended.map_err(broken)? {
+        // The tracer may be the reason why a system does not start.
+        Err(failure) if failure.is_of_system => Ok(Err(failure.why)),
+        ended => ended.map(Ok),
+    }
 }

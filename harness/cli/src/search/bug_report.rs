@@ -36,6 +36,8 @@ pub(super) struct BugReport<'a> {
     pub(super) workload: &'a Choice,
     pub(super) flags: &'a [String],
     pub(super) steps: &'a [String],
+    /// Otherwise, the case has a list of ops.
+    pub(super) draws_ops: bool,
     pub(super) finding: &'a Finding,
     /// Such as `4 of 5 runs`.
     pub(super) frequency: &'a str,
@@ -134,8 +136,12 @@ impl BugReport<'_> {
         } else {
             "full speed".to_owned()
         };
-        let load =
-            format!("run the workload {} with {} clients at {rate}", self.workload, self.plan.concurrency());
+        let clients = self.plan.concurrency();
+        let load = if self.draws_ops {
+            format!("run the workload {} with {clients} clients at {rate}", self.workload)
+        } else {
+            format!("connect {clients} clients, which make only the ops of case.json")
+        };
         let steps = ["start the nodes".to_owned(), load].into_iter().chain(self.steps.iter().cloned());
         let ending = "each fault is undone when its time is over: nodes restart, and links heal";
         let steps = steps.chain((!self.steps.is_empty()).then(|| ending.to_owned()));

@@ -37,10 +37,14 @@ pub(super) fn suspects(run: &Path, results: &Value) -> Vec<Vec<ScriptedOp>> {
     lists
 }
 
-/// Such as `add 7 of key k0 by process 3, at 2.345s`.
-pub(super) fn in_words(ScriptedOp { time, process, key, f, value, .. }: &ScriptedOp) -> String {
+/// Such as `add 7 of key k0 by client 3, at 2.345s`.
+pub(super) fn in_words(
+    ScriptedOp { time, process, key, f, value, .. }: &ScriptedOp,
+    clients: usize,
+) -> String {
+    let client = process % clients as u64;
     let seconds = std::time::Duration::from_nanos(*time).as_secs_f64();
     let value = if value.is_null() { String::new() } else { format!(" {value}") };
     let key = key.as_ref().map(|key| format!(" of key {key}")).unwrap_or_default();
-    format!("{f}{value}{key} by process {process}, at {seconds:.3}s")
+    format!("{f}{value}{key} by client {client}, at {seconds:.3}s")
 }

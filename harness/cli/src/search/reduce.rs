@@ -174,6 +174,7 @@ pub(super) fn reduce_run(
         batches: 0.into(),
         deadline: OnceLock::new(),
     };
+    let repeat = if is_virtual { &results["virtual_time"]["replay"] } else { &results["commands"]["repeat"] };
     let mut reduction = Reduction {
         seed: case.plan.seed,
         folder: run.to_owned(),
@@ -183,7 +184,7 @@ pub(super) fn reduce_run(
         before: Size::of(&results),
         after: None,
         steps: Vec::new(),
-        repeat: results["commands"]["repeat"].as_str().unwrap_or_default().to_owned(),
+        repeat: repeat.as_str().unwrap_or_default().to_owned(),
     };
 
     // Find the smallest case that fails in the same way.
@@ -224,7 +225,8 @@ pub(super) fn reduce_run(
 
     let flags = tries.flags(&case, &folder)?;
     reduction.steps = case.steps.iter().map(bug_report::in_words).collect();
-    reduction.ops = case.ops.as_ref().map(|ops| ops.iter().map(ops::in_words).collect());
+    let in_words = |op| ops::in_words(op, case.plan.concurrency());
+    reduction.ops = case.ops.as_ref().map(|ops| ops.iter().map(in_words).collect());
     reduction.repeat = process::command(&flags);
     folder.path().clone_into(&mut reduction.folder);
     let finding = example.finding.as_ref().expect("it has failed");
@@ -234,6 +236,7 @@ pub(super) fn reduce_run(
         workload: &tries.settings.workload,
         flags: &flags,
         steps: &reduction.all_steps(),
+        draws_ops: case.ops.is_none(),
         finding,
         frequency: &frequency,
         run: &example_folder,
@@ -277,6 +280,9 @@ fn case_of(run: &Path, results: &Value) -> Result<(Case, Settings), Refusal> {
 
     // The folder may have moved since.
     let mut flags = words[position + 1..].to_vec();
+    if flags.iter().any(|flag| flag.starts_with("--replay")) && run.join(CaseFile::NAME).is_file() {
+        flags = vec!["--virtual-time".to_owned(), format!("--replay={}", run.display())];
+    }
     if flags.first().is_some_and(|flag| flag == "--schedule") {
         flags.splice(..flags.len().min(2), [format!("--schedule={}", run.join(SCHEDULE).display())]);
     }
@@ -284,7 +290,7 @@ fn case_of(run: &Path, results: &Value) -> Result<(Case, Settings), Refusal> {
     let faults = settings.overrides.requested_faults(&plan);
     let steps = faults.schedule().map(|schedule| schedule.steps.clone()).unwrap_or_default();
     let plan = Plan { out: Plan::default().out, fail_fast: true, strict: false, ..plan };
-    Ok((Case { plan, steps, ops: None }, settings))
+    Ok((Case { plan, steps, ops: settings.overrides.script.clone() }, settings))
 }
 
 /// Tries fewer faults, and less time.
@@ -368,7 +374,7 @@ impl Case {
         let op_times = ops.iter().map(|op| Duration::from_nanos(op.time));
         let fault_ends = self.steps.iter().filter_map(|step| match step.end {
             End::Until(until) => Some(until.since(Time::default())),
-            _ => None,
+            End::Lasting(_) => None,
         });
         self.plan.time_limit = op_times.chain(fault_ends).max().unwrap_or_default() + MAX_GAP;
     }

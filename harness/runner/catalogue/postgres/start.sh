@@ -4,7 +4,9 @@ program=$(readlink -f "$HARNESS_PROGRAM")
 cd "$HARNESS_DATA" || exit
 if ! [ -e PG_VERSION ]; then
     "${program%/*}/initdb" --pgdata . --username postgres --auth trust --encoding UTF8 --no-locale --no-sync || exit
-    printf '%s\n' 'local all all trust' 'host all all samenet trust' >pg_hba.conf
+    # In virtual time, a server cannot look up its network.
+    if [ -n "${VIRTUAL_TIME_HOST-}" ]; then network=$VIRTUAL_TIME_HOST/24; else network=samenet; fi
+    printf '%s\n' 'local all all trust' "host all all $network trust" >pg_hba.conf
 fi
 
 # Behind an application, all limits are PostgreSQL's own.

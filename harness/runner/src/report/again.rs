@@ -38,7 +38,9 @@ impl Commands {
     /// The same for a run with these settings. `requested` is its plan before the system has added to it.
     pub(crate) fn of_run(requested: &Plan, settings: &Settings, folder: &Path) -> Commands {
         let flags = flags_with(requested, &settings.overrides, &settings.layout);
-        Commands::new(requested, settings.has_faults(), &flags, folder)
+        // No flag can give a list of ops.
+        let can_repeat_faults = settings.has_faults() && settings.overrides.script.is_none();
+        Commands::new(requested, can_repeat_faults, &flags, folder)
     }
 
     /// `flags` repeat the run except for its faults.

@@ -89,13 +89,52 @@ impl Network {
         &mut self.connections.get_mut(&number).expect("the connection is open").ends[side]
     }
 
+    /// Sends the bytes of a blocking write, however many they are. None if the socket cannot send, and false if it must
+    /// wait for room.
+    pub(crate) fn send_whole(
+        &mut self,
+        id: SocketId,
+        bytes: &[u8],
+        now: Time,
+    ) -> Result<Option<bool>, Errno> {
+        let side_of = |connection: &Connection| connection.ends.iter().position(|end| end.socket == Some(id));
+        let found =
+            self.connections.iter().find_map(|(number, connection)| Some((*number, side_of(connection)?)));
+        let Some((number, side)) = found else { return Ok(None) };
+        if self.end(number, side).queued >= WINDOW {
+            return Ok(Some(false));
+        }
+        self.take_all_from(number, side, now)?;
+        if !self.end(number, side).is_sending {
+            return Ok(None);
+        }
+        for piece in bytes.chunks(MAX_SEGMENT) {
+            self.send(number, side, Segment::Bytes(piece.to_vec()), now);
+        }
+        self.update_watch(number, side)?;
+        Ok(Some(true))
+    }
+
+    fn take_all_from(&mut self, number: u64, side: usize, now: Time) -> Result<(), Errno> {
+        while self.end(number, side).is_sending {
+            match self.take_from(number, side, now) {
+                Err(Errno::EAGAIN) => break,
+                taken => taken?,
+            }
+        }
+        Ok(())
+    }
+
     /// Sends what the program at this end has written, or the news that it has closed its socket.
     pub(super) fn take_from(&mut self, number: u64, side: usize, now: Time) -> Result<(), Errno> {
+        let id = self.end(number, side).socket;
+        let closes_with_reset = id.is_some_and(|id| self.sockets[&id].closes_with_reset());
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.resize(MAX_SEGMENT, 0);
         let end = self.end(number, side);
         let stream = end.stream.as_ref().expect("only an open end is watched");
         let segment = match socket::recv(stream.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
+            Ok(0) if closes_with_reset && end.is_abandoned() => Segment::Reset,
             Ok(0) => Segment::Finish,
             Ok(length) => Segment::Bytes(buffer[..length].to_vec()),
             // The program has closed a socket with unread bytes, which TCP answers with a reset, too.
@@ -212,10 +251,11 @@ impl Network {
             Err(Errno::EAGAIN) => 0,
             // The receiver has closed its socket. The sender learns that after all that the receiver had sent.
             Err(Errno::EPIPE | Errno::ECONNRESET) => {
-                while self.end(number, side).is_sending {
-                    self.take_from(number, side, now)?;
+                // It may also have shut down only its reading.
+                if self.end(number, side).is_abandoned() {
+                    self.take_all_from(number, side, now)?;
+                    self.send(number, side, Segment::Reset, now);
                 }
-                self.send(number, side, Segment::Reset, now);
                 bytes.len()
             }
             Err(error) => return Err(error),

@@ -21,6 +21,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use nix::errno::Errno;
+use nix::libc;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::socket::{self, AddressFamily, Backlog, MsgFlags, SockFlag, SockType, UnixAddr, sockopt};
 use rand::{RngExt as _, SeedableRng as _};
@@ -73,8 +74,16 @@ pub(crate) struct Socket {
     pub(crate) state: State,
     /// What its next call fails with.
     pub(crate) error: Option<Errno>,
-    /// The options that it has set, by level and name. They have no effect.
+    /// The options that it has set, by level and name.
     pub(crate) options: BTreeMap<(i32, i32), Vec<u8>>,
+}
+
+impl Socket {
+    /// Whether it is set to linger for no time.
+    fn closes_with_reset(&self) -> bool {
+        let linger = self.options.get(&(libc::SOL_SOCKET, libc::SO_LINGER));
+        linger.is_some_and(|bytes| bytes[..] == [1, 0, 0, 0, 0, 0, 0, 0])
+    }
 }
 
 pub(crate) enum State {

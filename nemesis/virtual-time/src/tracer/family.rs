@@ -15,6 +15,7 @@ use nix::unistd::Pid;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
+use super::obstacles::Lack;
 use super::returns::Return;
 use super::signals::has_signal;
 use super::vdso::Clock;
@@ -30,6 +31,7 @@ pub(super) struct Member {
     /// Its host, if it belongs to a cluster.
     pub(super) host: Ipv4Addr,
     pub(super) clock: Option<Clock>,
+    pub(super) lacks: Vec<Lack>,
     pub(super) handle: OwnedFd,
     /// The thread that started it by `vfork`. That one cannot run before this process executes a program or ends.
     suspended_parent: Option<ThreadId>,
@@ -105,7 +107,15 @@ impl Tracer {
         if self.hosts.is_none() {
             self.name_process(id);
         }
-        Ok(self.members.push_mut(Member { id, parent, host, clock, handle, suspended_parent: None }))
+        Ok(self.members.push_mut(Member {
+            id,
+            parent,
+            host,
+            clock,
+            lacks: Vec::new(),
+            handle,
+            suspended_parent: None,
+        }))
     }
 
     /// Takes on the thread or process that a thread has just created. Returns whether the creator goes on.
@@ -183,6 +193,7 @@ impl Tracer {
     }
 
     fn on_process_exit(&mut self, process: ThreadId, status: i32) {
+        self.judge_lacks(process, ExitStatus::from_raw(status));
         self.forget_threads(process);
         self.resume_parent(process);
         self.timers.retain(|timer| timer.process != process);

@@ -132,25 +132,35 @@ impl Tracer {
     /// Takes the bytes of a write to an output from the program's memory. So the write never blocks, and the order
     /// between the two outputs is known.
     fn capture(&mut self, call: &Call, stream: Stream) -> Answer {
-        let [_, address, count, ..] = call.arguments();
-        let pieces = if call.number() == libc::SYS_writev {
-            let count = count.min(libc::UIO_MAXIOV as u64);
-            let piece = |index| call.read_words(address + index * size_of::<libc::iovec>() as u64);
-            (0..count).map(piece).collect::<Result<_, _>>()?
-        } else {
-            vec![[address, count]]
-        };
-
-        // A blocking write to a pipe is never partial, and programs rely on that. Only an absurd one is cut.
-        let mut bytes = Vec::new();
-        for [address, length] in pieces {
-            let start = bytes.len();
-            bytes.resize(start.saturating_add(size(length)).min(64 * MAX_OUTPUT), 0);
-            call.read(address, &mut bytes[start..])?;
-        }
+        let bytes = bytes_of_write(call)?;
         let written = bytes.len();
         self.output_size += written;
         self.record.output.push(Output { stream, bytes });
         Ok(Reply::Value(written as u64))
     }
+}
+
+/// What a call such as `write` or `sendmsg` wants to write.
+pub(super) fn bytes_of_write(call: &Call) -> Result<Vec<u8>, Errno> {
+    let [_, address, count, ..] = call.arguments();
+    let list = |[address, count]: [u64; 2]| {
+        let piece = |index| call.read_words(address + index * size_of::<libc::iovec>() as u64);
+        (0..count.min(libc::UIO_MAXIOV as u64)).map(piece).collect::<Result<Vec<_>, _>>()
+    };
+    let pieces = match call.number() {
+        libc::SYS_writev => list([address, count])?,
+        libc::SYS_sendmsg => {
+            list(call.read_words(address + std::mem::offset_of!(libc::msghdr, msg_iov) as u64)?)?
+        }
+        _ => vec![[address, count]],
+    };
+
+    // A blocking write is never partial, and programs rely on that. Only an absurd one is cut.
+    let mut bytes = Vec::new();
+    for [address, length] in pieces {
+        let start = bytes.len();
+        bytes.resize(start.saturating_add(size(length)).min(64 * MAX_OUTPUT), 0);
+        call.read(address, &mut bytes[start..])?;
+    }
+    Ok(bytes)
 }

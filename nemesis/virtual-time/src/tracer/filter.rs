@@ -18,6 +18,8 @@ const MISSING: &[c_long] = &[
     libc::SYS_sendfile,
     libc::SYS_splice,
 ];
+/// Without it, databases use threads for their files.
+const MISSING_IN_CLUSTERS: &[c_long] = &[libc::SYS_io_setup];
 
 /// Calls that succeed and do nothing: the program stays on its core, and outside of a cluster in its process group.
 const IGNORED: &[c_long] = &[libc::SYS_sched_setaffinity];
@@ -32,7 +34,8 @@ pub(super) fn program(is_cluster: bool) -> Vec<sock_filter> {
     let answered = ANSWERED.iter().chain(own_calls).map(|(call, _)| call);
     let traced = answered.filter(|call| !is_real(call) && **call != libc::SYS_fcntl);
     let traced = traced.chain(LEAKS.iter().map(|(call, _)| call)).map(|call| (call, libc::SECCOMP_RET_TRACE));
-    let missing = MISSING.iter().map(|call| (call, libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned()));
+    let missing = MISSING.iter().chain(MISSING_IN_CLUSTERS.iter().filter(|_| is_cluster));
+    let missing = missing.map(|call| (call, libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned()));
     let ignored = IGNORED.iter().chain(of_groups).map(|call| (call, libc::SECCOMP_RET_ERRNO));
 
     // The number of the call is the first word of the filter's input.

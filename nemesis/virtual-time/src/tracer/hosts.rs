@@ -1,7 +1,7 @@
 //! What only a cluster has: the host of each process, with its name, its random bytes and its files.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "the kernel gives files real times")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::SystemTime;
 use std::{io, str};
@@ -56,6 +56,8 @@ pub(super) struct Hosts {
     /// The device of the cluster's own files, and the virtual time of each by its inode.
     pub(super) device: libc::dev_t,
     pub(super) file_times: BTreeMap<libc::ino_t, Time>,
+    /// What a process on each host has [done without](super::obstacles).
+    pub(super) needless: BTreeSet<(Ipv4Addr, &'static str)>,
     /// The real time of the start.
     pub(super) started: SystemTime,
 }
@@ -68,6 +70,7 @@ impl Hosts {
             random: BTreeMap::new(),
             device: stat(FILES)?.st_dev,
             file_times: BTreeMap::new(),
+            needless: BTreeSet::new(),
             started: SystemTime::now(),
         };
         hosts.reseed(seed);

@@ -18,6 +18,7 @@ mod futex;
 mod hosts;
 mod ids;
 mod input;
+mod obstacles;
 mod polling;
 mod returns;
 mod signals;
@@ -313,6 +314,8 @@ impl Tracer {
         self.scheduler.charge_interruption();
         if self.scheduler.is_overloaded() {
             self.record.end = Some(end);
+            let process = self.thread(id).process;
+            self.record_obstacle(process, &end.to_string());
         }
         Ok(())
     }

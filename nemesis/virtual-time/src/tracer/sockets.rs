@@ -1,25 +1,43 @@
 //! The calls on the TCP sockets of a cluster. The [network](crate::network) has their state.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::libc::{self, user_regs_struct};
-use nix::poll::PollFlags;
-use nix::sys::socket::{SockType, getsockopt, sockopt};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::{MsgFlags, SockType, getsockopt, recv, sockopt};
 use nix::sys::stat::fstat;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int, size};
+use super::files::bytes_of_write;
 use super::polling::{FileWait, Question, Watched};
 use super::returns::Return;
+use super::waits::Wait;
 use crate::network::{Socket, SocketId, State};
+use crate::scheduler::Time;
 
 /// The most bytes of an option that are kept.
 const MAX_OPTION: usize = 64;
 /// The options that work on a Unix socket as on a TCP socket.
 const KERNEL_OPTIONS: [i32; 4] = [libc::SO_ACCEPTCONN, libc::SO_RCVTIMEO, libc::SO_SNDTIMEO, libc::SO_TYPE];
+/// A socket holds at least so many bytes that have arrived.
+const MAX_ARRIVED: usize = 100_000;
+/// The least time until a call that waits for the network looks again.
+const RETRY_INTERVAL: Time = 100_000;
+
+/// How many bytes can be read at once, up to `limit`.
+fn arrived(file: &OwnedFd, limit: usize) -> usize {
+    recv(file.as_raw_fd(), &mut vec![0; limit], MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT).unwrap_or(0)
+}
+
+/// Whether the other end will send no more.
+fn has_ended(file: &OwnedFd) -> Result<bool, Errno> {
+    let mut entry = [PollFd::new(file.as_fd(), PollFlags::from_bits_retain(libc::POLLRDHUP))];
+    Ok(poll(&mut entry, PollTimeout::ZERO)? > 0)
+}
 
 fn read_address(call: &Call) -> Result<SocketAddrV4, Errno> {
     let mut bytes = [0; 8];
@@ -74,13 +92,17 @@ impl Tracer {
             libc::AF_INET | libc::AF_INET6 if self.hosts.is_none() => self.count_leak("socket"),
             _ if self.hosts.is_none() => {}
             // The kernel knows no address of a host, and programs that ask it would conclude that there is none.
-            libc::AF_INET6 | libc::AF_NETLINK => return Err(Errno::EAFNOSUPPORT),
+            libc::AF_NETLINK => {
+                return self.refuse(call, "a list of network interfaces", Errno::EAFNOSUPPORT);
+            }
+            libc::AF_INET6 => return self.refuse(call, "IPv6", Errno::EAFNOSUPPORT),
             libc::AF_INET if is_stream => {
                 let registers =
                     user_regs_struct { rdi: libc::AF_UNIX.unsigned_abs().into(), rdx: 0, ..call.registers() };
                 return self.follow(call, registers, Return::Socket);
             }
             // Resolvers open UDP sockets. These reach nothing.
+            libc::AF_INET => self.note_lack(call.process, "UDP"),
             _ => {}
         }
         Ok(Reply::Kernel)
@@ -94,15 +116,19 @@ impl Tracer {
 
     pub(super) fn bind(&mut self, call: &Call) -> Answer {
         if let Some((id, file)) = self.socket_of(call)? {
-            self.hosts().network.bind(id, &file, read_address(call)?)?;
-            return SUCCESS;
+            let options = &self.tcp_socket(id).expect("it was just found").options;
+            let shares_port = options.contains_key(&(libc::SOL_SOCKET, libc::SO_REUSEPORT));
+            return match self.hosts().network.bind(id, &file, read_address(call)?) {
+                Err(Errno::EADDRINUSE) if shares_port => self.refuse(call, "SO_REUSEPORT", Errno::EADDRINUSE),
+                bound => bound.and(SUCCESS),
+            };
         }
         let file = self.copy_descriptor(call, int(call.arguments()[0]))?;
         let is_udp = getsockopt(&file, sockopt::SockType) == Ok(SockType::Datagram);
         if let Some(address) = read_address(call).ok().filter(|address| is_udp && address.port() != 0) {
-            let obstacle =
-                format!("{} listens for UDP at port {}", self.name_of_host(call.process), address.port());
-            self.record.obstacle.get_or_insert(obstacle);
+            let what =
+                format!("listens for UDP at port {}, which virtual time does not have", address.port());
+            self.record_obstacle(call.process, &what);
         }
         Ok(Reply::Kernel)
     }
@@ -116,7 +142,12 @@ impl Tracer {
     pub(super) fn connect(&mut self, call: &Call) -> Answer {
         let Some((id, file)) = self.socket_of(call)? else { return Ok(Reply::Kernel) };
         let now = self.scheduler.now();
-        self.hosts().network.connect(id, &file, read_address(call)?, now)?;
+        match self.hosts().network.connect(id, &file, read_address(call)?, now) {
+            Err(Errno::ENETUNREACH) => {
+                return self.refuse(call, "a route to another machine", Errno::ENETUNREACH);
+            }
+            begun => begun?,
+        }
         if fcntl(&file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0 {
             return Err(Errno::EINPROGRESS);
         }
@@ -126,10 +157,16 @@ impl Tracer {
 
     /// Ends a call that has waited for a socket, which is ready now.
     pub(super) fn use_socket(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> Answer {
-        let is_tcp = match self.tcp_socket(id) {
-            Some(socket) => socket.error.take().map_or(Ok(true), Err)?,
-            None => false,
-        };
+        let is_read = matches!(
+            call.number(),
+            libc::SYS_read | libc::SYS_readv | libc::SYS_recvfrom | libc::SYS_recvmsg
+        );
+        let is_tcp = self.tcp_socket(id).is_some();
+        // What has arrived before a reset is read first.
+        let is_due = |_: &mut Errno| !is_read || arrived(&file, 1) == 0;
+        if let Some(error) = self.tcp_socket(id).and_then(|socket| socket.error.take_if(is_due)) {
+            return Err(error);
+        }
         match call.number() {
             libc::SYS_connect => SUCCESS,
             // The kernel would write the address of a Unix socket.
@@ -137,14 +174,45 @@ impl Tracer {
                 self.follow(call, user_regs_struct { rsi: 0, ..call.registers() }, Return::Accepted(id))
             }
             libc::SYS_write | libc::SYS_writev | libc::SYS_sendto | libc::SYS_sendmsg => {
-                self.send(call, file)
+                self.send(call, id, file)
+            }
+            libc::SYS_recvfrom if int(call.arguments()[3]) & libc::MSG_WAITALL != 0 => {
+                self.receive_all(call, &file)
             }
             _ => Ok(Reply::Kernel),
         }
     }
 
-    /// A long write would wait in the kernel for a reader that cannot run. So it writes what fits, as after a signal.
-    fn send(&mut self, call: &Call, file: OwnedFd) -> Answer {
+    /// Waits until all that the call asks for has arrived, or nothing more will.
+    fn receive_all(&mut self, call: &Call, file: &OwnedFd) -> Answer {
+        let [_, _, length, flags, ..] = call.arguments();
+        let never_waits =
+            int(flags) & libc::MSG_DONTWAIT != 0 || fcntl(file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
+        let wanted = size(length).min(MAX_ARRIVED);
+        if never_waits || has_ended(file)? {
+            return Ok(Reply::Kernel);
+        }
+        if arrived(file, wanted) < wanted {
+            return self.try_again_soon(call);
+        }
+        if wanted < size(length) {
+            self.record_obstacle(
+                call.process,
+                "awaits over 100 KB with MSG_WAITALL, which virtual time cannot do",
+            );
+        }
+        Ok(Reply::Kernel)
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
+    fn try_again_soon(&mut self, call: &Call) -> Answer {
+        self.scheduler.nap(call.thread, RETRY_INTERVAL);
+        Ok(Reply::Wait(Wait::Turn))
+    }
+
+    /// A long write would wait in the kernel for a reader that cannot run. So the network takes its bytes from the
+    /// program's memory. A Unix socket of the program's own writes what fits, as after a signal.
+    fn send(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> Answer {
         let is_short = matches!(call.number(), libc::SYS_write | libc::SYS_sendto)
             && size(call.arguments()[2]) <= libc::PIPE_BUF;
         if is_short {
@@ -153,6 +221,21 @@ impl Tracer {
         let flags = OFlag::from_bits_retain(fcntl(&file, FcntlArg::F_GETFL)?);
         if flags.contains(OFlag::O_NONBLOCK) {
             return Ok(Reply::Kernel);
+        }
+        let [_, _, third, fourth, ..] = call.arguments().map(int);
+        let never_waits = match call.number() {
+            libc::SYS_sendto => fourth & libc::MSG_DONTWAIT != 0,
+            libc::SYS_sendmsg => third & libc::MSG_DONTWAIT != 0,
+            _ => false,
+        };
+        if !never_waits && self.tcp_socket(id).is_some() {
+            let bytes = bytes_of_write(call)?;
+            let now = self.scheduler.now();
+            match self.hosts().network.send_whole(id, &bytes, now)? {
+                Some(true) => return Ok(Reply::Value(bytes.len() as u64)),
+                Some(false) => return self.try_again_soon(call),
+                None => {}
+            }
         }
         fcntl(&file, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
         self.follow(call, call.registers(), Return::Write(file, flags))

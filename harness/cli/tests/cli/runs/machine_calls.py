@@ -6,6 +6,7 @@ import os
 import select
 import signal
 import socket
+import struct
 import sys
 import tempfile
 import threading
@@ -60,7 +61,7 @@ def long_write_arrives_before_the_end():
     data = os.urandom(5_000_000)
 
     def send():
-        client.sendall(data)
+        assert client.send(data) == len(data)
         client.shutdown(socket.SHUT_WR)
 
     threading.Thread(target=send).start()
@@ -75,6 +76,31 @@ def unread_bytes_reset_a_connection():
     select.select([server], [], [])
     server.close()
     fails_with(errno.ECONNRESET, client.recv, 1)
+
+
+def reply_is_read_before_a_reset():
+    client, server = connected()
+    server.sendall(b"reply")
+    server.close()
+    client.sendall(b"late")
+    time.sleep(0.05)
+    assert client.recv(10) == b"reply"
+
+
+def close_without_lingering_is_a_reset():
+    client, server = connected()
+    server.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    server.close()
+    fails_with(errno.ECONNRESET, client.recv, 1)
+
+
+def read_can_wait_for_all():
+    client, server = connected()
+    server.shutdown(socket.SHUT_RD)
+    client.sendall(b"ignored")
+    server.sendall(b"ab")
+    threading.Timer(0.05, server.sendall, [b"cd"]).start()
+    assert client.recv(4, socket.MSG_WAITALL) == b"abcd"
 
 
 def files_have_the_time_of_the_clock():
@@ -111,6 +137,9 @@ addresses_are_taken_and_refused()
 options_are_kept()
 long_write_arrives_before_the_end()
 unread_bytes_reset_a_connection()
+reply_is_read_before_a_reset()
+close_without_lingering_is_a_reset()
+read_can_wait_for_all()
 files_have_the_time_of_the_clock()
 lock_is_awaited()
 stopped_process_continues()

@@ -98,6 +98,11 @@ fn what_the_tracer_lacks_is_named() {
     gossip.assert_verdict("unknown");
     assert!(gossip.reason().contains("n1 listens for UDP at port 7946"), "{gossip}");
 
+    let ipv6 = one_node(r#"python3 -c "import socket; socket.socket(socket.AF_INET6)""#);
+    let ipv6 = run(&ipv6, "--virtual-time --system system.toml");
+    ipv6.assert_verdict("unknown");
+    assert!(ipv6.reason().contains("n1 has failed right after it asked for IPv6"), "{ipv6}");
+
     let power = run(&folder, "--virtual-time --nemesis power");
     assert_eq!(power.code, Some(254), "{power}");
     assert!(power.stderr.contains("cannot be combined with the fault `power`"), "{power}");

@@ -153,8 +153,8 @@ impl Evaluation {
             let finding = self.evaluate(watched, recorder, history).await;
             if holds(&finding) || is_last {
                 return finding.map(|mut finding| {
-                    finding.reason +=
-                        &format!(", {:.1} s after the last op", idle_since.elapsed().as_secs_f64());
+                    let waited = idle_since.elapsed().as_secs_f64();
+                    finding.reason = format!("{}, {waited:.1} s after the last op", finding.reason);
                     finding
                 });
             }
