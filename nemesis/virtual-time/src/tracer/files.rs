@@ -123,8 +123,13 @@ impl Tracer {
         timeout: Option<Time>,
     ) -> Answer {
         let never_waits = fcntl(&file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
-        let is_socket = self.hosts.is_some() && status.st_mode & libc::S_IFMT == libc::S_IFSOCK;
-        let question = if is_socket { Question::Socket(status.st_ino) } else { Question::Transfer };
+        // A long write to a pipe needs the same care as one to a socket.
+        let is_like_socket = status.st_mode & libc::S_IFMT == libc::S_IFSOCK || events == PollFlags::POLLOUT;
+        let question = if self.hosts.is_some() && is_like_socket {
+            Question::Socket(status.st_ino)
+        } else {
+            Question::Transfer
+        };
         let wait = FileWait::new(question, vec![Watched::new(file, events)]);
         self.wait_for_files(call, wait, if never_waits { Some(0) } else { timeout })
     }

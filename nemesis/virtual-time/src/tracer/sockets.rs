@@ -211,7 +211,7 @@ impl Tracer {
     }
 
     /// A long write would wait in the kernel for a reader that cannot run. So the network takes its bytes from the
-    /// program's memory. A Unix socket of the program's own writes what fits, as after a signal.
+    /// program's memory. A pipe, or a Unix socket of the program's own, takes what fits, as after a signal.
     fn send(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> Answer {
         let is_short = matches!(call.number(), libc::SYS_write | libc::SYS_sendto)
             && size(call.arguments()[2]) <= libc::PIPE_BUF;

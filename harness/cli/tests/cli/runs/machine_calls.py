@@ -7,6 +7,7 @@ import select
 import signal
 import socket
 import struct
+import subprocess
 import sys
 import tempfile
 import threading
@@ -103,6 +104,11 @@ def read_can_wait_for_all():
     assert client.recv(4, socket.MSG_WAITALL) == b"abcd"
 
 
+def pipe_carries_more_than_it_holds():
+    counted = subprocess.check_output("head -c 3000000 /dev/zero | (sleep 0.1; wc -c)", shell=True)
+    assert int(counted) == 3_000_000
+
+
 def files_have_the_time_of_the_clock():
     with tempfile.NamedTemporaryFile(buffering=0) as file:
         time.sleep(0.2)
@@ -140,6 +146,7 @@ unread_bytes_reset_a_connection()
 reply_is_read_before_a_reset()
 close_without_lingering_is_a_reset()
 read_can_wait_for_all()
+pipe_carries_more_than_it_holds()
 files_have_the_time_of_the_clock()
 lock_is_awaited()
 stopped_process_continues()
