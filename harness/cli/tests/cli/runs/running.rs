@@ -260,7 +260,9 @@ fn mariadb_is_left_as_it_was_found() {
         server.run(&format!("--system system.toml {SHORT}")).assert_verdict("valid");
     }
     server.shell("mariadb --no-defaults -S socket -u root scratch -e 'INSERT INTO lists VALUES (7)'");
-    server.run(&format!("--system system.toml {SHORT}")).assert_verdict("invalid");
+    let broken = server.run(&format!("--system system.toml {SHORT}"));
+    broken.assert_verdict("unknown");
+    assert!(broken.reason().contains("violated before the run began, by (id 7)"), "{broken}");
     assert_eq!(server.shell(tables), "lists\n");
 
     server.assert_refuses("mysql://tester:s3cr-wrong@HOST/scratch?ca=ca.pem", "Access denied");
