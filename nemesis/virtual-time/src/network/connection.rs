@@ -90,7 +90,7 @@ impl Network {
     }
 
     /// Sends the bytes of a blocking write, however many they are. None if the socket cannot send, and false if it must
-    /// wait for room.
+    /// wait until its queue is shorter.
     pub(crate) fn send_whole(
         &mut self,
         id: SocketId,

@@ -13,7 +13,7 @@ use super::Tracer;
 use super::call::{Answer, Call};
 use crate::scheduler::{ThreadId, Time};
 
-/// A process that lives so long after a lack does not need that thing.
+/// A process that is still running this long after a refusal did not need what was refused.
 const SURVIVAL: Time = 500_000_000;
 
 /// Something that a process has not got.

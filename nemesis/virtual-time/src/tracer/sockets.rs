@@ -62,9 +62,10 @@ fn write_address(call: &Call, address: SocketAddrV4) -> Result<(), Errno> {
 
 /// Writes as much of a result as fits into a buffer, whose length is at the address `length`, and sets that length.
 fn write_sized(call: &Call, buffer: u64, length: u64, bytes: &[u8]) -> Result<(), Errno> {
-    let mut room = [0; 4];
-    call.read(length, &mut room)?;
-    let fitting = &bytes[..bytes.len().min(size(u32::from_ne_bytes(room).into()))];
+    let mut capacity = [0; 4];
+    call.read(length, &mut capacity)?;
+    let capacity = size(u32::from_ne_bytes(capacity).into());
+    let fitting = &bytes[..bytes.len().min(capacity)];
     call.write(buffer, fitting)?;
     call.write(length, &(fitting.len() as u64).to_le_bytes()[..4])
 }

@@ -52,8 +52,12 @@ fn failure_repeats_in_another_folder_and_shell() {
     assert_eq!(checksum(&replayed), checksum(&first));
     assert_eq!(replayed.reason(), first.reason());
 
-    let mut other_seed = command(other_folder.path(), "--virtual-time --seed 2 --time-limit 0.2 --replay");
-    assert_ne!(checksum(&Run::of(other_seed.arg(&case))), checksum(&first));
+    // The checksum must be able to tell two runs apart.
+    let [second, third] = [2, 3].map(|seed| {
+        let flags = format!("--virtual-time --seed {seed} --time-limit 0.2 --replay");
+        Run::of(command(other_folder.path(), &flags).arg(&case))
+    });
+    assert_ne!(checksum(&second), checksum(&third));
 }
 
 #[test]
