@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use events::filter::Field;
+use events::group::FilterText;
+use events::links::Item;
 use events::{Event, EventId, NewEvent};
+use wire::event_store::client::streams::read_req::{UuidOption, filter_options, uuid_option};
 use wire::event_store::client::streams::read_resp::{ReadEvent, RecordedEvent, read_event};
 use wire::event_store::client::streams::{Pair, ProposedMessage};
 use wire::event_store::client::{StreamIdentifier, Uuid, uuid};
@@ -40,6 +44,24 @@ pub(crate) fn shown(id: EventId, in_halves: bool) -> Uuid {
     Uuid { value: Some(value) }
 }
 
+/// Whether a client wants ids as two halves.
+pub(crate) fn wants_halves(option: Option<&UuidOption>) -> bool {
+    matches!(option.and_then(|option| option.content), Some(uuid_option::Content::Structured(_)))
+}
+
+/// A count as the API has it. One that is too large becomes the largest.
+pub(crate) fn signed(count: impl TryInto<i32>) -> i32 {
+    count.try_into().unwrap_or(i32::MAX)
+}
+
+pub(crate) fn filter_text(given: filter_options::Filter) -> FilterText {
+    let (field, expression) = match given {
+        filter_options::Filter::StreamIdentifier(expression) => (Field::Stream, expression),
+        filter_options::Filter::EventType(expression) => (Field::Type, expression),
+    };
+    FilterText::new(field, expression.regex, expression.prefix)
+}
+
 /// A negative duration is none at all.
 pub(crate) fn duration(given: wire::event_store::client::Duration) -> Duration {
     let seconds = Duration::from_secs(u64::try_from(given.seconds).unwrap_or(0));
@@ -67,7 +89,14 @@ pub(crate) fn new_event(sent: ProposedMessage) -> Result<NewEvent, Error> {
     })
 }
 
-pub(crate) fn read_event(event: Event, ids_in_halves: bool) -> ReadEvent {
+pub(crate) fn read_event(item: Item, ids_in_halves: bool) -> ReadEvent {
+    let position = Some(read_event::Position::CommitPosition(item.event().position));
+    let (event, link) = item.into_parts();
+    let recorded = |event| recorded_event(event, ids_in_halves);
+    ReadEvent { event: event.map(recorded), link: link.map(recorded), position }
+}
+
+fn recorded_event(event: Event, ids_in_halves: bool) -> RecordedEvent {
     let Event { position, revision, stamp, stream, sent, .. } = event;
     let content = if sent.is_json { JSON } else { BINARY };
     let metadata = [
@@ -75,7 +104,7 @@ pub(crate) fn read_event(event: Event, ids_in_halves: bool) -> ReadEvent {
         ("content-type", Bytes::from_static(content.as_bytes())),
         ("created", Bytes::from((stamp.0 / 100).to_string())), // in units of 100 ns
     ];
-    let recorded = RecordedEvent {
+    RecordedEvent {
         id: Some(shown(sent.id, ids_in_halves)),
         stream_identifier: Some(StreamIdentifier { stream_name: stream }),
         stream_revision: revision,
@@ -84,9 +113,7 @@ pub(crate) fn read_event(event: Event, ids_in_halves: bool) -> ReadEvent {
         metadata: metadata.map(|(key, value)| Pair { key: Bytes::from_static(key.as_bytes()), value }).into(),
         custom_metadata: sent.metadata,
         data: sent.data,
-    };
-    let position = Some(read_event::Position::CommitPosition(position));
-    ReadEvent { event: Some(recorded), link: None, position }
+    }
 }
 
 /// Converts an expected state from the API, which has the same four states in several types. A request without one is

@@ -52,6 +52,11 @@ pub(crate) fn broken(why: &dyn Display) -> Error {
     Error::Cluster { why: why.to_string(), is_unknown: false }
 }
 
+/// The error for a request that lacks something.
+pub(crate) fn missing_part(what: &str) -> Status {
+    Status::invalid_argument(format!("the request has no {what}"))
+}
+
 /// The reply of the cluster, or an error if there is none.
 pub(crate) fn answered(outcome: Outcome<events::Reply>) -> Result<events::Reply, Error> {
     match outcome {
@@ -89,7 +94,7 @@ fn last_number(last: Option<u64>) -> i64 {
 }
 
 /// A status with a name by which clients recognize it, and other trailers that they read.
-fn exception<const N: usize>(
+pub(crate) fn exception<const N: usize>(
     code: Code,
     name: &'static str,
     message: String,

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
-use events::{Command, Limits, Store, View};
+use events::{Limits, Store, View};
 
 /// The size for new stores without `--event-file-size`, in bytes. On start, a node reads up to about three times as
 /// much.
@@ -28,13 +27,12 @@ impl FileSize {
         self.current.store(store.limits().map_or(0, |limits| limits.bytes), Ordering::Relaxed);
     }
 
-    /// Encodes a command. It only carries the size if that has to change. If the size is unknown, `latest` gets the
+    /// The limits that the next command must carry, if the size has to change. If the size is unknown, `latest` gets the
     /// state of the cluster.
-    pub(crate) async fn encode<E>(
+    pub(crate) async fn change<E>(
         &self,
-        command: &Command,
         latest: impl Future<Output = Result<View, E>>,
-    ) -> Result<Bytes, E> {
+    ) -> Result<Option<Limits>, E> {
         let (known, default) = match self.current.load(Ordering::Relaxed) {
             0 => {
                 let view = latest.await?;
@@ -45,11 +43,7 @@ impl FileSize {
             current => (Some(current), current),
         };
         let requested = self.requested.or(known).unwrap_or(default);
-        Ok(if known == Some(requested) {
-            command.encode()
-        } else {
-            command.encode_with(Limits { bytes: requested, ..Limits::default() })
-        })
+        Ok((known != Some(requested)).then(|| Limits { bytes: requested, ..Limits::default() }))
     }
 }
 
@@ -57,7 +51,7 @@ impl FileSize {
 mod tests {
     use std::convert::Infallible;
 
-    use events::{Append, EventId, Expected, NewEvent, Write};
+    use events::{Append, Command, EventId, Expected, NewEvent, Write};
     use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};
 
     use super::*;
@@ -86,9 +80,12 @@ mod tests {
         ] {
             let before = store.limits().map(|limits| limits.bytes);
             let view = store.view();
-            let encoded = size.encode(&command, async { Ok::<_, Infallible>(view) }).await.unwrap();
-            assert_eq!(encoded == command.encode(), before == Some(bytes));
-            store.apply(&entry, &encoded);
+            let change = size.change(async { Ok::<_, Infallible>(view) }).await.unwrap();
+            assert_eq!(change.is_none(), before == Some(bytes));
+            store.apply(
+                &entry,
+                &change.map_or_else(|| command.encode(), |limits| command.encode_with(limits)),
+            );
             assert_eq!(store.limits().unwrap().bytes, bytes);
             small.update(&store);
         }
@@ -100,7 +97,6 @@ mod tests {
         let mut store = Store::new();
         store.apply(&entry, &command.encode());
         let latest = async { Ok::<_, Infallible>(store.view()) };
-        let encoded = FileSize::new(None).encode(&command, latest).await.unwrap();
-        assert_eq!(encoded, command.encode_with(Limits::default()));
+        assert_eq!(FileSize::new(None).change(latest).await, Ok(Some(Limits::default())));
     }
 }

@@ -25,6 +25,11 @@ const READERS: usize = 16;
 /// How many long operations run at a time, at most. They have threads of their own, so reads do not wait for them.
 const LONG: usize = 4;
 
+/// How many operations use the index of categories and types at a time, at most. They may have to compute it first.
+const INDEXED: usize = 4;
+/// The folder of that index, in the data directory.
+const INDEX: &str = "index";
+
 /// The event files in a folder.
 #[derive(Debug)]
 pub(crate) struct Folder {
@@ -92,6 +97,19 @@ impl Files for Folder {
             .and_then(|open| open.sums.part(offset, length, |offset, length| open.read(offset, length)));
         read.map_err(|why| self.trouble(number, &why))
     }
+
+    fn load_index(&self, name: &str) -> Option<Bytes> {
+        std::fs::read(self.path.join(INDEX).join(name)).ok().map(Bytes::from)
+    }
+
+    fn save_index(&self, name: &str, content: &[u8]) {
+        let folder = self.path.join(INDEX);
+        let saved =
+            std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(folder.join(name), content));
+        if let Err(why) = saved {
+            tracing::warn!(name, error = %why, "a file of the index was not stored, so reads of categories are slower");
+        }
+    }
 }
 
 /// The event files of a node. Clones share the cache and the limit on threads.
@@ -100,6 +118,7 @@ pub(crate) struct Shelf {
     archive: Arc<Archive<Folder>>,
     readers: Arc<Semaphore>,
     long: Arc<Semaphore>,
+    indexed: Arc<Semaphore>,
 }
 
 /// An operation that reads events. It first runs with the events in memory, and only if that fails with event files.
@@ -107,6 +126,11 @@ pub(crate) trait Job: Clone + Send + 'static {
     type Found: Send + 'static;
 
     fn read(&mut self, archive: &Archive<impl Files>) -> Result<Self::Found, Damaged>;
+
+    /// Whether it needs the index of categories and types, which only the archive of the event files has.
+    fn uses_index(&self) -> bool {
+        false
+    }
 }
 
 impl Shelf {
@@ -116,6 +140,7 @@ impl Shelf {
             archive: Arc::new(Archive::new(folder)),
             readers: Arc::new(Semaphore::new(READERS)),
             long: Arc::new(Semaphore::new(LONG)),
+            indexed: Arc::new(Semaphore::new(INDEXED)),
         }
     }
 
@@ -140,6 +165,15 @@ impl Shelf {
         self.run_with(&self.long, move |archive| operation(archive, &cancelled)).await
     }
 
+    /// Runs an operation that may read files or the index on another thread.
+    pub(crate) async fn on_thread<T: Send + 'static>(
+        &self,
+        uses_index: bool,
+        operation: impl FnOnce(&Archive<Folder>) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        self.run_with(if uses_index { &self.indexed } else { &self.readers }, operation).await
+    }
+
     async fn run_with<T: Send + 'static>(
         &self,
         turns: &Arc<Semaphore>,
@@ -157,11 +191,12 @@ impl Shelf {
 
     /// Runs an operation, and updates its state.
     pub(crate) async fn read<J: Job>(&self, job: &mut J) -> Result<J::Found, Error> {
-        if let Ok(found) = job.read(&Archive::new(NoFiles)) {
+        let uses_index = job.uses_index();
+        if !uses_index && let Ok(found) = job.read(&Archive::new(NoFiles)) {
             return Ok(found);
         }
         let mut copy = job.clone();
-        let (found, copy) = self.run_with(&self.readers, move |archive| (copy.read(archive), copy)).await?;
+        let (found, copy) = self.on_thread(uses_index, move |archive| (copy.read(archive), copy)).await?;
         *job = copy;
         Ok(found?)
     }

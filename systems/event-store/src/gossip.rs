@@ -5,7 +5,7 @@ use std::time::Duration;
 use events::{EventId, Store};
 use node::{About, Handle};
 use prost::Message as _;
-use raft::NodeId;
+use raft::{Membership, NodeId};
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};
 use wire::event_store::client::Empty;
@@ -33,6 +33,12 @@ pub(crate) fn end_point(url: &str) -> Option<EndPoint> {
     Some(EndPoint { address: address.trim_matches(['[', ']']).to_owned(), port: port.parse().ok()? })
 }
 
+/// The address at which clients reach a member, if it has published one.
+pub(crate) fn member_end_point(members: &Membership, node: NodeId) -> Option<EndPoint> {
+    let about = About::decode(&members.context(node)?[..]).ok()?;
+    end_point(about.client_urls.first()?)
+}
+
 impl Members {
     /// Waits until this node knows a leader.
     ///
@@ -58,7 +64,6 @@ impl Gossip for Members {
         let (status, members) = (self.0.status(), self.0.known_members());
         let time_stamp = i64::try_from(self.0.clock().now().wall.0 / 100).unwrap_or(i64::MAX);
         let members = members.nodes().into_iter().filter_map(|node| {
-            let about = About::decode(&members.context(node)?[..]).ok()?;
             let state = match status.replica.leader {
                 Some(leader) if leader == node => VNodeState::Leader,
                 _ if members.learners().contains(&node) => VNodeState::ReadOnlyReplica,
@@ -70,7 +75,7 @@ impl Gossip for Members {
                 time_stamp,
                 state: state.into(),
                 is_alive: node == status.replica.id || status.reachable.contains(&node),
-                http_end_point: Some(about.client_urls.first().and_then(|url| end_point(url))?),
+                http_end_point: Some(member_end_point(&members, node)?),
             })
         });
         Ok(Response::new(ClusterInfo { members: members.collect() }))

@@ -2,7 +2,8 @@
 //!
 //! [`events`] is the state machine, and [`node`] replicates it. This crate has the client API. The main service is in
 //! `streams`, and `writing`, `batches` and `reading` carry out its requests. `convert` and `errors` translate between the store
-//! and the API. `gossip` and `features` answer what clients ask before anything else. `projections` computes state from
+//! and the API. `multi_appends` writes to several streams, `groups` serves persistent subscriptions, and `indexing` prepares
+//! reads of categories. `gossip` and `features` answer what clients ask before anything else. `projections` computes state from
 //! events, and serves queries of it. `client` has the subcommands, `verify` checks stored data, and `backup` copies and
 //! restores it.
 #![forbid(unsafe_code)]
@@ -20,7 +21,10 @@ mod figures;
 mod file_size;
 mod files;
 mod gossip;
+mod groups;
 mod incomplete;
+mod indexing;
+mod multi_appends;
 mod news;
 mod projections;
 mod reading;
@@ -28,6 +32,7 @@ mod receiving;
 mod redirect;
 mod serve;
 mod streams;
+mod system_projections;
 mod tls;
 mod verify;
 mod writing;

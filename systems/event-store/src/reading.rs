@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::time::Duration;
 
-use events::cursor::{Absent, Begin, Page, Source};
+use events::cursor::{Absent, Begin, Request, Source};
 use events::file::{Archive, Damaged, Files};
-use events::filter::Field;
-use events::{Cursor, Event, Expected, Filter, Refusal, Reply, State, Store, View};
+use events::group::STREAM_PREFIX;
+use events::links::{self, Item};
+use events::{Cursor, Expected, Filter, Refusal, Reply, State, Store, View};
 use futures_util::stream::{self, Stream, StreamExt as _};
 use node::Handle;
 use raft::Wall;
@@ -61,22 +62,41 @@ struct Turn {
 }
 
 impl Job for Turn {
-    type Found = Page;
+    type Found = (Vec<Item>, bool);
 
-    fn read(&mut self, archive: &Archive<impl Files>) -> Result<Page, Damaged> {
-        self.cursor.page(&self.view, archive, self.now)
+    fn read(&mut self, archive: &Archive<impl Files>) -> Result<Self::Found, Damaged> {
+        self.cursor.items(&self.view, archive, self.now)
+    }
+
+    fn uses_index(&self) -> bool {
+        self.cursor.uses_index()
+    }
+}
+
+/// The operation that begins a read. It also finds the last position or revision of the source.
+#[derive(Clone)]
+struct Open {
+    request: Request,
+    view: View,
+}
+
+impl Job for Open {
+    type Found = (Result<Cursor, Absent>, Option<u64>);
+
+    fn read(&mut self, archive: &Archive<impl Files>) -> Result<Self::Found, Damaged> {
+        let last = links::last_place(&self.view, archive, &self.request.source)?;
+        Ok((Cursor::open(&self.view, archive, self.request.clone())?, last))
+    }
+
+    fn uses_index(&self) -> bool {
+        links::is_computed(&self.view, &self.request.source)
     }
 }
 
 /// A decoded read request.
 struct Wanted {
-    source: Source,
-    begin: Begin,
-    is_back: bool,
-    filter: Option<Filter>,
+    request: Request,
     ids_in_halves: bool,
-    /// The number of events to return, at most. None for a subscription.
-    most: Option<u64>,
     /// The number of events between two checkpoints.
     interval: u64,
     /// Whether a read of a stream ends with the stream's last revision.
@@ -88,8 +108,7 @@ impl Wanted {
         let missing = |what: &str| Error::Request(format!("the request has no {what}"));
         let options = request.options.ok_or_else(|| missing("options"))?;
         let is_back = options.read_direction() == read_req::ReadDirection::Backwards;
-        let content = options.uuid_option.as_ref().and_then(|option| option.content.as_ref());
-        let ids_in_halves = matches!(content, Some(read_req::uuid_option::Content::Structured(_)));
+        let ids_in_halves = convert::wants_halves(options.uuid_option.as_ref());
         let most = match options.count_option {
             Some(CountOption::Count(most)) => Some(most),
             Some(CountOption::Subscription(_)) => None,
@@ -133,59 +152,40 @@ impl Wanted {
             _ => (None, u64::MAX),
         };
         let compatibility = options.control_option.map_or(0, |option| option.compatibility);
-        let wants_last = compatibility > 0 && most.is_some();
-        Ok(Wanted { source, begin, is_back, filter, ids_in_halves, most, interval, wants_last })
+        let wants_last = compatibility > 0 && most.is_some() && source != Source::All;
+        let mut request = Request::new(source, begin);
+        (request.is_back, request.most, request.filter) = (is_back, most, filter);
+        request.resolves_links = options.resolve_links;
+        Ok(Wanted { request, ids_in_halves, interval, wants_last })
     }
 }
 
-/// Refuses the names of indexes. A reader would take an empty answer for an index without events.
-fn check_index(name: &[u8]) -> Result<(), Error> {
-    let Some(index) = name.strip_prefix(b"$idx-") else { return Ok(()) };
-    let index = String::from_utf8_lossy(index);
-    let instead = match index.split_once('-') {
-        Some(("ce", category)) => format!("filter $all by streams that begin with `{category}-`"),
-        Some(("et", kind)) => format!("filter $all by the event type `{kind}`"),
-        _ => "filter $all".to_owned(),
+/// Refuses streams that `KurrentDB` fills, and this server does not. A reader would take an empty answer for a store without
+/// such events.
+pub(crate) fn check_served(view: &View, source: &Source) -> Result<(), Error> {
+    const NAMES: [&str; 4] = ["$scavenges", "$users", "$mem-node-state", "$mem-gossip"];
+    const PREFIXES: [&str; 6] = ["$bc-", "$category-", "$stats-", "$scavenges-", "$user-", "$projections-"];
+    let name = match source {
+        Source::Stream(name) if view.state(name) == State::Missing => String::from_utf8_lossy(name),
+        _ => return Ok(()),
     };
-    Err(Error::Request(format!("the index `$idx-{index}` is not served; {instead}")))
-}
-
-/// Refuses the streams that `KurrentDB` fills itself. A reader would take an empty answer for a store without such events.
-fn check_system_stream(name: &[u8]) -> Result<(), Error> {
-    const NAMES: [&str; 5] = ["$streams", "$scavenges", "$users", "$mem-node-state", "$mem-gossip"];
-    const PREFIXES: [&str; 9] = [
-        "$ce-",
-        "$et-",
-        "$bc-",
-        "$category-",
-        "$stats-",
-        "$scavenges-",
-        "$user-",
-        "$projections-",
-        "$persistentsubscription-",
-    ];
-    let name = String::from_utf8_lossy(name);
-    if NAMES.contains(&&*name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-        return Err(Error::Request(format!("the system stream `{name}` is not served; filter $all instead")));
-    }
-    Ok(())
+    let instead = if name.starts_with("$idx-") {
+        "read $all with this name as the prefix of a filter on streams"
+    } else if name.starts_with(STREAM_PREFIX) && name.ends_with("-checkpoint") {
+        "the info of the group has its checkpoint"
+    } else if NAMES.contains(&&*name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+        "filter $all instead"
+    } else {
+        return Ok(());
+    };
+    Err(Error::Request(format!("the system stream `{name}` is not served; {instead}")))
 }
 
 /// Decodes a filter, and the number of events between two checkpoints.
 fn chosen(given: read_req::FilterOptions) -> Result<(Option<Filter>, u64), Error> {
-    let (field, expression) = match given.filter {
-        Some(filter_options::Filter::StreamIdentifier(expression)) => (Field::Stream, expression),
-        Some(filter_options::Filter::EventType(expression)) => (Field::Type, expression),
-        None => return Err(Error::Request("the filter says neither stream nor type".to_owned())),
-    };
-    if field == Field::Stream {
-        expression.prefix.iter().try_for_each(|prefix| check_index(prefix.as_bytes()))?;
-    }
-    let filter = if expression.prefix.is_empty() {
-        Filter::expression(field, &expression.regex).map_err(|why| Error::Request(why.to_string()))?
-    } else {
-        Filter::prefixes(field, expression.prefix.into_iter().map(Into::into).collect())
-    };
+    let missing = || Error::Request("the filter says neither stream nor type".to_owned());
+    let text = convert::filter_text(given.filter.ok_or_else(missing)?);
+    let filter = text.compile().map_err(|why| Error::Request(why.to_string()))?;
     let window = match given.window {
         Some(filter_options::Window::Max(most)) => u64::from(most.max(1)),
         Some(filter_options::Window::Count(_)) | None => CHECKPOINT,
@@ -228,9 +228,15 @@ impl Reader {
         };
         let now = self.now();
         let mut turn = Turn { cursor, view, now };
-        let page = self.shelf.read(&mut turn).await?;
-        let end = end.filter(|_| page.is_last);
-        Ok(Read { page, cursor: turn.cursor, now, end })
+        let (items, is_last) = self.shelf.read(&mut turn).await?;
+        let end = end.filter(|_| is_last);
+        Ok(Read { items, is_last, cursor: turn.cursor, now, end })
+    }
+
+    /// The position or revision of the last event of a source, if it has any.
+    pub(crate) async fn last_place(&self, view: &View, source: Source) -> Result<Option<u64>, Error> {
+        let mut open = Open { request: Request::new(source, Begin::Start), view: view.clone() };
+        Ok(self.shelf.read(&mut open).await?.1)
     }
 
     /// Answers a read request.
@@ -239,50 +245,32 @@ impl Reader {
         request: ReadReq,
         is_fresh: bool,
     ) -> Result<impl Stream<Item = Result<ReadResp, Status>> + Send + use<>, Status> {
-        let wanted = Wanted::new(request)?;
-        let view = self.view(is_fresh).await?;
-        if let Source::Stream(name) = &wanted.source
-            && view.state(name) == State::Missing
-        {
-            check_index(name)?;
-            check_system_stream(name)?;
-        }
-        let (begin, filter, is_of_all) = (wanted.begin, wanted.filter, wanted.source == Source::All);
-        if wanted.most.is_none()
-            && let Some(end) = tombstone(&view, &wanted.source)
-        {
+        let Wanted { request, ids_in_halves, interval, wants_last } = Wanted::new(request)?;
+        let (view, source) = (self.view(is_fresh).await?, request.source.clone());
+        check_served(&view, &source)?;
+        if let Some(end) = tombstone(&view, &source) {
             return Err(end.into());
         }
-        let last = match &wanted.source {
-            Source::Stream(name) if wanted.wants_last => view.state(name).last(),
-            _ => None,
-        };
-        let mut first = None;
-        let (cursor, follower) = if let Some(most) = wanted.most {
-            match Cursor::read(&view, wanted.source.clone(), begin, wanted.is_back, most, filter) {
-                Ok(cursor) => (Some(cursor), None),
-                Err(why) => {
-                    first = Some(absent(why, &wanted.source)?);
-                    (None, None)
-                }
+        let (opened, last) = self.shelf.read(&mut Open { request, view }).await?;
+        let last = last.filter(|_| wants_last);
+        let (first, cursor, follower) = match opened {
+            Err(why) => (Some(absent(why, &source)?), None, None),
+            Ok(cursor) if !cursor.follows() => (None, Some(cursor), None),
+            Ok(cursor) => {
+                let (followed, filter) = cursor.wakes_for();
+                let follower = Follower {
+                    news: self.news.listen(&followed, filter.as_ref()),
+                    is_of_all: source == Source::All,
+                    interval,
+                    known: cursor.next(),
+                    has_caught_up: false,
+                    _counted: self.figures.subscription(),
+                };
+                let subscription_id = events::EventId(rand::random()).to_string();
+                let first = Content::Confirmation(read_resp::SubscriptionConfirmation { subscription_id });
+                (Some(first), Some(cursor), Some(follower))
             }
-        } else {
-            let subscription_id = events::EventId(rand::random()).to_string();
-            first = Some(Content::Confirmation(read_resp::SubscriptionConfirmation { subscription_id }));
-            let news = self.news.listen(&wanted.source, filter.as_ref());
-            let cursor = Cursor::follow(&view, wanted.source, begin, filter);
-            let follower = Follower {
-                news,
-                is_of_all,
-                interval: wanted.interval,
-                known: cursor.next(),
-                has_caught_up: false,
-                _counted: self.figures.subscription(),
-            };
-            (Some(cursor), Some(follower))
         };
-        drop(view);
-        let ids_in_halves = wanted.ids_in_halves;
         let reading =
             cursor.map(|cursor| Reading { reader: self, cursor, ahead: None, follower, ids_in_halves, last });
         let pages = stream::unfold(reading, |reading| async move {
@@ -334,7 +322,9 @@ struct Reading {
 
 /// The result of reading a page.
 struct Read {
-    page: Page,
+    items: Vec<Item>,
+    /// Whether there are no more events for now.
+    is_last: bool,
     /// The place where the next page begins.
     cursor: Cursor,
     /// The time of the read.
@@ -377,7 +367,7 @@ impl Reading {
                 Some(ahead) => ahead.await.map_err(|why| broken(&why))?,
                 None => self.read().await,
             };
-            let Read { page: Page { events, is_last }, cursor, now, end } = read?;
+            let Read { items: events, is_last, cursor, now, end } = read?;
             self.cursor = cursor;
             self.reader.figures.add(Metric::Read, events.len());
             if !is_last {
@@ -395,9 +385,9 @@ impl Reading {
             }
             if !events.is_empty() || !reports.is_empty() || !can_go_on {
                 let ids_in_halves = self.ids_in_halves;
-                let event = move |event: Event| {
-                    let checkpoint = due.remove(&event.position);
-                    iter::once(Content::Event(convert::read_event(event, ids_in_halves))).chain(checkpoint)
+                let event = move |item: Item| {
+                    let checkpoint = due.remove(&item.event().position);
+                    iter::once(Content::Event(convert::read_event(item, ids_in_halves))).chain(checkpoint)
                 };
                 let contents = events.into_iter().flat_map(event).chain(reports);
                 let messages = contents.map(|content| Ok(ReadResp { content: Some(content) }));
@@ -429,9 +419,9 @@ fn timestamp(now: Wall) -> Timestamp {
 
 impl Follower {
     /// The checkpoints that are due between the events of a page, by the position of the event before them.
-    fn checkpoints(&mut self, events: &[Event], now: Wall) -> BTreeMap<u64, Content> {
+    fn checkpoints(&mut self, items: &[Item], now: Wall) -> BTreeMap<u64, Content> {
         let mut due = BTreeMap::new();
-        for event in events {
+        for event in items.iter().map(Item::event) {
             if self.interval != u64::MAX && event.position + 1 >= self.known.saturating_add(self.interval) {
                 self.known = event.position + 1;
                 due.insert(event.position, checkpoint(event.position, now));

@@ -22,8 +22,10 @@ use tonic::service::Routes;
 use wire::backup::backup_server::BackupServer;
 use wire::etcdserverpb::cluster_server::ClusterServer;
 use wire::etcdserverpb::maintenance_server::MaintenanceServer;
+use wire::event_store::client::appends::streams_service_server::StreamsServiceServer;
 use wire::event_store::client::gossip::gossip_server::GossipServer;
-use wire::event_store::client::persistent_subscriptions::persistent_subscriptions_server::PersistentSubscriptionsServer;
+use wire::event_store::client::groups::persistent_subscriptions_server::PersistentSubscriptionsServer;
+use wire::event_store::client::projections::projections_server::ProjectionsServer as SystemProjectionsServer;
 use wire::event_store::client::server_features::server_features_server::ServerFeaturesServer;
 use wire::event_store::client::streams::streams_server::StreamsServer;
 use wire::read_models::projections_server::ProjectionsServer;
@@ -38,12 +40,15 @@ use crate::figures::Figures;
 use crate::file_size::FileSize;
 use crate::files::Shelf;
 use crate::gossip::Members;
+use crate::groups::{self, Groups};
+use crate::indexing;
 use crate::news::News;
 use crate::projections;
 use crate::reading::Reader;
 use crate::receiving;
 use crate::redirect::Redirect;
 use crate::streams::Service;
+use crate::system_projections::SystemProjections;
 use crate::writing::Writer;
 
 /// How long open requests may take after the node is asked to stop.
@@ -87,6 +92,13 @@ fn tune(config: &mut node::Config, plan: &Plan) {
     config.replica.leads_alone = true;
     config.disk = plan.disk;
     config.ignores_jumps = true;
+}
+
+fn empty_store(plan: &Plan) -> Store {
+    // The limits are for commands from older versions, which do not carry the size.
+    let usual = Limits::default();
+    let limits = Limits { bytes: plan.event_file_size.unwrap_or(usual.bytes), ..usual };
+    Store::with(limits).with_bugs(plan.bugs)
 }
 
 /// Logs who can reach this node without a certificate, and an address that clients cannot use.
@@ -155,13 +167,10 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let more = Arc::new(move || told.read(read.damaged()));
     let hooks = Hooks { applied, more: more.clone(), ..Hooks::default() };
     let urls = vec![plan.client_url.clone()];
-    // For commands from older versions, which do not carry the size.
-    let usual = Limits::default();
-    let limits = Limits { bytes: plan.event_file_size.unwrap_or(usual.bytes), ..usual };
-    let store = Store::with(limits).with_bugs(plan.bugs);
     let tune = |config: &mut node::Config| tune(config, plan);
     let (own, handle) =
-        join_secured(&plan.cluster, &plan.security, &plan.data_dir, urls, store, hooks, tune).await?;
+        join_secured(&plan.cluster, &plan.security, &plan.data_dir, urls, empty_store(plan), hooks, tune)
+            .await?;
     clock.get_or_init(|| handle.clock().clone());
     tracing::info!(clients = %address, data = %plan.data_dir.display(), "ready");
     warn_of_addresses(plan);
@@ -172,6 +181,16 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let writer = Writer::new(handle.clone(), sizes, shelf.clone(), figures.clone(), plan.bugs);
     let incomplete = writer.incomplete.clone();
     let reader = Reader::new(handle.clone(), news.clone(), shelf.clone(), figures.clone());
+    tokio::spawn(indexing::extend_index(reader.clone()));
+    let ids = Ids::of(plan.cluster.members.token());
+    let redirect = Redirect::new(handle.clone(), ids.clone(), plan.tls.clone());
+    let streams = Service { writer: writer.clone(), reader: reader.clone(), redirect };
+    let groups = Groups::new(groups::Node {
+        handle: handle.clone(),
+        streams: streams.clone(),
+        news: news.clone(),
+        figures: figures.clone(),
+    });
     let files = projections::StateFiles::new(&plan.data_dir);
     let node = projections::Node {
         handle: handle.clone(),
@@ -186,24 +205,23 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         files,
         listings: projections::Listings::new(plan.max_projection_state),
         registry: Registry::new(codes).with_most_memory(plan.max_projection_state),
-        writer: writer.clone(),
+        writer,
         reader: reader.clone(),
         figures,
     };
-    let ids = Ids::of(plan.cluster.members.token());
-    let redirect = Redirect::new(handle.clone(), ids.clone(), plan.tls.clone());
-    let backups = backup::Service::new(handle.clone(), reader.clone(), plan.data_dir.clone());
-    let streams = Service { writer, reader, redirect };
+    let backups = backup::Service::new(handle.clone(), reader, plan.data_dir.clone());
     let (appends, clock) = (streams.clone(), handle.clock().clone());
     let batch_append = move |call| deadlines::batch_append(appends, clock, largest, call);
     let operators = Operators::new(handle.clone(), own, ids, env!("CARGO_PKG_VERSION"));
-    let routes = Routes::new(StreamsServer::new(streams).max_decoding_message_size(largest))
+    let routes = Routes::new(StreamsServer::new(streams.clone()).max_decoding_message_size(largest))
+        .add_service(StreamsServiceServer::new(streams).max_decoding_message_size(largest))
         .add_service(BackupServer::new(backups))
         .add_service(ClusterServer::new(operators.clone()))
         .add_service(MaintenanceServer::new(operators))
         .add_service(GossipServer::new(Members(handle.clone())))
         .add_service(ServerFeaturesServer::new(Features))
-        .add_service(PersistentSubscriptionsServer::new(Features))
+        .add_service(PersistentSubscriptionsServer::new(groups))
+        .add_service(SystemProjectionsServer::new(SystemProjections))
         .add_service(ProjectionsServer::new(read_models.clone()))
         .add_service(QueriesServer::new(read_models))
         .into_axum_router()

@@ -17,7 +17,7 @@ use wire::event_store::client::{AllStreamPosition, Empty};
 
 use crate::batches::{self, weight};
 use crate::convert;
-use crate::errors::{Error, received};
+use crate::errors::{Error, missing_part, received};
 use crate::expected;
 use crate::reading::{Reader, requires_leader};
 use crate::redirect::Redirect;
@@ -31,11 +31,8 @@ pub(crate) struct Service {
     pub(crate) redirect: Redirect,
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-
-fn missing(what: &str) -> Status {
-    Status::invalid_argument(format!("the request has no {what}"))
-}
+/// The responses of a call.
+pub(crate) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Service {
     async fn delete_stream(
@@ -67,7 +64,7 @@ impl Streams for Service {
     async fn append(&self, request: Request<Streaming<AppendReq>>) -> Result<Response<AppendResp>, Status> {
         let mut messages = request.into_inner();
         let first = messages.message().await?.and_then(|first| first.content);
-        let Some(append_req::Content::Options(options)) = first else { return Err(missing("options")) };
+        let Some(append_req::Content::Options(options)) = first else { return Err(missing_part("options")) };
         let expected = expected!(
             options.expected_stream_revision,
             append_req::options::ExpectedStreamRevision,
@@ -78,7 +75,7 @@ impl Streams for Service {
         let mut share = self.writer.incomplete.share();
         while let Some(message) = share.wait(messages.message()).await?.map_err(|why| received(why, most))? {
             let Some(append_req::Content::ProposedMessage(sent)) = message.content else {
-                return Err(missing("event"));
+                return Err(missing_part("event"));
             };
             size += weight(&sent);
             if size > 2 * most {
@@ -111,7 +108,7 @@ impl Streams for Service {
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Result<Response<DeleteResp>, Status> {
-        let options = request.into_inner().options.ok_or_else(|| missing("options"))?;
+        let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let expected = expected!(
             options.expected_stream_revision,
             delete_req::options::ExpectedStreamRevision,
@@ -124,7 +121,7 @@ impl Streams for Service {
     }
 
     async fn tombstone(&self, request: Request<TombstoneReq>) -> Result<Response<TombstoneResp>, Status> {
-        let options = request.into_inner().options.ok_or_else(|| missing("options"))?;
+        let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let expected = expected!(
             options.expected_stream_revision,
             tombstone_req::options::ExpectedStreamRevision,

@@ -3,6 +3,7 @@
 //! The future of each append is copied several times before it runs. So the rare steps are boxed, which
 //! keeps their state out of it.
 
+use std::slice;
 use std::sync::Arc;
 use std::sync::Once;
 use std::time::Duration;
@@ -10,9 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use events::append::check_name;
 use events::file::{Archive, Damaged, Files};
+use events::group::STREAM_PREFIX;
 use events::{
-    Append, Bug, Bugs, Command, Delete, EventId, Expected, NewEvent, Refusal, Reply, State, Store, View,
-    Write,
+    Append, Bug, Bugs, Command, Delete, EventId, Expected, Limits, MultiAppend, NewEvent, Refusal, Reply,
+    State, Store, View, Write,
 };
 use node::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -88,7 +90,7 @@ impl Writer {
     }
 
     /// Puts a command into the log, and returns the store's reply.
-    async fn propose(&self, command: Bytes) -> Result<Reply, Error> {
+    pub(crate) async fn propose(&self, command: Bytes) -> Result<Reply, Error> {
         let written = self.handle.write(command, None).await;
         if let Some(why) = self.handle.needs_upgrade(&written) {
             return Err(Error::Cluster { why, is_unknown: false });
@@ -97,13 +99,19 @@ impl Writer {
     }
 
     async fn encode(&self, command: &Command) -> Result<Bytes, Error> {
+        let limits = self.new_limits().await?;
+        Ok(limits.map_or_else(|| command.encode(), |limits| command.encode_with(limits)))
+    }
+
+    /// The limits for event files, if the next command has to change them.
+    async fn new_limits(&self) -> Result<Option<Limits>, Error> {
         let latest = async {
             match answered(Box::pin(self.handle.read(())).await)? {
                 Reply::View(view) => Ok(view),
                 other => Err(odd(&other)),
             }
         };
-        self.files.encode(command, latest).await
+        self.files.change(latest).await
     }
 
     /// Whether this node knows a leader.
@@ -124,8 +132,8 @@ impl Writer {
         expected: Expected,
         events: Vec<NewEvent>,
     ) -> Result<Place, Error> {
+        warn_of_access_rules(&stream, &events);
         let write = Write { stream, expected, events };
-        warn_of_access_rules(&write);
         if expected == Expected::Exists {
             return Box::pin(self.append_to_existing(write)).await;
         }
@@ -149,6 +157,33 @@ impl Writer {
                 done => return done,
             }
         }
+    }
+
+    /// Appends events to several streams, and returns the store's reply.
+    pub(crate) async fn append_to_several(&self, append: &MultiAppend) -> Result<Reply, Error> {
+        append.check(self.most)?;
+        for (stream, event) in &append.events {
+            self.outputs.check_client(stream)?;
+            warn_of_access_rules(stream, slice::from_ref(event));
+        }
+        let limits = self.new_limits().await?;
+        let mut reply = None;
+        for entry in append.entries(self.bugs) {
+            // Only `entry-per-stream` makes several entries. After the first, a failure is not certain.
+            let is_begun = reply.is_some();
+            let in_doubt = |why| match why {
+                Error::Cluster { why, is_unknown } => {
+                    Error::Cluster { why, is_unknown: is_unknown || is_begun }
+                }
+                other => other,
+            };
+            reply = Some(self.propose(entry.encode(limits)).await.map_err(in_doubt)?);
+        }
+        match reply {
+            Some(Reply::Done { .. }) => self.figures.add(Metric::Appended, append.events.len()),
+            _ => self.figures.add(Metric::Refused, 1),
+        }
+        reply.ok_or_else(|| Error::Request("the request has no events".to_owned()))
     }
 
     /// Appends events of the store itself. The limit for clients does not apply.
@@ -226,6 +261,10 @@ impl Writer {
     ) -> Result<AllStreamPosition, Error> {
         check_name(&stream)?;
         self.outputs.check_client(&stream)?;
+        if is_final && stream.strip_prefix(b"$$").unwrap_or(&stream).starts_with(STREAM_PREFIX.as_bytes()) {
+            let why = "the stream of a group cannot be tombstoned; delete it to discard the parked events";
+            return Err(Error::Request(why.to_owned()));
+        }
         let id = EventId(rand::random());
         let delete = Delete { stream: stream.clone(), expected, is_final, id };
         let refusal = match self.propose(self.encode(&Command::Delete(delete)).await?).await? {
@@ -249,7 +288,7 @@ impl Writer {
 }
 
 /// Logs the first write of access rules since the start. They are stored like any other metadata.
-fn warn_of_access_rules(Write { stream, events, .. }: &Write) {
+fn warn_of_access_rules(stream: &Bytes, events: &[NewEvent]) {
     static WARNING: Once = Once::new();
     let names_rules = |event: &NewEvent| event.data.windows(6).any(|text| text == b"\"$acl\"");
     if stream == "$settings" || stream.starts_with(b"$$") && events.iter().any(names_rules) {

@@ -79,6 +79,18 @@ pub fn check_name(stream: &Bytes) -> Result<(), Invalid> {
     if is_reserved { Err(Invalid::Reserved(stream.clone())) } else { Ok(()) }
 }
 
+/// Checks an event that is to be appended to this stream.
+pub(crate) fn check_event(stream: &[u8], event: &NewEvent) -> Result<(), Invalid> {
+    check_text("type", &event.kind)?;
+    if event.kind == TOMBSTONE {
+        return Err(Invalid::Reserved(event.kind.clone()));
+    }
+    if described(stream).is_some() {
+        Rules::parse(&event.data).map_err(Invalid::Metadata)?;
+    }
+    Ok(())
+}
+
 impl Append {
     /// Checks everything that does not depend on the state of the store. Only an append that passes may enter the log.
     /// It may have up to `most` bytes.
@@ -98,14 +110,8 @@ impl Append {
         let mut size = streams.iter().map(|stream| 16 + stream.len()).sum::<usize>();
         for write in &self.writes {
             for event in &write.events {
-                size += 32 + event.kind.len() + event.metadata.len() + event.data.len();
-                check_text("type", &event.kind)?;
-                if event.kind == TOMBSTONE {
-                    return Err(Invalid::Reserved(event.kind.clone()));
-                }
-                if described(&write.stream).is_some() {
-                    Rules::parse(&event.data).map_err(Invalid::Metadata)?;
-                }
+                size += event.size();
+                check_event(&write.stream, event)?;
             }
         }
         if size > most { Err(Invalid::Size { size, most }) } else { Ok(()) }

@@ -7,6 +7,7 @@ use known_bugs::UnknownBug;
 use raft::Wall;
 
 pub use known_bugs::event_store::Bug;
+pub(crate) use known_bugs::event_store_added::Bug as AddedBug;
 
 use crate::view::View;
 
@@ -34,34 +35,37 @@ impl Bugs {
     /// Only these bugs.
     #[cfg(feature = "bugs")]
     pub fn of(bugs: impl IntoIterator<Item = Bug>) -> Bugs {
-        Bugs::set(bugs.into_iter().collect(), Vec::new())
+        Bugs::set(bugs.into_iter().collect(), 0, Vec::new())
     }
 
-    /// The bugs with these names. Each is a [`Bug`] or a [`raft::Bug`], which every replicated state machine can have.
-    /// In a build without the feature `bugs`, the set is empty.
+    /// The bugs with these names. Each is a bug of the event store, or a [`raft::Bug`], which every replicated state machine
+    /// can have. In a build without the feature `bugs`, the set is empty.
     ///
     /// # Errors
     /// A name is unknown.
     pub fn named<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<Bugs, UnknownBug> {
-        let (mut own, mut others) = (Vec::new(), Vec::new());
+        let (mut own, mut added, mut others) = (Vec::new(), 0, Vec::new());
         for name in names {
-            match name.parse::<Bug>() {
-                Ok(bug) => own.push(bug),
-                Err(_) => others.push(name.parse::<raft::Bug>()?),
+            if let Ok(bug) = name.parse::<Bug>() {
+                own.push(bug);
+            } else if let Ok(bug) = name.parse::<AddedBug>() {
+                added |= added_bit(bug);
+            } else {
+                others.push(name.parse::<raft::Bug>()?);
             }
         }
-        Ok(Bugs::set(own, others))
+        Ok(Bugs::set(own, added, others))
     }
 
     #[cfg(feature = "bugs")]
-    fn set(own: Vec<Bug>, mut others: Vec<raft::Bug>) -> Bugs {
+    fn set(own: Vec<Bug>, added: u64, mut others: Vec<raft::Bug>) -> Bugs {
         others.extend(own.iter().copied().filter_map(below));
         let own = own.into_iter().filter(|bug| below(*bug).is_none());
-        Bugs(raft::Bugs::of(others).with_machine_bugs(own.fold(0, |set, bug| set | bit(bug))))
+        Bugs(raft::Bugs::of(others).with_machine_bugs(own.fold(added, |set, bug| set | bit(bug))))
     }
 
     #[cfg(not(feature = "bugs"))]
-    fn set(_: Vec<Bug>, _: Vec<raft::Bug>) -> Bugs {
+    fn set(_: Vec<Bug>, _: u64, _: Vec<raft::Bug>) -> Bugs {
         Bugs::none()
     }
 
@@ -70,16 +74,25 @@ impl Bugs {
         below(bug).map_or_else(|| self.0.machine_bugs() & bit(bug) != 0, |bug| self.0.has(bug))
     }
 
+    pub(crate) fn has_added(self, bug: AddedBug) -> bool {
+        self.0.machine_bugs() & added_bit(bug) != 0
+    }
+
     /// The names of all enabled bugs.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         let own = Bug::ALL.into_iter().filter(move |bug| self.has(*bug)).map(Bug::name);
         let below = raft::Bug::ALL.into_iter().filter(move |bug| self.0.has(*bug)).map(raft::Bug::name);
-        own.chain(below)
+        let added = AddedBug::ALL.iter().filter(move |bug| self.has_added(**bug)).map(|bug| bug.name());
+        own.chain(added).chain(below)
     }
 }
 
 fn bit(bug: Bug) -> u64 {
     1 << (bug as u64)
+}
+
+fn added_bit(bug: AddedBug) -> u64 {
+    1 << (Bug::ALL.len() + bug as usize)
 }
 
 /// With [`Bug::SealByLocalClock`], a process seals its tail whenever this much log time has passed, in nanoseconds.

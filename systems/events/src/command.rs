@@ -3,6 +3,8 @@
 //! Version 3 has the [limits](Limits) of a tail after the version: two u64, the bytes and the events. They apply from
 //! this command on, so nodes with different settings write the same event files. Version 2 is only read. It is the
 //! same, except that events from before their stream was deleted count as new when they are appended again.
+//!
+//! Appends to several streams and changes of groups have [level](raft::StateMachine::level) 1.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -12,6 +14,8 @@ use crate::codec::{
 };
 use crate::event::{EventId, NewEvent};
 use crate::expected::Expected;
+use crate::group;
+use crate::multi_append::MultiAppend;
 use crate::tail::Limits;
 
 /// Without limits.
@@ -42,9 +46,25 @@ pub struct Delete {
     pub id: EventId,
 }
 
+/// A command of any level.
+pub(crate) enum AnyCommand {
+    Level0(Command),
+    MultiAppend(MultiAppend),
+    Group(Box<group::Command>),
+}
+
+impl AnyCommand {
+    pub(crate) fn level(&self) -> u32 {
+        match self {
+            AnyCommand::Level0(_) => 0,
+            AnyCommand::MultiAppend(_) | AnyCommand::Group(_) => 1,
+        }
+    }
+}
+
 /// A decoded command, and what follows from its version.
 pub(crate) struct Logged {
-    pub(crate) command: Command,
+    pub(crate) command: AnyCommand,
     /// The limits that apply from this command on, if it has any.
     pub(crate) limits: Option<Limits>,
     /// Whether events from before their stream was deleted count as new when they are appended again.
@@ -53,8 +73,23 @@ pub(crate) struct Logged {
 
 const APPEND: u8 = 0;
 const DELETE: u8 = 1;
+pub(crate) const MULTI_APPEND: u8 = 2;
+pub(crate) const GROUP: u8 = 3;
 
-fn put_event(event: &NewEvent, out: &mut Vec<u8>) {
+/// Encodes what comes before the kind of a command that has about this size.
+pub(crate) fn begin(limits: Option<Limits>, size: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(32 + size);
+    match limits {
+        None => out.put_u8(PLAIN),
+        Some(limits) => {
+            out.put_u8(WITH_LIMITS);
+            put_numbers([limits.bytes, limits.events], &mut out);
+        }
+    }
+    out
+}
+
+pub(crate) fn put_event(event: &NewEvent, out: &mut Vec<u8>) {
     out.put_slice(&event.id.0);
     out.put_u8(event.is_json.into());
     put_short(&event.kind, out);
@@ -62,7 +97,7 @@ fn put_event(event: &NewEvent, out: &mut Vec<u8>) {
     put_long(&event.data, out);
 }
 
-fn get_event(from: &mut Bytes) -> Result<NewEvent, Malformed> {
+pub(crate) fn get_event(from: &mut Bytes) -> Result<NewEvent, Malformed> {
     let (id, is_json) = (get_id(from)?, get_flag(from)?);
     let (kind, metadata, data) = (get_short(from)?, get_long(from)?, get_long(from)?);
     Ok(NewEvent { id, kind, is_json, metadata, data })
@@ -94,17 +129,14 @@ impl Command {
 
     /// Encodes the command for the log. The limits stay as they are.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(self.size());
-        out.put_u8(PLAIN);
+        let mut out = begin(None, self.size());
         self.put(&mut out);
         out.into()
     }
 
     /// Encodes the command for the log, with limits that apply from this command on.
     pub fn encode_with(&self, limits: Limits) -> Bytes {
-        let mut out = Vec::with_capacity(16 + self.size());
-        out.put_u8(WITH_LIMITS);
-        put_numbers([limits.bytes, limits.events], &mut out);
+        let mut out = begin(Some(limits), self.size());
         self.put(&mut out);
         out.into()
     }
@@ -136,21 +168,25 @@ impl Command {
     /// Decodes a command, which must take up all of these bytes.
     ///
     /// # Errors
-    /// The bytes are not a command.
+    /// The bytes are not an append or a deletion.
     pub fn decode(from: Bytes) -> Result<Command, Malformed> {
-        Command::read(from).map(|logged| logged.command)
+        match Command::read(from)?.command {
+            AnyCommand::Level0(command) => Ok(command),
+            AnyCommand::MultiAppend(_) | AnyCommand::Group(_) => Err(Malformed::Unknown("kind")),
+        }
     }
 
-    /// Fails if a command has a version, a kind or a field that this build does not know.
-    pub(crate) fn check_known(command: &Bytes) -> Result<(), Malformed> {
+    /// The level of an encoded command. Fails if it has a version, a kind or a field that this build does not know.
+    pub(crate) fn level_of(command: &Bytes) -> Result<u32, Malformed> {
         match Command::read(command.clone()) {
-            // No version can execute a truncated command, so all nodes refuse it alike.
-            Ok(_) | Err(Malformed::Short) => Ok(()),
+            Ok(logged) => Ok(logged.command.level()),
+            // No version can execute a truncated command, so all nodes that know its kind refuse it alike.
+            Err(Malformed::Short) => Ok(0),
             Err(why) => Err(why),
         }
     }
 
-    /// Like [`decode`](Command::decode), but also returns what follows from the version.
+    /// Decodes a command of any level, and what follows from its version.
     pub(crate) fn read(mut from: Bytes) -> Result<Logged, Malformed> {
         let from = &mut from;
         let version = from.try_get_u8()?;
@@ -168,12 +204,15 @@ impl Command {
                     Ok(Write { stream, expected, events: get_list(from, get_event)? })
                 })?;
                 let checks = get_list(from, |from| Ok((get_short(from)?, Expected::decode(from)?)))?;
-                Command::Append(Append { writes, checks })
+                AnyCommand::Level0(Command::Append(Append { writes, checks }))
             }
             DELETE => {
                 let (stream, expected) = (get_short(from)?, Expected::decode(from)?);
-                Command::Delete(Delete { stream, expected, is_final: get_flag(from)?, id: get_id(from)? })
+                let delete = Delete { stream, expected, is_final: get_flag(from)?, id: get_id(from)? };
+                AnyCommand::Level0(Command::Delete(delete))
             }
+            MULTI_APPEND => AnyCommand::MultiAppend(MultiAppend::decode(from)?),
+            GROUP => AnyCommand::Group(Box::new(group::Command::decode(from)?)),
             _ => return Err(Malformed::Unknown("kind")),
         };
         at_end(Logged { command, limits, renews_deleted: version == OLD_WITH_LIMITS }, from)

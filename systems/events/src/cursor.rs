@@ -10,12 +10,13 @@ use crate::event::Event;
 use crate::expected::State;
 use crate::file::{Archive, Damaged, Files};
 use crate::filter::Filter;
+use crate::links::{Item, Resolver, last_place};
 use crate::metadata::{Rules, described};
 use crate::tail::Copies;
 use crate::view::View;
 
 /// A page ends with the event that reaches this size, in bytes.
-const PAGE: usize = 64 << 10;
+pub(crate) const PAGE: usize = 64 << 10;
 /// A page also ends after about this many events were examined, even if a filter has matched few of them.
 const LOOK: u64 = 4096;
 /// How many positions are looked up at once, and how many events are read at once.
@@ -67,7 +68,33 @@ pub struct Cursor {
     left: u64,
     /// The positions of the next events, as far as they were looked up.
     ahead: VecDeque<u64>,
+    resolver: Resolver,
     bugs: Bugs,
+}
+
+/// What a client wants to read.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Request {
+    /// All events, a stream, or a stream of computed [links](crate::links).
+    pub source: Source,
+    /// Where reading begins.
+    pub begin: Begin,
+    /// Whether it goes backwards.
+    pub is_back: bool,
+    /// How many events to read. None to [follow](Cursor::follow) new events.
+    pub most: Option<u64>,
+    /// Selects among all events.
+    pub filter: Option<Filter>,
+    /// Whether the targets of links are read, too.
+    pub resolves_links: bool,
+}
+
+impl Request {
+    /// Follows a source.
+    pub fn new(source: Source, begin: Begin) -> Request {
+        Request { source, begin, is_back: false, most: None, filter: None, resolves_links: false }
+    }
 }
 
 /// A page of events.
@@ -94,6 +121,36 @@ fn shown(view: &View, stream: &[u8], follows: bool) -> Option<(u64, u64)> {
 }
 
 impl Cursor {
+    /// Begins to [read](Cursor::read) or to [follow](Cursor::follow). Only such a cursor knows links.
+    ///
+    /// # Errors
+    /// The source consists of computed links, and events that are not indexed yet cannot be read.
+    pub fn open(
+        view: &View,
+        archive: &Archive<impl Files>,
+        request: Request,
+    ) -> Result<Result<Cursor, Absent>, Damaged> {
+        let Request { source, begin, is_back, most, filter, resolves_links } = request;
+        let resolver = Resolver::of(view, &source, resolves_links);
+        let cursor = match (most, &resolver.computed) {
+            (Some(most), None) => Cursor::read(view, source, begin, is_back, most, filter),
+            (Some(most), Some(_)) => {
+                let last = last_place(view, archive, &source)?.ok_or(Absent::Missing);
+                last.map(|last| Cursor::within((0, last), view, source, (begin, is_back), most, None))
+            }
+            (None, Some(_)) if begin == Begin::End => {
+                let begin = last_place(view, archive, &source)?.map_or(Begin::Start, Begin::At);
+                Ok(Cursor::follow(view, source, begin, None))
+            }
+            (None, _) => Ok(Cursor::follow(view, source, begin, filter)),
+        };
+        Ok(cursor.map(|cursor| cursor.with(resolver)))
+    }
+
+    pub(crate) fn with(self, resolver: Resolver) -> Cursor {
+        Cursor { resolver, ..self }
+    }
+
     /// Reads the events that exist now, up to `most` of them.
     ///
     /// # Errors
@@ -106,7 +163,7 @@ impl Cursor {
         most: u64,
         filter: Option<Filter>,
     ) -> Result<Cursor, Absent> {
-        let (first, last) = match &source {
+        let bounds = match &source {
             Source::All => (1, view.position()),
             Source::Stream(name) => match view.state(name) {
                 State::Missing | State::Deleted(_) => return Err(Absent::Missing),
@@ -114,6 +171,18 @@ impl Cursor {
                 State::Present(_) => shown(view, name, false).ok_or(Absent::Missing)?,
             },
         };
+        Ok(Cursor::within(bounds, view, source, (begin, is_back), most, filter))
+    }
+
+    /// Reads a source that has these positions or revisions.
+    fn within(
+        (first, last): (u64, u64),
+        view: &View,
+        source: Source,
+        (begin, is_back): (Begin, bool),
+        most: u64,
+        filter: Option<Filter>,
+    ) -> Cursor {
         let mut left = most;
         let (next, end) = match (begin, is_back) {
             (Begin::Start, false) => (first, last),
@@ -125,16 +194,8 @@ impl Cursor {
                 (first, last)
             }
         };
-        Ok(Cursor {
-            source,
-            filter,
-            is_back,
-            next,
-            end: Some(end),
-            left,
-            ahead: VecDeque::new(),
-            bugs: view.bugs,
-        })
+        let (ahead, resolver) = Default::default();
+        Cursor { source, filter, is_back, next, end: Some(end), left, ahead, resolver, bugs: view.bugs }
     }
 
     /// Reads the events after `begin`, and then follows new events, without an end.
@@ -150,13 +211,26 @@ impl Cursor {
             (Begin::End, Source::All) => last + 1,
             (Begin::End, Source::Stream(_)) => last,
         };
-        let (left, ahead) = (u64::MAX, VecDeque::new());
-        Cursor { source, filter, is_back: false, next, end: None, left, ahead, bugs: view.bugs }
+        let (left, ahead, resolver) = (u64::MAX, VecDeque::new(), Resolver::default());
+        Cursor { source, filter, is_back: false, next, end: None, left, ahead, resolver, bugs: view.bugs }
     }
 
     /// What the cursor reads.
     pub fn source(&self) -> &Source {
         &self.source
+    }
+
+    /// The source and the filter of the new events that give this cursor more to read.
+    pub fn wakes_for(&self) -> (Source, Option<Filter>) {
+        match &self.resolver.computed {
+            Some((_, selection)) => (Source::All, Some(Filter::indexed(selection.clone()))),
+            None => (self.source.clone(), self.filter.clone()),
+        }
+    }
+
+    /// Whether the cursor uses the index of categories and types, which a node should keep in one [`Archive`].
+    pub fn uses_index(&self) -> bool {
+        self.resolver.computed.is_some() || self.filter.as_ref().and_then(Filter::selection).is_some()
     }
 
     /// Whether the cursor follows new events, without an end.
@@ -179,66 +253,101 @@ impl Cursor {
     /// # Errors
     /// The next event cannot be read.
     pub fn page(&mut self, view: &View, archive: &Archive<impl Files>, now: Wall) -> Result<Page, Damaged> {
-        let mut page = Page { events: Vec::new(), is_last: false };
-        match self.fill(&mut page, view, archive, now) {
-            // The events before the error are returned first. The next call returns the error.
-            Err(_) if !page.events.is_empty() => Ok(page),
-            Err(why) if !why.is_passing && self.bugs.has(Bug::EndAtDamage) => {
-                Ok(Page { is_last: true, ..page })
-            }
-            filled => filled.map(|()| page),
-        }
+        let (items, is_last) = self.items(view, archive, now)?;
+        Ok(Page { events: items.into_iter().map(|item| item.event).collect(), is_last })
     }
 
-    fn fill(
+    /// Like [`page`](Cursor::page), with the targets of links. Also returns whether the page is the last one.
+    ///
+    /// # Errors
+    /// The next event cannot be read.
+    pub fn items(
         &mut self,
-        page: &mut Page,
         view: &View,
         archive: &Archive<impl Files>,
         now: Wall,
-    ) -> Result<(), Damaged> {
+    ) -> Result<(Vec<Item>, bool), Damaged> {
+        let mut items = Vec::new();
+        match self.fill(&mut items, view, archive, now) {
+            Ok(is_last) => Ok((items, is_last)),
+            // The events before the error are returned first. The next call returns the error.
+            Err(_) if !items.is_empty() => Ok((items, false)),
+            Err(why) if !why.is_passing && self.bugs.has(Bug::EndAtDamage) => Ok((items, true)),
+            Err(why) => Err(why),
+        }
+    }
+
+    /// Reads a page, and returns whether it is the last one.
+    fn fill(
+        &mut self,
+        items: &mut Vec<Item>,
+        view: &View,
+        archive: &Archive<impl Files>,
+        now: Wall,
+    ) -> Result<bool, Damaged> {
         self.forget_hidden(view);
         let (mut size, mut looked) = (0, 0);
-        while size < PAGE && looked < LOOK && !page.is_last {
+        while size < PAGE && looked < LOOK {
             if self.left == 0 {
                 self.ahead.clear();
             }
             if self.ahead.is_empty() {
                 self.ahead = self.find(view, archive)?.into();
             }
+            if self.ahead.is_empty() {
+                // An index skips the events after its last one without reading them.
+                if self.source == Source::All && self.follows() && self.uses_index() {
+                    self.next = self.next.max(view.position() + 1);
+                }
+                return Ok(true);
+            }
             let next: Vec<u64> = self.ahead.iter().take(READ).copied().collect();
-            page.is_last = next.is_empty();
             // A filter may match few events, so only those are copied.
             let has_filter = self.filter.is_some();
             for event in view.events(archive, &next, PAGE - size, has_filter)? {
-                looked += 1;
-                self.ahead.pop_front();
-                let place = if self.source == Source::All { event.position } else { event.revision };
-                if self.is_back {
-                    // Nothing comes before revision 0.
-                    match place.checked_sub(1) {
-                        Some(next) => self.next = next,
-                        None => self.left = 0,
-                    }
-                } else {
-                    self.next = place + 1;
-                }
+                let place = self.place_of(&event);
                 if self.wants(view, &event, now) {
-                    size += event.size();
-                    page.events.push(if has_filter { Copies::copy(&event) } else { event });
+                    // A computed link is small, but its whole target was read.
+                    let read = event.size();
+                    let event = if has_filter { Copies::copy(&event) } else { event };
+                    let item = self.resolver.item(view, archive, (place, event), now)?;
+                    size += item.size().max(read);
+                    items.push(item);
                     self.left = self.left.saturating_sub(1);
                 }
+                looked += 1;
+                self.pass(place);
                 if size >= PAGE || self.left == 0 {
                     break;
                 }
             }
         }
-        Ok(())
+        Ok(false)
+    }
+
+    /// The position or revision in the source of the next event that was looked up.
+    fn place_of(&self, event: &Event) -> u64 {
+        match self.source {
+            Source::All => event.position,
+            Source::Stream(_) if self.resolver.computed.is_some() => self.next,
+            Source::Stream(_) => event.revision,
+        }
+    }
+
+    /// Moves past the next event that was looked up, which has this position or revision.
+    fn pass(&mut self, place: u64) {
+        self.ahead.pop_front();
+        match place.checked_sub(1) {
+            _ if !self.is_back => self.next = place + 1,
+            Some(next) => self.next = next,
+            // Nothing comes before revision 0.
+            None => self.left = 0,
+        }
     }
 
     /// Drops positions that were looked up for an earlier page, and whose events have been hidden since.
     fn forget_hidden(&mut self, view: &View) {
-        let Source::Stream(name) = &self.source else { return };
+        let (Source::Stream(name), None) = (&self.source, &self.resolver.computed) else { return };
         let left = match shown(view, name, self.follows()) {
             Some((first, _)) if self.next >= first && self.is_back => self.next - first + 1,
             Some((first, _)) if self.next >= first => u64::MAX,
@@ -252,6 +361,7 @@ impl Cursor {
             // Only `Bug::RefusedTakesPosition` creates events without a stream.
             Source::All if event.stream.is_empty() => false,
             Source::All => self.filter.as_ref().is_none_or(|filter| filter.wants(event)),
+            Source::Stream(_) if self.resolver.computed.is_some() => true,
             Source::Stream(name) => {
                 !view.rules(name).is_some_and(|rules: &Rules| rules.is_old(event.stamp, now))
             }
@@ -260,9 +370,12 @@ impl Cursor {
 
     /// The positions of the next events, in the order of reading. Empty if there are no more.
     fn find(&self, view: &View, archive: &Archive<impl Files>) -> Result<Vec<u64>, Damaged> {
-        let bounds = match &self.source {
-            Source::All => Some((1, view.position())),
-            Source::Stream(name) => shown(view, name, self.follows()),
+        let bounds = match (&self.source, &self.resolver.computed) {
+            (Source::All, _) => Some((1, view.position())),
+            (Source::Stream(name), None) => shown(view, name, self.follows()),
+            (Source::Stream(_), Some((_, selection))) => {
+                archive.count(view, selection, view.position())?.checked_sub(1).map(|last| (0, last))
+            }
         };
         let Some((first, last)) = bounds else { return Ok(Vec::new()) };
         let (first, last) = if self.is_back {
@@ -273,6 +386,18 @@ impl Cursor {
         if self.left == 0 || first > last {
             return Ok(Vec::new());
         }
+        let directed = |first, last| if self.is_back { (last, first) } else { (first, last) };
+        if let Some((_, selection)) = &self.resolver.computed {
+            return archive.selected(view, selection, directed(first, last), FIND.min(self.left));
+        }
+        if let Some(selection) = self.filter.as_ref().and_then(Filter::selection) {
+            let before = archive.count(view, selection, first - 1)?;
+            let end = archive.count(view, selection, last)?;
+            if before == end {
+                return Ok(Vec::new());
+            }
+            return archive.selected(view, selection, directed(before, end - 1), FIND.min(self.left));
+        }
         // With a filter, more events may have to be examined than are returned.
         let most = if self.filter.is_some() { FIND } else { FIND.min(self.left) };
         match &self.source {
@@ -280,8 +405,7 @@ impl Cursor {
                 Ok((first.max((last + 1).saturating_sub(most))..=last).rev().collect())
             }
             Source::All => Ok((first..=last.min(first + most - 1)).collect()),
-            Source::Stream(name) if self.is_back => view.places(archive, name, (last, first), most),
-            Source::Stream(name) => view.places(archive, name, (first, last), most),
+            Source::Stream(name) => view.places(archive, name, directed(first, last), most),
         }
     }
 }

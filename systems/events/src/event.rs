@@ -57,6 +57,13 @@ pub struct NewEvent {
     pub data: Bytes,
 }
 
+impl NewEvent {
+    /// The size that counts against the limit for appends, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        32 + self.kind.len() + self.metadata.len() + self.data.len()
+    }
+}
+
 /// An event in the store.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Event {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::event::Event;
+use crate::links::Selection;
 
 /// Selects events by their type, or by the name of their stream.
 #[derive(Clone, Debug)]
@@ -25,6 +26,7 @@ pub enum Field {
 enum Rule {
     Prefixes(Vec<Bytes>),
     Expression { wanted: Regex, unwanted: Option<Regex> },
+    Indexed(Selection),
 }
 
 /// The regular expression is invalid, or needs a feature that this store does not support.
@@ -97,6 +99,28 @@ impl Filter {
         Ok(Filter { field, rule })
     }
 
+    /// Selects the events of the index with this name, which is one of so many prefixes of a filter.
+    pub(crate) fn index(name: &str, prefixes: usize) -> Result<Filter, BadFilter> {
+        let bad = |why: &str| BadFilter { expression: name.to_owned(), why: why.to_owned() };
+        if prefixes > 1 {
+            return Err(bad("an index must be the only prefix"));
+        }
+        let selection = Selection::of_index(&Bytes::copy_from_slice(name.as_bytes()));
+        selection.map(Filter::indexed).ok_or_else(|| bad("the indexes are $idx-ce-CATEGORY and $idx-et-TYPE"))
+    }
+
+    pub(crate) fn indexed(selection: Selection) -> Filter {
+        Filter { field: Field::Stream, rule: Rule::Indexed(selection) }
+    }
+
+    /// The events that the filter selects, if they have an index.
+    pub(crate) fn selection(&self) -> Option<&Selection> {
+        match &self.rule {
+            Rule::Indexed(selection) => Some(selection),
+            Rule::Prefixes(_) | Rule::Expression { .. } => None,
+        }
+    }
+
     /// Whether the filter selects this event.
     pub fn wants(&self, event: &Event) -> bool {
         let text = match self.field {
@@ -108,6 +132,7 @@ impl Filter {
             Rule::Expression { wanted, unwanted } => {
                 wanted.is_match(text) && !unwanted.as_ref().is_some_and(|unwanted| unwanted.is_match(text))
             }
+            Rule::Indexed(selection) => selection.contains(event),
         }
     }
 }

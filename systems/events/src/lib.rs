@@ -9,7 +9,7 @@
 //! part. Reads use a [`Cursor`] on a [`View`], which does not change while the store does.
 //!
 //! The latest events are in memory. When there are [many](Limits), they are written to an event [file](mod@file), which
-//! is the same on every node.
+//! is the same on every node. Categories and types are streams of [`links`], and a [`group`] shares events among consumers.
 //!
 //! The API of this crate may still change.
 #![forbid(unsafe_code)]
@@ -24,7 +24,10 @@ pub mod event;
 pub mod expected;
 pub mod file;
 pub mod filter;
+pub mod group;
+pub mod links;
 mod metadata;
+mod multi_append;
 mod recent;
 mod reply;
 mod snapshot;
@@ -41,6 +44,7 @@ pub use event::{Event, EventId, NewEvent};
 pub use expected::{Expected, State};
 pub use file::{Archive, Damaged, Files, NoFiles};
 pub use filter::Filter;
+pub use multi_append::{Condition, MultiAppend};
 pub use reply::{Refusal, Reply};
 pub use snapshot::Frozen;
 pub use store::Store;

@@ -9,11 +9,14 @@
 //! 2 metadata  name of the stream u16 + bytes, JSON u32 + bytes
 //! 3 ids       id (16), hash of the stream's name u64, revision u64, position u64; of the latest events, oldest first
 //! 4 events    records of the events that have no file yet
+//! 5 groups    JSON u32 + bytes
 //! ```
 //!
 //! In version 3, the first piece also has the number of full tails without a file (u32), and their last positions (u64
 //! each). This version is written if there are such tails, or if the open tail exceeds the current limits. The limits
 //! may have changed, and then do not tell where a tail ends. Version 1 had all events as records, and nothing else.
+//!
+//! Version 4 is like 3, and may have groups. It is written once a command of level 1 was applied.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,6 +29,7 @@ use rustc_hash::FxHashMap;
 use crate::codec::{Malformed, get_list, get_long, get_short, put_list, put_long, put_numbers, put_short};
 use crate::event::{Event, EventId};
 use crate::file::Stored;
+use crate::group::Group;
 use crate::metadata::Rules;
 use crate::recent::{Key, Place, Recent};
 use crate::store::Store;
@@ -34,6 +38,7 @@ use crate::view::{Common, Stream, View};
 
 const PLAIN: u8 = 2;
 const WITH_ENDS: u8 = 3;
+const LEVEL_1: u8 = 4;
 /// The size after which a piece gets no more items, in bytes.
 const PIECE: usize = 64 << 10;
 
@@ -42,6 +47,7 @@ const STREAMS: u8 = 1;
 const METADATA: u8 = 2;
 const IDS: u8 = 3;
 const EVENTS: u8 = 4;
+const GROUPS: u8 = 5;
 
 /// A frozen copy of the store, which is encoded piece by piece.
 #[derive(Debug)]
@@ -54,14 +60,19 @@ pub struct Frozen {
     events: VecDeque<Arc<Vec<Kept>>>,
     /// How many events of the first chunk were encoded.
     written: usize,
+    groups: VecDeque<Arc<Chunk<Arc<Group>>>>,
 }
 
 impl Frozen {
     pub(crate) fn new(view: &View, recent: &Recent) -> Frozen {
-        let is_plain = view.sealed.is_empty() && !view.tail.is_full(view.limits);
-        let mut first = vec![if is_plain { PLAIN } else { WITH_ENDS }];
+        let version = match view.level {
+            0 if view.sealed.is_empty() && !view.tail.is_full(view.limits) => PLAIN,
+            0 => WITH_ENDS,
+            _ => LEVEL_1,
+        };
+        let mut first = vec![version];
         put_numbers([view.limits.bytes, view.limits.events], &mut first);
-        if !is_plain {
+        if version != PLAIN {
             put_list(&view.sealed, &mut first, |tail, out| out.put_u64_le(tail.last()));
         }
         let tails = view.sealed.iter().map(|tail| &**tail).chain([&view.tail]);
@@ -74,6 +85,7 @@ impl Frozen {
             // Events are never removed from the beginning of a tail, so its first chunk is complete.
             events: tails.flat_map(|tail| tail.events.chunks().0).collect(),
             written: 0,
+            groups: view.groups.chunks(),
         }
     }
 
@@ -103,6 +115,11 @@ impl Frozen {
                 out.put_slice(&id.0);
                 put_numbers([stream, place.revision, place.position], out);
             }),
+            GROUPS => self.groups.pop_front().map(|chunk| {
+                for group in chunk.values() {
+                    group.encode(out);
+                }
+            }),
             _ => self.events.front().cloned().map(|chunk| {
                 if let Some(kept) = chunk.get(self.written) {
                     out.put_slice(&kept.record);
@@ -125,7 +142,7 @@ impl Iterator for Frozen {
         if let Some(first) = self.first.take() {
             return Some(first);
         }
-        (FILES..=EVENTS).find_map(|kind| {
+        (FILES..=GROUPS).find_map(|kind| {
             let mut out = vec![kind];
             while out.len() < PIECE && self.put(kind, &mut out) {}
             (out.len() > 1).then(|| out.into())
@@ -138,14 +155,15 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
     let mut first = pieces.next().ok_or(Malformed::Short)?;
     match first.try_get_u8()? {
         1 => thaw_version_1(pieces),
-        version @ (PLAIN | WITH_ENDS) => {
+        version @ (PLAIN | WITH_ENDS | LEVEL_1) => {
             let limits = Limits { bytes: first.try_get_u64_le()?, events: first.try_get_u64_le()? };
-            let ends = (version == WITH_ENDS)
+            let ends = (version != PLAIN)
                 .then(|| get_list(&mut first, |from| Ok(from.try_get_u64_le()?)))
                 .transpose()?;
             let ends = ends.map(VecDeque::from);
             let mut thawing = Thawing { store: Store::with(limits), ends, last: FxHashMap::default() };
             thawing.store.view.has_common_limits = Common(true);
+            thawing.store.view.level = u32::from(version == LEVEL_1);
             for mut piece in pieces {
                 let kind = piece.try_get_u8()?;
                 while !piece.is_empty() {
@@ -235,6 +253,7 @@ impl Thawing {
                     view.seal();
                 }
             }
+            GROUPS => self.store.put_group(Group::decode(from)?),
             _ => return Err(Malformed::Unknown("kind of piece")),
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! The state machine: it applies commands to the state.
 
+use std::collections::BTreeMap;
 use std::hash::{Hash as _, Hasher};
 use std::sync::Arc;
 
@@ -9,10 +10,11 @@ use raft::{Entry, Membership, StateMachine, Wall};
 
 use crate::append::{Append, Write};
 use crate::bug::{Bug, Bugs, Local};
-use crate::command::{Command, Delete, Logged};
+use crate::command::{AnyCommand, Command, Delete, Logged};
 use crate::event::{Event, EventId, NewEvent};
 use crate::expected::{Expected, State};
 use crate::metadata::{DELETED, METADATA_TYPE, Rules, describing};
+use crate::multi_append::MultiAppend;
 use crate::recent::{Place, Recent, hash};
 use crate::reply::{Refusal, Reply};
 use crate::snapshot::{Frozen, thaw};
@@ -78,6 +80,7 @@ impl Store {
         (number, first).hash(state);
         events.iter().for_each(|kept| kept.record.hash(state));
         self.recent.order().hash(state);
+        self.view.groups().for_each(|group| group.hash(state));
     }
 
     /// The limits at which an event file is full. None if no command and no snapshot has set them yet: until then,
@@ -111,7 +114,12 @@ impl Store {
         self.view.event(position).map(|event| event.stream)
     }
 
-    fn append(&mut self, entry: &Entry, append: Append, renews_deleted: bool) -> Result<Reply, Refusal> {
+    pub(crate) fn append(
+        &mut self,
+        entry: &Entry,
+        append: Append,
+        renews_deleted: bool,
+    ) -> Result<Reply, Refusal> {
         let Append { writes, checks } = append;
         for (stream, expected) in &checks {
             self.view.expect(stream, *expected)?;
@@ -126,12 +134,8 @@ impl Store {
         let mut left = all;
         let mut revisions = Vec::with_capacity(writes.len());
         for Write { stream, events, .. } in writes {
-            if let State::Deleted(last) = self.view.state(&stream)
-                && !events.is_empty()
-            {
-                // This replaces the mark of the deletion in the metadata. Otherwise, a client that reads the metadata,
-                // changes it and writes it back would delete the stream again.
-                self.truncate(entry, &stream, last + 1, None, false);
+            if !events.is_empty() {
+                self.reopen(entry, &stream);
             }
             for sent in events {
                 left -= 1;
@@ -143,6 +147,56 @@ impl Store {
             revisions.push(self.view.state(&stream).last());
         }
         Ok(Reply::Done { revisions, position: self.view.position() })
+    }
+
+    /// If a stream that gets events is deleted, replaces the mark of the deletion in its metadata. Otherwise, a client
+    /// that reads the metadata, changes it and writes it back would delete the stream again.
+    fn reopen(&mut self, entry: &Entry, stream: &Bytes) {
+        if let State::Deleted(last) = self.view.state(stream) {
+            self.truncate(entry, stream, last + 1, None, false);
+        }
+    }
+
+    fn append_to_several(&mut self, entry: &Entry, append: MultiAppend) -> Result<Reply, Refusal> {
+        let streams = append.streams();
+        if let Some(reply) = self.retried(&append, &streams)? {
+            return Ok(reply);
+        }
+        for stream in &streams {
+            self.view.expect(stream, Expected::Any)?;
+        }
+        if let Some((stream, _)) =
+            append.conditions.iter().find(|(stream, condition)| !condition.holds(&self.view, stream))
+        {
+            return Err(self.view.unexpected(stream));
+        }
+
+        // All streams are reopened first, so that the events of the append are neighbours.
+        for stream in &streams {
+            self.reopen(entry, stream);
+        }
+        let count = append.events.len();
+        for (number, (stream, sent)) in (1..).zip(append.events) {
+            self.add_next(entry, stream, sent, number == count);
+        }
+        let revisions = streams.iter().map(|stream| self.view.revision(stream)).collect();
+        Ok(Reply::Done { revisions, position: self.view.position() })
+    }
+
+    /// The reply to an append to these streams, if it was applied before. It is refused if only some events are known.
+    fn retried(&self, append: &MultiAppend, streams: &[Bytes]) -> Result<Option<Reply>, Refusal> {
+        let place = |(stream, event): &(Bytes, NewEvent)| self.recent.place(hash(stream), event.id);
+        let Some((known, _)) = append.events.iter().find(|event| place(event).is_some()) else {
+            return Ok(None);
+        };
+        let (mut revisions, mut position) = (BTreeMap::new(), 0);
+        for event in &append.events {
+            let place = place(event).ok_or_else(|| self.view.unexpected(known))?;
+            revisions.insert(&event.0, place.revision);
+            position = position.max(place.position);
+        }
+        let revisions = streams.iter().map(|stream| revisions.get(stream).copied()).collect();
+        Ok(Some(Reply::Done { revisions, position }))
     }
 
     /// The reply to an append that was applied before, which the ids of its events show.
@@ -211,7 +265,14 @@ impl Store {
     }
 
     /// Hides the events of a stream before a revision. The rest of its metadata stays.
-    fn truncate(&mut self, entry: &Entry, stream: &Bytes, before: u64, id: Option<EventId>, is_last: bool) {
+    pub(crate) fn truncate(
+        &mut self,
+        entry: &Entry,
+        stream: &Bytes,
+        before: u64,
+        id: Option<EventId>,
+        is_last: bool,
+    ) {
         let known = self.view.rules(stream).filter(|_| !self.view.bugs.has(Bug::DropMetadata));
         let data = known.map_or_else(|| Rules::default().truncated(before), |rules| rules.truncated(before));
         // No client has sent an id for this event. The id must be the same on all nodes.
@@ -251,7 +312,17 @@ impl StateMachine for Store {
     type Frozen = Frozen;
 
     fn check(&self, command: &Bytes) -> Result<(), Unreadable> {
-        Command::check_known(command).map_err(|why| Unreadable(format!("a command of the event store {why}")))
+        Command::level_of(command)
+            .map_err(|why| Unreadable(format!("a command of the event store {why}")))?;
+        Ok(())
+    }
+
+    fn level(&self) -> u32 {
+        1
+    }
+
+    fn level_of(&self, command: &Bytes) -> u32 {
+        Command::level_of(command).unwrap_or(u32::MAX)
     }
 
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {
@@ -264,9 +335,12 @@ impl StateMachine for Store {
                 if let Some(limits) = limits {
                     (self.view.limits, self.view.has_common_limits) = (limits, Common(true));
                 }
+                self.view.level = self.view.level.max(command.level());
                 match command {
-                    Command::Append(append) => self.append(entry, append, renews_deleted),
-                    Command::Delete(delete) => self.delete(entry, delete),
+                    AnyCommand::Level0(Command::Append(append)) => self.append(entry, append, renews_deleted),
+                    AnyCommand::Level0(Command::Delete(delete)) => self.delete(entry, delete),
+                    AnyCommand::MultiAppend(append) => self.append_to_several(entry, append),
+                    AnyCommand::Group(command) => self.change_group(entry, *command),
                 }
             }
             Err(why) => Err(Refusal::Malformed(why)),

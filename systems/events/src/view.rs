@@ -1,6 +1,7 @@
 //! The state at one moment: events and the state of each stream.
 
 use std::hash::{Hash, Hasher};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,13 +14,14 @@ use crate::bug::{Bug, Bugs};
 use crate::event::Event;
 use crate::expected::{Expected, State};
 use crate::file::{Archive, Damaged, Files, Stored, Writing};
+use crate::group::Group;
 use crate::metadata::{Rules, described};
 use crate::reply::Refusal;
 use crate::store::TOMBSTONE;
 use crate::tail::{Copies, Kept, Limits, Tail};
 
 /// How many events [`View::events_after`] returns, and about how many bytes.
-const EVENTS: u64 = 4096;
+const EVENTS: usize = 4096;
 const ENOUGH: usize = 1 << 20;
 
 /// All events up to a position. Clones are cheap, and do not change when the store does.
@@ -28,6 +30,10 @@ pub struct View {
     pub(crate) streams: Map<Stream>,
     /// The metadata of each stream that has any.
     pub(crate) rules: Map<Rules>,
+    /// The consumer groups, by the texts of their ids.
+    pub(crate) groups: Map<Arc<Group>>,
+    /// The highest level of the commands that were applied.
+    pub(crate) level: u32,
     pub(crate) files: List<Stored>,
     /// Full tails that have no file yet, the oldest first.
     pub(crate) sealed: Vec<Arc<Tail>>,
@@ -80,6 +86,8 @@ impl View {
         View {
             streams: Map::default(),
             rules: Map::default(),
+            groups: Map::default(),
+            level: 0,
             files: List::default(),
             sealed: Vec::new(),
             tail: Tail::new(1, 1),
@@ -345,8 +353,16 @@ impl View {
     /// # Errors
     /// The first event cannot be read.
     pub fn events_after(&self, archive: &Archive<impl Files>, position: u64) -> Result<Vec<Event>, Damaged> {
-        let last = self.position().min(position + EVENTS);
-        let wanted: Vec<u64> = (position + 1..=last).collect();
+        self.events_within(archive, position + 1..=self.position())
+    }
+
+    /// Like [`events_after`](View::events_after), from the first of these positions on.
+    pub(crate) fn events_within(
+        &self,
+        archive: &Archive<impl Files>,
+        positions: RangeInclusive<u64>,
+    ) -> Result<Vec<Event>, Damaged> {
+        let wanted: Vec<u64> = positions.take(EVENTS).collect();
         self.events(archive, &wanted, ENOUGH, true)
     }
 

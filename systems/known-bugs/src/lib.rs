@@ -6,6 +6,7 @@
 
 pub mod cache;
 pub mod event_store;
+pub mod event_store_added;
 pub mod kv;
 pub mod kv_added;
 pub mod raft;

@@ -71,8 +71,31 @@ pub mod event_store {
         }
 
         /// Persistent subscriptions.
-        pub mod persistent_subscriptions {
+        pub mod groups {
+            #![expect(clippy::pedantic, clippy::large_enum_variant, reason = "generated code")]
+            #![expect(missing_docs, unused_qualifications, reason = "generated code")]
+            #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
+            include!("generated/event_store.client.groups.rs");
+        }
+
+        /// Appending to several streams in one step.
+        pub mod appends {
             #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
+            #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
+            include!("generated/kurrentdb.protocol.v2.streams.rs");
+        }
+
+        /// The projections that `KurrentDB` comes with.
+        pub mod projections {
+            #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
+            #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
+            include!("generated/event_store.client.projections.rs");
+        }
+
+        /// The part of [`groups`] that earlier releases had.
+        #[doc(hidden)]
+        pub mod persistent_subscriptions {
+            #![expect(clippy::pedantic, unused_qualifications, reason = "generated code")]
             #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
             include!("generated/event_store.client.persistent_subscriptions.rs");
         }

@@ -8,6 +8,7 @@ mod clock;
 mod commands;
 mod compatible;
 mod emitted;
+mod groups;
 mod orders;
 #[path = "../../../../nemesis/net/tests/net/own_process.rs"]
 mod own_process;
@@ -251,14 +252,14 @@ async fn bad_requests_are_refused_and_change_nothing() {
 
 /// An empty answer would look like an index without events.
 #[tokio::test]
-async fn reads_of_indexes_are_refused() {
+async fn index_is_read_as_a_filter_on_all_events() {
     let server = Running::start();
     let mut client = server.client().await;
     append(&mut client, "orders-1", vec![event(1, "1")]).await.unwrap();
-    for (index, instead) in [
-        ("$idx-ce-orders", "by streams that begin with `orders-`"),
-        ("$idx-et-Tested", "by the event type `Tested`"),
-    ] {
+    append(&mut client, "mails-1", vec![event(2, "2")]).await.unwrap();
+    for (index, expected) in
+        [("$idx-ce-orders", Ok(1)), ("$idx-et-Tested", Ok(2)), ("$idx-user-big", Err(Code::InvalidArgument))]
+    {
         let prefix =
             read_req::filter_options::Expression { regex: String::new(), prefix: vec![index.to_owned()] };
         let filter = read_req::FilterOptions {
@@ -267,17 +268,8 @@ async fn reads_of_indexes_are_refused() {
         };
         let mut filtered = all(AllFrom::Start, 10);
         filtered.options.as_mut().unwrap().filter_option = Some(FilterOption::Filter(filter));
-        for mut request in [filtered, of_stream(index, 0)] {
-            let options = request.options.as_mut().unwrap();
-            let subscription = CountOption::Subscription(read_req::SubscriptionOptions {});
-            for count in [CountOption::Count(10), subscription] {
-                options.count_option = Some(count);
-                let request = ReadReq { options: Some(options.clone()) };
-                let refused = client.read(request).await.err().unwrap_or_else(|| panic!("{index} is read"));
-                assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
-                assert!(refused.message().contains("is not served") && refused.message().contains(instead));
-            }
-        }
+        let found = read(&mut client, filtered).await;
+        assert_eq!(found.map(|events| events.len()).map_err(|why| why.code()), expected, "{index}");
     }
 }
 
@@ -324,7 +316,7 @@ async fn client_port_without_a_quorum_is_not_healthy() {
 async fn missing_features_are_not_silent() {
     let server = Running::start();
     let mut client = server.client().await;
-    for stream in ["$ce-orders", "$et-Tested", "$streams"] {
+    for stream in ["$bc-7", "$idx-ce-orders", "$persistentsubscription-a::b-checkpoint"] {
         let refused = read(&mut client, of_stream(stream, 0)).await.unwrap_err();
         assert!(refused.message().contains(&format!("`{stream}` is not served")), "{refused}");
     }

@@ -1,4 +1,4 @@
-//! A cache for the indexes and filters of event files.
+//! A cache for what is derived from each event file.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,7 +7,7 @@ use super::Damaged;
 
 /// One item for each of the most recently used files, up to a total size.
 #[derive(Debug)]
-pub(super) struct Cache<T> {
+pub(crate) struct Cache<T> {
     /// The largest total size of all items, in bytes.
     most: usize,
     /// The number of each file with the item's size and the item; the least recently used file comes first.
@@ -15,12 +15,12 @@ pub(super) struct Cache<T> {
 }
 
 impl<T> Cache<T> {
-    pub(super) fn new(most: usize) -> Cache<T> {
+    pub(crate) fn new(most: usize) -> Cache<T> {
         Cache { most, known: Mutex::default() }
     }
 
     /// The item of this file. If it is not in the cache, `read` returns it with its size.
-    pub(super) fn get(
+    pub(crate) fn get(
         &self,
         number: u64,
         read: impl FnOnce() -> Result<(T, usize), Damaged>,

@@ -15,7 +15,7 @@
 //!          number of streams u64, magic "evt-last"
 //! ```
 
-mod cache;
+pub(crate) mod cache;
 mod filter;
 mod index;
 mod write;
@@ -26,6 +26,7 @@ use bytes::Bytes;
 use raft::machine::Attachment;
 
 use crate::event::Event;
+use crate::links;
 use cache::Cache;
 use filter::Filter;
 use index::Index;
@@ -51,6 +52,14 @@ pub trait Files {
     /// # Errors
     /// The part is missing or damaged, or cannot be read now.
     fn read(&self, number: u64, offset: u64, length: usize) -> Result<Bytes, Damaged>;
+
+    /// Reads a file of the index of categories and types, if there is one. It may be damaged.
+    fn load_index(&self, _name: &str) -> Option<Bytes> {
+        None
+    }
+
+    /// Stores a file of that index, if possible. It need not survive a crash: what is missing is computed again.
+    fn save_index(&self, _name: &str, _content: &[u8]) {}
 }
 
 /// An event file cannot be read on this node.
@@ -96,12 +105,14 @@ pub struct Archive<F> {
     files: F,
     indexes: Cache<Index>,
     filters: Cache<Filter>,
+    pub(crate) links: links::index::Index,
 }
 
 impl<F: Files> Archive<F> {
     /// An archive of these files.
     pub fn new(files: F) -> Archive<F> {
-        Archive { files, indexes: Cache::new(MARKS), filters: Cache::new(FILTERS) }
+        let links = links::index::Index::default();
+        Archive { files, indexes: Cache::new(MARKS), filters: Cache::new(FILTERS), links }
     }
 
     /// Access to the files themselves.

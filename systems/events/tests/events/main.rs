@@ -1,6 +1,11 @@
 //! The event store as a state machine, without a network.
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod bugs;
 mod formats;
+mod groups;
+mod links;
+mod multi_appends;
 mod reads;
 mod store;
+mod testing;

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 
 mod schema;
 
-const SOURCES: [&str; 11] = [
+const SOURCES: [&str; 13] = [
     "election.proto",
     "lock.proto",
     "events.proto",
@@ -20,8 +20,10 @@ const SOURCES: [&str; 11] = [
     "rpc.proto",
     "peer.proto",
     "backup.proto",
+    "kurrent/appends.proto",
     "kurrent/gossip.proto",
     "kurrent/persistent_subscriptions.proto",
+    "kurrent/projections.proto",
     "kurrent/server_features.proto",
     "kurrent/streams.proto",
 ];
@@ -40,14 +42,24 @@ fn main() -> Result<ExitCode> {
 
 /// What the .proto files say today, by file name.
 fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
-    let descriptors = protox::compile(SOURCES, [proto]).context("the .proto files do not compile")?;
-    let scratch = tempfile::tempdir()?;
-    tonic_prost_build::configure().bytes(".").out_dir(scratch.path()).compile_fds(descriptors)?;
-    fs::write(scratch.path().join("schema.rs"), schema::of(proto)?)?;
-    let mut files = read(scratch.path())?;
+    let mut files = compile(proto, &SOURCES)?;
+    files.insert("schema.rs".to_owned(), schema::of(proto)?);
+
+    // This file has the same package as `persistent_subscriptions.proto`, so it is compiled apart.
+    let groups = compile(proto, &["kurrent/groups.proto"])?.remove("event_store.client.persistent_subscriptions.rs");
+    files.insert("event_store.client.groups.rs".to_owned(), groups.context("groups.proto has that package")?);
+
     let etcd = files.get_mut("etcdserverpb.rs").context("rpc.proto has that package")?;
     add_default(etcd, "DefragmentRequest")?;
     Ok(files)
+}
+
+/// The code for these .proto files and their imports, by file name.
+fn compile(proto: &Path, sources: &[&str]) -> Result<BTreeMap<String, String>> {
+    let descriptors = protox::compile(sources, [proto]).context("the .proto files do not compile")?;
+    let scratch = tempfile::tempdir()?;
+    tonic_prost_build::configure().bytes(".").out_dir(scratch.path()).compile_fds(descriptors)?;
+    read(scratch.path())
 }
 
 /// Lets the server's method with this request answer "unimplemented" by default, so that servers which were written

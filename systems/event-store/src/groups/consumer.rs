@@ -1,0 +1,100 @@
+//! The call of one consumer: events go out, and its answers come in.
+
+use std::sync::Arc;
+
+use events::group::{Action, ConsumerId, Delivery, GroupId};
+use futures_util::{Stream, StreamExt as _, stream};
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status, Streaming};
+use wire::event_store::client::groups::read_req::{self, nack};
+use wire::event_store::client::groups::{ReadReq, ReadResp, read_resp};
+use wire::event_store::client::streams::read_resp::{ReadEvent, SubscriptionConfirmation};
+
+use super::dropped;
+use super::info::Client;
+use super::task::{Connection, Message};
+use crate::convert;
+use crate::errors::exception;
+
+/// Connects a consumer to the task of its group, and returns the responses for it.
+pub(super) async fn connect(
+    (inbox, wake): (mpsc::Sender<Message>, Arc<Notify>),
+    (id, options, client): (GroupId, read_req::Options, Client),
+    requests: Streaming<ReadReq>,
+) -> Result<impl Stream<Item = Result<ReadResp, Status>>, Status> {
+    // The consumer is connected by the task that disconnects it, so a call that ends early leaves none behind.
+    let (reply, connection) = oneshot::channel();
+    let capacity = usize::try_from(options.buffer_size).unwrap_or(0);
+    tokio::spawn(attend(inbox, (capacity, client), requests, reply));
+    let connection =
+        connection.await.map_err(|_| Status::unavailable("the group or its leader has changed"))?;
+    let Connection { pages, error, .. } = connection.ok_or_else(|| full(&id))?;
+
+    let confirmation = SubscriptionConfirmation { subscription_id: id.to_string() };
+    let confirmation = read_resp::Content::SubscriptionConfirmation(confirmation);
+    let ids_in_halves = convert::wants_halves(options.uuid_option.as_ref());
+    let events = ReceiverStream::new(pages).flat_map(move |page| {
+        // There is room for the next page now.
+        wake.notify_one();
+        stream::iter(page).map(move |delivery| event(delivery, ids_in_halves))
+    });
+    let contents = stream::iter([confirmation]).chain(events);
+    let end = stream::once(async move { Err(error.await.unwrap_or_else(|_| dropped(&id))) });
+    Ok(contents.map(|content| Ok(ReadResp { content: Some(content) })).chain(end))
+}
+
+/// Connects a consumer, passes its answers on until it leaves or the group's task ends, and disconnects it.
+async fn attend(
+    inbox: mpsc::Sender<Message>,
+    (capacity, client): (usize, Client),
+    mut requests: Streaming<ReadReq>,
+    reply: oneshot::Sender<Option<Connection>>,
+) -> Option<()> {
+    let (sender, connection) = oneshot::channel();
+    inbox.send(Message::Connect(capacity, client, sender)).await.ok()?;
+    let connection = connection.await.ok()?;
+    let consumer = connection.as_ref().map(|connection| connection.id);
+    // If the call has ended, its requests end, too.
+    let _ = reply.send(connection);
+
+    let consumer = consumer?;
+    while let Some(Ok(Some(request))) = tokio::select! {
+        request = requests.message() => Some(request),
+        () = inbox.closed() => None,
+    } {
+        let Some(answer) = answer(consumer, request) else { break };
+        inbox.send(answer).await.ok()?;
+    }
+    inbox.send(Message::Disconnect(consumer)).await.ok()
+}
+
+/// Decodes an answer. None if the consumer wants to stop, or has sent something invalid.
+fn answer(consumer: ConsumerId, request: ReadReq) -> Option<Message> {
+    let (ids, action) = match request.content? {
+        read_req::Content::Ack(ack) => (ack.ids, Action::Finish),
+        read_req::Content::Nack(nack) => match nack.action() {
+            nack::Action::Unknown | nack::Action::Retry => (nack.ids, Action::Retry),
+            nack::Action::Skip => (nack.ids, Action::Finish),
+            nack::Action::Park => (nack.ids, Action::Park(nack.reason)),
+            nack::Action::Stop => return None,
+        },
+        read_req::Content::Options(_) => return None,
+    };
+    let events = ids.iter().map(|id| convert::id(Some(id)).ok()).collect::<Option<_>>()?;
+    Some(Message::Answer(consumer, events, action))
+}
+
+fn event(Delivery { item, retries, .. }: Delivery, ids_in_halves: bool) -> read_resp::Content {
+    let commit_position = Some(item.event().position);
+    let ReadEvent { event, link, .. } = convert::read_event(item, ids_in_halves);
+    let retry_count = Some(convert::signed(retries));
+    read_resp::Content::Event(read_resp::ReadEvent { event, link, commit_position, retry_count })
+}
+
+/// The error for one consumer too many. Clients compare the beginning of its text.
+fn full(GroupId { source, name, .. }: &GroupId) -> Status {
+    let message = format!("Maximum subscriptions reached for subscription group {name} on stream {source}.");
+    let more = [("stream-name", source.clone()), ("group-name", name.clone())];
+    exception(Code::FailedPrecondition, "maximum-subscribers-reached", message, more)
+}

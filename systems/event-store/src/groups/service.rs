@@ -1,0 +1,164 @@
+//! The calls of the service `PersistentSubscriptions`.
+
+use std::sync::Arc;
+
+use events::group::{Change, Definition, Group, GroupId, MAX_GROUPS, Start};
+use events::{Refusal, Reply, View};
+use raft::Term;
+use tonic::{Code, Request, Response, Status, Streaming};
+use wire::event_store::client::Empty;
+use wire::event_store::client::groups::persistent_subscriptions_server::PersistentSubscriptions;
+use wire::event_store::client::groups::{
+    DefineReq, DeleteReq, GetInfoReq, GetInfoResp, ListReq, ListResp, ReadReq, ReadResp, ReplayParkedReq,
+    SubscriptionInfo, read_req,
+};
+
+use super::info::{Client, describe};
+use super::requests::{definition, group_id};
+use super::{Groups, consumer, missing, refusal};
+use crate::errors::missing_part;
+use crate::reading::check_served;
+use crate::streams::Answers;
+
+type Answer<T> = Result<Response<T>, Status>;
+
+impl Groups {
+    /// Puts a change into the log. If that is refused, returns the version of the group, if it has one.
+    async fn change(&self, change: Change) -> Result<Result<(), Option<u64>>, Status> {
+        match self.node.streams.writer.propose(change.encode()).await {
+            Ok(Reply::Done { .. }) => Ok(Ok(())),
+            Ok(Reply::Refused(Refusal::Unexpected { last, .. })) => Ok(Err(last)),
+            Ok(other) => Err(Status::internal(format!("a change of a group was answered with {other:?}"))),
+            Err(why) => Err(self.node.streams.redirect.apply(why.into()).await),
+        }
+    }
+
+    /// Updates or deletes a group, and drops its consumers.
+    async fn replace(&self, id: &GroupId, change: Change) -> Answer<Empty> {
+        self.change(change).await?.map_err(|_| missing(id))?;
+        // A task for an earlier version sees that in its next step, and ends.
+        self.wake(id);
+        Ok(Response::new(Empty {}))
+    }
+
+    /// The position or revision at which a group with this definition begins.
+    async fn first_place(&self, definition: &Definition) -> Result<u64, Status> {
+        let (view, _) = self.node.lead().await?;
+        check_served(&view, &definition.id.source())?;
+        if let Start::At(place) = definition.settings.start {
+            return Ok(place);
+        }
+        let last = self.node.streams.reader.last_place(&view, definition.id.source()).await?;
+        Ok(last.map_or(0, |last| last + 1))
+    }
+
+    async fn info(&self, view: &View, group: &Group, term: Term) -> Result<SubscriptionInfo, Status> {
+        let last = self.node.streams.reader.last_place(view, group.definition().id.source()).await?;
+        let report = match self.task(group, term) {
+            Some(task) => task.report().await,
+            None => None,
+        };
+        Ok(describe(view, group, last, &report.unwrap_or_default()))
+    }
+}
+
+#[tonic::async_trait]
+impl PersistentSubscriptions for Groups {
+    type ReadStream = Answers<ReadResp>;
+
+    async fn create(&self, request: Request<DefineReq>) -> Answer<Empty> {
+        let definition = definition(request.into_inner())?;
+        let (id, first) = (definition.id.clone(), self.first_place(&definition).await?);
+        match self.change(Change::Create(definition, first)).await? {
+            Ok(()) => Ok(Response::new(Empty {})),
+            Err(Some(_)) => {
+                Err(refusal(Code::AlreadyExists, "persistent-subscription-exists", &id, "exists"))
+            }
+            Err(None) => Err(Status::resource_exhausted(format!("a store can have {MAX_GROUPS} groups"))),
+        }
+    }
+
+    async fn update(&self, request: Request<DefineReq>) -> Answer<Empty> {
+        let definition = definition(request.into_inner())?;
+        let first = self.first_place(&definition).await?;
+        let Definition { id, settings, .. } = definition;
+        self.replace(&id, Change::Update(id.clone(), settings, first)).await
+    }
+
+    async fn delete(&self, request: Request<DeleteReq>) -> Answer<Empty> {
+        let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
+        let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
+        let (view, _) = self.node.lead().await?;
+        view.group(&id).ok_or_else(|| missing(&id))?;
+        self.replace(&id, Change::Delete(id.clone())).await
+    }
+
+    async fn read(&self, request: Request<Streaming<ReadReq>>) -> Answer<Self::ReadStream> {
+        let client = Client::of(&request);
+        let mut requests = request.into_inner();
+        let first = requests.message().await?.and_then(|first| first.content);
+        let Some(read_req::Content::Options(options)) = first else { return Err(missing_part("options")) };
+        let id =
+            group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name.clone())?;
+        let task = {
+            let (view, term) = self.node.lead().await?;
+            let task = self.start(&view, view.group(&id).ok_or_else(|| missing(&id))?, term)?;
+            (task.inbox.clone(), Arc::clone(&task.wake))
+        };
+        Ok(Response::new(Box::pin(consumer::connect(task, (id, options, client), requests).await?)))
+    }
+
+    async fn get_info(&self, request: Request<GetInfoReq>) -> Answer<GetInfoResp> {
+        let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
+        let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
+        let (view, term) = self.node.lead().await?;
+        let info = self.info(&view, view.group(&id).ok_or_else(|| missing(&id))?, term).await?;
+        Ok(Response::new(GetInfoResp { subscription_info: Some(info) }))
+    }
+
+    async fn replay_parked(&self, request: Request<ReplayParkedReq>) -> Answer<Empty> {
+        let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
+        let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
+        let stop = options.stop_at.map_or(Ok(u64::MAX), u64::try_from);
+        let stop = stop.map_err(|_| Status::invalid_argument("stop_at must not be negative"))?;
+        let (view, _) = self.node.lead().await?;
+        let parked = view.group(&id).ok_or_else(|| missing(&id))?.parked(&view);
+        drop(view);
+        let until = stop.min(parked.end);
+        if until > parked.start {
+            self.change(Change::Replay(id.clone(), until)).await?.map_err(|_| missing(&id))?;
+            self.wake(&id);
+        }
+        Ok(Response::new(Empty {}))
+    }
+
+    async fn list(&self, request: Request<ListReq>) -> Answer<ListResp> {
+        let source = request.into_inner().options.and_then(|options| options.list_for_stream);
+        let of_source =
+            source.map(|source| group_id(source.all.is_some(), source.stream.as_ref(), String::new()));
+        let of_source = of_source.transpose()?;
+        let is_wanted =
+            |group: &&Group| of_source.as_ref().is_none_or(|id| id.source == group.definition().id.source);
+
+        // Any node can say that there are no groups, as all nodes of earlier versions did.
+        let view = self.node.streams.reader.view(false).await?;
+        if view.groups().next().is_none() && of_source.is_none() && self.node.leadership().is_err() {
+            return Ok(Response::new(ListResp::default()));
+        }
+        let (view, term) = self.node.lead().await?;
+        let mut subscriptions = Vec::new();
+        for group in view.groups().filter(is_wanted).collect::<Vec<_>>() {
+            subscriptions.push(self.info(&view, group, term).await?);
+        }
+        match of_source {
+            Some(id) if subscriptions.is_empty() => Err(missing(&id)),
+            _ => Ok(Response::new(ListResp { subscriptions })),
+        }
+    }
+
+    async fn restart_subsystem(&self, _: Request<Empty>) -> Answer<Empty> {
+        self.node.lead().await?;
+        self.running().clear();
+        Ok(Response::new(Empty {}))
+    }
+}

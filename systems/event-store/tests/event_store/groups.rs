@@ -1,0 +1,183 @@
+//! Persistent subscriptions, categories, and appends to several streams, through the client API.
+
+use prost::Message as _;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+use wire::event_store::client::appends::streams_service_client::StreamsServiceClient;
+use wire::event_store::client::appends::{
+    AppendRecord, AppendRecordsRequest, Violations, append_record, append_records_request,
+};
+use wire::event_store::client::groups::persistent_subscriptions_client::PersistentSubscriptionsClient;
+use wire::event_store::client::groups::read_req::{Ack, Nack, nack};
+use wire::event_store::client::groups::{
+    self, DefineReq, ListReq, ReplayParkedReq, Settings, SubscriptionInfo,
+};
+
+use super::*;
+
+type Groups = PersistentSubscriptionsClient<Channel>;
+
+fn channel(server: &Running) -> Channel {
+    Endpoint::from_shared(format!("http://{}", server.port.address())).unwrap().connect_lazy()
+}
+
+/// The group `workers` on a stream, from its start.
+fn define(stream: &str, settings: Settings) -> DefineReq {
+    let options = groups::define_req::Options {
+        stream_identifier: Some(name(stream)),
+        group_name: "workers".to_owned(),
+        settings: Some(Settings { resolve_links: true, ..settings }),
+        ..Default::default()
+    };
+    DefineReq { options: Some(options) }
+}
+
+struct Consumer {
+    answers: mpsc::Sender<groups::ReadReq>,
+    events: Streaming<groups::ReadResp>,
+}
+
+impl Consumer {
+    async fn connect(client: &mut Groups, stream: &str) -> Result<Consumer, Status> {
+        let (stream_identifier, group_name) = (Some(name(stream)), "workers".to_owned());
+        let options = groups::read_req::Options {
+            stream_identifier,
+            group_name,
+            buffer_size: 1000,
+            ..Default::default()
+        };
+        let (answers, unsent) = mpsc::channel(16);
+        answers
+            .send(groups::ReadReq { content: Some(groups::read_req::Content::Options(options)) })
+            .await
+            .unwrap();
+        let mut events = client.read(ReceiverStream::new(unsent)).await?.into_inner();
+        events.message().await?;
+        Ok(Consumer { answers, events })
+    }
+
+    /// The id of the next link, and the data of its target.
+    async fn next(&mut self) -> Result<(Vec<Uuid>, bytes::Bytes), Status> {
+        let response = timeout(PATIENCE, self.events.message()).await.unwrap()?.unwrap();
+        let Some(groups::read_resp::Content::Event(event)) = response.content else { panic!("{response:?}") };
+        Ok((vec![event.link.unwrap().id.unwrap()], event.event.unwrap().data))
+    }
+
+    async fn answer(&self, content: groups::read_req::Content) {
+        self.answers.send(groups::ReadReq { content: Some(content) }).await.unwrap();
+    }
+}
+
+/// Waits until the only group is as expected.
+async fn await_info(client: &mut Groups, is_expected: impl Fn(&SubscriptionInfo) -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let info = client.list(ListReq::default()).await.unwrap().into_inner().subscriptions.remove(0);
+        if is_expected(&info) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{info:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test]
+async fn group_on_a_category_goes_on_after_a_kill() {
+    let mut server = Running::start();
+    let (mut streams, mut client) = (server.client().await, Groups::new(channel(&server)));
+    let settings = Settings { max_subscriber_count: 1, ..Settings::default() };
+    client.create(define("$ce-order", settings.clone())).await.unwrap();
+    assert_eq!(
+        client.create(define("$ce-order", settings.clone())).await.unwrap_err().code(),
+        Code::AlreadyExists
+    );
+    let mut consumer = Consumer::connect(&mut client, "$ce-order").await.unwrap();
+    let refused = Consumer::connect(&mut client, "$ce-order").await.err().unwrap();
+    assert!(refused.message().starts_with("Maximum subscriptions reached"), "{refused}");
+
+    // The first event is acknowledged, the second parked, and the third stays open.
+    for number in 1..=3 {
+        append(&mut streams, &format!("order-{number}"), vec![event(number, &number.to_string())])
+            .await
+            .unwrap();
+    }
+    let (ids, _) = consumer.next().await.unwrap();
+    consumer.answer(groups::read_req::Content::Ack(Ack { ids })).await;
+    let (ids, _) = consumer.next().await.unwrap();
+    let park = Nack { ids, action: nack::Action::Park.into(), reason: String::new() };
+    consumer.answer(groups::read_req::Content::Nack(park)).await;
+    await_info(&mut client, |info| {
+        info.last_checkpointed_event_position == "1" && info.parked_message_count == 1
+    })
+    .await;
+
+    server.process.kill().unwrap();
+    server.process = spawn(&server.port, &server.admin, &server.folder);
+    server.client().await;
+    let mut client = Groups::new(channel(&server));
+    let mut consumer = Consumer::connect(&mut client, "$ce-order").await.unwrap();
+    assert_eq!(consumer.next().await.unwrap().1, "3");
+    let (stream_identifier, group_name) = (Some(name("$ce-order")), "workers".to_owned());
+    let options = groups::replay_parked_req::Options { stream_identifier, group_name, ..Default::default() };
+    client.replay_parked(ReplayParkedReq { options: Some(options) }).await.unwrap();
+    assert_eq!(consumer.next().await.unwrap().1, "2");
+
+    client.update(define("$ce-order", settings)).await.unwrap();
+    let dropped = consumer.next().await.unwrap_err();
+    assert_eq!(dropped.metadata().get("exception").unwrap(), "persistent-subscription-dropped");
+}
+
+#[tokio::test]
+async fn consumer_that_does_not_read_is_sent_little() {
+    let server = Running::start();
+    let (mut streams, mut client) = (server.client().await, Groups::new(channel(&server)));
+    for number in 0..200 {
+        append(&mut streams, "order-1", vec![event(number, &"7".repeat(100_000))]).await.unwrap();
+    }
+    let settings = Settings { message_timeout_ms: 200, max_retry_count: 1, ..Settings::default() };
+    client.create(define("$ce-order", settings)).await.unwrap();
+    let _consumer = Consumer::connect(&mut client, "$ce-order").await.unwrap();
+    await_info(&mut client, |info| info.parked_message_count == 200).await;
+    let sent = server.metric("event_store_read_total");
+    assert!(sent < 100, "{sent} events");
+}
+
+#[tokio::test]
+async fn refused_records_name_every_violated_check() {
+    let server = Running::start();
+    let mut streams = server.client().await;
+    append(&mut streams, "order-1", vec![event(1, "1")]).await.unwrap();
+    let request = |checks: [(&str, i64); 3]| {
+        let schema = Some(append_record::Schema { format: 1, name: "Tested".to_owned(), id: None });
+        let record = |stream: &str| AppendRecord {
+            stream: stream.to_owned(),
+            schema: schema.clone(),
+            ..Default::default()
+        };
+        let check = |(stream, expected_state): (&str, i64)| append_records_request::Check {
+            stream_state: Some(append_records_request::StreamState {
+                stream: stream.to_owned(),
+                expected_state,
+            }),
+        };
+        AppendRecordsRequest {
+            records: ["order-1", "payment-1"].map(record).into(),
+            checks: checks.map(check).into(),
+        }
+    };
+    let mut client = StreamsServiceClient::new(channel(&server));
+
+    let refused =
+        client.append_records(request([("order-1", 7), ("payment-1", -1), ("stock", -4)])).await.unwrap_err();
+    let details = wire::event_store::client::Status::decode(refused.details()).unwrap().details.unwrap();
+    let violations = Violations::decode(details.value).unwrap().violations.into_iter();
+    let found: Vec<_> =
+        violations.map(|one| (one.check_index, one.stream_state.unwrap().actual_state)).collect();
+    assert_eq!(found, [(0, 0), (2, -1)]);
+
+    let appended =
+        client.append_records(request([("order-1", 0), ("payment-1", -1), ("stock", -1)])).await.unwrap();
+    assert_eq!(appended.into_inner().position, 3);
+    assert_eq!(read(&mut streams, of_stream("$et-Tested", 0)).await.unwrap().len(), 3);
+}

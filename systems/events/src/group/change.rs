@@ -1,0 +1,205 @@
+//! The commands that change groups, and their effects. In the log they are JSON.
+
+use std::sync::Arc;
+
+use bytes::{BufMut as _, Bytes};
+use raft::Entry;
+use serde::{Deserialize, Serialize};
+
+use super::{Definition, Group, GroupId, MAX_GROUPS, Settings, visible_revisions};
+use crate::append::{Append, Write};
+use crate::codec::{Malformed, get_long, put_long};
+use crate::command::{GROUP, begin};
+use crate::event::EventId;
+use crate::expected::Expected;
+use crate::links::link;
+use crate::recent::hash;
+use crate::reply::{Refusal, Reply};
+use crate::store::Store;
+
+/// A client's request to change a group.
+///
+/// It is refused with [`Refusal::Unexpected`] if the group exists or is missing against the expectation, or if there are
+/// too many groups. `last` is then the version of the group, if there is one.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub enum Change {
+    /// Creates a group that begins at this position or revision. The end of a computed stream is not part of the
+    /// replicated state, so the server looks up the start.
+    Create(Definition, u64),
+    /// Replaces the settings of a group. If they have another start, it is at this position or revision.
+    Update(GroupId, Settings, u64),
+    /// Deletes a group and its parked events.
+    Delete(GroupId),
+    /// Has the parked events before this revision delivered again.
+    Replay(GroupId, u64),
+}
+
+/// A log entry about a group.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) enum Command {
+    Change(Change),
+    Progress(Progress),
+}
+
+/// What a dispatcher has done. Applying it again, late or out of order does no harm.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Progress {
+    pub(super) id: GroupId,
+    /// The version of the group that the dispatcher serves.
+    pub(super) version: u64,
+    /// Tells the dispatcher that this entry was applied.
+    pub(super) write: u64,
+    /// All events of the source before this position or revision are finished.
+    pub(super) next: u64,
+    /// All parked events before this revision were replayed, and are finished.
+    pub(super) replayed: u64,
+    pub(super) parked: Vec<Parked>,
+}
+
+/// An event that is to be parked.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Parked {
+    /// The same for each attempt to store it, and for no other parked event of this version of the group.
+    pub(super) number: u64,
+    /// The data of its link.
+    pub(super) address: String,
+    pub(super) note: ParkingNote,
+}
+
+/// The metadata of the link to a parked event.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct ParkingNote {
+    pub(super) reason: String,
+    /// The position or revision of the event in the group's source.
+    pub(super) subscription_event_number: u64,
+    pub(super) position: u64,
+}
+
+impl Change {
+    /// Encodes the change for the log.
+    pub fn encode(self) -> Bytes {
+        Command::Change(self).encode()
+    }
+}
+
+fn json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("texts and numbers are JSON")
+}
+
+impl Command {
+    pub(crate) fn encode(&self) -> Bytes {
+        let text = json(self);
+        let mut out = begin(None, text.len());
+        out.put_u8(GROUP);
+        put_long(&text, &mut out);
+        out.into()
+    }
+
+    pub(crate) fn decode(from: &mut Bytes) -> Result<Command, Malformed> {
+        serde_json::from_slice(&get_long(from)?).map_err(|_| Malformed::Unknown("change of a group"))
+    }
+}
+
+impl Group {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        put_long(&json(self), out);
+    }
+
+    pub(crate) fn decode(from: &mut Bytes) -> Result<Group, Malformed> {
+        serde_json::from_slice(&get_long(from)?).map_err(|_| Malformed::Unknown("setting of a group"))
+    }
+}
+
+fn unexpected(id: &GroupId, found: Option<&Group>) -> Refusal {
+    Refusal::Unexpected { stream: id.to_string().into(), last: found.map(Group::version), since: 0 }
+}
+
+impl Store {
+    pub(crate) fn change_group(&mut self, entry: &Entry, command: Command) -> Result<Reply, Refusal> {
+        let version = entry.id.index.0;
+        match command {
+            Command::Change(Change::Create(definition, next)) => {
+                let existing = self.view.groups.get(definition.id.to_string().as_bytes());
+                if existing.is_some() || self.view.groups.len() >= MAX_GROUPS {
+                    return Err(unexpected(&definition.id, existing.map(|group| &**group)));
+                }
+                let (has_checkpoint, replay_until, last_write) = Default::default();
+                self.put_group(Group { definition, version, next, has_checkpoint, replay_until, last_write });
+            }
+            Command::Change(Change::Update(id, settings, next)) => {
+                let mut group = self.existing_group(&id)?;
+                if !group.has_checkpoint && settings.start != group.definition.settings.start {
+                    group.next = next;
+                }
+                group.definition.settings = settings;
+                self.put_group(Group { version, ..group });
+            }
+            Command::Change(Change::Delete(id)) => {
+                self.existing_group(&id)?;
+                self.view.groups.remove(id.to_string().as_bytes());
+                self.drop_parked(entry, &id, u64::MAX);
+            }
+            Command::Change(Change::Replay(id, until)) => {
+                let mut group = self.existing_group(&id)?;
+                let end = group.parked(&self.view).end;
+                group.replay_until = group.replay_until.max(until.min(end));
+                self.put_group(group);
+            }
+            Command::Progress(progress) => self.record_progress(entry, progress)?,
+        }
+        Ok(Reply::Done { revisions: Vec::new(), position: self.view.position() })
+    }
+
+    fn record_progress(&mut self, entry: &Entry, progress: Progress) -> Result<(), Refusal> {
+        let Progress { id, version, write, next, replayed, parked } = progress;
+        let mut group = self.existing_group(&id)?;
+        // After an update, the group may begin elsewhere.
+        if group.version != version {
+            return Err(unexpected(&id, Some(&group)));
+        }
+
+        // A dispatcher that does not know whether its entry was applied sends the parked events again.
+        let stream = id.parked_stream();
+        let to_link = |Parked { number, address, note }| {
+            let id = u128::from(version) << 64 | u128::from(number);
+            link(EventId(id.to_be_bytes()), address.as_bytes(), json(&note).into())
+        };
+        let mut events: Vec<_> = parked.into_iter().map(to_link).collect();
+        events.retain(|event| self.recent.place(hash(&stream), event.id).is_none());
+        if !events.is_empty() {
+            let writes = vec![Write { stream, expected: Expected::Any, events }];
+            self.append(entry, Append { writes, checks: Vec::new() }, false)?;
+        }
+        self.drop_parked(entry, &id, replayed);
+
+        if next > group.next {
+            (group.next, group.has_checkpoint) = (next, true);
+        }
+        self.put_group(Group { last_write: write, ..group });
+        Ok(())
+    }
+
+    /// Hides the parked events before a revision.
+    fn drop_parked(&mut self, entry: &Entry, id: &GroupId, before: u64) {
+        let stream = id.parked_stream();
+        let visible = visible_revisions(&self.view, &stream);
+        let before = before.min(visible.end);
+        if before > visible.start {
+            self.truncate(entry, &stream, before, None, true);
+        }
+    }
+
+    fn existing_group(&self, id: &GroupId) -> Result<Group, Refusal> {
+        self.view.group(id).cloned().ok_or_else(|| unexpected(id, None))
+    }
+
+    pub(crate) fn put_group(&mut self, group: Group) {
+        self.view.groups.insert(group.definition.id.to_string().into(), Arc::new(group));
+    }
+}

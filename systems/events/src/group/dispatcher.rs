@@ -1,0 +1,396 @@
+//! The volatile part of a group: it reads events into the [window](super::window), and says when to write a checkpoint.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft::{Mono, Now, Wall};
+use serde::Deserialize;
+
+use super::change::{Command, Parked, ParkingNote, Progress};
+use super::settings::{FilterText, Strategy};
+use super::window::{Action, ConsumerId, Key, Parking, Statistics, Unfinished, Window};
+use super::{Group, STREAM_PREFIX, visible_revisions};
+use crate::bug::{AddedBug, Bugs};
+use crate::cursor::{Begin, Cursor, PAGE, Source};
+use crate::event::{Event, EventId};
+use crate::file::{Archive, Damaged, Files};
+use crate::filter::{BadFilter, Filter};
+use crate::links::{self, Item, Resolver, Target};
+use crate::metadata::described;
+use crate::recent::hash;
+use crate::view::View;
+
+/// After this time, a checkpoint that has not been applied is written again.
+const RESEND_AFTER: Duration = Duration::from_secs(1);
+/// How many events one log entry parks.
+const MAX_PARKED: usize = 256;
+/// A checkpoint is also due after so many events that the group does not want, which a new leader would scan again.
+const MAX_UNSAVED_SCAN: u64 = 100_000;
+/// With [`AddedBug::CheckpointBeforeParking`], links are collected for this long before they are written.
+const PARKING_DELAY: Duration = Duration::from_secs(2);
+
+/// Hands out the events of one version of a group. It does no I/O except reading events, and has no clock.
+///
+/// Call [`step`](Dispatcher::step) after each other call, when the store has changed, and at the time that it names.
+#[derive(Debug)]
+pub struct Dispatcher {
+    /// The group as it was when the dispatcher began.
+    group: Group,
+    /// Reads the source, without leaving out an event.
+    cursor: Cursor,
+    resolver: Resolver,
+    /// The revision of the next parked event to replay.
+    next_replayed: u64,
+    window: Window,
+    /// The number of the last write.
+    last_write: u64,
+    unconfirmed: Option<Write>,
+    /// How many events were finished at the last checkpoint that was applied.
+    saved_finished: u64,
+    /// Since when the checkpoint could be moved.
+    behind_since: Option<Mono>,
+    bugs: Bugs,
+}
+
+/// A log entry that is not known to be applied.
+#[derive(Debug)]
+struct Write {
+    sent: Mono,
+    parked: Vec<Key>,
+}
+
+/// What a server has to do after a step.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Step {
+    /// A command for the log. The dispatcher sees in the store whether it was applied.
+    pub command: Option<Bytes>,
+    /// When the next step is due, if nothing else happens.
+    pub due: Option<Mono>,
+}
+
+/// An event for a consumer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Delivery {
+    /// The consumer answers with the id of its [event](Item::event).
+    pub item: Item,
+    /// How often it was retried.
+    pub retries: u32,
+}
+
+impl Dispatcher {
+    /// Begins at the checkpoint of a group. `seed` must be random, so that the writes of dispatchers differ.
+    ///
+    /// # Errors
+    /// This build cannot compile the group's filter.
+    pub fn new(view: &View, group: &Group, seed: u64) -> Result<Dispatcher, BadFilter> {
+        let settings = &group.definition.settings;
+        let filter = group.definition.filter.as_ref().map(FilterText::compile).transpose()?;
+        let source = group.definition.id.source();
+        let resolver = Resolver::of(view, &source, settings.resolves_links);
+        let begin = group.next.checked_sub(1).map_or(Begin::Start, Begin::At);
+        Ok(Dispatcher {
+            group: group.clone(),
+            cursor: Cursor::follow(view, source, begin, filter).with(resolver.clone()),
+            resolver,
+            next_replayed: 0,
+            window: Window::new(settings.clone()),
+            last_write: seed,
+            unconfirmed: None,
+            saved_finished: 0,
+            behind_since: None,
+            bugs: view.bugs,
+        })
+    }
+
+    /// Whether its version of the group still exists. If not, its consumers must be disconnected.
+    pub fn is_current(&self, view: &View) -> bool {
+        self.current(view).is_some()
+    }
+
+    fn current<'a>(&self, view: &'a View) -> Option<&'a Group> {
+        view.group(&self.group.definition.id).filter(|group| group.version == self.group.version)
+    }
+
+    /// The source and the filter of the new events that need a step.
+    pub fn follows(&self) -> (Source, Option<Filter>) {
+        self.cursor.wakes_for()
+    }
+
+    /// See [`Cursor::uses_index`].
+    pub fn uses_index(&self) -> bool {
+        self.cursor.uses_index()
+    }
+
+    /// Adds a consumer that can have so many unanswered events. None if the group admits no more consumers.
+    pub fn connect(&mut self, capacity: usize) -> Option<ConsumerId> {
+        self.window.connect(capacity)
+    }
+
+    /// Removes a consumer. Its events go to the others.
+    pub fn disconnect(&mut self, consumer: ConsumerId, now: Mono) {
+        self.window.disconnect(consumer, now);
+    }
+
+    /// Takes a consumer's answer about some events. An id that names no unfinished event is ignored.
+    pub fn answer(&mut self, consumer: ConsumerId, events: &[EventId], action: &Action, now: Mono) {
+        for event in events {
+            self.window.answer(consumer, *event, action, now);
+        }
+        // The room is filled at once, so the order of deliveries does not depend on how many answers a step follows.
+        self.window.assign(now);
+    }
+
+    /// The counts of the group and its consumers.
+    pub fn statistics(&self) -> Statistics {
+        self.window.statistics()
+    }
+
+    /// Takes back late events, reads a page of new ones, and assigns them.
+    ///
+    /// # Errors
+    /// The group cannot go on, because events cannot be read.
+    pub fn step(&mut self, view: &View, archive: &Archive<impl Files>, now: Now) -> Result<Step, Damaged> {
+        let Some(group) = self.current(view) else { return Ok(Step { command: None, due: None }) };
+        if group.last_write == self.last_write
+            && let Some(Write { parked, .. }) = self.unconfirmed.take()
+        {
+            self.window.parking.retain(|key, _| parked.binary_search(key).is_err());
+        }
+
+        // Retries go out before more is read.
+        self.window.expire(now.mono);
+        self.window.assign(now.mono);
+        let has_more = match self.read(view, archive, group, now.wall) {
+            Ok(has_more) => has_more,
+            // The events before the damage are delivered first.
+            Err(_) if !self.window.is_idle() => false,
+            Err(why) => return Err(why),
+        };
+        self.window.assign(now.mono);
+
+        let mut write_at = self.write_due(view, group, now.mono);
+        let mut command = None;
+        if write_at.is_some_and(|due| due <= now.mono) {
+            command = Some(self.write(view, archive, now)?);
+            write_at = Some(now.mono.after(RESEND_AFTER));
+        }
+        let read_at = (has_more && self.window.wants_events()).then_some(now.mono);
+        let due = [read_at, write_at, self.window.deadline()].into_iter().flatten().min();
+        Ok(Step { command, due })
+    }
+
+    /// Reads a page of the events that are assigned to a consumer, and were not sent to it yet.
+    ///
+    /// # Errors
+    /// The first of them cannot be read.
+    pub fn take(
+        &mut self,
+        consumer: ConsumerId,
+        view: &View,
+        archive: &Archive<impl Files>,
+        now: Wall,
+    ) -> Result<Vec<Delivery>, Damaged> {
+        // Events are read together as long as their positions ascend. Retried and replayed events are out of order.
+        let mut unsent: Vec<_> = self.window.unsent(consumer).take(256).collect();
+        let ascending = unsent.chunk_by(|(one, _), (next, _)| one.position < next.position).next();
+        unsent.truncate(ascending.map_or(0, <[_]>::len));
+        let positions: Vec<u64> = unsent.iter().map(|(event, _)| event.position).collect();
+        let events = view.events(archive, &positions, PAGE, false)?;
+
+        let (mut deliveries, mut size) = (Vec::new(), 0);
+        for ((Unfinished { place, .. }, retries), event) in unsent.into_iter().zip(events) {
+            let item = match self.resolver.item(view, archive, (place, event), now) {
+                Ok(item) => item,
+                Err(why) if deliveries.is_empty() => return Err(why),
+                Err(_) => break,
+            };
+            size += item.size();
+            self.window.mark_sent(consumer);
+            deliveries.push(Delivery { item, retries });
+            if size >= PAGE {
+                break;
+            }
+        }
+        Ok(deliveries)
+    }
+
+    /// Reads a page, if the window wants one. Returns whether there may be more.
+    fn read(
+        &mut self,
+        view: &View,
+        archive: &Archive<impl Files>,
+        group: &Group,
+        now: Wall,
+    ) -> Result<bool, Damaged> {
+        if !self.window.wants_events() {
+            return Ok(true);
+        }
+        if self.next_replayed < group.replay_until {
+            self.read_parked(view, archive, group.replay_until, now)?;
+            return Ok(true);
+        }
+        let (items, is_last) = self.cursor.items(view, archive, now)?;
+        let is_of_all = *self.cursor.source() == Source::All;
+        for item in items {
+            // If groups on `$all` got the links of parked events, parking those would never end.
+            if is_of_all && is_of_a_group(&item.event) {
+                continue;
+            }
+            let place = if is_of_all { item.event.position } else { item.event.revision };
+            self.add(Key::Source(place), place, &item);
+        }
+        Ok(!is_last)
+    }
+
+    /// Reads a page of the parked events before a revision.
+    fn read_parked(
+        &mut self,
+        view: &View,
+        archive: &Archive<impl Files>,
+        until: u64,
+        now: Wall,
+    ) -> Result<(), Damaged> {
+        let source = Source::Stream(self.group.definition.id.parked_stream());
+        let links = match Cursor::read(view, source, Begin::At(self.next_replayed), false, 256, None) {
+            Ok(mut cursor) => {
+                let page = cursor.page(view, archive, now)?;
+                let end = if page.is_last && page.events.is_empty() { until } else { cursor.next() };
+                Some((page.events, end))
+            }
+            // A client has deleted the stream, to discard the parked events.
+            Err(_) => None,
+        };
+        let (links, end) = links.unwrap_or((Vec::new(), until));
+        for link in links.iter().filter(|link| link.revision < until) {
+            // Clients can append to this stream, too.
+            let note = serde_json::from_slice::<ParkingNote>(&link.sent.metadata);
+            if let Ok(ParkingNote { subscription_event_number: place, position, .. }) = note
+                && let Some(event) = view.stored_event(archive, position)?
+            {
+                let item = self.resolver.item(view, archive, (place, event), now)?;
+                self.add(Key::Replayed(link.revision), place, &item);
+            }
+            self.next_replayed = link.revision + 1;
+        }
+        self.next_replayed = end.min(until);
+        Ok(())
+    }
+
+    fn add(&mut self, key: Key, place: u64, item: &Item) {
+        // Consumers have nothing to do for a link without a target, and some clients never answer one.
+        if item.target == Target::Gone {
+            return;
+        }
+        let Event { position, ref sent, .. } = item.event;
+        let pin = pin(item, self.group.definition.settings.strategy);
+        self.window.add(key, Unfinished { id: sent.id, place, position, pin });
+    }
+
+    /// The least key from this one on whose event is not finished, as far as events were read.
+    fn first_unfinished(&self, from: Key) -> Option<Key> {
+        let open = self.window.first_open(from);
+        let parking = self.window.parking.range(from..).next().map(|(key, _)| *key);
+        let parking = parking.filter(|_| !self.bugs.has_added(AddedBug::CheckpointBeforeParking));
+        open.into_iter().chain(parking).min()
+    }
+
+    /// Where a new dispatcher could begin: in the source, and in the stream of parked events.
+    fn checkpoint(&self) -> (u64, u64) {
+        let mut next = match self.first_unfinished(Key::Source(0)) {
+            Some(Key::Source(place)) => place,
+            _ => self.cursor.next(),
+        };
+        if self.bugs.has_added(AddedBug::CheckpointAtLastAck)
+            && let Some(Key::Source(place)) = self.window.last_finished
+        {
+            next = next.max(place + 1);
+        }
+        let replayed = match self.first_unfinished(Key::Replayed(0)) {
+            Some(Key::Replayed(revision)) => revision,
+            _ => self.next_replayed,
+        };
+        (next, replayed)
+    }
+
+    /// When a parked event is to be written.
+    fn parking_due(&self, parking: &Parking) -> Mono {
+        let is_delayed = self.bugs.has_added(AddedBug::CheckpointBeforeParking);
+        if is_delayed { parking.since.after(PARKING_DELAY) } else { parking.since }
+    }
+
+    /// When the next log entry is due. None if there is nothing to write.
+    fn write_due(&mut self, view: &View, group: &Group, now: Mono) -> Option<Mono> {
+        if let Some(write) = &self.unconfirmed {
+            return Some(write.sent.after(RESEND_AFTER));
+        }
+        let (next, replayed) = self.checkpoint();
+        let parked = visible_revisions(view, &group.definition.id.parked_stream());
+        let finished = self.window.finished - self.saved_finished;
+        let distance = next.saturating_sub(group.next);
+        let has_moved = distance >= MAX_UNSAVED_SCAN || (distance > 0 && finished > 0);
+        let is_behind = has_moved || replayed.min(parked.end) > parked.start;
+        self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
+
+        let settings = &group.definition.settings;
+        let is_many = finished >= settings.max_checkpoint_count.into();
+        let delay = Duration::from_millis(if is_many { 0 } else { settings.checkpoint_after_ms.into() });
+        let checkpoint = self.behind_since.map(|since| since.after(delay));
+        self.window.parking.values().map(|parking| self.parking_due(parking)).chain(checkpoint).min()
+    }
+
+    /// Makes a log entry with the checkpoint, and with the first events that are to be parked.
+    fn write(&mut self, view: &View, archive: &Archive<impl Files>, now: Now) -> Result<Bytes, Damaged> {
+        let (mut keys, mut parked) = (Vec::new(), Vec::new());
+        let due = self.window.parking.iter().filter(|(_, parking)| self.parking_due(parking) <= now.mono);
+        for (key, Parking { event, reason, .. }) in due.take(MAX_PARKED) {
+            let Unfinished { place, position, .. } = *event;
+            let stored = view.stored_event(archive, position)?.expect("the event was read from this store");
+            // The link leads to the event itself, since readers resolve only one link.
+            let address = match links::parse(&stored) {
+                Some((revision, stream)) => format!("{revision}@{stream}"),
+                None => links::address(&stored),
+            };
+            let number = match *key {
+                Key::Source(place) => place,
+                Key::Replayed(revision) => revision | 1 << 63,
+            };
+            let note = ParkingNote { reason: reason.clone(), subscription_event_number: place, position };
+            parked.push(Parked { number, address, note });
+            keys.push(*key);
+        }
+
+        // An event that is being parked holds the checkpoint back, so it counts for the next one.
+        self.saved_finished = self.window.finished - self.window.parking.len() as u64;
+        self.behind_since = None;
+        self.last_write = self.last_write.wrapping_add(1);
+        self.unconfirmed = Some(Write { sent: now.mono, parked: keys });
+        let (next, replayed) = self.checkpoint();
+        let (id, version) = (self.group.definition.id.clone(), self.group.version);
+        let progress = Progress { id, version, write: self.last_write, next, replayed, parked };
+        Ok(Command::Progress(progress).encode())
+    }
+}
+
+/// Whether an event is in the stream of a group, or in its metadata.
+fn is_of_a_group(event: &Event) -> bool {
+    described(&event.stream).unwrap_or(&event.stream).starts_with(STREAM_PREFIX.as_bytes())
+}
+
+/// The number by which a pinning strategy chooses the consumer of an item.
+fn pin(item: &Item, strategy: Strategy) -> u64 {
+    #[derive(Deserialize)]
+    struct Metadata {
+        #[serde(rename = "$correlationId")]
+        correlation: serde_json::Value,
+    }
+    let event = item.resolved();
+    if strategy == Strategy::PinnedByCorrelation
+        && let Ok(Metadata { correlation }) = serde_json::from_slice(&event.sent.metadata)
+    {
+        return hash(correlation.to_string().as_bytes());
+    }
+    // A link that was not resolved belongs to the stream of its target.
+    links::parse(event).map_or_else(|| hash(&event.stream), |(_, stream)| hash(stream.as_bytes()))
+}

@@ -1,0 +1,223 @@
+//! What clients say about a group. These types are stored in the log and in snapshots, as JSON.
+
+use std::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::STREAM_PREFIX;
+use crate::append::LONGEST_NAME;
+use crate::cursor::Source;
+use crate::filter::{BadFilter, Field, Filter};
+
+/// The name of the source that has all events.
+const ALL: &str = "$all";
+/// The largest filter of a group, in bytes. Every node keeps it in memory.
+const MAX_FILTER: usize = 8 << 10;
+
+/// Names a group. Groups of different sources may have the same name.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct GroupId {
+    /// The name of a stream, or `$all`.
+    pub source: String,
+    /// The name of the group.
+    pub name: String,
+}
+
+impl GroupId {
+    /// The group of this name on a stream, or on `$all`.
+    pub fn new(source: impl Into<String>, name: impl Into<String>) -> GroupId {
+        GroupId { source: source.into(), name: name.into() }
+    }
+
+    /// What the group reads.
+    pub fn source(&self) -> Source {
+        if self.source == ALL { Source::All } else { Source::Stream(self.source.clone().into()) }
+    }
+
+    /// The stream that has links to the parked events.
+    pub fn parked_stream(&self) -> Bytes {
+        format!("{STREAM_PREFIX}{self}-parked").into()
+    }
+}
+
+impl fmt::Display for GroupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}::{}", self.source, self.name)
+    }
+}
+
+/// Where a group begins.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Start {
+    /// With the event at this position or revision.
+    At(u64),
+    /// After the events that exist when the group is created.
+    End,
+}
+
+/// Which consumer gets an event.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Strategy {
+    /// The consumer that has been connected longest, among those with room.
+    DispatchToSingle,
+    /// Each consumer in turn.
+    RoundRobin,
+    /// The same consumer for all events of a stream.
+    Pinned,
+    /// The same consumer for all events with the same `$correlationId` in their metadata.
+    PinnedByCorrelation,
+}
+
+/// The settings of a group, which can be updated.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Settings {
+    /// Where the group begins. An update of this has no effect once there is a checkpoint.
+    pub start: Start,
+    /// Whether consumers get the targets of links.
+    pub resolves_links: bool,
+    /// Which consumer gets an event.
+    pub strategy: Strategy,
+    /// How long a consumer may take for an event, in milliseconds; 0 for no limit.
+    pub timeout_ms: u32,
+    /// How often an event is delivered again before it is parked.
+    pub max_retries: u32,
+    /// How long a finished event may wait for a checkpoint, in milliseconds.
+    pub checkpoint_after_ms: u32,
+    /// How many finished events may wait for a checkpoint.
+    pub max_checkpoint_count: u32,
+    /// How many consumers may be connected; 0 for no limit.
+    pub max_consumers: u32,
+    /// Whether the statistics have the times that consumers take.
+    pub measures_times: bool,
+    /// Only reported back to clients: a group that is quiet gets its checkpoint, too.
+    pub min_checkpoint_count: u32,
+    /// Only reported back to clients, like the next two: a group buffers no events.
+    pub live_buffer_size: u32,
+    /// See above.
+    pub history_buffer_size: u32,
+    /// See above.
+    pub read_batch_size: u32,
+}
+
+impl Default for Settings {
+    /// The defaults of the clients of `KurrentDB`.
+    fn default() -> Settings {
+        Settings {
+            start: Start::End,
+            resolves_links: false,
+            strategy: Strategy::RoundRobin,
+            timeout_ms: 30_000,
+            max_retries: 10,
+            checkpoint_after_ms: 2000,
+            max_checkpoint_count: 1000,
+            max_consumers: 0,
+            measures_times: false,
+            min_checkpoint_count: 10,
+            live_buffer_size: 500,
+            history_buffer_size: 500,
+            read_batch_size: 20,
+        }
+    }
+}
+
+/// A filter as a client has sent it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FilterText {
+    is_of_types: bool,
+    expression: String,
+    prefixes: Vec<String>,
+}
+
+impl FilterText {
+    /// Selects fields that begin with one of the prefixes or, if there are none, that match the regular expression.
+    pub fn new(field: Field, expression: String, prefixes: Vec<String>) -> FilterText {
+        FilterText { is_of_types: field == Field::Type, expression, prefixes }
+    }
+
+    /// Compiles the filter. A prefix of streams that begins with `$idx-` names an index.
+    ///
+    /// # Errors
+    /// The expression is invalid, or the index does not exist.
+    pub fn compile(&self) -> Result<Filter, BadFilter> {
+        let field = if self.is_of_types { Field::Type } else { Field::Stream };
+        let index = self.prefixes.iter().find(|prefix| prefix.starts_with("$idx-"));
+        match index {
+            Some(index) if field == Field::Stream => Filter::index(index, self.prefixes.len()),
+            _ if self.prefixes.is_empty() => Filter::expression(field, &self.expression),
+            _ => Ok(Filter::prefixes(field, self.prefixes.iter().cloned().map(Bytes::from).collect())),
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.expression.len() + self.prefixes.iter().map(|prefix| 8 + prefix.len()).sum::<usize>()
+    }
+}
+
+/// What clients have said about a group.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Definition {
+    /// Its source and its name.
+    pub id: GroupId,
+    /// For a group on `$all`: the events that it gets. This cannot be updated.
+    pub filter: Option<FilterText>,
+    /// Its settings.
+    pub settings: Settings,
+}
+
+/// Why a group cannot be created.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidGroup {
+    /// A name is missing.
+    #[error("a group needs a name and a stream")]
+    Unnamed,
+    /// The names do not fit into the name of a stream.
+    #[error("the names of a group and its stream may have {0} bytes together")]
+    LongNames(usize),
+    /// The filter is too large.
+    #[error("the filter of a group may have {MAX_FILTER} bytes")]
+    LongFilter,
+    /// The filter is invalid.
+    #[error(transparent)]
+    Filter(#[from] BadFilter),
+}
+
+impl Definition {
+    /// A group without a filter.
+    pub fn new(id: GroupId, settings: Settings) -> Definition {
+        Definition { id, filter: None, settings }
+    }
+
+    /// Checks everything that does not depend on the state of the store. Only a definition that passes may enter the log.
+    ///
+    /// # Errors
+    /// The definition is invalid.
+    pub fn check(&self) -> Result<(), InvalidGroup> {
+        let GroupId { source, name } = &self.id;
+        if source.is_empty() || name.is_empty() {
+            return Err(InvalidGroup::Unnamed);
+        }
+        // The stream of parked events has a metadata stream, whose name is longer still.
+        let longest = LONGEST_NAME - GroupId::new("", "").parked_stream().len() - "$$".len();
+        if source.len() + name.len() > longest {
+            return Err(InvalidGroup::LongNames(longest));
+        }
+        if let Some(filter) = &self.filter {
+            if filter.size() > MAX_FILTER {
+                return Err(InvalidGroup::LongFilter);
+            }
+            filter.compile()?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,179 @@
+//! Links: events that stand for an event of another stream.
+//!
+//! A link has the type `$>` and the data `REVISION@STREAM`. Clients can append links, and groups park events as links.
+//! The streams `$ce-CATEGORY`, `$et-TYPE` and `$streams` also consist of links, but those are not stored. An index
+//! has the positions of their targets, and a reader makes each link from its target.
+
+pub(crate) mod index;
+mod segment;
+mod selection;
+
+use bytes::Bytes;
+use raft::Wall;
+
+pub(crate) use self::selection::Selection;
+use crate::cursor::Source;
+use crate::event::{Event, EventId, NewEvent};
+use crate::expected::State;
+use crate::file::{Archive, Damaged, Files};
+use crate::recent::hash;
+use crate::view::View;
+
+/// The type of links.
+const LINK: &[u8] = b"$>";
+
+/// An event as a reader gets it. If it is a link, its target may have been looked up.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Item {
+    pub(crate) event: Event,
+    pub(crate) target: Target,
+}
+
+/// What a link has led to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Target {
+    /// The event is no link, or the reader does not resolve links.
+    Unresolved,
+    /// The target does not exist, or is hidden or deleted.
+    Gone,
+    Found(Box<Event>),
+}
+
+impl Item {
+    /// The event of the stream that is read.
+    pub fn event(&self) -> &Event {
+        &self.event
+    }
+
+    /// The event for the client, and the link that led to it. A link whose target is gone has no event.
+    pub fn into_parts(self) -> (Option<Event>, Option<Event>) {
+        match self.target {
+            Target::Unresolved => (Some(self.event), None),
+            Target::Gone => (None, Some(self.event)),
+            Target::Found(target) => (Some(*target), Some(self.event)),
+        }
+    }
+
+    /// The target if it was found, and otherwise the event itself.
+    pub(crate) fn resolved(&self) -> &Event {
+        match &self.target {
+            Target::Found(target) => target,
+            Target::Unresolved | Target::Gone => &self.event,
+        }
+    }
+
+    /// The size of its events, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        match &self.target {
+            Target::Found(target) => self.event.size() + target.size(),
+            Target::Unresolved | Target::Gone => self.event.size(),
+        }
+    }
+}
+
+/// Makes items of stored events, for the reader of one source.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Resolver {
+    /// The name and the content of the source, if it is a stream of links that are not stored.
+    pub(crate) computed: Option<(Bytes, Selection)>,
+    /// Whether the reader wants the targets of links.
+    pub(crate) resolves: bool,
+}
+
+impl Resolver {
+    /// For a reader of this source. A stream that a client has written takes precedence over computed links.
+    pub(crate) fn of(view: &View, source: &Source, resolves: bool) -> Resolver {
+        let Source::Stream(stream) = source else { return Resolver { computed: None, resolves } };
+        let selection = Selection::of_stream(stream).filter(|_| view.state(stream) == State::Missing);
+        Resolver { computed: selection.map(|selection| (stream.clone(), selection)), resolves }
+    }
+
+    /// The item for an event that has this position or revision in the source.
+    pub(crate) fn item(
+        &self,
+        view: &View,
+        archive: &Archive<impl Files>,
+        (place, event): (u64, Event),
+        now: Wall,
+    ) -> Result<Item, Damaged> {
+        let Some((stream, _)) = &self.computed else {
+            let is_resolved = self.resolves && event.sent.kind == LINK;
+            let target = if is_resolved { look_up(view, archive, &event, now)? } else { Target::Unresolved };
+            return Ok(Item { event, target });
+        };
+        let link = computed_link(stream, place, &event);
+        let target = if self.resolves { if_visible(view, event, now) } else { Target::Unresolved };
+        Ok(Item { event: link, target })
+    }
+}
+
+/// A link to an event, with this metadata.
+pub(crate) fn link(id: EventId, target: &[u8], metadata: Bytes) -> NewEvent {
+    let (kind, data) = (Bytes::from_static(LINK), Bytes::copy_from_slice(target));
+    NewEvent { id, kind, is_json: false, metadata, data }
+}
+
+/// The data of a link to this event.
+pub(crate) fn address(target: &Event) -> String {
+    format!("{}@{}", target.revision, String::from_utf8_lossy(&target.stream))
+}
+
+/// The revision and the stream that a link names. None if the event is no valid link.
+pub(crate) fn parse(link: &Event) -> Option<(u64, &str)> {
+    if link.sent.kind != LINK {
+        return None;
+    }
+    let (revision, stream) = str::from_utf8(&link.sent.data).ok()?.split_once('@')?;
+    Some((revision.parse().ok()?, stream))
+}
+
+/// The link with this revision in a computed stream. It is the same on all nodes, and has the position of its target.
+fn computed_link(stream: &Bytes, revision: u64, target: &Event) -> Event {
+    let id = u128::from(hash(stream)) << 64 | u128::from(target.position);
+    let metadata = format!(r#"{{"$causedBy":"{}"}}"#, target.sent.id);
+    let sent = link(EventId(id.to_be_bytes()), address(target).as_bytes(), metadata.into());
+    let Event { position, stamp, .. } = *target;
+    Event { position, revision, stamp, stream: stream.clone(), is_last: true, sent }
+}
+
+/// Reads the target of a stored link.
+fn look_up(view: &View, archive: &Archive<impl Files>, link: &Event, now: Wall) -> Result<Target, Damaged> {
+    let Some((revision, stream)) = parse(link) else { return Ok(Target::Gone) };
+    if view.revision(stream.as_bytes()).is_none_or(|last| revision > last) {
+        return Ok(Target::Gone);
+    }
+    let position = view.places(archive, stream.as_bytes(), (revision, revision), 1)?;
+    let target = view.events(archive, &position, 1, false)?.pop();
+    Ok(target.map_or(Target::Gone, |target| if_visible(view, target, now)))
+}
+
+/// A link must not show an event that a reader of its own stream cannot see.
+fn if_visible(view: &View, target: Event, now: Wall) -> Target {
+    let State::Present(last) = view.state(&target.stream) else { return Target::Gone };
+    let rules = view.rules(&target.stream);
+    if rules.is_some_and(|rules| target.revision < rules.first(last) || rules.is_old(target.stamp, now)) {
+        return Target::Gone;
+    }
+    Target::Found(Box::new(target))
+}
+
+/// Whether a stream consists of computed links.
+pub fn is_computed(view: &View, source: &Source) -> bool {
+    Resolver::of(view, source, false).computed.is_some()
+}
+
+/// The position or revision of the last event of a source, even if that is hidden. None if it has no events.
+///
+/// # Errors
+/// The source consists of computed links, and events that are not indexed yet cannot be read.
+pub fn last_place(
+    view: &View,
+    archive: &Archive<impl Files>,
+    source: &Source,
+) -> Result<Option<u64>, Damaged> {
+    Ok(match (source, Resolver::of(view, source, false).computed) {
+        (_, Some((_, selection))) => archive.count(view, &selection, view.position())?.checked_sub(1),
+        (Source::Stream(name), None) => view.state(name).last(),
+        (Source::All, None) => Some(view.position()).filter(|last| *last > 0),
+    })
+}

@@ -1,0 +1,77 @@
+//! The sets of events that have an index: categories, types, and the first events of streams.
+
+use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
+
+use crate::event::Event;
+use crate::store::TOMBSTONE;
+
+/// Stands for a selection in an index. Its size does not depend on the name.
+pub(super) type Key = [u8; 16];
+
+/// What the events of a selection have in common.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Kind {
+    /// The name of the stream before its first dash.
+    Category = 0,
+    /// The type.
+    Type = 1,
+    /// Each is the first event of its stream.
+    First = 2,
+}
+
+/// A set of events with an index.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Selection {
+    kind: Kind,
+    /// The category or the type.
+    name: Bytes,
+}
+
+impl Selection {
+    /// The targets of the links in `$ce-CATEGORY`, `$et-TYPE` or `$streams`.
+    pub(crate) fn of_stream(stream: &Bytes) -> Option<Selection> {
+        if stream == "$streams" {
+            return Some(Selection { kind: Kind::First, name: Bytes::new() });
+        }
+        Selection::after(b"$", stream)
+    }
+
+    /// The events of the index `$idx-ce-CATEGORY` or `$idx-et-TYPE`.
+    pub(crate) fn of_index(index: &Bytes) -> Option<Selection> {
+        Selection::after(b"$idx-", index)
+    }
+
+    fn after(prefix: &[u8], text: &Bytes) -> Option<Selection> {
+        let (kind, name) = match text.strip_prefix(prefix)?.split_at_checked(3)? {
+            (b"ce-", name) => (Kind::Category, name),
+            (b"et-", name) => (Kind::Type, name),
+            _ => return None,
+        };
+        Some(Selection { kind, name: Bytes::copy_from_slice(name) })
+    }
+
+    pub(crate) fn contains(&self, event: &Event) -> bool {
+        selections_of(event).any(|(kind, name)| kind == self.kind && name == self.name)
+    }
+
+    pub(super) fn key(&self) -> Key {
+        key(self.kind, &self.name)
+    }
+}
+
+/// The kind and the name of each selection that contains an event. The store's own events are in none.
+pub(super) fn selections_of(event: &Event) -> impl Iterator<Item = (Kind, &[u8])> {
+    let is_indexed = !event.stream.starts_with(b"$") && event.sent.kind != TOMBSTONE;
+    let dash = event.stream.iter().position(|byte| *byte == b'-');
+    let category = dash.map(|dash| (Kind::Category, &event.stream[..dash]));
+    let kind = Some((Kind::Type, &event.sent.kind[..]));
+    let first = (event.revision == 0).then_some((Kind::First, &[][..]));
+    [category, kind, first].into_iter().flatten().filter(move |_| is_indexed)
+}
+
+/// Clients choose the names, so the hash must be one for which they cannot find a collision.
+pub(super) fn key(kind: Kind, name: &[u8]) -> Key {
+    let digest = Sha256::new().chain_update([kind as u8]).chain_update(name).finalize();
+    std::array::from_fn(|byte| digest[byte])
+}

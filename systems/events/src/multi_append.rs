@@ -1,0 +1,152 @@
+//! Appends of events to several streams, in any order, with conditions on any streams.
+
+use std::collections::BTreeSet;
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+
+use crate::append::{Invalid, check_event, check_name};
+use crate::bug::{AddedBug, Bugs};
+use crate::codec::{Malformed, get_list, get_short, put_list, put_short};
+use crate::command::{MULTI_APPEND, begin, get_event, put_event};
+use crate::event::NewEvent;
+use crate::expected::{Expected, State};
+use crate::metadata::describing;
+use crate::tail::Limits;
+use crate::view::View;
+
+/// Events for several streams. Either all of them are appended, in this order, or none.
+///
+/// The reply has the last revision of each of the [`streams`](MultiAppend::streams). If all events are among the latest
+/// ones, by their ids, the request is a retry: it succeeds without an effect, whatever the conditions say by now.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct MultiAppend {
+    /// Each event with the name of its stream.
+    pub events: Vec<(Bytes, NewEvent)>,
+    /// The conditions, at most one for a stream. They may name streams that get no events.
+    pub conditions: Vec<(Bytes, Condition)>,
+}
+
+/// A condition on the state of a stream.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Condition {
+    /// As for an append to one stream, except that a tombstoned stream counts as no stream.
+    Expected(Expected),
+    /// The stream is deleted, and can be written again.
+    Deleted,
+    /// The stream is deleted permanently.
+    Tombstoned,
+}
+
+impl Condition {
+    /// Whether the condition holds for a stream.
+    pub fn holds(self, view: &View, stream: &[u8]) -> bool {
+        match (self, view.state(stream)) {
+            (Condition::Deleted, State::Deleted(_))
+            | (
+                Condition::Tombstoned | Condition::Expected(Expected::Any | Expected::NoStream),
+                State::Tombstoned,
+            ) => true,
+            (Condition::Deleted | Condition::Tombstoned, _) => false,
+            // A stream that only has metadata exists, too.
+            (Condition::Expected(Expected::Exists), State::Missing) => {
+                matches!(view.state(&describing(stream)), State::Present(_))
+            }
+            (Condition::Expected(expected), state) => expected.holds(state),
+        }
+    }
+
+    fn encode(self, out: &mut Vec<u8>) {
+        match self {
+            Condition::Expected(expected) => {
+                out.put_u8(0);
+                expected.encode(out);
+            }
+            Condition::Deleted => out.put_u8(1),
+            Condition::Tombstoned => out.put_u8(2),
+        }
+    }
+
+    fn decode(from: &mut Bytes) -> Result<Condition, Malformed> {
+        match from.try_get_u8()? {
+            0 => Ok(Condition::Expected(Expected::decode(from)?)),
+            1 => Ok(Condition::Deleted),
+            2 => Ok(Condition::Tombstoned),
+            _ => Err(Malformed::Unknown("condition")),
+        }
+    }
+}
+
+impl MultiAppend {
+    /// The streams that get events, in the order of their first events.
+    pub fn streams(&self) -> Vec<Bytes> {
+        let mut seen = BTreeSet::new();
+        let streams = self.events.iter().map(|(stream, _)| stream);
+        streams.filter(|stream| seen.insert(*stream)).cloned().collect()
+    }
+
+    /// The size that counts against the limit for appends, in bytes.
+    pub fn size(&self) -> usize {
+        let events = self.events.iter().map(|(stream, event)| stream.len() + event.size());
+        let conditions = self.conditions.iter().map(|(stream, _)| 16 + stream.len());
+        events.chain(conditions).sum()
+    }
+
+    /// Checks everything that does not depend on the state of the store. Only an append that passes may enter the log.
+    /// It may have up to `most` bytes.
+    ///
+    /// # Errors
+    /// The append is invalid.
+    pub fn check(&self, most: usize) -> Result<(), Invalid> {
+        let mut checked = BTreeSet::new();
+        for (stream, _) in &self.conditions {
+            check_name(stream)?;
+            if !checked.insert(stream) {
+                return Err(Invalid::Twice(stream.clone()));
+            }
+        }
+        for (stream, event) in &self.events {
+            check_name(stream)?;
+            check_event(stream, event)?;
+        }
+        let size = self.size();
+        if size > most { Err(Invalid::Size { size, most }) } else { Ok(()) }
+    }
+
+    /// The appends to put into the log, one after the other. A single entry makes an append atomic, so there is only
+    /// one, unless the bug `entry-per-stream` is enabled.
+    pub fn entries(&self, bugs: Bugs) -> Vec<MultiAppend> {
+        if !bugs.has_added(AddedBug::EntryPerStream) {
+            return vec![self.clone()];
+        }
+        let only = |wanted: &Bytes| {
+            let mut part = self.clone();
+            part.events.retain(|(stream, _)| stream == wanted);
+            part.conditions.retain(|(stream, _)| stream == wanted);
+            part
+        };
+        self.streams().iter().map(only).collect()
+    }
+
+    /// Encodes the append for the log. The limits apply from this command on, if there are any.
+    pub fn encode(&self, limits: Option<Limits>) -> Bytes {
+        let mut out = begin(limits, self.size());
+        out.put_u8(MULTI_APPEND);
+        put_list(&self.events, &mut out, |(stream, event), out| {
+            put_short(stream, out);
+            put_event(event, out);
+        });
+        put_list(&self.conditions, &mut out, |(stream, condition), out| {
+            put_short(stream, out);
+            condition.encode(out);
+        });
+        out.into()
+    }
+
+    pub(crate) fn decode(from: &mut Bytes) -> Result<MultiAppend, Malformed> {
+        let events = get_list(from, |from| Ok((get_short(from)?, get_event(from)?)))?;
+        let conditions = get_list(from, |from| Ok((get_short(from)?, Condition::decode(from)?)))?;
+        Ok(MultiAppend { events, conditions })
+    }
+}

@@ -1,0 +1,396 @@
+//! Consumer groups deliver each event until it is finished, also across a change of the leader.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use events::cursor::{Begin, Request, Source};
+use events::filter::Field;
+use events::group::{
+    Action, Change, ConsumerId, Definition, Dispatcher, FilterText, GroupId, Settings, Start, Strategy,
+};
+use events::{Command, Delete, EventId, Expected, Refusal, Reply};
+use raft::{Now, StateMachine as _};
+
+use crate::testing::Node;
+
+/// A node that leads, with one group.
+struct Leader {
+    node: Node,
+    id: GroupId,
+    dispatcher: Dispatcher,
+    now: Now,
+    /// The commands of the dispatcher so far, and whether they are applied.
+    written: Vec<Bytes>,
+    is_cut_off: bool,
+}
+
+/// An event as a consumer has got it.
+#[derive(Debug)]
+struct Got {
+    id: EventId,
+    data: String,
+    retries: u32,
+}
+
+fn data(got: &[Got]) -> String {
+    got.iter().map(|got| &got.data[..]).collect()
+}
+
+fn definition(source: &str, change: impl FnOnce(&mut Settings)) -> Definition {
+    let mut settings = Settings::default();
+    (settings.start, settings.resolves_links) = (Start::At(0), true);
+    change(&mut settings);
+    Definition::new(GroupId::new(source, "workers"), settings)
+}
+
+impl Leader {
+    /// A group on the stream `jobs`, which has an event for each of these letters.
+    fn with_jobs(letters: &str, change: impl FnOnce(&mut Settings)) -> Leader {
+        let mut leader = Leader::new(definition("jobs", change));
+        for letter in letters.chars() {
+            leader.node.append(&[("jobs", "job", &letter.to_string())]);
+        }
+        leader
+    }
+
+    fn new(definition: Definition) -> Leader {
+        let (mut node, id) = (Node::new(3), definition.id.clone());
+        assert!(matches!(node.apply(&Change::Create(definition, 0).encode()), Reply::Done { .. }));
+        let view = node.store.view();
+        let dispatcher = Dispatcher::new(&view, view.group(&id).unwrap(), 1000).unwrap();
+        Leader { node, id, dispatcher, now: Now::default(), written: Vec::new(), is_cut_off: false }
+    }
+
+    fn fail_over(&mut self) {
+        self.node.store_files();
+        self.node.restart();
+        let view = self.node.store.view();
+        let seed = 2000 + 1000 * self.written.len() as u64;
+        self.dispatcher = Dispatcher::new(&view, view.group(&self.id).unwrap(), seed).unwrap();
+        self.is_cut_off = false;
+    }
+
+    /// Takes all steps that are due.
+    fn settle(&mut self) {
+        loop {
+            let step = self.dispatcher.step(&self.node.store.view(), &self.node.archive, self.now).unwrap();
+            if let Some(command) = step.command {
+                if !self.is_cut_off {
+                    self.node.apply(&command);
+                }
+                self.written.push(command);
+            } else if step.due.is_none_or(|due| due > self.now.mono) {
+                return;
+            }
+        }
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        self.settle();
+        self.now.mono = self.now.mono.after(Duration::from_secs(seconds));
+        self.settle();
+    }
+
+    fn connect(&mut self, capacity: usize) -> ConsumerId {
+        self.dispatcher.connect(capacity).unwrap()
+    }
+
+    fn receive(&mut self, consumer: ConsumerId) -> Vec<Got> {
+        self.settle();
+        let mut all = Vec::new();
+        loop {
+            let page =
+                self.dispatcher.take(consumer, &self.node.store.view(), &self.node.archive, self.now.wall);
+            let page = page.unwrap();
+            if page.is_empty() {
+                return all;
+            }
+            for delivery in page {
+                let id = delivery.item.event().sent.id;
+                let data = String::from_utf8(delivery.item.into_parts().0.unwrap().sent.data.into()).unwrap();
+                all.push(Got { id, data, retries: delivery.retries });
+            }
+        }
+    }
+
+    /// What a new consumer gets.
+    fn receive_anew(&mut self) -> String {
+        let consumer = self.connect(100);
+        data(&self.receive(consumer))
+    }
+
+    fn answer(&mut self, consumer: ConsumerId, got: &[Got], action: &Action) {
+        let ids: Vec<EventId> = got.iter().map(|got| got.id).collect();
+        self.dispatcher.answer(consumer, &ids, action, self.now.mono);
+    }
+
+    fn replay(&mut self, until: u64) {
+        self.node.apply(&Change::Replay(self.id.clone(), until).encode());
+    }
+
+    fn parked(&self) -> usize {
+        let view = self.node.store.view();
+        view.group(&self.id).unwrap().parked(&view).count()
+    }
+}
+
+fn park() -> Action {
+    Action::Park("no stock".to_owned())
+}
+
+#[test]
+fn checkpoint_stops_at_the_first_unfinished_event() {
+    let mut leader = Leader::with_jobs("abcd", |_| {});
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got[..1], &Action::Finish);
+    leader.answer(consumer, &got[2..], &Action::Finish);
+    leader.wait(2);
+    leader.fail_over();
+    assert_eq!(leader.receive_anew(), "bcd");
+}
+
+#[test]
+fn idle_group_writes_nothing() {
+    let mut all = definition("$all", |_| {});
+    all.filter = Some(FilterText::new(Field::Type, "^job$".to_owned(), Vec::new()));
+    let mut leader = Leader::new(all);
+    leader.node.append(&[("jobs", "job", "a")]);
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got, &Action::Finish);
+    leader.wait(2);
+    assert_eq!(leader.written.len(), 1);
+
+    leader.node.append(&[("mails", "mail", "b")]);
+    leader.wait(3600);
+    assert_eq!((leader.written.len(), leader.node.store.position()), (1, 2));
+}
+
+#[test]
+fn late_event_is_retried_and_then_parked() {
+    let mut leader = Leader::with_jobs("a", |settings| settings.max_retries = 2);
+    let consumer = leader.connect(1);
+    for retries in 0..=2 {
+        let got = leader.receive(consumer);
+        assert_eq!((data(&got), got[0].retries), ("a".to_owned(), retries));
+        leader.wait(29);
+        assert!(leader.receive(consumer).is_empty());
+        leader.wait(1);
+    }
+    assert!(leader.receive(consumer).is_empty());
+    assert_eq!(leader.parked(), 1);
+}
+
+#[test]
+fn late_ack_finishes_and_late_retry_is_ignored() {
+    let mut leader = Leader::with_jobs("a", |_| {});
+    let (slow, other) = (leader.connect(1), leader.connect(1));
+    let got = leader.receive(slow);
+    leader.wait(30);
+    assert_eq!(data(&leader.receive(other)), "a");
+    leader.answer(slow, &got, &Action::Retry);
+    assert!(leader.receive(slow).is_empty());
+    leader.answer(slow, &got, &Action::Finish);
+    leader.wait(30);
+    assert_eq!(leader.receive_anew(), "");
+    assert!(leader.receive(slow).is_empty() && leader.receive(other).is_empty());
+}
+
+#[test]
+fn events_of_a_lost_consumer_go_to_the_others() {
+    let mut leader = Leader::with_jobs("abcd", |_| {});
+    let (first, second) = (leader.connect(10), leader.connect(10));
+    assert_eq!([first, second].map(|consumer| data(&leader.receive(consumer))), ["ac", "bd"]);
+    leader.dispatcher.disconnect(first, leader.now.mono);
+    assert_eq!(data(&leader.receive(second)), "ac");
+}
+
+#[test]
+fn single_consumer_is_preferred_until_it_is_full() {
+    let mut leader = Leader::with_jobs("abcd", |settings| settings.strategy = Strategy::DispatchToSingle);
+    let consumers = [leader.connect(3), leader.connect(3)];
+    assert_eq!(consumers.map(|consumer| data(&leader.receive(consumer))), ["abc", "d"]);
+}
+
+#[test]
+fn pinned_stream_stays_with_the_consumer_that_has_its_events() {
+    let mut leader = Leader::new(definition("$ce-order", |settings| settings.strategy = Strategy::Pinned));
+    let append = |leader: &mut Leader, letters: &str| {
+        for letter in letters.chars() {
+            leader.node.append(&[(&format!("order-{letter}"), "placed", &letter.to_string())]);
+        }
+    };
+    let first = leader.connect(100);
+    append(&mut leader, "abcd");
+    let mut got = leader.receive(first);
+    let second = leader.connect(100);
+    append(&mut leader, "abcd");
+    assert_eq!(data(&leader.receive(second)), "");
+
+    got.extend(leader.receive(first));
+    leader.answer(first, &got, &Action::Finish);
+    append(&mut leader, "abcdabcd");
+    let shares = [first, second].map(|consumer| data(&leader.receive(consumer)));
+    assert!(shares == ["acac", "bdbd"] || shares == ["bdbd", "acac"], "{shares:?}");
+}
+
+#[test]
+fn correlated_events_go_to_one_consumer() {
+    let mut leader =
+        Leader::new(definition("$all", |settings| settings.strategy = Strategy::PinnedByCorrelation));
+    let consumers = [leader.connect(10), leader.connect(10)];
+    let mut append = leader.node.events(&[("a", "x", "a"), ("b", "x", "b"), ("c", "x", "c")]);
+    append.events.iter_mut().for_each(|(_, event)| event.metadata = r#"{"$correlationId":"7"}"#.into());
+    leader.node.apply(&append.encode(None));
+    assert!(consumers.map(|consumer| data(&leader.receive(consumer))).contains(&"abc".to_owned()));
+}
+
+#[test]
+fn parked_event_holds_the_checkpoint_until_it_is_stored() {
+    let mut leader = Leader::with_jobs("ab", |_| {});
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got[..1], &park());
+    leader.answer(consumer, &got[1..], &Action::Finish);
+    leader.is_cut_off = true;
+    leader.wait(5);
+    leader.fail_over();
+    assert_eq!(leader.receive_anew(), "ab");
+
+    // The entries of the deposed leader arrive after all, and park the event once.
+    assert!(leader.written.len() > 1);
+    for command in leader.written.clone() {
+        leader.node.apply(&command);
+    }
+    assert_eq!(leader.parked(), 1);
+}
+
+#[test]
+fn replay_goes_on_after_a_failover() {
+    let mut leader = Leader::new(definition("$ce-job", |_| {}));
+    leader.node.append(&[("job-1", "job", "a"), ("job-2", "job", "b"), ("job-3", "job", "c")]);
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got, &park());
+    leader.wait(2);
+    let mut request = Request::new(Source::Stream(leader.id.parked_stream()), Begin::Start);
+    request.resolves_links = true;
+    let (event, link) = leader.node.read(request).remove(1).into_parts();
+    assert_eq!(event.unwrap().stream, "job-2");
+    assert_eq!(
+        link.unwrap().sent.metadata,
+        r#"{"reason":"no stock","subscriptionEventNumber":1,"position":2}"#
+    );
+
+    leader.replay(2);
+    let again = leader.receive(consumer);
+    assert_eq!((data(&again), again[0].id, leader.parked()), ("ab".to_owned(), got[0].id, 1));
+    leader.answer(consumer, &again[..1], &Action::Finish);
+    leader.wait(2);
+    leader.fail_over();
+    assert_eq!(leader.receive_anew(), "b");
+}
+
+#[test]
+fn deleting_the_parked_stream_discards_its_events() {
+    let mut leader = Leader::with_jobs("a", |_| {});
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got, &park());
+    leader.wait(2);
+    let (stream, id) = (leader.id.parked_stream(), EventId([9; 16]));
+    leader
+        .node
+        .apply(&Command::Delete(Delete { stream, expected: Expected::Any, is_final: false, id }).encode());
+
+    leader.node.append(&[("jobs", "job", "b")]);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got, &park());
+    leader.wait(2);
+    leader.replay(u64::MAX);
+    assert_eq!(data(&leader.receive(consumer)), "b");
+}
+
+#[test]
+fn group_on_all_events_does_not_get_parked_links() {
+    let mut leader = Leader::new(definition("$all", |_| {}));
+    leader.node.append(&[("jobs", "job", "a")]);
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got, &park());
+    leader.wait(2);
+    assert_eq!((leader.node.store.position(), leader.receive(consumer).len()), (2, 0));
+}
+
+#[test]
+fn consumer_that_never_answers_has_a_limited_window() {
+    let mut leader = Leader::with_jobs("", |settings| settings.timeout_ms = 0);
+    leader.node.append(&vec![("jobs", "job", "a"); 10_000]);
+    let consumer = leader.connect(usize::MAX);
+    assert_eq!(leader.receive(consumer).len(), 2000);
+    leader.wait(3600);
+    let statistics = leader.dispatcher.statistics();
+    assert!(statistics.waiting < 2500 && statistics.delivered == 2000, "{statistics:?}");
+}
+
+#[test]
+fn checkpoint_of_an_earlier_group_is_refused() {
+    let mut leader = Leader::with_jobs("ab", |_| {});
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got[..1], &park());
+    leader.answer(consumer, &got[1..], &Action::Finish);
+    leader.wait(2);
+
+    let create = Change::Create(definition("jobs", |_| {}), 0).encode();
+    assert!(matches!(leader.node.apply(&create), Reply::Refused(Refusal::Unexpected { last: Some(_), .. })));
+    leader.node.apply(&Change::Delete(leader.id.clone()).encode());
+    leader.node.apply(&create);
+    assert!(!leader.dispatcher.is_current(&leader.node.store.view()));
+    for command in leader.written.clone() {
+        assert!(matches!(leader.node.apply(&command), Reply::Refused(_)));
+    }
+    leader.fail_over();
+    assert_eq!((leader.parked(), leader.receive_anew()), (0, "ab".to_owned()));
+}
+
+#[test]
+fn update_moves_the_start_only_before_a_checkpoint() {
+    let mut leader = Leader::with_jobs("abcd", |_| {});
+    let start_at = |leader: &mut Leader, first| {
+        let settings = definition("jobs", |settings| settings.start = Start::At(first)).settings;
+        leader.node.apply(&Change::Update(leader.id.clone(), settings, first).encode());
+        leader.fail_over();
+    };
+    start_at(&mut leader, 1);
+    let consumer = leader.connect(1);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got, &Action::Finish);
+    leader.wait(2);
+    start_at(&mut leader, 0);
+    assert_eq!((data(&got), leader.receive_anew()), ("b".to_owned(), "cd".to_owned()));
+}
+
+/// The texts are those of stored logs and snapshots, so they must stay readable.
+#[test]
+fn stored_formats_of_groups_are_read() {
+    const DEFINITION: &str = r#"{"id":{"source":"jobs","name":"workers"},"filter":null,"settings":{"start":{"At":0},"resolves_links":true,"strategy":"RoundRobin","timeout_ms":30000,"max_retries":10,"checkpoint_after_ms":2000,"max_checkpoint_count":1000,"max_consumers":0,"measures_times":false,"min_checkpoint_count":10,"live_buffer_size":500,"history_buffer_size":500,"read_batch_size":20}}"#;
+    const PROGRESS: &str = r#"{"Progress":{"id":{"source":"jobs","name":"workers"},"version":1,"write":7,"next":5,"replayed":0,"parked":[{"number":2,"address":"2@jobs","note":{"reason":"r","subscriptionEventNumber":2,"position":3}}]}}"#;
+    let with_length = |head: &[u8], text: &str| {
+        Bytes::from([head, &u32::try_from(text.len()).unwrap().to_le_bytes(), text.as_bytes()].concat())
+    };
+    let mut node = Node::new(100);
+    assert_eq!(node.store.freeze().next().unwrap()[0], 2);
+
+    let create = with_length(&[1, 3], &format!(r#"{{"Change":{{"Create":[{DEFINITION},0]}}}}"#));
+    assert_eq!(node.store.level_of(&create), 1);
+    node.apply(&create);
+    node.apply(&with_length(&[1, 3], PROGRESS));
+    let group = format!(
+        r#"{{"definition":{DEFINITION},"version":1,"next":5,"has_checkpoint":true,"replay_until":0,"last_write":7}}"#
+    );
+    let pieces: Vec<Bytes> = node.store.freeze().collect();
+    assert_eq!((pieces[0][0], pieces.last()), (4, Some(&with_length(&[5], &group))));
+    assert!(node.store.check(&with_length(&[1, 3], &PROGRESS.replace("replayed", "later"))).is_err());
+}

@@ -1,0 +1,114 @@
+//! A store with its event files and its index in memory.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use events::cursor::Request;
+use events::links::Item;
+use events::{Archive, Cursor, Damaged, EventId, Files, Limits, MultiAppend, NewEvent, Reply, Store};
+use raft::machine::Attachment;
+use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};
+use sha2::{Digest as _, Sha256};
+
+/// Files in memory. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Disk {
+    events: Rc<RefCell<Vec<Bytes>>>,
+    pub(crate) index: Rc<RefCell<BTreeMap<String, Bytes>>>,
+    /// How many bytes of event files were read.
+    pub(crate) read: Rc<Cell<usize>>,
+}
+
+impl Files for Disk {
+    fn read(&self, number: u64, offset: u64, length: usize) -> Result<Bytes, Damaged> {
+        let (place, offset) = (usize::try_from(number - 1).unwrap(), usize::try_from(offset).unwrap());
+        self.read.set(self.read.get() + length);
+        Ok(self.events.borrow()[place].slice(offset..offset + length))
+    }
+
+    fn load_index(&self, name: &str) -> Option<Bytes> {
+        self.index.borrow().get(name).cloned()
+    }
+
+    fn save_index(&self, name: &str, content: &[u8]) {
+        self.index.borrow_mut().insert(name.to_owned(), Bytes::copy_from_slice(content));
+    }
+}
+
+pub(crate) struct Node {
+    pub(crate) store: Store,
+    pub(crate) archive: Archive<Disk>,
+    /// The index of the last entry, and the id of the last event.
+    last: u64,
+}
+
+impl Node {
+    /// A node whose event files have so many events.
+    pub(crate) fn new(events: u64) -> Node {
+        let store = Store::with(Limits { events, ..Limits::default() });
+        Node { store, archive: Archive::new(Disk::default()), last: 0 }
+    }
+
+    pub(crate) fn apply(&mut self, command: &Bytes) -> Reply {
+        self.last += 1;
+        let entry =
+            Entry { id: EntryId::new(self.last, 1), stamp: Wall(1), request: None, payload: Payload::Noop };
+        self.store.apply(&entry, command)
+    }
+
+    /// An append of new events, each with its stream, its type and its data.
+    pub(crate) fn events(&mut self, events: &[(&str, &str, &str)]) -> MultiAppend {
+        let mut append = MultiAppend::default();
+        for (stream, kind, data) in events {
+            self.last += 1;
+            let id = EventId(u128::from(self.last).to_be_bytes());
+            let [stream, kind, data] =
+                [stream, kind, data].map(|text| Bytes::copy_from_slice(text.as_bytes()));
+            append.events.push((stream, NewEvent { id, kind, data, ..NewEvent::default() }));
+        }
+        append
+    }
+
+    pub(crate) fn append(&mut self, events: &[(&str, &str, &str)]) {
+        let command = self.events(events).encode(None);
+        assert!(matches!(self.apply(&command), Reply::Done { .. }));
+    }
+
+    /// Stores all full tails as event files.
+    pub(crate) fn store_files(&mut self) {
+        while let Some(pieces) = self.store.unstored() {
+            let content = Bytes::from(pieces.collect::<Vec<_>>().concat());
+            let hash = Sha256::digest(&content).into();
+            self.store.stored(Attachment { length: content.len() as u64, hash });
+            self.archive.files().events.borrow_mut().push(content);
+        }
+    }
+
+    /// Starts again from a snapshot, with nothing else in memory.
+    pub(crate) fn restart(&mut self) {
+        let mut restored = Store::new();
+        restored.restore(&mut self.store.freeze()).unwrap();
+        assert_eq!(restored, self.store);
+        (self.store, self.archive) = (restored, Archive::new(self.archive.files().clone()));
+    }
+
+    /// Reads all pages. Empty if the stream does not exist.
+    pub(crate) fn read(&self, request: Request) -> Vec<Item> {
+        let view = self.store.view();
+        let Ok(mut cursor) = Cursor::open(&view, &self.archive, request).unwrap() else { return Vec::new() };
+        self.pages(&mut cursor)
+    }
+
+    pub(crate) fn pages(&self, cursor: &mut Cursor) -> Vec<Item> {
+        let mut all = Vec::new();
+        loop {
+            let (items, is_last) = cursor.items(&self.store.view(), &self.archive, Wall(1)).unwrap();
+            all.extend(items);
+            if is_last {
+                return all;
+            }
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The bugs of consumer groups, and of appends to several streams. The workload `queue` finds them.
+//!
+//! The list in [`event_store`](crate::event_store) is released and cannot grow, so new bugs go here.
+
+crate::bugs! {
+    /// A known bug of the event store.
+    #[non_exhaustive]
+    pub enum Bug;
+
+    CheckpointAtLastAck "checkpoint-at-last-ack":
+        "a group's checkpoint moves to the last acknowledged event, although an earlier one is unacknowledged"
+        => "an event that is lost in a failover";
+    CheckpointBeforeParking "checkpoint-before-parking":
+        "a group's checkpoint passes a parked event that only the leader's memory has yet"
+        => "a parked event that is lost in a failover";
+    EntryPerStream "entry-per-stream":
+        "an append to several streams is written as one log entry for each stream"
+        => "an append that is visible in only one of its streams";
+}
+
+impl Bug {
+    /// All bugs.
+    pub const ALL: &[Bug] = &BUGS;
+}
