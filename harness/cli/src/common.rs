@@ -97,14 +97,17 @@ impl Common {
         Ok(first.unwrap_or(workload::Name::Register).entry())
     }
 
-    /// The same for the simulator, which has a closed list of workloads.
-    pub(crate) fn workload(&self) -> Result<workload::Name, Refusal> {
+    /// The name by which the simulator knows that workload.
+    pub(crate) fn workload(&self) -> Result<&'static str, Refusal> {
         // The simulator's locks are leases, and its released name for them is `lock`.
         let name = match self.registered_workload()?.name() {
             "lease" => "lock",
             name => name,
         };
-        name.parse().map_err(|_| Refusal::wrong(format_args!("--workload: {name} cannot be simulated")))
+        if name != "queue" && name.parse::<workload::Name>().is_err() {
+            return Err(Refusal::wrong(format_args!("--workload: {name} cannot be simulated")));
+        }
+        Ok(name)
     }
 
     /// The number of nodes, from 1 to `most`.

@@ -99,12 +99,12 @@ fn sweep(
 
 /// A hint if known bugs were switched on, and no run has failed.
 fn not_found(arguments: &Arguments) -> String {
-    let (bugs, plan) = (arguments.plan.bug_names(), &arguments.plan);
+    let (bugs, plan) = (arguments.plan.base().bug_names(), &arguments.plan);
     if bugs.is_empty() {
         return String::new();
     }
-    let others = plan.simulated().workloads().iter().filter(|workload| **workload != plan.workload);
-    let others: Vec<&str> = others.map(|workload| workload.as_str()).collect();
+    let mut others = plan.base().simulated().workload_names();
+    others.retain(|workload| *workload != plan.workload());
     format!(
         "no run exposed {}: try more seeds, or another workload ({})\n",
         bugs.join(", "),

@@ -3,7 +3,7 @@
 //! `run` passes their names to the system's program. The simulator and the model checker enable them in the linked code,
 //! and so need the type: [`of_raft`].
 
-use known_bugs::{cache, event_store, kv, kv_added, raft};
+use known_bugs::{cache, event_store, event_store_added, kv, kv_added, raft};
 
 use crate::exit::Refusal;
 use crate::flags::unknown;
@@ -67,7 +67,12 @@ pub fn of_store() -> impl Iterator<Item = KnownBug> {
 
 /// The bugs of the event store without those of Raft.
 pub fn of_events() -> impl Iterator<Item = KnownBug> {
-    event_store::Bug::ALL.into_iter().map(|bug| *bug.known())
+    event_store::Bug::ALL.into_iter().map(|bug| *bug.known()).chain(of_groups())
+}
+
+/// The bugs of the event store that only the workload `queue` shows.
+pub fn of_groups() -> impl Iterator<Item = KnownBug> {
+    event_store_added::Bug::ALL.iter().map(|bug| *bug.known())
 }
 
 /// The names of the bugs of `system` with these names or numbers.

@@ -1,6 +1,6 @@
 """Uses the Python client of KurrentDB against the server with the given URI."""
 import sys, time
-from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
+from kurrentdbclient import KurrentDBClient, NewEvent, NewEvents, StreamState
 from kurrentdbclient.exceptions import KurrentDBClientError, NotFoundError, StreamIsDeletedError, WrongCurrentVersionError
 
 def event(kind, data=b"{}"):
@@ -58,3 +58,14 @@ client.append_event("order-1", current_version=StreamState.NO_STREAM, event=even
 client.tombstone_stream("order-1", current_version=StreamState.ANY)
 raises(StreamIsDeletedError, lambda: client.append_to_stream("order-1", current_version=StreamState.ANY, events=[event("Placed"), event("Paid")]))
 assert client.list_subscriptions() == []
+
+# An order and its payment are written in one step, and a group shares the category.
+client.enable_projection("$by_category")
+client.create_subscription_to_stream(group_name="workers", stream_name="$ce-payment", resolve_links=True)
+both = [NewEvents(stream, [event(kind)], StreamState.NO_STREAM) for stream, kind in [("order-4", "Placed"), ("payment-4", "Paid")]]
+client.multi_append_to_stream(both)
+with client.read_subscription_to_stream(group_name="workers", stream_name="$ce-payment") as worker:
+    paid = next(worker)
+    worker.ack(paid)
+assert (paid.stream_name, paid.link.stream_position) == ("payment-4", 0)
+assert [e.stream_name for e in client.read_index("ce-payment")] == ["payment-4"]

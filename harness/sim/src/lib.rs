@@ -39,6 +39,7 @@ pub use clients::cache::CacheSettings;
 pub use clients::event_store::EventStoreSettings;
 pub use cluster::network::LinkDelay;
 pub use cluster::{disk, rot};
+pub use run::any_plan::AnyPlan;
 pub use run::options::RunOptions;
 pub use run::plan::Plan;
 pub use run::settings::{Limits, OperatorRequest, Settings};

@@ -9,7 +9,7 @@ use std::hash::Hash;
 use strum::{IntoStaticStr, VariantArray};
 
 use checker::Checker;
-use history::{Key, Line, Outcome};
+use history::{Key, Line, Outcome, Process};
 use nemesis::{Kind, Time};
 use raft::bug::UnknownBug;
 use raft::{Bugs, Now, StateMachine};
@@ -24,17 +24,19 @@ use workload::{
 use crate::checks::audit::Audit;
 use crate::checks::digest::Digest;
 use crate::clients::cache::CacheWorkload;
+use crate::clients::event_store::OnGroup;
 use crate::clients::key_value::served;
 use crate::clients::key_value::{self, Asking};
 use crate::clients::ops::OpsOf;
 use crate::cluster::disk::SimDisk;
 use crate::cluster::second_core::SecondCore;
 use crate::random::RandomStream;
+use crate::run::any_plan::AnyName;
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
 use crate::run::settings::Settings;
 use crate::run::{Needs, ObservedRun, RunConfig, run};
-use crate::shrink::recorded_ops::{RecordedOps, ReplayOp};
+use crate::shrink::recorded_ops::{Drained, RecordedOps, ReplayOp};
 
 /// A state machine that the simulated nodes replicate.
 pub(crate) trait Machine:
@@ -144,6 +146,8 @@ impl<M: Machine> Background<M> for () {
 
 /// The process that has replied to a call, if it still runs.
 pub(crate) struct Responder<'a, M: Machine> {
+    /// The client that has called.
+    pub(crate) process: Process,
     pub(crate) disk: &'a SimDisk,
     pub(crate) background: Option<&'a mut M::Background>,
 }
@@ -160,6 +164,8 @@ pub(crate) trait Simulated: Workload + Clone {
     type Open: Clone;
     /// Whether it needs what servers compute beside the state machine.
     const HAS_BACKGROUND: bool = false;
+    /// Whether its final ops depend on the responses, so that a recording cannot stand for them.
+    const ENDS_WITH_DRAIN: bool = false;
     /// The names of [situations](Machine::situations) that only this workload has.
     const SITUATIONS: &[&str] = &[];
     /// What checks the log at the end of a run.
@@ -317,13 +323,14 @@ pub(crate) enum OpSource<'a> {
 /// nodes only, and get the ones that these extend.
 pub(crate) fn simulate(
     system: System,
-    name: Name,
+    name: AnyName,
     config: &RunConfig,
     ops: OpSource<'_>,
     options: RunOptions<'_>,
 ) -> ObservedRun {
     let deletes = config.settings.event_store.is_some_and(|own| own.deletes);
     let run = Simulation { config, ops, options };
+    let AnyName::Listed(name) = name else { return run.of(OnGroup(workload::queue())) };
     match (system, name) {
         (System::Cache, Name::Register) => run.of(CacheWorkload(Registers::register())),
         (System::Cache, Name::CasRegister) => run.of(CacheWorkload(Registers::cas_register())),
@@ -364,7 +371,12 @@ impl Simulation<'_> {
             }
             OpSource::Recorded(ops) => {
                 let limit = Time::default().after(config.time_limit);
-                Box::new(until(limit.0, RecordedOps::new(ops, config.concurrency)))
+                let recorded = RecordedOps::new(ops, config.concurrency);
+                if W::ENDS_WITH_DRAIN {
+                    Box::new(until(limit.0, Drained::new(recorded, workload.generator(config.seed))))
+                } else {
+                    Box::new(until(limit.0, recorded))
+                }
             }
         };
         let ops = OpsOf::new(workload, config.bugs, ops, config.client_nodes(), config.concurrency);

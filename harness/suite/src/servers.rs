@@ -29,6 +29,10 @@ const NOT_SIMULATED: [(&str, &str); 6] = [
     ("repeat-script", "it needs scripts, which only real runs of cache-transactions have"),
 ];
 
+/// The plans of a suite can only name the workloads of a closed list.
+const NEEDS_QUEUE: &str =
+    "it is found by `harness sim --system event-store --workload queue --nemesis all --bug NAME`";
+
 /// The search that the arguments ask for; `None` if their suite is not about one of these servers.
 pub(super) fn search(args: &SuiteArgs, budget: Option<Duration>) -> Result<Option<Search>, Refusal> {
     let (suite, system) = match &args.name[..] {
@@ -52,7 +56,12 @@ pub(super) fn search(args: &SuiteArgs, budget: Option<Duration>) -> Result<Optio
     let (mut searched, mut undetectable) = (Vec::new(), Vec::new());
     for bug in known.iter().filter(|_| !args.control_only) {
         let why = NOT_SIMULATED.iter().find(|(hidden, _)| *hidden == bug.name);
+        let needs_queue = system == System::EventStore && bugs::of_groups().any(|known| known == *bug);
+        if needs_queue && names.contains(&bug.name) {
+            return Err(Refusal::wrong(format_args!("--only {}: {NEEDS_QUEUE}", bug.name)));
+        }
         match why.filter(|_| system == System::Cache && names.is_empty()) {
+            _ if needs_queue && names.is_empty() => undetectable.push((mutant(system, bug)?, NEEDS_QUEUE)),
             Some((_, why)) => undetectable.push((mutant(system, bug)?, *why)),
             None if names.is_empty() || names.contains(&bug.name) => searched.push(mutant(system, bug)?),
             None => {}

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use nemesis::{Kind, Kinds};
-use sim::{NoVerdict, Plan, SweepResult};
+use sim::{AnyPlan, NoVerdict, Plan, SweepResult};
 
 use frontend::flags::{program, quote};
 
@@ -14,12 +14,23 @@ const SHOWN: usize = 3;
 
 /// The command that runs these seeds by this plan, with its faults from a file if they are in one.
 pub fn command(plan: &Plan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
-    format!("{} sim {} --seeds {seeds:?}", program(), flags(plan, schedule))
+    command_of(&plan.clone().into(), schedule, seeds)
+}
+
+/// Like [`command`], for any workload.
+pub fn command_of(plan: &AnyPlan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
+    format!("{} sim {} --seeds {seeds:?}", program(), flags_of(plan, schedule))
 }
 
 /// Its flags, without the seeds.
 pub fn flags(plan: &Plan, schedule: Option<&Path>) -> String {
-    let Plan { workload, nodes, concurrency, rate, time_limit, kinds, .. } = plan;
+    flags_of(&plan.clone().into(), schedule)
+}
+
+/// Like [`flags`], for any workload.
+pub fn flags_of(plan: &AnyPlan, schedule: Option<&Path>) -> String {
+    let (workload, plan) = (plan.workload(), plan.base());
+    let Plan { nodes, concurrency, rate, time_limit, kinds, .. } = plan;
     let faults = match schedule {
         Some(path) => format!("--schedule {}", quote(&path.to_string_lossy())),
         None if *kinds == Kinds::of(plan.simulated().faults().iter().copied()) => "--nemesis all".to_owned(),

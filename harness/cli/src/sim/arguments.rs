@@ -8,8 +8,8 @@ use std::time::Duration;
 use frontend::exit::Refusal;
 use frontend::flags::{count, of, quote, writable_folder};
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
-use sim::{Plan, SweepResult, System};
-use suite::simulated::{command, only};
+use sim::{AnyPlan, Plan, SweepResult, System};
+use suite::simulated::{command_of, only};
 
 use crate::args::SimArgs;
 use crate::common::{Common, left_out_of_all, seeds};
@@ -25,7 +25,7 @@ const LONGEST: Duration = Duration::from_hours(24);
 
 /// The checked arguments.
 pub(super) struct Arguments {
-    pub(super) plan: Plan,
+    pub(super) plan: AnyPlan,
     pub(super) seeds: Range<u64>,
     /// The kinds of faults that should have an effect.
     pub(super) kinds: Kinds,
@@ -43,14 +43,6 @@ impl Arguments {
     pub(super) fn from(args: &SimArgs) -> Result<Arguments, Refusal> {
         let common = &args.common;
         let (system, workload) = (system(common)?, common.workload()?);
-        if !system.workloads().contains(&workload) {
-            let known: Vec<&str> = system.workloads().iter().map(|known| known.as_str()).collect();
-            return Err(Refusal::wrong(format_args!(
-                "--workload {workload}: {} can be simulated with {}",
-                system.name(),
-                known.join(", ")
-            )));
-        }
         let nodes = common.nodes(MOST_NODES)?;
         let schedule = common.schedule()?;
         let conditions = || schedule.iter().flat_map(Schedule::link_conditions);
@@ -79,8 +71,6 @@ impl Arguments {
         }
         let names = common.bugs()?;
         let plan = Plan {
-            system: Some(system),
-            workload,
             nodes,
             concurrency: common.concurrency(MOST_CLIENTS)?,
             rate: common.rate(RATE)?,
@@ -88,8 +78,13 @@ impl Arguments {
             kinds: kinds.clone(),
             schedule,
             bugs: system.bugs(&names).map_err(|why| Refusal::wrong(format_args!("--bug: {why}")))?,
+            ..Plan::default()
         };
         check_op_count(&plan)?;
+        let plan = AnyPlan::new(system, workload, plan).ok_or_else(|| {
+            let (name, known) = (system.name(), system.workload_names().join(", "));
+            Refusal::wrong(format_args!("--workload {workload}: {name} can be simulated with {known}"))
+        })?;
         writable_folder("--out", &common.out)?;
         Ok(Arguments {
             plan,
@@ -106,8 +101,9 @@ impl Arguments {
 
     /// What will be run; printed before the start.
     pub(super) fn announce(&self) -> String {
-        let Plan { workload, nodes, concurrency, rate, time_limit, .. } = &self.plan;
-        let with_bugs = self.plan.bug_names();
+        let Plan { nodes, concurrency, rate, time_limit, .. } = self.plan.base();
+        let workload = self.plan.workload();
+        let with_bugs = self.plan.base().bug_names();
         let with_bugs =
             if with_bugs.is_empty() { String::new() } else { format!(", with {}", with_bugs.join(", ")) };
         let pace = if *rate > 0.0 { format!("{rate} ops/s") } else { "no rate limit".to_owned() };
@@ -115,7 +111,7 @@ impl Arguments {
             "seeds: {}..{}\n{} on {}{with_bugs}; {workload} with {}, {pace}, {} s; faults: {}\n{}",
             self.seeds.start,
             self.seeds.end,
-            self.plan.system(),
+            self.plan.base().system(),
             count((*nodes).into(), "node"),
             count(*concurrency as u64, "client"),
             time_limit.as_secs_f64(),
@@ -139,7 +135,7 @@ impl Arguments {
 
     /// The command for these seeds.
     pub(super) fn command_for(&self, seeds: Range<u64>) -> String {
-        let mut words = command(&self.plan, self.schedule.as_deref(), seeds);
+        let mut words = command_of(&self.plan, self.schedule.as_deref(), seeds);
         if self.out != Path::new("histories/runs") {
             let _ = write!(words, " --out {}", quote(&self.out.to_string_lossy()));
         }

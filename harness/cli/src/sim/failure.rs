@@ -69,7 +69,11 @@ pub(super) fn investigate(
     let repeat = arguments.command_for(only(seed));
     let replay = format!("{} sim --replay {}", program(), quoted_path(&folder, REPLAY_FILE));
     let context = Context {
-        title: format!("{}, {}, seed {seed}, simulated", arguments.plan.system(), arguments.plan.workload),
+        title: format!(
+            "{}, {}, seed {seed}, simulated",
+            arguments.plan.base().system(),
+            arguments.plan.workload()
+        ),
         cause: &shrunk.as_ref().map_or_else(|| describe::faults(result), cause),
         is_minimized: shrunk.is_some(),
         trace_file: if shrunk.is_some() { SMALL_TRACE_FILE } else { TRACE_FILE },
@@ -234,7 +238,7 @@ fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) ->
         Some(_) => "schedule".to_owned(),
         None => faults_flag(&arguments.kinds).replace(',', "+"),
     };
-    let group = format!("sim-{}-{}-{faults}", arguments.plan.system(), arguments.plan.workload);
+    let group = format!("sim-{}-{}-{faults}", arguments.plan.base().system(), arguments.plan.workload());
     let folder = Folder::of_run(out, &group, &seed.to_string())?;
     folder.write("history.jsonl", &recorded.history)?;
     let steps: Vec<Step> = recorded.result.faults.iter().cloned().map(Step::from).collect();

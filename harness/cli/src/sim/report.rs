@@ -58,7 +58,7 @@ impl<'a> Report<'a> {
             without_effect.filter(|kind| table.faults.get(kind).is_none_or(|entry| entry.0 == 0));
         let without_effect: Vec<String> = without_effect.map(ToString::to_string).collect();
         let mut never_met = table.never_met(&[]);
-        never_met.retain(|situation| applies_to(arguments.plan.simulated(), situation));
+        never_met.retain(|situation| applies_to(arguments.plan.base().simulated(), situation));
         let unknown_reasons = summary.reasons_for_unknown();
         Report { arguments, swept, took, without_effect, never_met, unknown_reasons }
     }
@@ -129,7 +129,8 @@ impl<'a> Report<'a> {
         // Those of one system alone come last.
         let special = table.situations.keys().copied().filter(|name| !sim::SITUATIONS.contains(name));
         let all = sim::SITUATIONS.into_iter().chain(special);
-        for situation in all.filter(|situation| applies_to(self.arguments.plan.simulated(), situation)) {
+        for situation in all.filter(|situation| applies_to(self.arguments.plan.base().simulated(), situation))
+        {
             if let Some((runs, times)) = table.situations.get(situation).filter(|(runs, _)| *runs > 0) {
                 let _ = writeln!(out, "{situation:21} {:>7} {times:>9}", share(runs));
             }
@@ -140,7 +141,7 @@ impl<'a> Report<'a> {
     /// The report as JSON. Keys of earlier releases stay, beside those with plain names.
     pub(super) fn object(&self) -> Value {
         let Report { arguments, swept, took, .. } = self;
-        let (plan, table) = (&arguments.plan, &swept.table);
+        let (plan, table) = (arguments.plan.base(), &swept.table);
         let faults = table.faults.iter().map(|(kind, (runs, injected, effective))| {
             json!({
                 "kind": kind.name(),
@@ -160,7 +161,7 @@ impl<'a> Report<'a> {
             .map(|NoVerdict { why, runs, seeds }| json!({ "why": why, "runs": runs, "lives": runs, "seeds": seeds }));
         json!({
             "system": plan.system(),
-            "workload": plan.workload.as_str(),
+            "workload": arguments.plan.workload(),
             "nemesis": arguments.kinds.to_string(),
             "schedule": arguments.schedule,
             "nodes": plan.nodes,

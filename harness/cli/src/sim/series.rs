@@ -8,7 +8,7 @@ use frontend::series::{Definition, Engine};
 use frontend::signals::stop_on_signal;
 use serde_json::json;
 use sim::{RunOutcome, RunResult, System};
-use suite::simulated::{command, flags, only};
+use suite::simulated::{command_of, flags_of, only};
 
 use super::arguments::{Arguments, possible_faults};
 use super::failure::investigate;
@@ -17,8 +17,9 @@ use super::report::applies_to;
 pub(super) fn definition(Arguments { plan, schedule, seeds, strict, .. }: &Arguments) -> Definition {
     // The file may be in another folder on each machine.
     let name = schedule.as_deref().and_then(|path| Some(path.file_name()?.as_ref()));
-    let files = plan.schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
-    let mut command = format!("sim {}", flags(plan, name));
+    let files =
+        plan.base().schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
+    let mut command = format!("sim {}", flags_of(plan, name));
     let mut rule = Rule::default();
     if *strict {
         command.push_str(" --strict");
@@ -45,10 +46,10 @@ impl Engine for Arguments {
         outcome.checksum = crc32c::crc32c(&run.digest.to_le_bytes());
         outcome.finding = finding(run);
         if outcome.finding.is_some() {
-            outcome.repeat = command(&self.plan, self.schedule.as_deref(), only(seed));
+            outcome.repeat = command_of(&self.plan, self.schedule.as_deref(), only(seed));
         }
         outcome.requested_faults = self.kinds.as_slice().iter().map(ToString::to_string).collect();
-        outcome.coverage = coverage(self.plan.simulated(), self.plan.nodes, run);
+        outcome.coverage = coverage(self.plan.base().simulated(), self.plan.base().nodes, run);
         Some(outcome)
     }
 
@@ -57,7 +58,7 @@ impl Engine for Arguments {
         let failure = investigate(self, out, example.seed, &run)?;
         failure.describe_in(example);
         failure.save(&json!({
-            "workload": self.plan.workload.to_string(),
+            "workload": self.plan.workload(),
             "bad": failure.object,
             "reason": failure.reason,
             "verdict": Verdict::Invalid,

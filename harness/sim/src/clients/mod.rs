@@ -229,8 +229,11 @@ impl<M: Machine> Clients<M> {
         let time = cluster.now - self.start;
         let node = &mut cluster.nodes[index_of(open.node)];
         let still_runs = node.replica.is_some() && node.process() == open.at;
-        let responder =
-            still_runs.then_some(Responder { disk: &node.disk, background: node.background.as_mut() });
+        let responder = still_runs.then_some(Responder {
+            process,
+            disk: &node.disk,
+            background: node.background.as_mut(),
+        });
         match self.ops.answered(time, process, changes, outcome, responder) {
             Ok(Then::Over) => self.ended(cluster, open),
             Ok(Then::Call(next, member)) => {

@@ -11,6 +11,7 @@
 //! Runs against real processes have the same phases, and use the same generators, schedules and checkers. Here time is
 //! virtual, and the same seed gives the same run.
 
+pub(crate) mod any_plan;
 mod faults;
 mod long_values;
 pub(crate) mod options;

@@ -11,6 +11,7 @@ use workload::Name;
 use crate::clients::cache::CacheSettings;
 use crate::clients::event_store::EventStoreSettings;
 use crate::random::RandomStream;
+use crate::run::any_plan::AnyName;
 use crate::run::options::RunOptions;
 use crate::run::settings::Settings;
 use crate::run::{ObservedRun, RunConfig, RunResult};
@@ -134,6 +135,6 @@ impl Plan {
 
     /// The same, with the history.
     pub(crate) fn observe(&self, config: &RunConfig, options: RunOptions<'_>) -> ObservedRun {
-        simulate(self.simulated(), self.workload, config, OpSource::Plan(self), options)
+        simulate(self.simulated(), AnyName::Listed(self.workload), config, OpSource::Plan(self), options)
     }
 }

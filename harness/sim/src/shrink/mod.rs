@@ -27,11 +27,10 @@ use std::time::Duration;
 
 use engine::{Reducer, Reducible};
 use nemesis::{AppliedFault, Schedule, Step, Time, cluster};
-use workload::Name;
 
 use crate::checks::outcome::{Reason, RunOutcome};
+use crate::run::any_plan::{AnyName, AnyPlan};
 use crate::run::options::RunOptions;
-use crate::run::plan::Plan;
 use crate::run::settings::Settings;
 use crate::run::{ObservedRun, RunConfig, RunResult, nanoseconds};
 use crate::shrink::recorded_ops::ReplayOp;
@@ -58,7 +57,7 @@ const SHARE: u64 = 20;
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) system: System,
-    pub(crate) workload: Name,
+    pub(crate) workload: AnyName,
     /// Its schedule is replaced by `faults`.
     config: RunConfig,
     pub(crate) faults: Vec<AppliedFault>,
@@ -67,9 +66,9 @@ pub(crate) struct Case {
 
 impl Case {
     /// The case that repeats an observed run of this plan.
-    pub(crate) fn of(plan: &Plan, config: &RunConfig, observed: &ObservedRun) -> Case {
+    pub(crate) fn of(plan: &AnyPlan, config: &RunConfig, observed: &ObservedRun) -> Case {
         Case {
-            system: plan.simulated(),
+            system: plan.base().simulated(),
             workload: plan.workload,
             config: config.clone(),
             faults: observed.result.faults.clone(),

@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use workload::{Generator, Next, Now};
 
+use crate::clients::ops::OpSource;
+
 /// How often a final read is issued at most.
 const TRIES: u32 = 20;
 
@@ -174,5 +176,37 @@ impl<O: Operation> Generator for RecordedOps<O> {
 
     fn given_up(&self) -> usize {
         self.given_up
+    }
+}
+
+/// Recorded ops, and then the final ops of the workload's own generator instead of the recorded ones.
+pub(crate) struct Drained<O: Operation> {
+    current: OpSource<O>,
+    drain: Option<OpSource<O>>,
+}
+
+impl<O: Operation + 'static> Drained<O> {
+    pub(crate) fn new(recorded: RecordedOps<O>, drain: OpSource<O>) -> Drained<O> {
+        Drained { current: Box::new(recorded), drain: Some(drain) }
+    }
+}
+
+impl<O: Operation> Generator for Drained<O> {
+    type Op = O;
+    type Ret = O::Ret;
+
+    fn next(&mut self, now: Now<'_>) -> Next<O> {
+        self.current.next(now)
+    }
+
+    fn observe(&mut self, seen: &Observation<O, O::Ret>) {
+        self.current.observe(seen);
+    }
+
+    fn conclude(&mut self) {
+        if let Some(drain) = self.drain.take() {
+            self.current = drain;
+        }
+        self.current.conclude();
     }
 }

@@ -13,6 +13,7 @@ use raft::{Bug, Bugs};
 use serde::{Deserialize, Serialize};
 use workload::{Name, Visitor, Workload};
 
+use crate::run::any_plan::{AnyName, AnyPlan};
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
 use crate::run::settings::Settings;
@@ -142,7 +143,7 @@ impl ReplayFile {
         let limit = Time::default().after(time_limit).0;
         ReplayFile {
             system: case.system.name().to_owned(),
-            workload: case.workload.to_string(),
+            workload: case.workload.as_str().to_owned(),
             seed,
             nodes,
             concurrency,
@@ -170,7 +171,10 @@ impl ReplayFile {
 
     /// Checks the ops. One that would never be issued is an error in the file.
     fn check_ops(&self) -> Result<(), ReplayError> {
-        let read = self.name()?.1.visit(Reader);
+        let read = match self.name()?.1 {
+            AnyName::Listed(name) => name.visit(Reader),
+            AnyName::Queue => reader(&workload::queue()),
+        };
         let of = self.ops.len();
         for (op, index) in self.ops.iter().zip(1..) {
             let bad = |problem: String| Err(ReplayError::Op { index, of, problem });
@@ -189,12 +193,17 @@ impl ReplayFile {
         Ok(())
     }
 
-    fn name(&self) -> Result<(System, Name), ReplayError> {
-        let name = self.workload.parse()?;
-        let system = System::named(&self.system).filter(|system| system.workloads().contains(&name));
-        system.map(|system| (system, name)).ok_or_else(|| {
-            let needed = System::of(name).name();
-            ReplayError::System { system: self.system.clone(), needed, workload: name }
+    fn name(&self) -> Result<(System, AnyName), ReplayError> {
+        if let Some(system) = System::named(&self.system)
+            && let Some(name) = AnyName::find(system, &self.workload)
+        {
+            return Ok((system, name));
+        }
+        let workload = self.workload.parse()?;
+        Err(ReplayError::System {
+            system: self.system.clone(),
+            needed: System::of(workload).name(),
+            workload,
         })
     }
 
@@ -234,9 +243,13 @@ struct Reader;
 impl Visitor for Reader {
     type Out = fn(&ReplayOp) -> Result<(), Unreadable>;
 
-    fn visit<W: Workload>(self, _: W) -> Self::Out {
-        |op| op.read::<W::Op>().map(drop)
+    fn visit<W: Workload>(self, workload: W) -> Self::Out {
+        reader(&workload)
     }
+}
+
+fn reader<W: Workload>(_: &W) -> fn(&ReplayOp) -> Result<(), Unreadable> {
+    |op| op.read::<W::Op>().map(drop)
 }
 
 /// A day, in nanoseconds.
@@ -316,7 +329,27 @@ impl Plan {
     pub fn replay_file(&self, seed: u64) -> ReplayFile {
         let config = self.config(seed);
         let observed = self.observe(&config, RunOptions::none());
-        ReplayFile::of(&Case::of(self, &config, &observed))
+        ReplayFile::of(&Case::of(&self.clone().into(), &config, &observed))
+    }
+
+    /// See [`AnyPlan::shrink`].
+    ///
+    /// # Errors
+    /// Why there is no smaller case.
+    pub fn shrink(
+        &self,
+        seed: u64,
+        progress: &mut dyn FnMut(usize, usize, u64),
+        stop: &AtomicBool,
+    ) -> Result<Shrunk, NotShrunk> {
+        AnyPlan::from(self.clone()).shrink(seed, progress, stop)
+    }
+}
+
+impl AnyPlan {
+    /// Runs this seed again, with a history.
+    pub fn record(&self, seed: u64, options: RunOptions<'_>) -> RecordedRun {
+        self.observe(&self.config(seed), options).into()
     }
 
     /// Minimizes the failed run of this seed. `progress` is called with the numbers of ops and faults that are left,

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use nemesis::{Kind, Kinds};
 use raft::{Bug, Bugs};
-use sim::{Plan, SweepResult, sweep};
+use sim::{AnyPlan, Plan, RunResult, SweepResult, System, sweep};
 use workload::Name;
 
 use crate::stored_seeds::replay;
 
-pub(crate) fn swept(workload: Name, bugs: Bugs, seeds: std::ops::Range<u64>) -> SweepResult {
-    let plan = Plan {
+fn plan(workload: Name, bugs: Bugs) -> Plan {
+    Plan {
         workload,
         nodes: 3,
         concurrency: 6,
@@ -20,8 +20,38 @@ pub(crate) fn swept(workload: Name, bugs: Bugs, seeds: std::ops::Range<u64>) -> 
         kinds: Kinds::of(Kind::SIMULATED),
         bugs,
         ..Plan::default()
-    };
-    sweep(&plan, seeds, &mut |_| {}, &AtomicBool::new(false))
+    }
+}
+
+pub(crate) fn swept(workload: Name, bugs: Bugs, seeds: std::ops::Range<u64>) -> SweepResult {
+    sweep(&plan(workload, bugs), seeds, &mut |_| {}, &AtomicBool::new(false))
+}
+
+fn run_queue(bugs: Bugs, seed: u64) -> RunResult {
+    let plan =
+        AnyPlan::new(System::EventStore, "queue", plan(Name::Events, bugs)).expect("it has the workload");
+    plan.run_until(seed, &AtomicBool::new(false))
+}
+
+#[test]
+fn queue_is_valid_under_all_faults() {
+    let (mut swept, seeds) = (SweepResult::default(), crate::seeds(4));
+    let _ = (0..seeds).try_for_each(|seed| swept.add(seed, run_queue(Bugs::none(), seed)));
+    is_valid(&swept, seeds);
+}
+
+#[cfg(feature = "bugs")]
+#[test]
+fn queue_detects_the_bugs_of_groups_and_appends() {
+    for (name, expected) in [
+        ("checkpoint-at-last-ack", "lost"),
+        ("checkpoint-before-parking", "lost"),
+        ("entry-per-stream", "of the same append is missing"),
+    ] {
+        let bugs = System::EventStore.bugs(&[name.to_owned()]).expect("the event store has this bug");
+        let shows = |seed| run_queue(bugs, seed).outcome.to_string().contains(expected).then_some(());
+        replay(&format!("queue, {name}"), shows);
+    }
 }
 
 #[test]

@@ -37,9 +37,10 @@ const ALWAYS_ACK: Flag =
 const REDELIVERY: Flag = Flag::seconds(
     "redelivery",
     "How long a queue may take to deliver an unacknowledged message again; only then can a message count as lost",
-    3,
+    DEFAULT_REDELIVERY,
     40,
 );
+const DEFAULT_REDELIVERY: u32 = 3;
 
 /// A queue must be empty for this much longer than its time of redelivery.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -50,6 +51,12 @@ pub(crate) fn definition() -> Definition<Queue> {
     Definition::new("queue", description, Queue::chosen)
         .with_flags(&[FIFO, EXACTLY_ONCE, FLAGGED_REPEATS, REDELIVERY, ALWAYS_ACK])
         .for_programs()
+}
+
+/// The workload `queue` with its default settings. Its ops can be read and answered in the form that histories have.
+pub fn queue() -> impl Workload + Clone {
+    let redelivery = Duration::from_secs(DEFAULT_REDELIVERY.into());
+    Queue { is_fifo: false, is_exactly_once: false, flags_repeats: false, redelivery, abandons: true }
 }
 
 /// The workload, and its checker.

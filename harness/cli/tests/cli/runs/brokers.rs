@@ -53,3 +53,9 @@ fn event_store_keeps_its_topics_under_faults() {
     let flags = "--system event-store --workload topic --nemesis partition,kill --interval 2,1 --time-limit 8 --rate 200 --seed 1";
     survives(&folder(&[]), flags, &["partition", "kill"]);
 }
+
+#[test]
+fn event_store_keeps_its_queue_under_faults() {
+    let flags = "--system event-store --workload queue --nemesis partition,kill --interval 2,1 --time-limit 8 --rate 200 --seed 1";
+    survives(&folder(&[]), flags, &["partition", "kill"]);
+}

@@ -4,6 +4,7 @@
 //! server. With the other calls, a lost connection can look like a refusal.
 
 mod probe;
+mod queue;
 mod read_models;
 mod stored;
 mod system;
@@ -89,12 +90,14 @@ impl Protocol for Kurrent {
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         let channel = channel(endpoints.client);
         let streams = StreamsClient::new(channel.clone()).max_decoding_message_size(LARGEST);
+        let queue = queue::Queue::new(channel.clone());
         let (read_models, positions) = (ReadModels::new(channel, reads), topic::Positions::new());
-        Box::new(Client { streams, reads, read_models, positions })
+        Box::new(Client { streams, reads, read_models, positions, queue })
     }
 
     fn serves(&self, workload: &Entry) -> bool {
-        workload.name() == "topic" || self.workloads.iter().any(|name| name.as_str() == workload.name())
+        matches!(workload.name(), "topic" | "queue")
+            || self.workloads.iter().any(|name| name.as_str() == workload.name())
     }
 
     fn workloads(&self) -> &'static [workload::Name] {
@@ -135,6 +138,7 @@ struct Client {
     reads: Reads,
     read_models: ReadModels,
     positions: topic::Positions,
+    queue: queue::Queue,
 }
 
 /// The outcome of an op.
@@ -156,6 +160,9 @@ impl Client {
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let limit = pending.timeout();
         let (key, asked) = pending.asked();
+        if matches!(asked.f.as_str(), "enqueue" | "dequeue" | "ack") {
+            return self.carry_out_on_queue(&asked, pending).await;
+        }
         let stream = key.cloned().ok_or_else(|| ClientError::Program("an op without a stream".to_owned()))?;
         if matches!(asked.f.as_str(), "send" | "poll" | "assign") {
             return self.carry_out_on_topic(&stream, &asked, pending).await;

@@ -1,10 +1,13 @@
 //! The calls of simulated clients of the event store: those that `event-store` makes to its replica, without the
 //! network.
 
+mod consumers;
 mod deletions;
 mod on_disk;
 mod projection;
+mod queue;
 mod read_models;
+mod server;
 mod settings;
 
 use std::hash::{Hash as _, Hasher as _};
@@ -28,7 +31,8 @@ use crate::run::settings::Settings;
 use crate::system::{Machine, Next, Responder, Simulated};
 
 use self::on_disk::{OnDisk, Trouble};
-use self::read_models::ReadModels;
+pub(crate) use self::queue::OnGroup;
+use self::server::Server;
 pub use self::settings::EventStoreSettings;
 
 /// A projection skips an event after its rule has changed something.
@@ -36,7 +40,7 @@ const SKIPPED: &str = "event skipped";
 
 impl Machine for Store {
     const HAS_PUBLISHED_SEEDS: bool = false;
-    type Background = ReadModels;
+    type Background = Server;
     type Second = ();
 
     fn situations(settings: &Settings) -> &'static [&'static str] {
@@ -153,7 +157,7 @@ fn is_known(stream: &[u8]) -> bool {
 /// Reads all pages.
 fn read(
     view: &View,
-    archive: &Archive<OnDisk<'_>>,
+    archive: &Archive<OnDisk>,
     stream: &Key,
     last: Option<u64>,
 ) -> Result<Vec<Seen>, Trouble> {
@@ -189,7 +193,7 @@ fn read(
 /// What a subscription sends until it has caught up.
 fn follow(
     view: &View,
-    archive: &Archive<OnDisk<'_>>,
+    archive: &Archive<OnDisk>,
     stream: &Key,
     after: Option<u64>,
     prefix: Option<&str>,

@@ -1,6 +1,7 @@
 //! The event files of a simulated node, as its server reads them.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
@@ -13,24 +14,27 @@ use workload::store::InvalidResponse;
 
 use crate::cluster::disk::SimDisk;
 
-/// The event files of a node, during one op.
-pub(super) struct OnDisk<'a> {
-    disk: Option<&'a SimDisk>,
+/// The event files of a node.
+pub(super) struct OnDisk {
+    disk: Option<SimDisk>,
     /// The checksums of the files that were read.
     sums: RefCell<LiteMap<u64, Rc<Sums>>>,
     /// The files with a missing part or a wrong checksum.
     unreadable: RefCell<Vec<u64>>,
+    /// The files of the index. They can be lost at any time, so they are only in memory.
+    index: RefCell<BTreeMap<String, Bytes>>,
 }
 
-impl<'a> OnDisk<'a> {
+impl OnDisk {
     /// The files on this disk. Without a disk, there are none.
-    pub(super) fn new(disk: Option<&'a SimDisk>) -> OnDisk<'a> {
-        OnDisk { disk, sums: RefCell::default(), unreadable: RefCell::default() }
+    pub(super) fn new(disk: Option<&SimDisk>) -> OnDisk {
+        let (sums, unreadable, index) = Default::default();
+        OnDisk { disk: disk.cloned(), sums, unreadable, index }
     }
 
     fn look(&self, number: u64, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
-        let found = self.disk.and_then(|disk| disk.peek(&file_name(number), offset, length));
+        let found = self.disk.as_ref().and_then(|disk| disk.peek(&file_name(number), offset, length));
         found.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
@@ -38,15 +42,18 @@ impl<'a> OnDisk<'a> {
         if let Some(sums) = self.sums.borrow().get(&number) {
             return Ok(Rc::clone(sums));
         }
-        let length =
-            self.disk.and_then(|disk| disk.length(&file_name(number))).ok_or(io::ErrorKind::NotFound)?;
+        let length = self
+            .disk
+            .as_ref()
+            .and_then(|disk| disk.length(&file_name(number)))
+            .ok_or(io::ErrorKind::NotFound)?;
         let sums = Rc::new(Sums::read(length, |offset, length| self.look(number, offset, length))?);
         self.sums.borrow_mut().insert(number, Rc::clone(&sums));
         Ok(sums)
     }
 }
 
-impl Files for OnDisk<'_> {
+impl Files for OnDisk {
     fn read(&self, number: u64, offset: u64, length: usize) -> Result<Bytes, Damaged> {
         let look = |offset, length| self.look(number, offset, length);
         let part = self.sums(number).and_then(|sums| sums.part(offset, length, look));
@@ -54,6 +61,14 @@ impl Files for OnDisk<'_> {
             self.unreadable.borrow_mut().push(number);
             Damaged::new(number, why.to_string())
         })
+    }
+
+    fn load_index(&self, name: &str) -> Option<Bytes> {
+        self.index.borrow().get(name).cloned()
+    }
+
+    fn save_index(&self, name: &str, content: &[u8]) {
+        self.index.borrow_mut().insert(name.to_owned(), Bytes::copy_from_slice(content));
     }
 }
 
@@ -77,10 +92,10 @@ impl From<InvalidResponse> for Trouble {
 
 impl Trouble {
     /// The outcome for the client. A read may fail if a fault has damaged the file. All other data must be readable.
-    pub(super) fn outcome<Ret>(self, files: &OnDisk<'_>) -> Result<Outcome<Ret>, InvalidResponse> {
+    pub(super) fn outcome<Ret>(self, files: &OnDisk) -> Result<Outcome<Ret>, InvalidResponse> {
         let is_lost = |number| {
             files.unreadable.borrow().contains(&number)
-                && files.disk.is_some_and(|disk| disk.has_rotted(&file_name(number)))
+                && files.disk.as_ref().is_some_and(|disk| disk.has_rotted(&file_name(number)))
         };
         match self {
             Trouble::Damaged(why) if is_lost(why.number) => Ok(Outcome::Fail(why.to_string())),

@@ -125,14 +125,14 @@ fn beginning(from: Option<u64>) -> String {
     from.map_or_else(|| NAME.1.to_owned(), |from| format!("{}emit_from = {from}\n", NAME.1))
 }
 
-fn registry_of(view: &View, archive: &Archive<OnDisk<'_>>) -> Result<Registry, Trouble> {
+fn registry_of(view: &View, archive: &Archive<OnDisk>) -> Result<Registry, Trouble> {
     let mut registry = Registry::default();
     registry.update(view, archive)?;
     Ok(registry)
 }
 
 /// All transfers, by position.
-fn transfers(view: &View, archive: &Archive<OnDisk<'_>>) -> Result<Ret, Trouble> {
+fn transfers(view: &View, archive: &Archive<OnDisk>) -> Result<Ret, Trouble> {
     let all = super::read_models::all_events(view, archive)?;
     let transfer = |event: &Event| {
         let current = Balances.upcast(event).ok()?;
@@ -148,9 +148,9 @@ fn balance(
     account: &Key,
     wanted: u64,
     view: &View,
-    Responder { disk, background }: Responder<'_, Store>,
+    Responder { disk, background, .. }: Responder<'_, Store>,
 ) -> Result<Next<Transfers>, InvalidResponse> {
-    let models: &mut ReadModels = background.ok_or_else(|| InvalidResponse("no projections".to_owned()))?;
+    let models = &mut background.ok_or_else(|| InvalidResponse("no projections".to_owned()))?.read_models;
     // Sometimes the query comes before the node has applied the events, and sometimes after that.
     if !view.position().is_multiple_of(3) {
         models.advance(view, disk, Wall(0));

@@ -169,7 +169,7 @@ impl Background<Store> for ReadModels {
     }
 }
 
-pub(super) fn all_events(view: &View, archive: &Archive<OnDisk<'_>>) -> Result<Vec<Event>, Damaged> {
+pub(super) fn all_events(view: &View, archive: &Archive<OnDisk>) -> Result<Vec<Event>, Damaged> {
     let Ok(mut cursor) = Cursor::read(view, Source::All, Begin::Start, false, u64::MAX, None) else {
         return Ok(Vec::new());
     };
@@ -251,7 +251,7 @@ impl ReadModels {
         &self,
         live: &Fold,
         all: &[Event],
-        (view, archive): (&View, &Archive<OnDisk<'_>>),
+        (view, archive): (&View, &Archive<OnDisk>),
     ) -> Result<(), String> {
         // An answer with an event too many shows only if that event changes something.
         let changing =

@@ -1,0 +1,248 @@
+//! The workload `queue`, on a persistent subscription.
+//!
+//! An enqueue writes an order and its payment, to two new streams in one step. Consumers share the category of orders, and
+//! check that each order has its payment. They park some events and let some time out, and they replay the parked ones.
+//! Only the leader serves consumers, so the dequeues of the other nodes' clients fail.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use history::{Answered, Asked, Key};
+use serde_json::Value;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
+use wire::event_store::client::appends::streams_service_client::StreamsServiceClient;
+use wire::event_store::client::appends::{AppendRecord, AppendRecordsRequest, append_record};
+use wire::event_store::client::groups::persistent_subscriptions_client::PersistentSubscriptionsClient;
+use wire::event_store::client::groups::read_req::{Ack, Content, Nack, nack};
+use wire::event_store::client::groups::{
+    DefineReq, ReadReq, ReadResp, ReplayParkedReq, Settings, define_req, read_req, read_resp,
+    replay_parked_req,
+};
+use wire::event_store::client::streams::read_req::{StreamOptions, stream_options};
+use wire::event_store::client::{Empty, StreamIdentifier, Uuid};
+use workload::store::InvalidResponse;
+
+use super::{Client, Heard, is_refusal, read, told};
+use crate::clients::etcd::was_sent;
+use crate::cluster::interface::protocol::{ClientError, PendingOp};
+
+const GROUP: &str = "workers";
+/// How many events a consumer can have.
+const BUFFER: i32 = 2;
+/// A dequeue finds the queue empty if no event arrives for this long.
+const EMPTY_AFTER: Duration = Duration::from_millis(100);
+/// Of so many events, a consumer lets one time out and parks two. It also replays the parked ones once.
+const CYCLE: u64 = 16;
+
+/// What a client has for this workload.
+pub(super) struct Queue {
+    appends: StreamsServiceClient<Channel>,
+    groups: PersistentSubscriptionsClient<Channel>,
+    consumer: Option<Consumer>,
+    /// Counts the events that have arrived, from a random start: a client may not live for a whole cycle.
+    arrived: u64,
+}
+
+/// An open subscription.
+struct Consumer {
+    answers: mpsc::Sender<ReadReq>,
+    events: Streaming<ReadResp>,
+    /// The id by which to acknowledge each message that it has taken.
+    taken: BTreeMap<u64, Uuid>,
+}
+
+impl Consumer {
+    fn answer(&self, content: Content) -> Result<(), Status> {
+        let request = ReadReq { content: Some(content) };
+        self.answers.try_send(request).map_err(|_| Status::unavailable("the subscription takes no answers"))
+    }
+}
+
+fn orders() -> StreamIdentifier {
+    StreamIdentifier { stream_name: "$ce-order".into() }
+}
+
+impl Queue {
+    pub(super) fn new(channel: Channel) -> Queue {
+        let (appends, groups) =
+            (StreamsServiceClient::new(channel.clone()), PersistentSubscriptionsClient::new(channel));
+        Queue { appends, groups, consumer: None, arrived: rand::random_range(0..CYCLE) }
+    }
+
+    async fn enqueue(&mut self, message: u64) -> Heard<Value> {
+        let record = |category: &str| AppendRecord {
+            schema: Some(append_record::Schema { format: 1, name: category.to_owned(), id: None }),
+            data: message.to_string().into(),
+            stream: format!("{category}-{message}"),
+            ..AppendRecord::default()
+        };
+        let request =
+            AppendRecordsRequest { records: vec![record("order"), record("payment")], checks: Vec::new() };
+        match self.appends.append_records(request).await {
+            Ok(_) => Heard::Answer(message.into()),
+            Err(status) if !was_sent(&status) || is_refusal(&status) => Heard::Refusal(told(&status)),
+            Err(status) => Heard::Doubt(told(&status)),
+        }
+    }
+
+    /// Creates the group, with checkpoints that follow closely, so that a failover shows a wrong one.
+    async fn create(&mut self) -> Result<(), Status> {
+        let settings = Settings {
+            resolve_links: true,
+            message_timeout_ms: 1000,
+            max_retry_count: 2,
+            checkpoint_after_ms: 100,
+            max_checkpoint_count: 1000,
+            history_buffer_size: 500,
+            read_batch_size: 20,
+            consumer_strategy: "RoundRobin".to_owned(),
+            ..Settings::default()
+        };
+        let start = Some(stream_options::RevisionOption::Start(Empty {}));
+        let options = define_req::Options {
+            group_name: GROUP.to_owned(),
+            settings: Some(settings),
+            stream: Some(StreamOptions { stream_identifier: Some(orders()), revision_option: start }),
+            ..define_req::Options::default()
+        };
+        match self.groups.create(DefineReq { options: Some(options) }).await {
+            Err(status) if status.code() != Code::AlreadyExists => Err(status),
+            _ => Ok(()),
+        }
+    }
+
+    async fn subscribe(&mut self) -> Result<Consumer, Status> {
+        let options = read_req::Options {
+            stream_identifier: Some(orders()),
+            group_name: GROUP.to_owned(),
+            buffer_size: BUFFER,
+            ..read_req::Options::default()
+        };
+        let (answers, mut unsent) = mpsc::channel(64);
+        let first = futures_util::stream::iter([ReadReq { content: Some(Content::Options(options)) }]);
+        let later = futures_util::stream::poll_fn(move |context| unsent.poll_recv(context));
+        let events = self.groups.read(futures_util::StreamExt::chain(first, later)).await?.into_inner();
+        Ok(Consumer { answers, events, taken: BTreeMap::new() })
+    }
+
+    /// The open subscription, or a new one. The caller puts it back unless it fails.
+    async fn take_consumer(&mut self) -> Result<Consumer, Status> {
+        if let Some(consumer) = self.consumer.take() {
+            return Ok(consumer);
+        }
+        let is_missing = |status: &Status| status.message().ends_with("does not exist.");
+        match self.subscribe().await {
+            Err(status) if is_missing(&status) => self.create().await?,
+            subscribed => return subscribed,
+        }
+        self.subscribe().await
+    }
+
+    async fn replay_parked(&mut self) -> Result<(), Status> {
+        let options = replay_parked_req::Options {
+            group_name: GROUP.to_owned(),
+            stream_identifier: Some(orders()),
+            ..replay_parked_req::Options::default()
+        };
+        self.groups.replay_parked(ReplayParkedReq { options: Some(options) }).await.map(drop)
+    }
+
+    /// Takes the next message, if one arrives.
+    async fn dequeue(&mut self) -> Result<Result<Option<u64>, InvalidResponse>, Status> {
+        let mut consumer = self.take_consumer().await?;
+        let message = loop {
+            let Ok(response) = timeout(EMPTY_AFTER, consumer.events.message()).await else {
+                // This also shows that the silence was that of a leader.
+                self.replay_parked().await?;
+                break None;
+            };
+            let response = response?.ok_or_else(|| Status::unavailable("the subscription has ended"))?;
+            let Some(read_resp::Content::Event(event)) = response.content else { continue };
+            let id = event.link.and_then(|link| link.id);
+            let message = event.event.and_then(|order| serde_json::from_slice(&order.data).ok());
+            let Some((id, message)) = id.zip(message) else {
+                return Ok(Err(InvalidResponse("an event that is no link to an order".to_owned())));
+            };
+            self.arrived += 1;
+            match self.arrived % CYCLE {
+                0 => self.replay_parked().await?,
+                5 | 10 => {
+                    let action = nack::Action::Park.into();
+                    consumer.answer(Content::Nack(Nack {
+                        ids: vec![id],
+                        action,
+                        reason: "by turn".to_owned(),
+                    }))?;
+                }
+                _ => {
+                    consumer.taken.insert(message, id);
+                    break Some(message);
+                }
+            }
+        };
+        self.consumer = Some(consumer);
+        Ok(Ok(message))
+    }
+
+    /// The server does not answer an ack, so it is only sent.
+    fn acknowledge(&mut self, message: u64) -> Heard<Value> {
+        let sent = self.consumer.as_mut().and_then(|consumer| {
+            let ids = vec![consumer.taken.remove(&message)?];
+            consumer.answer(Content::Ack(Ack { ids })).ok()
+        });
+        sent.map_or_else(
+            || Heard::Refusal("the subscription has ended".to_owned()),
+            |()| Heard::Answer(message.into()),
+        )
+    }
+}
+
+impl Client {
+    /// Carries out an `enqueue`, `dequeue` or `ack`.
+    pub(super) async fn carry_out_on_queue(
+        &mut self,
+        Asked { f, value }: &Asked,
+        pending: &mut dyn PendingOp,
+    ) -> Result<(), ClientError> {
+        let limit = pending.timeout();
+        let op = async {
+            match (f.as_str(), value.as_u64()) {
+                ("enqueue", Some(message)) => Ok(self.queue.enqueue(message).await),
+                ("ack", Some(message)) => Ok(self.queue.acknowledge(message)),
+                _ => self.dequeue_paid_order().await,
+            }
+        };
+        match timeout(limit, op).await {
+            Ok(Ok(Heard::Answer(value))) => pending.answered(&Answered { value, result: None })?,
+            Ok(Ok(Heard::Refusal(why))) => pending.failed(why),
+            Ok(Ok(Heard::Doubt(why))) => pending.unknown(why),
+            Ok(Err(invalid)) => return Err(invalid.into()),
+            Err(_elapsed) => pending.unknown(format!("no answer within {limit:?}")),
+        }
+        Ok(())
+    }
+
+    async fn dequeue_paid_order(&mut self) -> Result<Heard<Value>, InvalidResponse> {
+        // A failure ends the subscription, which gives back all that it has.
+        let message = match self.queue.dequeue().await {
+            Ok(message) => message?,
+            Err(status) => return Ok(Heard::Refusal(told(&status))),
+        };
+        let Some(message) = message else { return Ok(Heard::Answer(Value::Null)) };
+
+        let payment = Key::new(format!("payment-{message}"));
+        match self.read(&payment, read(&payment, Some(1))).await {
+            Ok(events) if events.as_ref().is_ok_and(Vec::is_empty) => Err(InvalidResponse(format!(
+                "order-{message}, although {payment} of the same append is missing"
+            ))),
+            Ok(events) => events.map(|_| Heard::Answer(message.into())),
+            Err(status) => {
+                self.queue.consumer = None;
+                Ok(Heard::Refusal(told(&status)))
+            }
+        }
+    }
+}

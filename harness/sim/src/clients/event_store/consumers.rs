@@ -1,0 +1,174 @@
+//! The consumer group of a simulated node: the dispatcher of `event-store`, without its task and its connections.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use events::group::{Action, ConsumerId, Delivery, Dispatcher, Group};
+use events::{Archive, Damaged, Event, EventId, Store, View};
+use history::Process;
+use raft::{Mono, NodeId, Now, Role, Term};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+use replica::{Call, Replica};
+
+use super::on_disk::OnDisk;
+use crate::cluster::disk::SimDisk;
+
+/// The connection of a client that makes no call for this long counts as broken.
+const KEEPALIVE: Duration = Duration::from_millis(1500);
+/// How many events a consumer can have, at most.
+const MAX_BUFFER: usize = 4;
+
+/// What a process knows of the group.
+pub(super) struct Consumers {
+    pub(super) rng: ChaCha8Rng,
+    /// The time, the leader, and the term in which this node leads, as of the last [`work`](Consumers::work).
+    now: Now,
+    pub(super) leader: Option<NodeId>,
+    leadership: Option<Term>,
+    running: Option<Running>,
+}
+
+/// The group on its leader.
+struct Running {
+    dispatcher: Dispatcher,
+    archive: Archive<OnDisk>,
+    connections: BTreeMap<Process, Connection>,
+    /// Commands for the log.
+    commands: Vec<Bytes>,
+    has_work: bool,
+}
+
+/// A consumer's connection, with the client's end of it.
+struct Connection {
+    id: ConsumerId,
+    last_call: Mono,
+    /// The events that have arrived, and that the client has not looked at.
+    arrived: VecDeque<Delivery>,
+    /// The id by which to acknowledge each message that it has taken.
+    taken: BTreeMap<u64, EventId>,
+}
+
+impl Running {
+    fn step(&mut self, view: &View, now: Now) -> Result<(), Damaged> {
+        loop {
+            let step = self.dispatcher.step(view, &self.archive, now)?;
+            self.commands.extend(step.command);
+            self.has_work = step.due.is_some();
+            if step.due.is_none_or(|due| due > now.mono) {
+                return Ok(());
+            }
+        }
+    }
+}
+
+impl Consumers {
+    pub(super) fn new(node: NodeId, boot: u32) -> Consumers {
+        let rng = ChaCha8Rng::seed_from_u64(u64::from(node.0) << 32 | u64::from(boot));
+        Consumers { rng, now: Now::default(), leader: None, leadership: None, running: None }
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.leadership.is_some()
+    }
+
+    /// Ends the group with the leadership, and otherwise takes a step. Returns what the group has for the log.
+    pub(super) fn work(&mut self, replica: &Replica<Store, SimDisk>, now: Now) -> Vec<Call<()>> {
+        let status = replica.status();
+        let leadership = (status.role == Role::Leader).then_some(status.term);
+        if leadership != self.leadership {
+            self.running = None;
+        }
+        (self.now, self.leader, self.leadership) = (now, status.leader, leadership);
+        let Some(running) = &mut self.running else { return Vec::new() };
+
+        let silent = running
+            .connections
+            .extract_if(.., |_, connection| now.mono.since(connection.last_call) > KEEPALIVE);
+        for (_, connection) in silent {
+            running.dispatcher.disconnect(connection.id, now.mono);
+        }
+        // The next dequeue meets the damage, too, and reports it.
+        let _ = running.step(&replica.machine().view(), now);
+        running.commands.drain(..).map(|command| Call::Write { request: None, command }).collect()
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.running.as_ref().is_none_or(|running| !running.has_work && running.commands.is_empty())
+    }
+
+    /// The next event that a client takes, if one has arrived. The client connects first, if need be. It parks some events,
+    /// and lets some time out.
+    pub(super) fn receive(
+        &mut self,
+        process: Process,
+        (view, group): (&View, &Group),
+        disk: &SimDisk,
+    ) -> Result<Option<(EventId, Option<Event>)>, Damaged> {
+        let Consumers { rng, now, running, .. } = self;
+        let running = running.get_or_insert_with(|| Running {
+            dispatcher: Dispatcher::new(view, group, rng.next_u64()).expect("the group has no filter"),
+            archive: Archive::new(OnDisk::new(Some(disk))),
+            connections: BTreeMap::new(),
+            commands: Vec::new(),
+            has_work: false,
+        });
+        running.connections.entry(process).or_insert_with(|| Connection {
+            id: running.dispatcher.connect(rng.random_range(1..=MAX_BUFFER)).expect("the group admits all"),
+            last_call: now.mono,
+            arrived: VecDeque::new(),
+            taken: BTreeMap::new(),
+        });
+        loop {
+            running.step(view, *now)?;
+            let connection = running.connections.get_mut(&process).expect("the client is connected");
+            connection.last_call = now.mono;
+            connection.arrived.extend(running.dispatcher.take(
+                connection.id,
+                view,
+                &running.archive,
+                now.wall,
+            )?);
+            let Some(Delivery { item, .. }) = connection.arrived.pop_front() else { return Ok(None) };
+            let id = item.event().sent.id;
+            match rng.random_range(0..16) {
+                0 => {}
+                1 | 2 => running.dispatcher.answer(
+                    connection.id,
+                    &[id],
+                    &Action::Park("by chance".into()),
+                    now.mono,
+                ),
+                _ => return Ok(Some((id, item.into_parts().0))),
+            }
+        }
+    }
+
+    /// Notes that a client works on a message.
+    pub(super) fn hold(&mut self, process: Process, message: u64, id: EventId) {
+        if let Some(connection) =
+            self.running.as_mut().and_then(|running| running.connections.get_mut(&process))
+        {
+            connection.taken.insert(message, id);
+        }
+    }
+
+    /// Acknowledges a message. None if the client's connection is not the one that has delivered it.
+    pub(super) fn acknowledge(&mut self, process: Process, message: u64) -> Option<()> {
+        let running = self.running.as_mut()?;
+        let connection = running.connections.get_mut(&process)?;
+        let id = connection.taken.remove(&message)?;
+        running.dispatcher.answer(connection.id, &[id], &Action::Finish, self.now.mono);
+        running.has_work = true;
+        Some(())
+    }
+
+    pub(super) fn disconnect(&mut self, process: Process) {
+        if let Some(running) = &mut self.running
+            && let Some(connection) = running.connections.remove(&process)
+        {
+            running.dispatcher.disconnect(connection.id, self.now.mono);
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The workload `queue`, on a consumer group.
+//!
+//! An enqueue writes an order and its payment, to two new streams in one step. Consumers share the category of orders, and
+//! check that each order has its payment. They ask a node for the leader, and connect to that.
+
+use checker::Checker;
+use events::group::{Change, Definition, GroupId, Settings, Start, Strategy};
+use events::{Bugs, Condition, Expected, MultiAppend, NewEvent, Reply, State, Store, View};
+use history::{Answered, Asked, Key, Operation as _, Outcome};
+use rand::RngExt;
+use rand::seq::IndexedRandom as _;
+use replica::Call;
+use serde_json::Value;
+use workload::store::{InvalidResponse, unanswered};
+use workload::{Generator, Workload};
+
+use super::id;
+use crate::system::{Next, Responder, Simulated};
+
+/// The workload `queue`, whose ops are known here in the form that histories have.
+#[derive(Clone)]
+pub(crate) struct OnGroup<W>(pub(crate) W);
+
+impl<W: Workload> Workload for OnGroup<W> {
+    type Op = W::Op;
+    type Ret = W::Ret;
+
+    fn generator(&self, seed: u64) -> Box<dyn Generator<Op = W::Op, Ret = W::Ret>> {
+        self.0.generator(seed)
+    }
+
+    fn checkers(&self) -> Vec<Box<dyn Checker<W::Op, W::Ret>>> {
+        self.0.checkers()
+    }
+}
+
+/// What a client remembers while a call is under way.
+#[derive(Clone, Debug)]
+pub(crate) enum Open {
+    /// An entry of an enqueue, with those after it, and whether one came before.
+    Enqueuing { rest: Vec<MultiAppend>, is_begun: bool },
+    /// A call of a consumer, and whether a node has sent it here.
+    Consuming { is_redirected: bool },
+    /// A change of the group, after which the consumer asks again.
+    Changing,
+}
+
+fn group_id() -> GroupId {
+    GroupId::new("$ce-order", "workers")
+}
+
+/// A group whose checkpoints follow closely, so that a failover shows a wrong one.
+fn new_group(rng: &mut impl RngExt) -> Change {
+    let strategies = [Strategy::RoundRobin, Strategy::DispatchToSingle, Strategy::Pinned];
+    let mut settings = Settings::default();
+    settings.start = Start::At(0);
+    settings.resolves_links = true;
+    settings.strategy = *strategies.choose(rng).expect("there are strategies");
+    settings.timeout_ms = 1000;
+    settings.max_retries = 2;
+    settings.checkpoint_after_ms = 100;
+    Change::Create(Definition::new(group_id(), settings), 0)
+}
+
+fn order_with_payment(message: u64) -> MultiAppend {
+    let mut append = MultiAppend::default();
+    for category in ["order", "payment"] {
+        let stream = format!("{category}-{message}");
+        let event = NewEvent { id: id(message), kind: category.into(), ..NewEvent::default() };
+        append.events.push((stream.clone().into(), event));
+        append.conditions.push((stream.into(), Condition::Expected(Expected::NoStream)));
+    }
+    append
+}
+
+/// The call for the first of these entries.
+fn enqueue(mut entries: Vec<MultiAppend>, is_begun: bool) -> (Call<()>, Open) {
+    let command = entries.remove(0).encode(None);
+    (Call::Write { request: None, command }, Open::Enqueuing { rest: entries, is_begun })
+}
+
+impl<W: Workload + Clone> Simulated for OnGroup<W> {
+    type Machine = Store;
+    type Open = Open;
+    const HAS_BACKGROUND: bool = true;
+    const ENDS_WITH_DRAIN: bool = true;
+
+    fn begin(&self, op: &W::Op, _: Option<&Key>, bugs: raft::Bugs) -> (Call<()>, Open) {
+        let Asked { f, value } = op.ask();
+        match value.as_u64().filter(|_| f == "enqueue") {
+            Some(message) => enqueue(order_with_payment(message).entries(Bugs(bugs)), false),
+            None => (Call::Stale(()), Open::Consuming { is_redirected: false }),
+        }
+    }
+
+    fn answered(
+        &self,
+        op: &W::Op,
+        _: Option<&Key>,
+        open: Open,
+        _: bool,
+        outcome: replica::Outcome<Reply>,
+        responder: Option<Responder<'_, Store>>,
+    ) -> Result<Next<Self>, InvalidResponse> {
+        let reply = match (outcome, &open) {
+            (replica::Outcome::Done(reply), _) => reply,
+            (replica::Outcome::Failed(why), _) => {
+                let is_begun = matches!(open, Open::Enqueuing { is_begun: true, .. });
+                return Ok(Next::Over(unanswered(is_begun, why.to_string())));
+            }
+            (replica::Outcome::Unknown(why), _) => {
+                return Ok(Next::Over(unanswered(matches!(open, Open::Enqueuing { .. }), why.to_string())));
+            }
+            (other, _) => return Err(InvalidResponse(format!("{other:?}"))),
+        };
+        match (open, reply, responder) {
+            (Open::Enqueuing { rest, .. }, Reply::Done { .. }, _) if rest.is_empty() => {
+                ok(op, op.ask().value)
+            }
+            (Open::Enqueuing { rest, .. }, Reply::Done { .. }, _) => {
+                let (call, open) = enqueue(rest, true);
+                Ok(Next::Again(call, open))
+            }
+            // Another client may have created the group first.
+            (Open::Changing, ..) => Ok(Next::Again(Call::Stale(()), Open::Consuming { is_redirected: true })),
+            (Open::Consuming { is_redirected }, Reply::View(view), Some(responder)) => {
+                consume(op, is_redirected, &view, responder)
+            }
+            (Open::Consuming { .. }, _, None) => Ok(fail("the connection broke")),
+            (_, other, _) => Err(InvalidResponse(format!("{other:?}"))),
+        }
+    }
+}
+
+fn ok<W: Simulated>(op: &W::Op, value: Value) -> Result<Next<W>, InvalidResponse> {
+    let ret =
+        op.read_answer(&Answered { value, result: None }).map_err(|why| InvalidResponse(why.to_string()))?;
+    Ok(Next::Over(Outcome::Ok(ret)))
+}
+
+fn fail<W: Simulated>(why: &str) -> Next<W> {
+    Next::Over(Outcome::Fail(why.to_owned()))
+}
+
+/// Carries out a consumer's op at the node that has answered.
+fn consume<W: Simulated<Machine = Store, Open = Open>>(
+    op: &W::Op,
+    is_redirected: bool,
+    view: &View,
+    Responder { process, disk, background }: Responder<'_, Store>,
+) -> Result<Next<W>, InvalidResponse> {
+    let consumers = &mut background.ok_or_else(|| InvalidResponse("no groups".to_owned()))?.consumers;
+    if !consumers.leads() {
+        let leader = consumers.leader.filter(|_| !is_redirected);
+        let redirect =
+            |leader| Next::Elsewhere(leader, Call::Stale(()), Open::Consuming { is_redirected: true });
+        return Ok(leader.map_or_else(|| fail("not the leader"), redirect));
+    }
+    let change = |change: Change| {
+        Ok(Next::Again(Call::Write { request: None, command: change.encode() }, Open::Changing))
+    };
+    let Asked { f, value } = op.ask();
+    match (f.as_str(), value.as_u64()) {
+        ("dequeue", _) => {}
+        ("ack", Some(message)) => {
+            let sent = consumers.acknowledge(process, message);
+            return sent.map_or_else(|| Ok(fail("the connection is gone")), |()| ok(op, value));
+        }
+        ("close", _) => {
+            consumers.disconnect(process);
+            return ok(op, Value::Null);
+        }
+        _ => return Ok(fail("this client has no such op")),
+    }
+
+    let Some(group) = view.group(&group_id()) else { return change(new_group(&mut consumers.rng)) };
+    let parked = group.parked(view);
+    if !parked.is_empty() && consumers.rng.random_ratio(1, 16) {
+        return change(Change::Replay(group_id(), parked.end));
+    }
+    let (id, order) = match consumers.receive(process, (view, group), disk) {
+        Ok(Some(received)) => received,
+        Ok(None) if parked.is_empty() => return ok(op, Value::Null),
+        Ok(None) => return change(Change::Replay(group_id(), parked.end)),
+        Err(why) if disk.has_rotted(&wal::attachment::file_name(why.number)) => {
+            return Ok(fail(&why.to_string()));
+        }
+        Err(why) => return Err(InvalidResponse(format!("{why}, although no fault damaged the file"))),
+    };
+    let message = order.and_then(|order| u64::try_from(u128::from_be_bytes(order.sent.id.0)).ok());
+    let message = message.ok_or_else(|| InvalidResponse("a link to no order".to_owned()))?;
+    if view.state(format!("payment-{message}").as_bytes()) == State::Missing {
+        return Err(InvalidResponse(format!(
+            "order-{message}, although payment-{message} of the same append is missing"
+        )));
+    }
+    consumers.hold(process, message, id);
+    ok(op, message.into())
+}

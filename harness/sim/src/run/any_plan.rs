@@ -1,0 +1,94 @@
+//! Plans for all simulated workloads. [`Plan`] can only name those of a closed list.
+
+use std::sync::atomic::AtomicBool;
+
+use workload::Name;
+
+use crate::clients::event_store::EventStoreSettings;
+use crate::run::options::RunOptions;
+use crate::run::plan::Plan;
+use crate::run::{ObservedRun, RunConfig, RunResult};
+use crate::system::{OpSource, System, simulate};
+
+/// The name of a simulated workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum AnyName {
+    Listed(Name),
+    Queue,
+}
+
+impl AnyName {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            AnyName::Listed(name) => name.as_str(),
+            AnyName::Queue => "queue",
+        }
+    }
+
+    /// The workloads that a system can be simulated with.
+    pub(crate) fn of(system: System) -> impl Iterator<Item = AnyName> {
+        let queue = (system == System::EventStore).then_some(AnyName::Queue);
+        system.workloads().iter().copied().map(AnyName::Listed).chain(queue)
+    }
+
+    /// The workload of this name, if the system can be simulated with it.
+    pub(crate) fn find(system: System, name: &str) -> Option<AnyName> {
+        AnyName::of(system).find(|known| known.as_str() == name)
+    }
+}
+
+impl System {
+    /// The names of all workloads that it can be simulated with.
+    pub fn workload_names(self) -> Vec<&'static str> {
+        AnyName::of(self).map(AnyName::as_str).collect()
+    }
+}
+
+/// What the runs of a sweep have in common, with any simulated workload.
+#[derive(Clone, Debug)]
+pub struct AnyPlan {
+    base: Plan,
+    pub(crate) workload: AnyName,
+}
+
+impl From<Plan> for AnyPlan {
+    fn from(base: Plan) -> AnyPlan {
+        AnyPlan { workload: AnyName::Listed(base.workload), base }
+    }
+}
+
+impl AnyPlan {
+    /// A plan with this system and this workload instead of its own. None if the system lacks the workload.
+    pub fn new(system: System, workload: &str, plan: Plan) -> Option<AnyPlan> {
+        let workload = AnyName::find(system, workload)?;
+        let listed = if let AnyName::Listed(name) = workload { name } else { system.workloads()[0] };
+        Some(AnyPlan { base: Plan { system: Some(system), workload: listed, ..plan }, workload })
+    }
+
+    /// Everything but the workload.
+    pub fn base(&self) -> &Plan {
+        &self.base
+    }
+
+    /// The name of the workload.
+    pub fn workload(&self) -> &'static str {
+        self.workload.as_str()
+    }
+
+    /// Runs this seed until `stop` becomes true.
+    pub fn run_until(&self, seed: u64, stop: &AtomicBool) -> RunResult {
+        self.observe(&self.config(seed), RunOptions::none().until(stop)).result
+    }
+
+    pub(crate) fn config(&self, seed: u64) -> RunConfig {
+        let mut config = self.base.config(seed);
+        if self.workload == AnyName::Queue {
+            config.settings.event_store = Some(EventStoreSettings::default());
+        }
+        config
+    }
+
+    pub(crate) fn observe(&self, config: &RunConfig, options: RunOptions<'_>) -> ObservedRun {
+        simulate(self.base.simulated(), self.workload, config, OpSource::Plan(&self.base), options)
+    }
+}
