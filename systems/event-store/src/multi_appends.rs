@@ -132,7 +132,7 @@ impl StreamsService for Service {
             let stream = Bytes::from(request.stream);
             decoded.add_condition(stream.clone(), request.expected_revision.unwrap_or(ANY))?;
             for record in request.records {
-                decoded.append.events.push((stream.clone(), new_event(record)?));
+                decoded.append.events.push((stream.clone(), new_event(decode(record)?)?));
             }
         }
         if let Err(Invalid::Twice(stream)) = decoded.append.check(most) {
@@ -168,12 +168,16 @@ impl StreamsService for Service {
             let state = check.stream_state.ok_or_else(|| missing_part("state in one of its checks"))?;
             decoded.add_condition(state.stream.into(), state.expected_state)?;
         }
-        for mut record in records {
+        for record in records {
+            let mut record = decode(record)?;
             let stream = std::mem::take(&mut record.stream).into();
             decoded.append.events.push((stream, new_event(record)?));
         }
         let (size, mut share) = (decoded.append.size(), self.writer.incomplete.share());
-        share.set(size.min(2 * self.writer.most));
+        if size > self.writer.most {
+            return Err(too_large(size, self.writer.most));
+        }
+        share.set(size);
         let _room = share.wait(self.writer.reserve_memory(size)).await?;
         drop(share);
 
@@ -206,7 +210,12 @@ fn weight(request: &AppendRequest) -> usize {
     request.encoded_len() + size_of::<(Bytes, NewEvent)>() * (1 + request.records.len())
 }
 
-/// Decodes an event. Its properties and its schema become its metadata, a JSON object.
+fn decode(record: Bytes) -> Result<AppendRecord, Status> {
+    AppendRecord::decode(record)
+        .map_err(|why| Status::invalid_argument(format!("an event is malformed: {why}")))
+}
+
+/// Converts an event. Its properties and its schema become its metadata, a JSON object.
 fn new_event(record: AppendRecord) -> Result<NewEvent, Status> {
     let id = match record.record_id {
         Some(id) => id.parse().map_err(|_| Status::invalid_argument("the id of an event is not a UUID"))?,
@@ -244,18 +253,20 @@ fn json(value: Value) -> Json {
 
 fn sentence(Conflict { stream, expected_state, actual_state }: &Conflict) -> String {
     let words = |state: i64| match state {
-        NO_STREAM => "no stream".to_owned(),
-        ANY => "any state, with all or none of these events".to_owned(),
-        EXISTS => "an existing stream".to_owned(),
-        DELETED => "a deleted stream".to_owned(),
-        TOMBSTONED => "a tombstoned stream".to_owned(),
-        revision => format!("revision {revision}"),
+        NO_STREAM => "missing".to_owned(),
+        EXISTS => "present".to_owned(),
+        DELETED => "deleted".to_owned(),
+        TOMBSTONED => "tombstoned".to_owned(),
+        revision => format!("at revision {revision}"),
     };
-    format!(
-        "Nothing was appended: stream '{stream}' has {}; expected {}.",
-        words(*actual_state),
-        words(*expected_state)
-    )
+    let why = match (*expected_state, *actual_state) {
+        (_, TOMBSTONED) => "is tombstoned".to_owned(),
+        (expected, actual) if expected == ANY || expected == actual => {
+            "already has an event with one of these ids, but other events of the append are new".to_owned()
+        }
+        (expected, actual) => format!("is {}, but was expected to be {}", words(actual), words(expected)),
+    };
+    format!("Nothing was appended: stream '{stream}' {why}.")
 }
 
 fn too_large(size: usize, most: usize) -> Status {

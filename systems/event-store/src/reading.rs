@@ -222,7 +222,7 @@ impl Reader {
     /// Reads the page at a cursor.
     async fn page(self, cursor: Cursor) -> Result<Read, Error> {
         let view = self.view(false).await?;
-        let end = match tombstone(&view, cursor.source()) {
+        let end = match tombstone(&view, cursor.source()).filter(|_| !cursor.is_computed()) {
             Some(end) if !cursor.follows() => return Err(end),
             end => end,
         };
@@ -248,7 +248,7 @@ impl Reader {
         let Wanted { request, ids_in_halves, interval, wants_last } = Wanted::new(request)?;
         let (view, source) = (self.view(is_fresh).await?, request.source.clone());
         check_served(&view, &source)?;
-        if let Some(end) = tombstone(&view, &source) {
+        if let Some(end) = tombstone(&view, &source).filter(|_| !links::is_computed(&view, &source)) {
             return Err(end.into());
         }
         let (opened, last) = self.shelf.read(&mut Open { request, view }).await?;

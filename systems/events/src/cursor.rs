@@ -228,9 +228,14 @@ impl Cursor {
         }
     }
 
+    /// Whether the cursor reads a stream of computed links.
+    pub fn is_computed(&self) -> bool {
+        self.resolver.computed.is_some()
+    }
+
     /// Whether the cursor uses the index of categories and types, which a node should keep in one [`Archive`].
     pub fn uses_index(&self) -> bool {
-        self.resolver.computed.is_some() || self.filter.as_ref().and_then(Filter::selection).is_some()
+        self.is_computed() || self.filter.as_ref().and_then(Filter::selection).is_some()
     }
 
     /// Whether the cursor follows new events, without an end.
@@ -329,7 +334,7 @@ impl Cursor {
     fn place_of(&self, event: &Event) -> u64 {
         match self.source {
             Source::All => event.position,
-            Source::Stream(_) if self.resolver.computed.is_some() => self.next,
+            Source::Stream(_) if self.is_computed() => self.next,
             Source::Stream(_) => event.revision,
         }
     }
@@ -361,7 +366,7 @@ impl Cursor {
             // Only `Bug::RefusedTakesPosition` creates events without a stream.
             Source::All if event.stream.is_empty() => false,
             Source::All => self.filter.as_ref().is_none_or(|filter| filter.wants(event)),
-            Source::Stream(_) if self.resolver.computed.is_some() => true,
+            Source::Stream(_) if self.is_computed() => true,
             Source::Stream(name) => {
                 !view.rules(name).is_some_and(|rules: &Rules| rules.is_old(event.stamp, now))
             }

@@ -16,7 +16,8 @@
 //! each). This version is written if there are such tails, or if the open tail exceeds the current limits. The limits
 //! may have changed, and then do not tell where a tail ends. Version 1 had all events as records, and nothing else.
 //!
-//! Version 4 is like 3, and may have groups. It is written once a command of level 1 was applied.
+//! Version 4 is like 3, and may have groups. Its first piece ends with the last version of any group (u64). It is
+//! written once a command of level 1 was applied.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -74,6 +75,9 @@ impl Frozen {
         put_numbers([view.limits.bytes, view.limits.events], &mut first);
         if version != PLAIN {
             put_list(&view.sealed, &mut first, |tail, out| out.put_u64_le(tail.last()));
+        }
+        if version == LEVEL_1 {
+            first.put_u64_le(view.last_group_version);
         }
         let tails = view.sealed.iter().map(|tail| &**tail).chain([&view.tail]);
         Frozen {
@@ -163,7 +167,10 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
             let ends = ends.map(VecDeque::from);
             let mut thawing = Thawing { store: Store::with(limits), ends, last: FxHashMap::default() };
             thawing.store.view.has_common_limits = Common(true);
-            thawing.store.view.level = u32::from(version == LEVEL_1);
+            if version == LEVEL_1 {
+                thawing.store.view.level = 1;
+                thawing.store.view.last_group_version = first.try_get_u64_le()?;
+            }
             for mut piece in pieces {
                 let kind = piece.try_get_u8()?;
                 while !piece.is_empty() {

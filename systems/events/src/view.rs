@@ -32,6 +32,7 @@ pub struct View {
     pub(crate) rules: Map<Rules>,
     /// The consumer groups, by the texts of their ids.
     pub(crate) groups: Map<Arc<Group>>,
+    pub(crate) last_group_version: u64,
     /// The highest level of the commands that were applied.
     pub(crate) level: u32,
     pub(crate) files: List<Stored>,
@@ -87,6 +88,7 @@ impl View {
             streams: Map::default(),
             rules: Map::default(),
             groups: Map::default(),
+            last_group_version: 0,
             level: 0,
             files: List::default(),
             sealed: Vec::new(),

@@ -55,8 +55,8 @@ pub(crate) struct Append {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Read {
-    /// Stream to read; `$all` reads all events, and a prefix such as `order-*` reads all matching streams,
-    /// including deleted ones
+    /// Stream to read; `$all` reads all events, `$ce-order` a category, `$et-placed` a type, and a prefix such as
+    /// `order-*` all matching streams, including deleted ones
     stream: String,
     /// Start at this revision, or at this position when reading several streams
     #[arg(long, value_name = "REVISION")]
@@ -232,6 +232,12 @@ impl Read {
         self.stream == ALL || self.stream.ends_with('*')
     }
 
+    /// Whether the stream has only links, which the server makes. Their targets are printed in their place.
+    fn is_of_links(&self) -> bool {
+        let prefixes = ["$ce-", "$et-", "$streams", events::group::STREAM_PREFIX];
+        !self.is_of_all() && prefixes.iter().any(|prefix| self.stream.starts_with(prefix))
+    }
+
     fn filter(&self) -> FilterOption {
         let Some(prefix) = self.stream.strip_suffix('*') else { return FilterOption::NoFilter(Empty {}) };
         let expression = filter_options::Expression { prefix: vec![prefix.to_owned()], regex: String::new() };
@@ -281,6 +287,7 @@ impl Read {
             stream_option: Some(self.source()),
             count_option: Some(if self.follow { subscription } else { CountOption::Count(u64::MAX) }),
             filter_option: Some(self.filter()),
+            resolve_links: self.is_of_links(),
             ..read_req::Options::default()
         };
         let mut client = StreamsClient::new(channel).max_decoding_message_size(64 << 20);
@@ -293,23 +300,26 @@ impl Read {
                 _ => told(&status),
             })?;
             let Some(message) = message else { break };
-            let event = match message.content {
+            let (event, link) = match message.content {
                 Some(Content::CaughtUp(_)) if next.is_none() => {
                     // The note is not part of the output.
                     let _ = writeln!(io::stderr(), "{}: no events yet", printable(&self.stream));
                     continue;
                 }
-                Some(Content::Event(event)) => event.event.unwrap_or_default(),
+                Some(Content::Event(event)) => (event.event, event.link),
                 Some(Content::StreamNotFound(_)) => {
                     return Err(format!("there is no stream `{}`", self.stream));
                 }
                 _ => continue,
             };
-            let place = if self.is_of_all() { event.commit_position } else { event.stream_revision };
-            if event.commit_position > last || self.to.is_some_and(|to| place > to) {
+            let Some(read) = link.as_ref().or(event.as_ref()) else { continue };
+            let place = if self.is_of_all() { read.commit_position } else { read.stream_revision };
+            if read.commit_position > last || self.to.is_some_and(|to| place > to) {
                 break;
             }
             next = Some(place + 1);
+            // The target of a link may be hidden or deleted.
+            let Some(event) = event else { continue };
             if !print(&line(event).to_string()).map_err(|why| why.to_string())? {
                 break;
             }

@@ -136,10 +136,17 @@ impl Task {
             let (returned, Step { command, due, .. }) = self.step(dispatcher).await?;
             dispatcher = returned;
             if let Some(command) = command {
-                // The outcome does not matter: the dispatcher sees it in the store, and otherwise writes again.
+                // The dispatcher sees the outcome in the store.
+                let group = self.id.to_string();
                 let (writer, wake) = (self.node.streams.writer.clone(), Arc::clone(&self.wake));
                 tokio::spawn(async move {
-                    let _ = writer.propose(command).await;
+                    if let Err(why) = writer.propose(command).await {
+                        tracing::warn!(
+                            ?group,
+                            ?why,
+                            "the checkpoint of a group was not confirmed, and will be sent again"
+                        );
+                    }
                     wake.notify_one();
                 });
             }
@@ -163,7 +170,7 @@ impl Task {
         let stepped = self.node.streams.reader.shelf().on_thread(dispatcher.uses_index(), move |archive| {
             let step = dispatcher.step(&view, archive, now)?;
             for (consumer, room) in ready {
-                let page = dispatcher.take(consumer, &view, archive, now.wall)?;
+                let page = dispatcher.take(consumer, &view, archive, now)?;
                 if !page.is_empty() {
                     figures.add(Metric::Read, page.len());
                     room.send(page);

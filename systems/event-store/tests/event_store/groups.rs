@@ -135,12 +135,15 @@ async fn consumer_that_does_not_read_is_sent_little() {
     for number in 0..200 {
         append(&mut streams, "order-1", vec![event(number, &"7".repeat(100_000))]).await.unwrap();
     }
-    let settings = Settings { message_timeout_ms: 200, max_retry_count: 1, ..Settings::default() };
+    let settings = Settings { message_timeout_ms: 200, ..Settings::default() };
     client.create(define("$ce-order", settings)).await.unwrap();
     let _consumer = Consumer::connect(&mut client, "$ce-order").await.unwrap();
-    await_info(&mut client, |info| info.parked_message_count == 200).await;
+
+    // What was sent is parked after its timeout. The other events wait for a consumer that reads.
+    await_info(&mut client, |info| info.parked_message_count > 0 && info.total_in_flight_messages == 0).await;
     let sent = server.metric("event_store_read_total");
     assert!(sent < 100, "{sent} events");
+    await_info(&mut client, |info| info.parked_message_count == info.total_items).await;
 }
 
 #[tokio::test]
@@ -162,7 +165,7 @@ async fn refused_records_name_every_violated_check() {
             }),
         };
         AppendRecordsRequest {
-            records: ["order-1", "payment-1"].map(record).into(),
+            records: ["order-1", "payment-1"].map(|stream| record(stream).encode_to_vec().into()).into(),
             checks: checks.map(check).into(),
         }
     };

@@ -12,7 +12,7 @@ use crate::codec::{Malformed, get_long, put_long};
 use crate::command::{GROUP, begin};
 use crate::event::EventId;
 use crate::expected::Expected;
-use crate::links::link;
+use crate::links::{is_computed, link};
 use crate::recent::hash;
 use crate::reply::{Refusal, Reply};
 use crate::store::Store;
@@ -122,15 +122,24 @@ fn unexpected(id: &GroupId, found: Option<&Group>) -> Refusal {
 
 impl Store {
     pub(crate) fn change_group(&mut self, entry: &Entry, command: Command) -> Result<Reply, Refusal> {
-        let version = entry.id.index.0;
         match command {
             Command::Change(Change::Create(definition, next)) => {
                 let existing = self.view.groups.get(definition.id.to_string().as_bytes());
                 if existing.is_some() || self.view.groups.len() >= MAX_GROUPS {
                     return Err(unexpected(&definition.id, existing.map(|group| &**group)));
                 }
+                let (is_computed, version) =
+                    (is_computed(&self.view, &definition.id.source()), self.new_version());
                 let (has_checkpoint, replay_until, last_write) = Default::default();
-                self.put_group(Group { definition, version, next, has_checkpoint, replay_until, last_write });
+                self.put_group(Group {
+                    definition,
+                    is_computed,
+                    version,
+                    next,
+                    has_checkpoint,
+                    replay_until,
+                    last_write,
+                });
             }
             Command::Change(Change::Update(id, settings, next)) => {
                 let mut group = self.existing_group(&id)?;
@@ -138,7 +147,8 @@ impl Store {
                     group.next = next;
                 }
                 group.definition.settings = settings;
-                self.put_group(Group { version, ..group });
+                group.version = self.new_version();
+                self.put_group(group);
             }
             Command::Change(Change::Delete(id)) => {
                 self.existing_group(&id)?;
@@ -193,6 +203,12 @@ impl Store {
         if before > visible.start {
             self.truncate(entry, &stream, before, None, true);
         }
+    }
+
+    /// Indexes of the log would not do, since a restored cluster uses them again.
+    fn new_version(&mut self) -> u64 {
+        self.view.last_group_version += 1;
+        self.view.last_group_version
     }
 
     fn existing_group(&self, id: &GroupId) -> Result<Group, Refusal> {

@@ -22,8 +22,8 @@ use crate::view::View;
 
 /// After this time, a checkpoint that has not been applied is written again.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
-/// How many events one log entry parks.
-const MAX_PARKED: usize = 256;
+/// How many events one log entry parks. Their names and reasons are limited, so this also limits its size.
+const MAX_PARKED: usize = 100;
 /// A checkpoint is also due after so many events that the group does not want, which a new leader would scan again.
 const MAX_UNSAVED_SCAN: u64 = 100_000;
 /// With [`AddedBug::CheckpointBeforeParking`], links are collected for this long before they are written.
@@ -52,9 +52,10 @@ pub struct Dispatcher {
     bugs: Bugs,
 }
 
-/// A log entry that is not known to be applied.
+/// A log entry that is not known to be applied. It is sent again unchanged, so that any of its copies confirms it.
 #[derive(Debug)]
 struct Write {
+    command: Bytes,
     sent: Mono,
     parked: Vec<Key>,
 }
@@ -88,7 +89,7 @@ impl Dispatcher {
         let settings = &group.definition.settings;
         let filter = group.definition.filter.as_ref().map(FilterText::compile).transpose()?;
         let source = group.definition.id.source();
-        let resolver = Resolver::of(view, &source, settings.resolves_links);
+        let resolver = Resolver::new(&source, group.is_computed, settings.resolves_links);
         let begin = group.next.checked_sub(1).map_or(Begin::Start, Begin::At);
         Ok(Dispatcher {
             group: group.clone(),
@@ -190,8 +191,10 @@ impl Dispatcher {
         consumer: ConsumerId,
         view: &View,
         archive: &Archive<impl Files>,
-        now: Wall,
+        now: Now,
     ) -> Result<Vec<Delivery>, Damaged> {
+        self.window.resume(consumer, now.mono);
+
         // Events are read together as long as their positions ascend. Retried and replayed events are out of order.
         let mut unsent: Vec<_> = self.window.unsent(consumer).take(256).collect();
         let ascending = unsent.chunk_by(|(one, _), (next, _)| one.position < next.position).next();
@@ -201,13 +204,13 @@ impl Dispatcher {
 
         let (mut deliveries, mut size) = (Vec::new(), 0);
         for ((Unfinished { place, .. }, retries), event) in unsent.into_iter().zip(events) {
-            let item = match self.resolver.item(view, archive, (place, event), now) {
+            let item = match self.resolver.item(view, archive, (place, event), now.wall) {
                 Ok(item) => item,
                 Err(why) if deliveries.is_empty() => return Err(why),
                 Err(_) => break,
             };
             size += item.size();
-            self.window.mark_sent(consumer);
+            self.window.mark_sent(consumer, now.mono);
             deliveries.push(Delivery { item, retries });
             if size >= PAGE {
                 break;
@@ -263,11 +266,13 @@ impl Dispatcher {
             Err(_) => None,
         };
         let (links, end) = links.unwrap_or((Vec::new(), until));
+        let is_of_stream = *self.cursor.source() != Source::All && !self.cursor.is_computed();
         for link in links.iter().filter(|link| link.revision < until) {
             // Clients can append to this stream, too.
             let note = serde_json::from_slice::<ParkingNote>(&link.sent.metadata);
             if let Ok(ParkingNote { subscription_event_number: place, position, .. }) = note
                 && let Some(event) = view.stored_event(archive, position)?
+                && (!is_of_stream || links::is_visible(view, &event, now))
             {
                 let item = self.resolver.item(view, archive, (place, event), now)?;
                 self.add(Key::Replayed(link.revision), place, &item);
@@ -279,8 +284,8 @@ impl Dispatcher {
     }
 
     fn add(&mut self, key: Key, place: u64, item: &Item) {
-        // Consumers have nothing to do for a link without a target, and some clients never answer one.
-        if item.target == Target::Gone {
+        // This stands for an event that is hidden or deleted. A stored link is delivered even without a target.
+        if item.target == Target::Gone && self.cursor.is_computed() {
             return;
         }
         let Event { position, ref sent, .. } = item.event;
@@ -342,6 +347,10 @@ impl Dispatcher {
 
     /// Makes a log entry with the checkpoint, and with the first events that are to be parked.
     fn write(&mut self, view: &View, archive: &Archive<impl Files>, now: Now) -> Result<Bytes, Damaged> {
+        if let Some(write) = &mut self.unconfirmed {
+            write.sent = now.mono;
+            return Ok(write.command.clone());
+        }
         let (mut keys, mut parked) = (Vec::new(), Vec::new());
         let due = self.window.parking.iter().filter(|(_, parking)| self.parking_due(parking) <= now.mono);
         for (key, Parking { event, reason, .. }) in due.take(MAX_PARKED) {
@@ -365,11 +374,12 @@ impl Dispatcher {
         self.saved_finished = self.window.finished - self.window.parking.len() as u64;
         self.behind_since = None;
         self.last_write = self.last_write.wrapping_add(1);
-        self.unconfirmed = Some(Write { sent: now.mono, parked: keys });
         let (next, replayed) = self.checkpoint();
         let (id, version) = (self.group.definition.id.clone(), self.group.version);
         let progress = Progress { id, version, write: self.last_write, next, replayed, parked };
-        Ok(Command::Progress(progress).encode())
+        let command = Command::Progress(progress).encode();
+        self.unconfirmed = Some(Write { command: command.clone(), sent: now.mono, parked: keys });
+        Ok(command)
     }
 }
 

@@ -36,7 +36,10 @@ pub const STREAM_PREFIX: &str = "$persistentsubscription-";
 #[serde(deny_unknown_fields)]
 pub struct Group {
     definition: Definition,
-    /// The index of the log entry that created the group, or last updated it.
+    /// Whether its source was a stream of computed links at its creation. The checkpoint counts those links, whatever
+    /// becomes of the name.
+    is_computed: bool,
+    /// The number of the change that created the group, or last updated it.
     version: u64,
     /// The position or revision at which a new dispatcher begins.
     next: u64,
@@ -54,7 +57,7 @@ impl Group {
         &self.definition
     }
 
-    /// Changes with each update, and differs from that of an earlier group of the same name.
+    /// Grows with each update, and is greater than that of an earlier group of the same name.
     pub fn version(&self) -> u64 {
         self.version
     }

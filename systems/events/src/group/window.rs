@@ -21,6 +21,8 @@ const MAX_ASSIGNED: usize = 20_000;
 const MAX_BACKLOG: usize = 1000;
 /// How many of a consumer's latest answers are timed.
 const TIMED: usize = 1000;
+/// How many recipients of an event are remembered.
+const MAX_RECIPIENTS: usize = 4;
 /// How much of the reason for parking an event is kept, in characters.
 const MAX_REASON: usize = 500;
 
@@ -67,6 +69,8 @@ struct Entry {
     retries: u32,
     /// The consumer to which it is assigned, and since when.
     holder: Option<(ConsumerId, Mono)>,
+    /// The last consumers to which it was sent. Only they can answer it.
+    recipients: VecDeque<ConsumerId>,
 }
 
 /// An event whose link is not known to be stored yet.
@@ -83,13 +87,15 @@ struct Consumer {
     held: BTreeSet<Key>,
     /// The held events that were not sent to it yet, in the order in which they were assigned.
     unsent: VecDeque<Key>,
+    /// Whether an event has timed out before it could be sent. The consumer then gets none until it reads again.
+    is_stalled: bool,
     delivered: u64,
     times: VecDeque<Duration>,
 }
 
 impl Consumer {
     fn has_room(&self) -> bool {
-        self.held.len() < self.capacity
+        self.held.len() < self.capacity && !self.is_stalled
     }
 }
 
@@ -197,7 +203,7 @@ impl Window {
     }
 
     pub(super) fn add(&mut self, key: Key, event: Unfinished) {
-        self.entries.insert(key, Entry { event, retries: 0, holder: None });
+        self.entries.insert(key, Entry { event, retries: 0, holder: None, recipients: VecDeque::new() });
         self.waiting.insert(key);
     }
 
@@ -214,7 +220,8 @@ impl Window {
     /// Takes a consumer's answer about an event. A late answer still finishes or parks it, since the work is done.
     pub(super) fn answer(&mut self, consumer: ConsumerId, id: EventId, action: &Action, now: Mono) {
         let with_id = self.sent.range((id, Key::Replayed(0))..=(id, Key::Source(u64::MAX)));
-        let mut keys = with_id.map(|(_, key)| *key);
+        let mut keys =
+            with_id.map(|(_, key)| *key).filter(|key| self.entries[key].recipients.contains(&consumer));
         let is_own = |key: &Key| self.consumers.get(&consumer).is_some_and(|own| own.held.contains(key));
         let own = keys.clone().find(is_own);
         let Some(key) = own.or_else(|| keys.next()) else { return };
@@ -241,7 +248,21 @@ impl Window {
         while self.deadline().is_some_and(|deadline| deadline <= now)
             && let Some(&(_, key)) = self.assigned.first()
         {
-            self.retry(key, now);
+            let holder = self.entries[&key].holder.and_then(|(id, _)| self.consumers.get_mut(&id));
+            if let Some(consumer) = holder.filter(|consumer| consumer.unsent.contains(&key)) {
+                // The event is not to blame, so this is no retry.
+                consumer.is_stalled = true;
+                self.release(key);
+            } else {
+                self.retry(key, now);
+            }
+        }
+    }
+
+    /// Notes that a consumer is ready for more events.
+    pub(super) fn resume(&mut self, id: ConsumerId, now: Mono) {
+        if self.consumers.get_mut(&id).is_some_and(|consumer| std::mem::take(&mut consumer.is_stalled)) {
+            self.assign(now);
         }
     }
 
@@ -294,13 +315,21 @@ impl Window {
         keys.map(|key| (self.entries[key].event, self.entries[key].retries))
     }
 
-    /// Notes that the first of those was sent.
-    pub(super) fn mark_sent(&mut self, id: ConsumerId) {
+    /// Notes that the first of those was sent. Its timeout begins anew.
+    pub(super) fn mark_sent(&mut self, id: ConsumerId, now: Mono) {
         let Some(consumer) = self.consumers.get_mut(&id) else { return };
         let Some(key) = consumer.unsent.pop_front() else { return };
         consumer.delivered += 1;
         self.delivered += 1;
-        self.sent.insert((self.entries[&key].event.id, key));
+
+        let entry = self.entries.get_mut(&key).expect("an assigned event has an entry");
+        self.sent.insert((entry.event.id, key));
+        entry.recipients.truncate(MAX_RECIPIENTS - 1);
+        entry.recipients.push_front(id);
+        if let Some((_, since)) = entry.holder.replace((id, now)) {
+            self.assigned.remove(&(since, key));
+        }
+        self.assigned.insert((now, key));
     }
 
     pub(super) fn statistics(&self) -> Statistics {

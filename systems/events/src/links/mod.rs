@@ -12,6 +12,7 @@ use bytes::Bytes;
 use raft::Wall;
 
 pub(crate) use self::selection::Selection;
+use crate::append::LONGEST_NAME;
 use crate::cursor::Source;
 use crate::event::{Event, EventId, NewEvent};
 use crate::expected::State;
@@ -32,7 +33,7 @@ pub struct Item {
 /// What a link has led to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Target {
-    /// The event is no link, or the reader does not resolve links.
+    /// The event is no valid link, or the reader does not resolve links.
     Unresolved,
     /// The target does not exist, or is hidden or deleted.
     Gone,
@@ -81,11 +82,19 @@ pub(crate) struct Resolver {
 }
 
 impl Resolver {
-    /// For a reader of this source. A stream that a client has written takes precedence over computed links.
+    /// For a reader of this source.
     pub(crate) fn of(view: &View, source: &Source, resolves: bool) -> Resolver {
-        let Source::Stream(stream) = source else { return Resolver { computed: None, resolves } };
-        let selection = Selection::of_stream(stream).filter(|_| view.state(stream) == State::Missing);
-        Resolver { computed: selection.map(|selection| (stream.clone(), selection)), resolves }
+        Resolver::new(source, is_computed(view, source), resolves)
+    }
+
+    pub(crate) fn new(source: &Source, is_computed: bool, resolves: bool) -> Resolver {
+        let computed = match source {
+            Source::Stream(name) if is_computed => {
+                Selection::of_stream(name).map(|selection| (name.clone(), selection))
+            }
+            _ => None,
+        };
+        Resolver { computed, resolves }
     }
 
     /// The item for an event that has this position or revision in the source.
@@ -124,7 +133,7 @@ pub(crate) fn parse(link: &Event) -> Option<(u64, &str)> {
         return None;
     }
     let (revision, stream) = str::from_utf8(&link.sent.data).ok()?.split_once('@')?;
-    Some((revision.parse().ok()?, stream))
+    Some((revision.parse().ok()?, stream)).filter(|_| stream.len() <= LONGEST_NAME)
 }
 
 /// The link with this revision in a computed stream. It is the same on all nodes, and has the position of its target.
@@ -138,7 +147,7 @@ fn computed_link(stream: &Bytes, revision: u64, target: &Event) -> Event {
 
 /// Reads the target of a stored link.
 fn look_up(view: &View, archive: &Archive<impl Files>, link: &Event, now: Wall) -> Result<Target, Damaged> {
-    let Some((revision, stream)) = parse(link) else { return Ok(Target::Gone) };
+    let Some((revision, stream)) = parse(link) else { return Ok(Target::Unresolved) };
     if view.revision(stream.as_bytes()).is_none_or(|last| revision > last) {
         return Ok(Target::Gone);
     }
@@ -149,17 +158,21 @@ fn look_up(view: &View, archive: &Archive<impl Files>, link: &Event, now: Wall) 
 
 /// A link must not show an event that a reader of its own stream cannot see.
 fn if_visible(view: &View, target: Event, now: Wall) -> Target {
-    let State::Present(last) = view.state(&target.stream) else { return Target::Gone };
-    let rules = view.rules(&target.stream);
-    if rules.is_some_and(|rules| target.revision < rules.first(last) || rules.is_old(target.stamp, now)) {
-        return Target::Gone;
-    }
-    Target::Found(Box::new(target))
+    if is_visible(view, &target, now) { Target::Found(Box::new(target)) } else { Target::Gone }
 }
 
-/// Whether a stream consists of computed links.
+/// Whether a reader of an event's stream sees the event.
+pub(crate) fn is_visible(view: &View, event: &Event, now: Wall) -> bool {
+    let State::Present(last) = view.state(&event.stream) else { return false };
+    let rules = view.rules(&event.stream);
+    rules.is_none_or(|rules| event.revision >= rules.first(last) && !rules.is_old(event.stamp, now))
+}
+
+/// Whether a source consists of computed links. Earlier versions let clients write streams of these names, so such a stream
+/// takes precedence until it is deleted.
 pub fn is_computed(view: &View, source: &Source) -> bool {
-    Resolver::of(view, source, false).computed.is_some()
+    let Source::Stream(name) = source else { return false };
+    Selection::of_stream(name).is_some() && !matches!(view.state(name), State::Present(_))
 }
 
 /// The position or revision of the last event of a source, even if that is hidden. None if it has no events.

@@ -99,8 +99,7 @@ impl Leader {
         self.settle();
         let mut all = Vec::new();
         loop {
-            let page =
-                self.dispatcher.take(consumer, &self.node.store.view(), &self.node.archive, self.now.wall);
+            let page = self.dispatcher.take(consumer, &self.node.store.view(), &self.node.archive, self.now);
             let page = page.unwrap();
             if page.is_empty() {
                 return all;
@@ -195,6 +194,65 @@ fn late_ack_finishes_and_late_retry_is_ignored() {
     leader.wait(30);
     assert_eq!(leader.receive_anew(), "");
     assert!(leader.receive(slow).is_empty() && leader.receive(other).is_empty());
+}
+
+#[test]
+fn repeated_ack_does_not_finish_another_event_with_its_id() {
+    let mut leader = Leader::new(definition("$all", |_| {}));
+    let mut append = leader.node.events(&[("p", "x", "a"), ("q", "x", "b")]);
+    append.events[1].1.id = append.events[0].1.id;
+    leader.node.apply(&append.encode(None));
+    let (first, second) = (leader.connect(1), leader.connect(1));
+    let (got, _) = (leader.receive(first), leader.receive(second));
+    leader.answer(first, &got, &Action::Finish);
+    leader.answer(first, &got, &Action::Finish);
+    leader.dispatcher.disconnect(second, leader.now.mono);
+    assert_eq!(data(&leader.receive(first)), "b");
+}
+
+#[test]
+fn event_that_was_never_sent_is_not_parked() {
+    let mut leader = Leader::with_jobs("ab", |settings| settings.max_retries = 0);
+    let paused = leader.connect(10);
+    leader.wait(30);
+    leader.wait(30);
+    assert_eq!((leader.parked(), data(&leader.receive(paused))), (0, "ab".to_owned()));
+}
+
+#[test]
+fn slow_commit_confirms_a_checkpoint_that_was_sent_again() {
+    let mut leader = Leader::with_jobs("a", |_| {});
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got, &park());
+    leader.is_cut_off = true;
+    for _ in 0..2 {
+        // The last copy but one is applied.
+        leader.wait(3);
+        leader.wait(3);
+        leader.node.apply(&leader.written[leader.written.len() - 2].clone());
+    }
+    assert_eq!(leader.node.store.view().group(&leader.id).unwrap().checkpoint(), Some(0));
+}
+
+#[test]
+fn group_keeps_its_category_when_a_client_writes_to_that_name() {
+    let mut leader = Leader::new(definition("$ce-job", |_| {}));
+    leader.node.append(&[("$ce-job", "oops", "x"), ("job-1", "job", "a")]);
+    leader.fail_over();
+    assert_eq!(leader.receive_anew(), "a");
+}
+
+#[test]
+fn replay_leaves_out_hidden_events() {
+    let mut leader = Leader::with_jobs("ab", |_| {});
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got, &park());
+    leader.wait(2);
+    leader.node.append(&[("$$jobs", "$metadata", r#"{"$tb":1}"#)]);
+    leader.replay(u64::MAX);
+    assert_eq!(data(&leader.receive(consumer)), "b");
 }
 
 #[test]
@@ -346,6 +404,7 @@ fn checkpoint_of_an_earlier_group_is_refused() {
     let create = Change::Create(definition("jobs", |_| {}), 0).encode();
     assert!(matches!(leader.node.apply(&create), Reply::Refused(Refusal::Unexpected { last: Some(_), .. })));
     leader.node.apply(&Change::Delete(leader.id.clone()).encode());
+    leader.node.restart();
     leader.node.apply(&create);
     assert!(!leader.dispatcher.is_current(&leader.node.store.view()));
     for command in leader.written.clone() {
@@ -388,7 +447,7 @@ fn stored_formats_of_groups_are_read() {
     node.apply(&create);
     node.apply(&with_length(&[1, 3], PROGRESS));
     let group = format!(
-        r#"{{"definition":{DEFINITION},"version":1,"next":5,"has_checkpoint":true,"replay_until":0,"last_write":7}}"#
+        r#"{{"definition":{DEFINITION},"is_computed":false,"version":1,"next":5,"has_checkpoint":true,"replay_until":0,"last_write":7}}"#
     );
     let pieces: Vec<Bytes> = node.store.freeze().collect();
     assert_eq!((pieces[0][0], pieces.last()), (4, Some(&with_length(&[5], &group))));

@@ -149,7 +149,7 @@ fn links_show_only_visible_targets() {
         let items = node.read(of_stream(stream, Begin::Start));
         items.into_iter().map(|item| item.into_parts().0.map(|target| target.sent.data)).collect()
     };
-    assert_eq!(resolved("picked"), [None, Some("b".into()), None, None, None, None]);
+    assert_eq!(resolved("picked"), [None, Some("b".into()), None, None, None, Some("no link".into())]);
     assert_eq!(resolved("$ce-order"), [None, Some("b".into()), None]);
     let unresolved = node.read(Request::new(Source::Stream("$ce-order".into()), Begin::Start));
     let data: Vec<_> = unresolved.iter().map(|item| &item.event().sent.data).collect();
@@ -157,10 +157,14 @@ fn links_show_only_visible_targets() {
 }
 
 #[test]
-fn written_stream_takes_precedence_over_a_category() {
+fn written_stream_takes_precedence_until_it_is_deleted() {
     let mut node = Node::new(100);
     node.append(&[("order-1", "placed", ""), ("$ce-order", "own", "")]);
     assert_eq!(targets(node.read(of_stream("$ce-order", Begin::Start))), [(0, 2)]);
+    let delete =
+        Delete { stream: "$ce-order".into(), expected: Expected::Any, is_final: false, id: EventId([9; 16]) };
+    node.apply(&Command::Delete(delete).encode());
+    assert_eq!(targets(node.read(of_stream("$ce-order", Begin::Start))), [(0, 1)]);
 }
 
 #[test]

@@ -338,7 +338,9 @@ fn is_refusal(status: &Status) -> bool {
 }
 
 fn told(status: &Status) -> String {
-    if was_sent(status) {
+    if status.metadata().get("exception").is_some_and(|name| name == "not-leader") {
+        "the node is not the leader".to_owned()
+    } else if was_sent(status) {
         format!("{:?}: {}", status.code(), status.message())
     } else {
         format!("not sent: {}", root(status))

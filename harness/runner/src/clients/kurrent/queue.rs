@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use history::{Answered, Asked, Key};
+use prost::Message as _;
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -79,8 +80,10 @@ impl Queue {
             stream: format!("{category}-{message}"),
             ..AppendRecord::default()
         };
-        let request =
-            AppendRecordsRequest { records: vec![record("order"), record("payment")], checks: Vec::new() };
+        let request = AppendRecordsRequest {
+            records: ["order", "payment"].map(|category| record(category).encode_to_vec().into()).into(),
+            checks: Vec::new(),
+        };
         match self.appends.append_records(request).await {
             Ok(_) => Heard::Answer(message.into()),
             Err(status) if !was_sent(&status) || is_refusal(&status) => Heard::Refusal(told(&status)),

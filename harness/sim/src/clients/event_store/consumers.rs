@@ -128,7 +128,7 @@ impl Consumers {
                 connection.id,
                 view,
                 &running.archive,
-                now.wall,
+                *now,
             )?);
             let Some(Delivery { item, .. }) = connection.arrived.pop_front() else { return Ok(None) };
             let id = item.event().sent.id;
