@@ -1,11 +1,12 @@
 //! Runs the user's check on a state, at most once for equal states.
 
 use std::collections::HashMap;
-use std::fs;
 use std::hash::BuildHasher as _;
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use faulty_disk::model::Image;
 use foldhash::quality::FixedState;
@@ -125,6 +126,16 @@ impl<'a> Checker<'a> {
 
     /// Runs the command, even if the answer is known or other checks gave none.
     pub(crate) fn check_again(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
+        self.run(printed, |data| image.save(data))
+    }
+
+    /// Runs the command on these files after their contents were overwritten.
+    pub(crate) fn check_ruined(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
+        self.run(printed, |data| image.save(data).and_then(|()| ruin(data)))
+    }
+
+    /// Runs the command on the folder that `save` creates.
+    fn run(&self, printed: usize, save: impl FnOnce(&Path) -> io::Result<()>) -> Result<Answer, Refusal> {
         if self.is_interrupted() {
             return Ok(Answer::Skipped);
         }
@@ -132,7 +143,7 @@ impl<'a> Checker<'a> {
         let number = self.runs.fetch_add(1, Ordering::Relaxed);
         let [data, output, log] =
             ["data", "output", "log"].map(|name| self.commands.path(&format!("{number}-{name}")));
-        image.save(&data).map_err(cannot("write a state to the temporary folder"))?;
+        save(&data).map_err(cannot("write a state to the temporary folder"))?;
         if self.reads_output() {
             fs::write(&output, &self.output[..printed]).map_err(cannot("write to the temporary folder"))?;
         }
@@ -154,6 +165,22 @@ impl<'a> Checker<'a> {
         let _ = (fs::remove_dir_all(&data), fs::remove_file(&output), fs::remove_file(&log));
         Ok(answer)
     }
+}
+
+/// Replaces the content of each file in a folder by a few other bytes. Links are not followed.
+fn ruin(folder: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        if kind.is_dir() {
+            ruin(&entry.path())?;
+        } else if kind.is_file() {
+            // The file may be read-only.
+            fs::remove_file(entry.path())?;
+            fs::write(entry.path(), [0xa5; 512])?;
+        }
+    }
+    Ok(())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

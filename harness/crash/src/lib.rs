@@ -43,7 +43,7 @@ use crate::commands::Commands;
 use crate::explore::{Example, Explorer, Group};
 use crate::record::Recorded;
 use crate::remedy::Remedy;
-use crate::report::{Finding, Findings, Report};
+use crate::report::{Blindness, Finding, Findings, Report};
 
 /// How many kinds of failure are shrunk and reported. A check that quotes damaged data has a kind for each state.
 const MAX_KINDS: usize = 8;
@@ -61,8 +61,9 @@ pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
 
     let mut cases = Vec::new();
     let result = examined.and_then(|report| {
-        let reason = report.reason.as_deref().unwrap_or_default();
-        let case = cases.push_mut(TestCase::new(&settings.program_line(), report.verdict, reason));
+        // A reader of CI must see what a valid run has not tested.
+        let reason = report.reason.clone().unwrap_or_else(|| report.notes.join("; "));
+        let case = cases.push_mut(TestCase::new(&settings.program_line(), report.verdict, &reason));
         case.took = began.elapsed();
         case.page = Some(report.page_path());
         if settings.output.json {
@@ -136,7 +137,22 @@ fn find_failures(
         explorer.checker.set_budget(settings.reduce_for);
         kinds.push(examine_failure(recorded, explorer, group, settings)?);
     }
-    Ok(Findings { explored, kinds })
+    let blindness = if kinds.is_empty() { find_blindness(recorded, explorer.checker)? } else { None };
+    Ok(Findings { explored, kinds, blindness })
+}
+
+/// Tries a check that has passed every state on states that it should refuse. A check without the output is noted anyway.
+fn find_blindness(recorded: &Recorded, checker: &Checker<'_>) -> Result<Option<Blindness>, Refusal> {
+    let recording = &recorded.recording;
+    if !checker.reads_output() || recorded.output.is_empty() {
+        return Ok(None);
+    }
+    if !matches!(checker.check(&recording.start.image(), recording.printed)?, Answer::Passed) {
+        return Ok(None);
+    }
+    let end = recording.replay().until(recording.steps.len());
+    let accepts_anything = matches!(checker.check_ruined(&end.files.image(), end.printed)?, Answer::Passed);
+    Ok(Some(if accepts_anything { Blindness::ToEverything } else { Blindness::ToLosses }))
 }
 
 fn examine_failure(

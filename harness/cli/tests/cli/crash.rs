@@ -284,7 +284,7 @@ fn buffered_output_is_avoided_or_noted() {
     let script = "(echo new > {data}/file; echo a; echo b; sync {data}/file) | tac";
     assert_contains(
         &report("valid", &[], FILE_SURVIVES, script)["notes"],
-        "all output came after the last op",
+        "the output came after the last sync",
     );
     if is_installed("python3") {
         let script =

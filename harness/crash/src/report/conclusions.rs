@@ -3,7 +3,7 @@
 use engine::{Coverage, Fact, Verdict};
 use faulty_disk::model::{NameModel, Sector};
 
-use super::{Finding, Findings, count};
+use super::{Blindness, Finding, Findings, count};
 use crate::args::{DATA, OUTPUT, Settings};
 use crate::check::Checker;
 use crate::explore::Explored;
@@ -46,6 +46,11 @@ pub(super) fn verdict(
         format!("the program did not finish ({cut})")
     } else if !recorded.has_states() {
         format!("the program changed nothing in {DATA}; pass that folder among its arguments")
+    } else if findings.blindness == Some(Blindness::ToEverything) {
+        format!(
+            "the check cannot fail: it also passes if all writes are lost, and if all files are overwritten. Look for a \
+             pipe or a later command that hides its exit code, and for data outside {DATA}"
+        )
     } else {
         return (Verdict::Valid, None);
     };
@@ -123,7 +128,11 @@ pub(super) fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<
             recording.uncertain_ops()
         ));
     }
-    let is_silent_until_end = recording.steps.last().is_some_and(|last| last.printed == 0);
+    // Output that is not flushed arrives at the end. The program may print a banner before, and clean up afterwards.
+    let last_sync = recording.steps.iter().rfind(|step| step.op.is_sync()).or(recording.steps.last());
+    let [before, until_sync] =
+        [recording.steps.first(), last_sync].map(|step| step.map_or(0, |step| step.printed));
+    let is_output_late = before == until_sync && recorded.output[until_sync..].trim_ascii().contains(&b'\n');
     if !checker.reads_output() {
         notes.push(format!(
             "not tested: whether acknowledged writes survive, since the check has no {OUTPUT}"
@@ -132,9 +141,14 @@ pub(super) fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<
         notes.push(
             "not tested: whether acknowledged writes survive, since the program printed nothing".to_owned(),
         );
-    } else if is_silent_until_end && recorded.output.trim_ascii().contains(&b'\n') {
+    } else if is_output_late {
         notes.push(
-            "not tested: whether writes are acknowledged too early, since all output came after the last op; flush each line".to_owned(),
+            "not tested: whether writes are acknowledged too early, since the output came after the last sync; flush each line".to_owned(),
+        );
+    } else if findings.blindness == Some(Blindness::ToLosses) {
+        notes.push(
+            "not tested: whether acknowledged writes survive, since the check also passes if all are lost"
+                .to_owned(),
         );
     }
     notes

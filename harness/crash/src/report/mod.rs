@@ -32,6 +32,17 @@ pub(crate) struct Findings {
     pub(crate) explored: Explored,
     /// The first kinds of failure.
     pub(crate) kinds: Vec<Finding>,
+    /// What the check does not notice, if it has passed all states.
+    pub(crate) blindness: Option<Blindness>,
+}
+
+/// What a check accepts although it should not.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Blindness {
+    /// The loss of all writes, after all output.
+    ToLosses,
+    /// That, and files whose contents were overwritten.
+    ToEverything,
 }
 
 /// One kind of failure.
@@ -59,7 +70,7 @@ pub(crate) struct Report {
     /// How often the check ran, including the runs that shrink failures and verify syncs.
     checks: usize,
     failures: Vec<Failure>,
-    notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
     coverage: Coverage,
     folder: PathBuf,
     commands: Commands,

@@ -139,3 +139,27 @@ fn small_sample_includes_the_rare_moment() {
     assert_eq!(report["crash_points"]["skipped_groups"], 0);
     assert_contains(&report["notes"], " of 400 crash points");
 }
+
+#[test]
+fn check_that_cannot_fail_earns_no_verdict() {
+    if !has_python() {
+        return;
+    }
+    let hidden = format!("({FILE_SURVIVES}) | tail -1");
+    assert_contains(&report("unknown", &[], &hidden, super::WRITE)["reason"], "the check cannot fail");
+
+    // This check finds damage, but no loss.
+    let of_damage = "test -e {output} && { ! test -s {data}/file || grep -q new {data}/file; }";
+    let synced = "echo new > {data}/draft; sync {data}/draft; mv {data}/draft {data}/file; echo saved";
+    assert_contains(&report("valid", &[], of_damage, synced)["notes"], "also passes if all are lost");
+}
+
+#[test]
+fn late_output_is_noted_despite_a_banner_and_a_cleanup() {
+    if !has_python() {
+        return;
+    }
+    let script = "echo starting; echo new > {data}/file; sync {data}/file {data}; echo one; echo two; touch {data}/done";
+    let check = "! grep -q one {output} || grep -qs new {data}/file";
+    assert_contains(&report("valid", &[], check, script)["notes"], "flush each line");
+}
