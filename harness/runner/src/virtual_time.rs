@@ -41,8 +41,7 @@ pub struct Machine {
     seed: u64,
     link_delay: Duration,
     sync_time: Duration,
-    /// Where the files of a run go that does not end.
-    pub rescue: PathBuf,
+    rescue: PathBuf,
 }
 
 impl Machine {
@@ -54,6 +53,17 @@ impl Machine {
             sync_time: overrides.disks.sync_delay,
             rescue: plan.out.join(format!("unfinished-{}", plan.seed)),
         }
+    }
+
+    /// Where the files of a run go that does not end.
+    pub fn rescue_folder(&self) -> &Path {
+        &self.rescue
+    }
+
+    /// The same machine, with another [folder](Machine::rescue_folder) for them.
+    #[must_use]
+    pub fn rescuing_to(&self, rescue: PathBuf) -> Machine {
+        Machine { rescue, ..*self }
     }
 
     /// Makes this process the machine, and runs its own program with these arguments there. The output of that program

@@ -22,6 +22,9 @@ pub(crate) struct CaseFile {
     pub(crate) schedule: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ops: Option<Vec<ScriptedOp>>,
+    /// The checksum of the run that has written the case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) checksum: Option<String>,
 }
 
 /// The flags that are no part of a case.

@@ -65,10 +65,10 @@ pub(super) fn carry_out(runs: &Runs, plan: &Plan) -> Result<Finished, Failure> {
     let mut finished = match start_machine(runs, &orders, Stdio::inherit())? {
         Ok(finished) => finished,
         Err(mut why) => {
-            if let Ok(rescued) = Folder::open(&orders.machine.rescue)
+            if let Ok(rescued) = Folder::open(orders.machine.rescue_folder())
                 && rescued.path().is_dir()
             {
-                save_case(runs, plan, &rescued)?;
+                save_case(runs, plan, &rescued, None)?;
                 why = format!("{why}; its files so far are in {}", rescued.path().display());
             }
             return Ok(without_verdict(plan.seed, &why));
@@ -83,7 +83,7 @@ pub(super) fn carry_out(runs: &Runs, plan: &Plan) -> Result<Finished, Failure> {
     if runs.is_trial || has_failed && runs.repeats_failures {
         repetition = Some(repeat(runs, &orders, &folder)?).filter(|_| !runs.cancel.is_cancelled());
     }
-    save_case(runs, plan, &folder)?;
+    save_case(runs, plan, &folder, Some(finished.outcome.checksum))?;
     describe(&mut finished, runs, &folder, repetition.as_ref())?;
     Ok(finished)
 }
@@ -162,8 +162,8 @@ type Repetition = Result<(), String>;
 /// Makes the run of this folder again. The second one is kept there only if it differs.
 fn repeat(runs: &Runs, orders: &Orders, folder: &Folder) -> Result<Repetition, Failure> {
     let out = folder.file("second-run");
-    let mut again = Orders { out: out.clone(), keeps_data: false, ..orders.clone() };
-    again.machine.rescue.clone_from(&out);
+    let machine = orders.machine.rescuing_to(out.clone());
+    let again = Orders { out: out.clone(), keeps_data: false, machine, ..orders.clone() };
     let second = match start_machine(runs, &again, Stdio::null())? {
         Ok(second) => second.outcome.folder.expect("a run has a folder"),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),
@@ -189,15 +189,15 @@ fn repeat(runs: &Runs, orders: &Orders, folder: &Folder) -> Result<Repetition, F
     Ok(Ok(()))
 }
 
-fn save_case(runs: &Runs, plan: &Plan, folder: &Folder) -> Result<(), Failure> {
-    let CaseFile { flags, schedule, ops } = &runs.settings.case;
+fn save_case(runs: &Runs, plan: &Plan, folder: &Folder, checksum: Option<u32>) -> Result<(), Failure> {
+    let CaseFile { flags, schedule, ops, .. } = &runs.settings.case;
     // The default rate is another in real time.
     let is_other = |flag: &&String| !flag.starts_with("--seed=") && !flag.starts_with("--rate=");
     let own = [format!("--rate={}", plan.rate), format!("--seed={}", plan.seed)];
     let flags = flags.iter().filter(is_other).cloned().chain(own).collect();
-    folder
-        .write_json(CaseFile::NAME, &CaseFile { flags, schedule: schedule.clone(), ops: ops.clone() })
-        .map_err(broken)
+    let checksum = checksum.map(|checksum| format!("{checksum:08x}"));
+    let case = CaseFile { flags, schedule: schedule.clone(), ops: ops.clone(), checksum };
+    folder.write_json(CaseFile::NAME, &case).map_err(broken)
 }
 
 /// Adds the checksum and the repetition to each form of the report.
@@ -229,6 +229,12 @@ fn describe(
         {
             lines.add(format_args!(
                 "note: this case has only a few ops, so it proves no fix; for that, search again"
+            ));
+        }
+        if let Some(recorded) = runs.settings.case.checksum.as_ref().filter(|recorded| **recorded != checksum)
+        {
+            lines.add(format_args!(
+                "note: this is not the recorded run (checksum {recorded}): a flag, a program, a file or the environment differs"
             ));
         }
         lines.add_whole(format_args!("replay: {replay}"));

@@ -28,6 +28,8 @@ use crate::sys;
 pub(super) struct Member {
     pub(super) id: ThreadId,
     pub(super) parent: Option<ThreadId>,
+    /// All processes that it descends from, including those that have ended.
+    pub(super) ancestors: Vec<ThreadId>,
     /// Its host, if it belongs to a cluster.
     pub(super) host: Ipv4Addr,
     pub(super) clock: Option<Clock>,
@@ -104,12 +106,15 @@ impl Tracer {
         let handle = sys::open_process(id)?;
         let host = parent.map_or(Ipv4Addr::LOCALHOST, |parent| self.member(parent).host);
         let clock = parent.and_then(|parent| self.member(parent).clock);
+        let ancestors =
+            parent.map_or_else(Vec::new, |parent| [&self.member(parent).ancestors[..], &[parent]].concat());
         if self.hosts.is_none() {
             self.name_process(id);
         }
         Ok(self.members.push_mut(Member {
             id,
             parent,
+            ancestors,
             host,
             clock,
             lacks: Vec::new(),

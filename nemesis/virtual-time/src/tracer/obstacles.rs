@@ -52,8 +52,9 @@ impl Tracer {
             if self.scheduler.now() - since >= SURVIVAL {
                 self.hosts().needless.insert((host, what));
             } else if has_failed && !self.hosts().needless.contains(&(host, what)) {
-                let predicate =
-                    format!("has failed right after it asked for {what}, which virtual time does not have");
+                let predicate = format!(
+                    "has failed right after it asked for {what}, which virtual time does not have (if it also fails in real time, that is not the cause)"
+                );
                 self.record_obstacle(process, &predicate);
             }
         }

@@ -12,6 +12,7 @@ use nix::unistd::{Pid, getpgid};
 use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int};
 use super::clocks::{NANOSECOND, read_time};
+use super::family::Member;
 use super::waits::Wait;
 use crate::scheduler::ThreadId;
 use crate::sys;
@@ -73,8 +74,15 @@ impl Tracer {
     fn kill_group(&mut self, call: &Call, group: ThreadId, signal: i32) -> Answer {
         let group_of = |process| getpgid(Some(Pid::from_raw(process))).map(Pid::as_raw);
         let group = if group == 0 { group_of(call.process)? } else { group };
-        let members = self.members.iter().map(|member| member.id);
-        let processes: Vec<ThreadId> = members.filter(|process| group_of(*process) == Ok(group)).collect();
+
+        // A kill from another host ends a node. That includes its daemons, which have left its group and its family.
+        let caller = self.member(call.process).host;
+        let is_daemon = |member: &Member| {
+            signal == libc::SIGKILL && member.host != caller && member.ancestors.contains(&group)
+        };
+        let members =
+            self.members.iter().filter(|member| group_of(member.id) == Ok(group) || is_daemon(member));
+        let processes: Vec<ThreadId> = members.map(|member| member.id).collect();
         if processes.is_empty() {
             // The kernel knows whether the group has an ended process. But to it, -1 means every process.
             return if group == 1 { Err(Errno::ESRCH) } else { Ok(Reply::Kernel) };

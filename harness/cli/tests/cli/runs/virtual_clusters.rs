@@ -163,3 +163,14 @@ fn lost_write_of_sentinel_is_reduced_to_a_few_ops() {
     run(&folder, &format!("--virtual-time --replay {case}")).assert_verdict("invalid");
     assert_eq!(record(&folder, "results.json")["virtual_time"]["repeated"], Value::Bool(true));
 }
+
+#[test]
+fn kill_also_ends_the_daemon_of_a_node() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    // This server saves nothing, so a kill loses its data.
+    let folder = one_node(&format!("(setsid sh -c '{REDIS}' &); exec sleep 100000"));
+    let flags = "--virtual-time --system system.toml --workload set --nemesis kill --interval 1,1 --time-limit 5 --seed 1";
+    run(&folder, flags).assert_verdict("invalid");
+}

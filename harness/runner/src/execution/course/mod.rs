@@ -41,6 +41,7 @@ use crate::cluster::interface::protocol::Protocol;
 use crate::cluster::interface::system::System;
 use crate::cluster::leaders::successions;
 use crate::cluster::outside::left_by_other_runs;
+use crate::cluster::places::traced::VIRTUAL_FAULTS;
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::coverage;
@@ -306,7 +307,10 @@ impl Run {
         *leaders = successions.iter().map(|(_, change)| *change).collect();
 
         let layout = &self.settings.layout;
-        let supported = self.system.allowed_faults();
+        let mut supported = self.system.allowed_faults();
+        if self.settings.overrides.is_virtual {
+            supported.retain(|kind| VIRTUAL_FAULTS.contains(kind));
+        }
         *coverage = recorder.with_log(|log| coverage::tried(layout, &supported, played, &successions, log));
         // The user may have chosen fewer clients than nodes.
         if self.settings.plan.concurrency() >= layout.clients.len() {
