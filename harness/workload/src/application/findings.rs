@@ -3,6 +3,8 @@
 //! A violation during the run has a line at once. One last line has the results of all other invariants, so a history
 //! that was cut short cannot be *valid*.
 
+use std::collections::BTreeMap;
+
 use checker::proof::INVARIANTS;
 use checker::{Assessment, Budget, By, Caveat, Checker, Verdict, Witness};
 use history::{Attempt, History, Line, NemesisOp, Pairing};
@@ -119,6 +121,9 @@ impl Checker<Call, Value> for Recorded {
         if assessment.remarks.is_empty() && doubts.is_empty() {
             doubts.push("no invariant was evaluated".to_owned());
         }
+        if !matches!(assessment.verdict, Verdict::Invalid { .. }) {
+            assessment.remarks.extend(remark_on_empty_lists(history));
+        }
         assessment.caveat = (!doubts.is_empty()).then(|| Caveat::Unchecked(doubts.join("; ")));
         assessment
     }
@@ -151,4 +156,24 @@ impl Checker<Call, Value> for Recorded {
     fn can_fail_early(&self) -> bool {
         true
     }
+}
+
+/// Most invariants hold if nothing was written, and a service may answer an error with status 200. An op that always returns
+/// an empty list is a sign of that. It is no proof: the op may list what must not exist.
+fn remark_on_empty_lists(history: &History<Call, Value>) -> Option<String> {
+    let mut is_always_empty = BTreeMap::new();
+    for attempt in &history.attempts {
+        if let Some(answer) = attempt.ret() {
+            *is_always_empty.entry(&attempt.op.f).or_insert(true) &=
+                answer.as_array().is_some_and(Vec::is_empty);
+        }
+    }
+    // A statement in SQL that returns no rows has such an answer, too.
+    let is_read =
+        |f: &&String| history.attempts.iter().any(|attempt| attempt.op.f == **f && !attempt.op.is_write);
+    let (f, _) = is_always_empty.into_iter().find(|(f, is_empty)| *is_empty && is_read(f))?;
+    Some(format!(
+        "each `{f}` has returned an empty list. If it should show what the other ops did, they had no effect: the login \
+         may have failed, or the service may answer errors with a status of `ok`"
+    ))
 }

@@ -212,3 +212,13 @@ fn op_with_answers_in_both_fields_is_unclear() {
     let found = assess_list(&[&joins[..], &asks].concat());
     assert!(matches!(found.caveat, Some(Caveat::Unfit(why)) if why.contains("position (index 9)")));
 }
+
+#[test]
+fn reads_that_are_always_empty_are_remarked() {
+    let remarks = |last: &str| {
+        let ops = ["0 book 7 -> ok 7", r#"0 read null -> ok null "result":[]"#, last];
+        findings::Recorded.assess(&calls_of(script(&ops).unwrap()), &Budget::default()).remarks.concat()
+    };
+    assert!(remarks("0 book 8 -> ok 8").starts_with("each `read` has returned an empty list"));
+    assert_eq!(remarks(r#"0 read null -> ok null "result":[7]"#), "");
+}
