@@ -54,7 +54,8 @@ pub(super) struct Mix {
     system: Arc<dyn System>,
     /// Entries of `--nemesis`.
     faults: Vec<String>,
-    has_named_faults: bool,
+    /// The value of `--nemesis`, if it was given.
+    named_faults: Option<String>,
     /// The flag `--chain`, if it was given.
     chain: Option<String>,
     workloads: Vec<&'static str>,
@@ -76,11 +77,11 @@ impl Mix {
             settings,
             system,
             faults: Vec::new(),
-            has_named_faults: named.is_some(),
+            named_faults: named,
             chain,
             workloads: Vec::new(),
         };
-        mix.faults = match named.as_deref().map(str::trim) {
+        mix.faults = match mix.named_faults.as_deref().map(str::trim) {
             Some("none") => Vec::new(),
             Some("all") => mix.possible_faults(),
             Some(list) => list.split(',').map(|entry| entry.trim().to_owned()).collect(),
@@ -152,6 +153,11 @@ impl Mix {
         self.settings.layout.has_running_nodes()
     }
 
+    /// Whether the user has asked for each kind of fault by its name.
+    pub(super) fn has_listed_faults(&self) -> bool {
+        self.named_faults.as_deref().is_some_and(|named| named.trim() != "all")
+    }
+
     pub(super) fn keeps_all_runs(&self) -> bool {
         self.plan.keep == Keep::Always
     }
@@ -209,7 +215,8 @@ impl Mix {
             Ok(_) => 1.0,
         };
         // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.
-        let is_calm = self.system.protocol().isolates() && !self.has_named_faults && rng.random_ratio(1, 3);
+        let is_calm =
+            self.system.protocol().isolates() && self.named_faults.is_none() && rng.random_ratio(1, 3);
         let kinds = if is_calm { 0 } else { pick(rng, &[1, 2, 2, 3, 3, 4]) };
         let chosen = self.faults.sample_weighted(rng, kinds, weight).expect("the weights are positive");
         let has_roles = self.settings.layout.roles().as_slice().len() > 1;

@@ -10,6 +10,7 @@ mod novelty;
 mod ops;
 pub(crate) mod process;
 pub(crate) mod reduce;
+mod reduction;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,7 +34,7 @@ use self::admission::Admission;
 use self::mix::Mix;
 use self::novelty::{Novelty, line_kinds};
 use self::process::{Ended, Launcher};
-use self::reduce::Reduction;
+use self::reduction::Reduction;
 use crate::args::RunArgs;
 use crate::common::seeds;
 use crate::run::finished::Failure;
@@ -136,6 +137,10 @@ pub(crate) fn search(
     let seeds = given.unwrap_or(first..first.saturating_add(SEEDS));
     let mut rule = Rule::default();
     rule.min_valid_runs = MIN_VALID_RUNS;
+    if mix.has_listed_faults() {
+        // Few searches of real processes reach the usual number.
+        rule.enough_runs = 1;
+    }
     let definition = mix.definition(seeds.clone(), budget, &args.ignore, rule).within(budget);
     let out = match part {
         Some(_) => common.out.clone(),

@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
 use clap::Args;
-use engine::{Example, Finding, Folder, Outcome, Reducer, Reducible, Verdict};
+use engine::{Finding, Folder, Outcome, Reducer, Reducible, Verdict};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, count, in_seconds, quote, seconds};
+use frontend::flags::{LONGEST, count, in_seconds, seconds};
 use frontend::formats::TestCase;
 use frontend::render::{self, Lines};
 use frontend::signals::is_interrupted;
@@ -30,6 +30,7 @@ use super::bug_report::{self, BugReport};
 use super::mix::planned;
 use super::ops;
 use super::process::{self, Ended, Launcher};
+use super::reduction::{Reduction, Size, count_of};
 use crate::run::case::CaseFile;
 use crate::run::settings::Settings;
 
@@ -42,7 +43,6 @@ const FIRST_SEEDS: u64 = 6;
 const SEEDS: u64 = 2;
 /// The longest time without a fault that a reduced schedule keeps.
 const MAX_GAP: Duration = Duration::from_secs(1);
-const MAX_LISTED_OPS: usize = 20;
 const SCHEDULE: &str = "schedule.toml";
 
 /// Reduce a failed run, and write a bug report.
@@ -96,29 +96,6 @@ struct Tries<'a> {
     batches: AtomicU64,
     /// Set when the original case has failed again.
     deadline: OnceLock<Instant>,
-}
-
-/// The result of reducing a run.
-pub(super) struct Reduction {
-    pub(super) seed: u64,
-    /// The folder with the report.
-    pub(super) folder: PathBuf,
-    /// How many of the final tries have failed, unless they were interrupted.
-    failures: Option<u64>,
-    tries: u64,
-    before: Size,
-    /// None if the run did not fail again.
-    after: Option<(Size, Outcome)>,
-    steps: Vec<String>,
-    /// The only ops of the reduced run, if it has a list of them.
-    ops: Option<Vec<String>>,
-    repeat: String,
-}
-
-#[derive(Clone, Copy)]
-struct Size {
-    faults: u64,
-    seconds: f64,
 }
 
 /// Runs `harness reduce`.
@@ -249,10 +226,6 @@ pub(super) fn reduce_run(
 }
 
 /// Such as `4 ops, `. Empty if the workload draws the ops.
-fn count_of<Op>(ops: Option<&[Op]>) -> String {
-    ops.map(|ops| format!("{}, ", count(ops.len() as u64, "op"))).unwrap_or_default()
-}
-
 fn results_of(run: &Path) -> Result<Value, Refusal> {
     let path = run.join(Folder::RESULTS);
     let wrong = |why: &dyn fmt::Display| {
@@ -495,87 +468,6 @@ impl Reducible for Tries<'_> {
 
     fn is_stopped(&self) -> bool {
         is_interrupted() || self.deadline.get().is_some_and(|deadline| Instant::now() >= *deadline)
-    }
-}
-
-impl Size {
-    fn of(results: &Value) -> Size {
-        let faults = results["faults"].as_array().map_or(0, Vec::len) as u64;
-        Size { faults, seconds: results["figures"]["seconds"].as_f64().unwrap_or_default() }
-    }
-}
-
-impl fmt::Display for Size {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} and {:.1} s", count(self.faults, "fault"), self.seconds)
-    }
-}
-
-impl Reduction {
-    /// Such as `reduced from 11 faults and 40.0 s to 1 fault and 6.0 s, which fails in 5 of 5 runs`.
-    pub(super) fn summary(&self) -> String {
-        let Some((after, _)) = &self.after else {
-            return if is_interrupted() { "not reduced" } else { "not reduced, since it did not fail again" }
-                .to_owned();
-        };
-        let after = Size { faults: self.steps.len() as u64, ..*after };
-        let ops = count_of(self.ops.as_deref());
-        format!("reduced from {} to {ops}{after}, which fails in {}", self.before, self.frequency())
-    }
-
-    pub(super) fn has_failed_again(&self) -> bool {
-        self.after.is_some()
-    }
-
-    fn frequency(&self) -> String {
-        self.failures
-            .map_or_else(|| "some runs".to_owned(), |failures| format!("{failures} of {} runs", self.tries))
-    }
-
-    /// The faults, and the ops if they are few.
-    fn all_steps(&self) -> Vec<String> {
-        let ops = self.ops.iter().filter(|ops| ops.len() <= MAX_LISTED_OPS).flatten();
-        self.steps.iter().chain(ops).cloned().collect()
-    }
-
-    /// Adds the steps, the report and the command.
-    pub(super) fn add_lines(&self, out: &mut Lines) {
-        for step in self.all_steps() {
-            out.add(format_args!("  {step}"));
-        }
-        let (name, file) =
-            if self.after.is_some() { ("report", bug_report::FILE) } else { ("page", Folder::PAGE) };
-        out.add_whole(format_args!("  {name}: {}", quote(&self.folder.join(file).to_string_lossy())));
-        out.add_whole(format_args!("  repeat: {}", self.repeat));
-    }
-
-    pub(super) fn object(&self) -> Value {
-        json!({
-            "faults_before": self.before.faults,
-            "seconds_before": self.before.seconds,
-            "faults": self.steps.len(),
-            "seconds": self.after.as_ref().map(|(size, _)| size.seconds),
-            "failures": self.failures,
-            "tries": self.tries,
-            "ops": self.ops,
-            "steps": self.steps,
-            "report": self.after.as_ref().map(|_| self.folder.join(bug_report::FILE).to_string_lossy().into_owned()),
-            "repeat": self.repeat,
-        })
-    }
-
-    /// Makes the reduced run the example of its finding. `folder` is how the series records the folder of the report.
-    pub(super) fn update(&self, example: &mut Example, folder: PathBuf) {
-        let Some((_, outcome)) = &self.after else { return };
-        example.minimized = true;
-        example.ops = outcome.ops;
-        example.faults = self.steps.len() as u64;
-        example.repeat.clone_from(&self.repeat);
-        example.folder = Some(folder);
-        if let Some(finding) = &outcome.finding {
-            example.sentence.clone_from(&finding.sentence);
-            example.evidence.clone_from(&finding.evidence);
-        }
     }
 }
 
