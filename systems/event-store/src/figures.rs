@@ -50,6 +50,11 @@ impl Figures {
         self.0[Metric::Position as usize].load(Ordering::Relaxed)
     }
 
+    /// The number of event files that this node has stored.
+    pub(crate) fn files(&self) -> u64 {
+        self.0[Metric::Files as usize].load(Ordering::Relaxed)
+    }
+
     /// Updates the metrics after a change of the store.
     pub(crate) fn update(&self, store: &Store) {
         self.0[Metric::Position as usize].store(store.position(), Ordering::Relaxed);

@@ -7,30 +7,39 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::figures::Figures;
 use crate::reading::Reader;
 
-/// After each piece of work, the task rests so many times as long. It rests less while no events are appended.
-const REST_WHILE_BUSY: u32 = 50;
-const REST_WHILE_QUIET: u32 = 1;
+/// While events are appended, the task rests so many times as long as it has worked.
+const REST_FACTOR: u32 = 50;
 /// How often the task looks for new events.
-const INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs as long as the process.
-pub(crate) async fn extend_index(reader: Reader) {
-    let mut seen = 0;
+pub(crate) async fn extend_index(reader: Reader, figures: Figures) {
     loop {
         let Ok(view) = reader.view(false).await else {
             sleep(INTERVAL).await;
             continue;
         };
-        let (position, began) = (view.position(), Instant::now());
+        let (position, files, began) = (view.position(), figures.files(), Instant::now());
         // A damaged file is logged when it is read, and its readers get the error.
         let extended = reader.shelf().on_thread(true, move |archive| archive.extend_index(&view)).await;
-        let has_more = matches!(extended, Ok(Ok(true)));
+        let has_more = matches!(extended, Ok(Ok(true) | Err(_)));
 
-        let factor = if position == seen { REST_WHILE_QUIET } else { REST_WHILE_BUSY };
-        let rest = began.elapsed() * factor;
-        seen = position;
-        sleep(if has_more { rest } else { rest.max(INTERVAL) }).await;
+        // The rest ends early when appends stop.
+        let rest_until = Instant::now() + began.elapsed() * REST_FACTOR;
+        let mut seen = position;
+        while figures.position() != seen && Instant::now() < rest_until {
+            seen = figures.position();
+            sleep(INTERVAL).await;
+        }
+        if has_more {
+            continue;
+        }
+        sleep(INTERVAL).await;
+        while (figures.position(), figures.files()) == (position, files) {
+            sleep(INTERVAL).await;
+        }
     }
 }

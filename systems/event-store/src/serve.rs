@@ -181,7 +181,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let writer = Writer::new(handle.clone(), sizes, shelf.clone(), figures.clone(), plan.bugs);
     let incomplete = writer.incomplete.clone();
     let reader = Reader::new(handle.clone(), news.clone(), shelf.clone(), figures.clone());
-    tokio::spawn(indexing::extend_index(reader.clone()));
+    tokio::spawn(indexing::extend_index(reader.clone(), figures.clone()));
     let ids = Ids::of(plan.cluster.members.token());
     let redirect = Redirect::new(handle.clone(), ids.clone(), plan.tls.clone());
     let streams = Service { writer: writer.clone(), reader: reader.clone(), redirect };

@@ -32,11 +32,14 @@ use crate::cluster::interface::protocol::{ClientError, PendingOp};
 
 const GROUP: &str = "workers";
 /// How many events a consumer can have.
-const BUFFER: i32 = 2;
+const BUFFER: i32 = 4;
 /// A dequeue finds the queue empty if no event arrives for this long.
 const EMPTY_AFTER: Duration = Duration::from_millis(100);
-/// Of so many events, a consumer lets one time out and parks two. It also replays the parked ones once.
-const CYCLE: u64 = 16;
+/// Of so many events, a consumer parks two, and replays the parked ones once.
+const CYCLE: u64 = 32;
+/// The first delivery of a message times out if its number is a multiple of this. These messages are not parked, since a replay would make the
+/// next delivery a first one: a message must not stay hidden for so long that it counts as lost.
+const TIMED_OUT: u64 = 64;
 
 /// What a client has for this workload.
 pub(super) struct Queue {
@@ -165,14 +168,17 @@ impl Queue {
             let response = response?.ok_or_else(|| Status::unavailable("the subscription has ended"))?;
             let Some(read_resp::Content::Event(event)) = response.content else { continue };
             let id = event.link.and_then(|link| link.id);
-            let message = event.event.and_then(|order| serde_json::from_slice(&order.data).ok());
+            let message = event.event.and_then(|order| serde_json::from_slice::<u64>(&order.data).ok());
             let Some((id, message)) = id.zip(message) else {
                 return Ok(Err(InvalidResponse("an event that is no link to an order".to_owned())));
             };
             self.arrived += 1;
-            match self.arrived % CYCLE {
-                0 => self.replay_parked().await?,
-                5 | 10 => {
+            if self.arrived.is_multiple_of(CYCLE) {
+                self.replay_parked().await?;
+            }
+            match (message.is_multiple_of(TIMED_OUT), self.arrived % CYCLE) {
+                (true, _) if event.retry_count == Some(0) => {}
+                (false, 5 | 10) => {
                     let action = nack::Action::Park.into();
                     consumer.answer(Content::Nack(Nack {
                         ids: vec![id],

@@ -19,6 +19,9 @@ use crate::cluster::disk::SimDisk;
 const KEEPALIVE: Duration = Duration::from_millis(1500);
 /// How many events a consumer can have, at most.
 const MAX_BUFFER: usize = 4;
+/// The first delivery of a link times out if its revision is a multiple of this. These links are not parked, since a replay
+/// would make the next delivery a first one: a message must not stay hidden for so long that it counts as lost.
+const TIMED_OUT: u64 = 16;
 
 /// What a process knows of the group.
 pub(super) struct Consumers {
@@ -27,6 +30,8 @@ pub(super) struct Consumers {
     now: Now,
     pub(super) leader: Option<NodeId>,
     leadership: Option<Term>,
+    /// The latest view that the dispatcher has seen.
+    view: Option<View>,
     running: Option<Running>,
 }
 
@@ -66,11 +71,17 @@ impl Running {
 impl Consumers {
     pub(super) fn new(node: NodeId, boot: u32) -> Consumers {
         let rng = ChaCha8Rng::seed_from_u64(u64::from(node.0) << 32 | u64::from(boot));
-        Consumers { rng, now: Now::default(), leader: None, leadership: None, running: None }
+        Consumers { rng, now: Now::default(), leader: None, leadership: None, view: None, running: None }
     }
 
     pub(super) fn leads(&self) -> bool {
         self.leadership.is_some()
+    }
+
+    /// The view for a client's call. A slow disk delays replies, so the dispatcher may have seen more than `replied` has.
+    pub(super) fn latest_view(&mut self, replied: &View) -> View {
+        let seen = self.view.take().filter(|seen| seen.position() > replied.position());
+        self.view.insert(seen.unwrap_or_else(|| replied.clone())).clone()
     }
 
     /// Ends the group with the leadership, and otherwise takes a step. Returns what the group has for the log.
@@ -78,7 +89,7 @@ impl Consumers {
         let status = replica.status();
         let leadership = (status.role == Role::Leader).then_some(status.term);
         if leadership != self.leadership {
-            self.running = None;
+            (self.running, self.view) = (None, None);
         }
         (self.now, self.leader, self.leadership) = (now, status.leader, leadership);
         let Some(running) = &mut self.running else { return Vec::new() };
@@ -89,8 +100,9 @@ impl Consumers {
         for (_, connection) in silent {
             running.dispatcher.disconnect(connection.id, now.mono);
         }
+        let view = self.view.insert(replica.machine().view());
         // The next dequeue meets the damage, too, and reports it.
-        let _ = running.step(&replica.machine().view(), now);
+        let _ = running.step(view, now);
         running.commands.drain(..).map(|command| Call::Write { request: None, command }).collect()
     }
 
@@ -130,18 +142,19 @@ impl Consumers {
                 &running.archive,
                 *now,
             )?);
-            let Some(Delivery { item, .. }) = connection.arrived.pop_front() else { return Ok(None) };
+            let Some(Delivery { item, retries, .. }) = connection.arrived.pop_front() else {
+                return Ok(None);
+            };
             let id = item.event().sent.id;
-            match rng.random_range(0..16) {
-                0 => {}
-                1 | 2 => running.dispatcher.answer(
-                    connection.id,
-                    &[id],
-                    &Action::Park("by chance".into()),
-                    now.mono,
-                ),
-                _ => return Ok(Some((id, item.into_parts().0))),
+            if item.event().revision.is_multiple_of(TIMED_OUT) {
+                if retries == 0 {
+                    continue;
+                }
+            } else if rng.random_ratio(1, 8) {
+                running.dispatcher.answer(connection.id, &[id], &Action::Park("by chance".into()), now.mono);
+                continue;
             }
+            return Ok(Some((id, item.into_parts().0)));
         }
     }
 

@@ -173,6 +173,7 @@ fn consume<W: Simulated<Machine = Store, Open = Open>>(
         _ => return Ok(fail("this client has no such op")),
     }
 
+    let view = &consumers.latest_view(view);
     let Some(group) = view.group(&group_id()) else { return change(new_group(&mut consumers.rng)) };
     let parked = group.parked(view);
     if !parked.is_empty() && consumers.rng.random_ratio(1, 16) {
