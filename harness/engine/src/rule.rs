@@ -45,6 +45,7 @@ pub enum Doubt {
     /// This kind of fault was requested, and never took effect.
     NoEffect(String),
     /// Most runs prove nothing.
+    #[non_exhaustive]
     Inconclusive {
         /// How many prove nothing.
         runs: u64,
@@ -54,6 +55,7 @@ pub enum Doubt {
         why: Option<String>,
     },
     /// Too few runs were valid.
+    #[non_exhaustive]
     TooFewRuns {
         /// How many were.
         valid: u64,

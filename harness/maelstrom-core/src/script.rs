@@ -80,11 +80,13 @@ pub enum Fault {
     Isolate,
     /// One leader after another is cut off, often just after a message of its election. It is recorded as the resulting
     /// partitions.
+    #[non_exhaustive]
     Chase {
         /// The mean time for which a leader is left alone otherwise.
         interval: u64,
     },
     /// Messages are held back, each until its receiver repeats its request after a pause, as in a later election.
+    #[non_exhaustive]
     Hold {
         /// How many of a hundred.
         percent: u32,

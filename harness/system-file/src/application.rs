@@ -49,6 +49,7 @@ pub struct InvariantSpec {
 #[non_exhaustive]
 pub enum Rule {
     /// A query that must return no row.
+    #[non_exhaustive]
     Query {
         /// Its text.
         sql: String,
@@ -60,6 +61,7 @@ pub enum Rule {
     /// A program that reads the history.
     Program(CommandLine),
     /// A program that decides single steps.
+    #[non_exhaustive]
     Model {
         /// Starts the program.
         command: CommandLine,

@@ -333,6 +333,7 @@ pub enum Check {
     /// Whether it accepts connections.
     Tcp,
     /// Whether this URL answers with a status from 200 to 299.
+    #[non_exhaustive]
     Http {
         /// It begins with `http://`.
         url: String,

@@ -237,7 +237,10 @@ fn loss_effect(injected: &Evidence, healed: &Evidence, how: &str, nothing: &str)
         None => Effect::NotObserved(nothing.to_owned()),
         Some((node, Loss { bytes, names })) => {
             let after = refused_start(healed, *node);
-            Effect::Observed(format!("{node} {how}: {bytes} bytes and {names} file names were lost{after}"))
+            let plural = if *names == 1 { "" } else { "s" };
+            Effect::Observed(format!(
+                "{node} {how}: {bytes} bytes and {names} file name{plural} were lost{after}"
+            ))
         }
     }
 }

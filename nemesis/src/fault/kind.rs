@@ -115,8 +115,8 @@ impl Kind {
             Kind::FullDisk => "disks fill up, so nodes must halt",
             Kind::FailedSync => "one disk sync fails and its data is lost, so nodes must halt",
             Kind::BitFlip => {
-                "nodes are killed and one bit on their disks is flipped; a node that detects it must refuse \
-                 to start"
+                "nodes are killed and one bit on their disks is flipped; a node may then refuse to start, \
+                 but must not serve wrong data"
             }
             Kind::Wipe => {
                 "nodes are killed and restarted with empty disks; Raft does not tolerate that, so `all` omits it"

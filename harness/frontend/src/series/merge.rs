@@ -21,7 +21,7 @@ const MAX_DEPTH: usize = 4;
 
 /// Merge the parts of a series into one verdict, one page and one JUnit file.
 ///
-/// Parts are produced by the flag --part of `run`, `sim` and `maelstrom test`, and may still be running. By default,
+/// Parts are produced by the flag --part of `run`, `search`, `sim` and `maelstrom test`, and may still be running. By default,
 /// report.html and junit.xml are written to the first folder.
 #[derive(Args, Debug)]
 #[command(

@@ -28,10 +28,10 @@ pub(super) fn of_cluster(
         };
         let subject = match rule {
             Rule::Program(command) => Subject::Program(launch(command)),
-            Rule::Model { command, scope } => {
+            Rule::Model { command, scope, .. } => {
                 Subject::Model { launch: launch(command), scope: scope.clone() }
             }
-            Rule::Query { sql, on, every } => {
+            Rule::Query { sql, on, every, .. } => {
                 let (role, client, login) =
                     database(system, roster, on.as_deref()).expect("the plan was checked");
                 let query = (client.query)(login, sql);

@@ -43,7 +43,7 @@ impl Question {
         let output = endpoints.folder.join(name);
         match check {
             Check::Tcp => Question::Tcp(endpoints.client),
-            Check::Http { url, contains } => {
+            Check::Http { url, contains, .. } => {
                 let url = launcher.values.fill(url);
                 let rest = url.trim_start_matches("http://");
                 let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
