@@ -26,7 +26,7 @@ pub(super) async fn connect(
     // The consumer is connected by the task that disconnects it, so a call that ends early leaves none behind.
     let (reply, connection) = oneshot::channel();
     let capacity = usize::try_from(options.buffer_size).unwrap_or(0);
-    tokio::spawn(attend(inbox, (capacity, client), requests, reply));
+    let attendant = tokio::spawn(attend(inbox, (capacity, client), requests, reply));
     let connection =
         connection.await.map_err(|_| Status::unavailable("the group or its leader has changed"))?;
     let Connection { pages, error, .. } = connection.ok_or_else(|| full(&id))?;
@@ -40,17 +40,32 @@ pub(super) async fn connect(
         stream::iter(page).map(move |delivery| event(delivery, ids_in_halves))
     });
     let contents = stream::iter([confirmation]).chain(events);
-    let end = stream::once(async move { Err(error.await.unwrap_or_else(|_| dropped(&id))) });
+    let end = stream::once(async move {
+        match error.await {
+            Ok(error) => Some(Err(error)),
+            // A client that stops closes its requests before it cancels the call, and would report an error between the two.
+            Err(_) if matches!(attendant.await, Ok(Some(Departure::Voluntary))) => None,
+            Err(_) => Some(Err(dropped(&id))),
+        }
+    });
+    let end = end.filter_map(std::future::ready);
     Ok(contents.map(|content| Ok(ReadResp { content: Some(content) })).chain(end))
 }
 
-/// Connects a consumer, passes its answers on until it leaves or the group's task ends, and disconnects it.
+/// Why a consumer was disconnected.
+enum Departure {
+    /// It has closed its requests.
+    Voluntary,
+    Dropped,
+}
+
+/// Connects a consumer, passes its answers on until it leaves, and disconnects it. None if the group's task has ended.
 async fn attend(
     inbox: mpsc::Sender<Message>,
     (capacity, client): (usize, Client),
     mut requests: Streaming<ReadReq>,
     reply: oneshot::Sender<Option<Connection>>,
-) -> Option<()> {
+) -> Option<Departure> {
     let (sender, connection) = oneshot::channel();
     inbox.send(Message::Connect(capacity, client, sender)).await.ok()?;
     let connection = connection.await.ok()?;
@@ -59,14 +74,21 @@ async fn attend(
     let _ = reply.send(connection);
 
     let consumer = consumer?;
-    while let Some(Ok(Some(request))) = tokio::select! {
-        request = requests.message() => Some(request),
-        () = inbox.closed() => None,
-    } {
-        let Some(answer) = answer(consumer, request) else { break };
+    let departure = loop {
+        let request = tokio::select! {
+            request = requests.message() => request,
+            () = inbox.closed() => return None,
+        };
+        let answer = match request {
+            Ok(Some(request)) => answer(consumer, request),
+            Ok(None) => break Departure::Voluntary,
+            Err(_) => None,
+        };
+        let Some(answer) = answer else { break Departure::Dropped };
         inbox.send(answer).await.ok()?;
-    }
-    inbox.send(Message::Disconnect(consumer)).await.ok()
+    };
+    inbox.send(Message::Disconnect(consumer)).await.ok()?;
+    Some(departure)
 }
 
 /// Decodes an answer. None if the consumer wants to stop, or has sent something invalid.

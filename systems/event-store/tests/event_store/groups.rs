@@ -129,6 +129,22 @@ async fn group_on_a_category_goes_on_after_a_kill() {
 }
 
 #[tokio::test]
+async fn only_a_consumer_that_is_dropped_gets_an_error() {
+    let server = Running::start();
+    let mut client = Groups::new(channel(&server));
+    client.create(define("orders", Settings::default())).await.unwrap();
+
+    let Consumer { answers, mut events } = Consumer::connect(&mut client, "orders").await.unwrap();
+    drop(answers);
+    assert_eq!(timeout(PATIENCE, events.message()).await.unwrap().unwrap(), None);
+
+    let mut consumer = Consumer::connect(&mut client, "orders").await.unwrap();
+    let stop = Nack { action: nack::Action::Stop.into(), ..Nack::default() };
+    consumer.answer(groups::read_req::Content::Nack(stop)).await;
+    assert_eq!(consumer.next().await.unwrap_err().code(), Code::Cancelled);
+}
+
+#[tokio::test]
 async fn consumer_that_does_not_read_is_sent_little() {
     let server = Running::start();
     let (mut streams, mut client) = (server.client().await, Groups::new(channel(&server)));
