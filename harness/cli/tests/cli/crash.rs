@@ -387,9 +387,9 @@ fn sample_of_many_moments_has_the_requested_size() {
     if !has_fuse() {
         return;
     }
-    let script = "for i in $(seq 40); do echo $i >> {data}/log; sync {data}/log; echo $i; done";
-    let report =
-        report("valid", &["--max-states", "24", "--seed", "1"], "test -d {data} -a -f {output}", script);
+    let script = "for i in $(seq 40); do echo $i >> {data}/log; sync {data}/log {data}; echo $i; done";
+    let check = "! test -s {output} || cmp -s -n $(wc -c < {output}) {output} {data}/log || exit 1";
+    let report = report("valid", &["--max-states", "24", "--seed", "1"], check, script);
     assert_eq!(report["states"]["complete"], false);
     assert!((16..=24).contains(&report["states"]["checked"].as_u64().unwrap()), "{report:#}");
 }

@@ -131,6 +131,8 @@ async fn group_on_a_category_goes_on_after_a_kill() {
 #[tokio::test]
 async fn only_a_consumer_that_is_dropped_gets_an_error() {
     let server = Running::start();
+    // This waits until the server listens.
+    server.client().await;
     let mut client = Groups::new(channel(&server));
     client.create(define("orders", Settings::default())).await.unwrap();
 
