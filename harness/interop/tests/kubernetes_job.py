@@ -19,6 +19,8 @@ environment = {variable["name"]: variable["value"] for variable in container["en
 with tempfile.TemporaryDirectory() as volume:
     arguments = [word.replace(mount["mountPath"], volume).replace("..1000000", "..70") for word in container["args"]]
     for index in range(job["spec"]["completions"]):
-        subprocess.run([harness, *arguments], env={**environment, "JOB_COMPLETION_INDEX": str(index)}, check=True)
+        pod = subprocess.run([harness, *arguments], env={**environment, "JOB_COMPLETION_INDEX": str(index)})
+        # A part of so few seeds is unknown if they happen to be inconclusive.
+        assert pod.returncode in (0, 2), pod
     merged = json.loads(subprocess.run([harness, "merge", "--json", volume], stdout=subprocess.PIPE).stdout)
 assert (merged["verdict"], merged["parts"], merged["runs"]) == ("valid", 64, 70), merged
