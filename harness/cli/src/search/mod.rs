@@ -1,6 +1,6 @@
 //! `harness search` and `harness reduce`: many short runs of real processes, and the smallest run that shows a finding.
 //!
-//! A case is a command line of `harness run`, which a [`Mix`] draws from a seed. Each runs in a [process](process) of its
+//! A case is a command line of `harness run`, which a [`Mix`] draws from a seed. Each runs in a [process] of its
 //! own, as soon as the machine [has room](admission). A finding is then [reduced](reduce), and gets a [report](bug_report).
 
 mod admission;
