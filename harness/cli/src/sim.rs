@@ -99,7 +99,8 @@ fn sweep(
 
 /// A hint if known bugs were switched on, and no run has failed.
 fn not_found(arguments: &Arguments) -> String {
-    let (bugs, plan) = (arguments.plan.base().bug_names(), &arguments.plan);
+    let bugs = arguments.plan.base().bug_names();
+    let plan = &arguments.plan;
     if bugs.is_empty() {
         return String::new();
     }

@@ -29,7 +29,8 @@ pub fn flags(plan: &Plan, schedule: Option<&Path>) -> String {
 
 /// Like [`flags`], for any workload.
 pub fn flags_of(plan: &AnyPlan, schedule: Option<&Path>) -> String {
-    let (workload, plan) = (plan.workload(), plan.base());
+    let workload = plan.workload();
+    let plan = plan.base();
     let Plan { nodes, concurrency, rate, time_limit, kinds, .. } = plan;
     let faults = match schedule {
         Some(path) => format!("--schedule {}", quote(&path.to_string_lossy())),

@@ -22,7 +22,9 @@ pub(crate) async fn extend_index(reader: Reader, figures: Figures) {
             sleep(INTERVAL).await;
             continue;
         };
-        let (position, files, began) = (view.position(), figures.files(), Instant::now());
+        let position = view.position();
+        let files = figures.files();
+        let began = Instant::now();
         // A damaged file is logged when it is read, and its readers get the error.
         let extended = reader.shelf().on_thread(true, move |archive| archive.extend_index(&view)).await;
         let has_more = matches!(extended, Ok(Ok(true) | Err(_)));

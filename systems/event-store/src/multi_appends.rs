@@ -120,8 +120,10 @@ impl StreamsService for Service {
         &self,
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<Response<AppendResponse>, Status> {
-        let (mut requests, mut decoded) = (request.into_inner(), Decoded::default());
-        let (mut size, most) = (0, self.writer.most);
+        let mut requests = request.into_inner();
+        let mut decoded = Decoded::default();
+        let mut size = 0;
+        let most = self.writer.most;
         let mut share = self.writer.incomplete.share();
         while let Some(request) = share.wait(requests.message()).await?.map_err(|why| received(why, most))? {
             size += weight(&request);
@@ -173,7 +175,8 @@ impl StreamsService for Service {
             let stream = std::mem::take(&mut record.stream).into();
             decoded.append.events.push((stream, new_event(record)?));
         }
-        let (size, mut share) = (decoded.append.size(), self.writer.incomplete.share());
+        let size = decoded.append.size();
+        let mut share = self.writer.incomplete.share();
         if size > self.writer.most {
             return Err(too_large(size, self.writer.most));
         }

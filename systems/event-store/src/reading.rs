@@ -246,7 +246,8 @@ impl Reader {
         is_fresh: bool,
     ) -> Result<impl Stream<Item = Result<ReadResp, Status>> + Send + use<>, Status> {
         let Wanted { request, ids_in_halves, interval, wants_last } = Wanted::new(request)?;
-        let (view, source) = (self.view(is_fresh).await?, request.source.clone());
+        let view = self.view(is_fresh).await?;
+        let source = request.source.clone();
         check_served(&view, &source)?;
         if let Some(end) = tombstone(&view, &source).filter(|_| !links::is_computed(&view, &source)) {
             return Err(end.into());

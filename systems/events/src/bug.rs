@@ -44,7 +44,9 @@ impl Bugs {
     /// # Errors
     /// A name is unknown.
     pub fn named<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<Bugs, UnknownBug> {
-        let (mut own, mut added, mut others) = (Vec::new(), 0, Vec::new());
+        let mut own = Vec::new();
+        let mut added = 0;
+        let mut others = Vec::new();
         for name in names {
             if let Ok(bug) = name.parse::<Bug>() {
                 own.push(bug);

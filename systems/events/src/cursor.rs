@@ -211,7 +211,9 @@ impl Cursor {
             (Begin::End, Source::All) => last + 1,
             (Begin::End, Source::Stream(_)) => last,
         };
-        let (left, ahead, resolver) = (u64::MAX, VecDeque::new(), Resolver::default());
+        let left = u64::MAX;
+        let ahead = VecDeque::new();
+        let resolver = Resolver::default();
         Cursor { source, filter, is_back: false, next, end: None, left, ahead, resolver, bugs: view.bugs }
     }
 

@@ -189,7 +189,8 @@ impl Store {
         let Some((known, _)) = append.events.iter().find(|event| place(event).is_some()) else {
             return Ok(None);
         };
-        let (mut revisions, mut position) = (BTreeMap::new(), 0);
+        let mut revisions = BTreeMap::new();
+        let mut position = 0;
         for event in &append.events {
             let place = place(event).ok_or_else(|| self.view.unexpected(known))?;
             revisions.insert(&event.0, place.revision);

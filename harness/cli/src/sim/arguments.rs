@@ -82,7 +82,8 @@ impl Arguments {
         };
         check_op_count(&plan)?;
         let plan = AnyPlan::new(system, workload, plan).ok_or_else(|| {
-            let (name, known) = (system.name(), system.workload_names().join(", "));
+            let name = system.name();
+            let known = system.workload_names().join(", ");
             Refusal::wrong(format_args!("--workload {workload}: {name} can be simulated with {known}"))
         })?;
         writable_folder("--out", &common.out)?;

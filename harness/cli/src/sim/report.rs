@@ -141,7 +141,8 @@ impl<'a> Report<'a> {
     /// The report as JSON. Keys of earlier releases stay, beside those with plain names.
     pub(super) fn object(&self) -> Value {
         let Report { arguments, swept, took, .. } = self;
-        let (plan, table) = (arguments.plan.base(), &swept.table);
+        let plan = arguments.plan.base();
+        let table = &swept.table;
         let faults = table.faults.iter().map(|(kind, (runs, injected, effective))| {
             json!({
                 "kind": kind.name(),

@@ -35,7 +35,8 @@ fn run_queue(bugs: Bugs, seed: u64) -> RunResult {
 
 #[test]
 fn queue_is_valid_under_all_faults() {
-    let (mut swept, seeds) = (SweepResult::default(), crate::seeds(4));
+    let mut swept = SweepResult::default();
+    let seeds = crate::seeds(4);
     let _ = (0..seeds).try_for_each(|seed| swept.add(seed, run_queue(Bugs::none(), seed)));
     is_valid(&swept, seeds);
 }

@@ -35,7 +35,7 @@ pub(super) async fn connect(
     let confirmation = read_resp::Content::SubscriptionConfirmation(confirmation);
     let ids_in_halves = convert::wants_halves(options.uuid_option.as_ref());
     let events = ReceiverStream::new(pages).flat_map(move |page| {
-        // There is room for the next page now.
+        // The channel can take the next page now.
         wake.notify_one();
         stream::iter(page).map(move |delivery| event(delivery, ids_in_halves))
     });

@@ -108,7 +108,7 @@ fn connection(consumer: &ConsumerStatistics, client: &Client) -> ConnectionInfo 
         average_items_per_second: rate(consumer.delivered, client.connected.elapsed()),
         total_items: consumer.delivered.cast_signed(),
         observed_measurements: measurements(consumer.times.clone()),
-        available_slots: signed(consumer.room),
+        available_slots: signed(consumer.available_slots),
         in_flight_messages: signed(consumer.in_flight),
         connection_name: client.name.clone(),
     }

@@ -68,7 +68,8 @@ impl PersistentSubscriptions for Groups {
 
     async fn create(&self, request: Request<DefineReq>) -> Answer<Empty> {
         let definition = definition(request.into_inner())?;
-        let (id, first) = (definition.id.clone(), self.first_place(&definition).await?);
+        let id = definition.id.clone();
+        let first = self.first_place(&definition).await?;
         match self.change(Change::Create(definition, first)).await? {
             Ok(()) => Ok(Response::new(Empty {})),
             Err(Some(_)) => {

@@ -1,6 +1,6 @@
 //! The task that runs the dispatcher of a group.
 //!
-//! Each consumer has a channel with room for one page. The task reads a consumer's next events only when there is room, so
+//! Each consumer has a channel that holds one page. The task reads a consumer's next events only when it is empty, so
 //! a consumer that does not read costs two pages at most.
 
 use std::collections::BTreeMap;
@@ -138,7 +138,8 @@ impl Task {
             if let Some(command) = command {
                 // The dispatcher sees the outcome in the store.
                 let group = self.id.to_string();
-                let (writer, wake) = (self.node.streams.writer.clone(), Arc::clone(&self.wake));
+                let writer = self.node.streams.writer.clone();
+                let wake = Arc::clone(&self.wake);
                 tokio::spawn(async move {
                     if let Err(why) = writer.propose(command).await {
                         tracing::warn!(
@@ -156,24 +157,25 @@ impl Task {
         }
     }
 
-    /// Takes a step, and sends a page to each consumer that has room for one.
+    /// Takes a step, and sends a page to each consumer whose channel is empty.
     async fn step(&self, mut dispatcher: Box<Dispatcher>) -> Result<(Box<Dispatcher>, Step), Status> {
         let view = self.node.streams.reader.view(false).await?;
         if !dispatcher.is_current(&view) {
             return Err(dropped(&self.id));
         }
-        let with_room = |(id, consumer): (&ConsumerId, &Consumer)| {
+        let with_permit = |(id, consumer): (&ConsumerId, &Consumer)| {
             Some((*id, consumer.pages.clone().try_reserve_owned().ok()?))
         };
-        let ready: Vec<_> = self.consumers.iter().filter_map(with_room).collect();
-        let (now, figures) = (self.node.handle.clock().now(), self.node.figures.clone());
+        let ready: Vec<_> = self.consumers.iter().filter_map(with_permit).collect();
+        let now = self.node.handle.clock().now();
+        let figures = self.node.figures.clone();
         let stepped = self.node.streams.reader.shelf().on_thread(dispatcher.uses_index(), move |archive| {
             let step = dispatcher.step(&view, archive, now)?;
-            for (consumer, room) in ready {
+            for (consumer, permit) in ready {
                 let page = dispatcher.take(consumer, &view, archive, now)?;
                 if !page.is_empty() {
                     figures.add(Metric::Read, page.len());
-                    room.send(page);
+                    permit.send(page);
                 }
             }
             Ok::<_, Damaged>((dispatcher, step))
@@ -223,7 +225,8 @@ impl Task {
             }
             Message::Report(reply) => {
                 let clients = self.consumers.iter().map(|(id, consumer)| (*id, consumer.client.clone()));
-                let (statistics, age) = (dispatcher.statistics(), self.began.elapsed());
+                let statistics = dispatcher.statistics();
+                let age = self.began.elapsed();
                 // The caller may be gone.
                 let _ = reply.send(Report { statistics, clients: clients.collect(), age });
             }

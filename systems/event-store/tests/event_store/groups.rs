@@ -40,7 +40,8 @@ struct Consumer {
 
 impl Consumer {
     async fn connect(client: &mut Groups, stream: &str) -> Result<Consumer, Status> {
-        let (stream_identifier, group_name) = (Some(name(stream)), "workers".to_owned());
+        let stream_identifier = Some(name(stream));
+        let group_name = "workers".to_owned();
         let options = groups::read_req::Options {
             stream_identifier,
             group_name,
@@ -85,7 +86,8 @@ async fn await_info(client: &mut Groups, is_expected: impl Fn(&SubscriptionInfo)
 #[tokio::test]
 async fn group_on_a_category_goes_on_after_a_kill() {
     let mut server = Running::start();
-    let (mut streams, mut client) = (server.client().await, Groups::new(channel(&server)));
+    let mut streams = server.client().await;
+    let mut client = Groups::new(channel(&server));
     let settings = Settings { max_subscriber_count: 1, ..Settings::default() };
     client.create(define("$ce-order", settings.clone())).await.unwrap();
     assert_eq!(
@@ -118,7 +120,8 @@ async fn group_on_a_category_goes_on_after_a_kill() {
     let mut client = Groups::new(channel(&server));
     let mut consumer = Consumer::connect(&mut client, "$ce-order").await.unwrap();
     assert_eq!(consumer.next().await.unwrap().1, "3");
-    let (stream_identifier, group_name) = (Some(name("$ce-order")), "workers".to_owned());
+    let stream_identifier = Some(name("$ce-order"));
+    let group_name = "workers".to_owned();
     let options = groups::replay_parked_req::Options { stream_identifier, group_name, ..Default::default() };
     client.replay_parked(ReplayParkedReq { options: Some(options) }).await.unwrap();
     assert_eq!(consumer.next().await.unwrap().1, "2");
@@ -149,7 +152,8 @@ async fn only_a_consumer_that_is_dropped_gets_an_error() {
 #[tokio::test]
 async fn consumer_that_does_not_read_is_sent_little() {
     let server = Running::start();
-    let (mut streams, mut client) = (server.client().await, Groups::new(channel(&server)));
+    let mut streams = server.client().await;
+    let mut client = Groups::new(channel(&server));
     for number in 0..200 {
         append(&mut streams, "order-1", vec![event(number, &"7".repeat(100_000))]).await.unwrap();
     }

@@ -139,7 +139,7 @@ impl Dispatcher {
         for event in events {
             self.window.answer(consumer, *event, action, now);
         }
-        // The room is filled at once, so the order of deliveries does not depend on how many answers a step follows.
+        // Free slots are filled at once, so the order of deliveries does not depend on how many answers a step follows.
         self.window.assign(now);
     }
 
@@ -202,7 +202,8 @@ impl Dispatcher {
         let positions: Vec<u64> = unsent.iter().map(|(event, _)| event.position).collect();
         let events = view.events(archive, &positions, PAGE, false)?;
 
-        let (mut deliveries, mut size) = (Vec::new(), 0);
+        let mut deliveries = Vec::new();
+        let mut size = 0;
         for ((Unfinished { place, .. }, retries), event) in unsent.into_iter().zip(events) {
             let item = match self.resolver.item(view, archive, (place, event), now.wall) {
                 Ok(item) => item,
@@ -351,7 +352,8 @@ impl Dispatcher {
             write.sent = now.mono;
             return Ok(write.command.clone());
         }
-        let (mut keys, mut parked) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut parked = Vec::new();
         let due = self.window.parking.iter().filter(|(_, parking)| self.parking_due(parking) <= now.mono);
         for (key, Parking { event, reason, .. }) in due.take(MAX_PARKED) {
             let Unfinished { place, position, .. } = *event;
@@ -375,7 +377,8 @@ impl Dispatcher {
         self.behind_since = None;
         self.last_write = self.last_write.wrapping_add(1);
         let (next, replayed) = self.checkpoint();
-        let (id, version) = (self.group.definition.id.clone(), self.group.version);
+        let id = self.group.definition.id.clone();
+        let version = self.group.version;
         let progress = Progress { id, version, write: self.last_write, next, replayed, parked };
         let command = Command::Progress(progress).encode();
         self.unconfirmed = Some(Write { command: command.clone(), sent: now.mono, parked: keys });

@@ -5,7 +5,7 @@
 //! hands out the events after the checkpoint, and moves the checkpoint by a log entry from time to time. A new leader
 //! begins at the checkpoint, so an event may be delivered again, but none is left out.
 //!
-//! A checkpoint is a true statement whoever makes it, so the entries of a deposed leader do no harm. Checkpoints replace
+//! A checkpoint is correct whichever node writes it, so the entries of a deposed leader do no harm. Checkpoints replace
 //! each other and are no events. Parked events are links in a stream of the group, so they take no memory. An event
 //! counts as finished only once its link is committed.
 

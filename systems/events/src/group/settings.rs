@@ -63,7 +63,7 @@ pub enum Start {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Strategy {
-    /// The consumer that has been connected longest, among those with room.
+    /// The consumer that has been connected longest, among those with a free slot.
     DispatchToSingle,
     /// Each consumer in turn.
     RoundRobin,

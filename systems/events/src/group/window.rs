@@ -122,7 +122,7 @@ pub struct ConsumerStatistics {
     /// How many events it has now.
     pub in_flight: usize,
     /// How many more it can take.
-    pub room: usize,
+    pub available_slots: usize,
     /// How long its latest answers took, if the group measures that.
     pub times: Vec<Duration>,
 }
@@ -266,7 +266,7 @@ impl Window {
         }
     }
 
-    /// Assigns the waiting events, in order, as far as consumers have room.
+    /// Assigns the waiting events, in order, as far as consumers have free slots.
     pub(super) fn assign(&mut self, now: Mono) {
         let mut after = Unbounded;
         while self.assigned.len() < MAX_ASSIGNED
@@ -287,7 +287,7 @@ impl Window {
         }
     }
 
-    /// The consumer for an event, if it has room.
+    /// The consumer for an event, if it has a free slot.
     fn choose(&self, pin: u64) -> Option<ConsumerId> {
         let with_room = |(id, consumer): (&ConsumerId, &Consumer)| consumer.has_room().then_some(*id);
         match self.settings.strategy {
@@ -337,7 +337,7 @@ impl Window {
         let of = |consumer: &Consumer| ConsumerStatistics {
             delivered: consumer.delivered,
             in_flight: consumer.held.len(),
-            room: consumer.capacity - consumer.held.len(),
+            available_slots: consumer.capacity - consumer.held.len(),
             times: consumer.times.iter().copied().collect(),
         };
         let consumers = self.consumers.iter().map(|(id, consumer)| (*id, of(consumer))).collect();
@@ -386,7 +386,8 @@ impl Window {
     }
 
     fn park(&mut self, key: Key, reason: &str, since: Mono) {
-        let (event, reason) = (self.remove(key), reason.chars().take(MAX_REASON).collect());
+        let event = self.remove(key);
+        let reason = reason.chars().take(MAX_REASON).collect();
         self.parking.insert(key, Parking { event, reason, since });
     }
 

@@ -118,7 +118,8 @@ impl Resolver {
 
 /// A link to an event, with this metadata.
 pub(crate) fn link(id: EventId, target: &[u8], metadata: Bytes) -> NewEvent {
-    let (kind, data) = (Bytes::from_static(LINK), Bytes::copy_from_slice(target));
+    let kind = Bytes::from_static(LINK);
+    let data = Bytes::copy_from_slice(target);
     NewEvent { id, kind, is_json: false, metadata, data }
 }
 

@@ -55,7 +55,8 @@ impl Builder {
     pub(super) fn finish(self) -> Segment {
         let mut selections: Vec<_> = self.offsets.into_iter().collect();
         selections.sort_unstable_by_key(|(key, _)| *key);
-        let (mut rows, mut offsets) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut offsets = Vec::new();
         for (key, own) in selections {
             offsets.extend(own);
             let end = u32::try_from(offsets.len()).expect("a file has few events");

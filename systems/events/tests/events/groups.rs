@@ -54,7 +54,8 @@ impl Leader {
     }
 
     fn new(definition: Definition) -> Leader {
-        let (mut node, id) = (Node::new(3), definition.id.clone());
+        let mut node = Node::new(3);
+        let id = definition.id.clone();
         assert!(matches!(node.apply(&Change::Create(definition, 0).encode()), Reply::Done { .. }));
         let view = node.store.view();
         let dispatcher = Dispatcher::new(&view, view.group(&id).unwrap(), 1000).unwrap();
@@ -184,7 +185,8 @@ fn late_event_is_retried_and_then_parked() {
 #[test]
 fn late_ack_finishes_and_late_retry_is_ignored() {
     let mut leader = Leader::with_jobs("a", |_| {});
-    let (slow, other) = (leader.connect(1), leader.connect(1));
+    let slow = leader.connect(1);
+    let other = leader.connect(1);
     let got = leader.receive(slow);
     leader.wait(30);
     assert_eq!(data(&leader.receive(other)), "a");
@@ -202,8 +204,10 @@ fn repeated_ack_does_not_finish_another_event_with_its_id() {
     let mut append = leader.node.events(&[("p", "x", "a"), ("q", "x", "b")]);
     append.events[1].1.id = append.events[0].1.id;
     leader.node.apply(&append.encode(None));
-    let (first, second) = (leader.connect(1), leader.connect(1));
-    let (got, _) = (leader.receive(first), leader.receive(second));
+    let first = leader.connect(1);
+    let second = leader.connect(1);
+    let got = leader.receive(first);
+    leader.receive(second);
     leader.answer(first, &got, &Action::Finish);
     leader.answer(first, &got, &Action::Finish);
     leader.dispatcher.disconnect(second, leader.now.mono);
@@ -258,7 +262,8 @@ fn replay_leaves_out_hidden_events() {
 #[test]
 fn events_of_a_lost_consumer_go_to_the_others() {
     let mut leader = Leader::with_jobs("abcd", |_| {});
-    let (first, second) = (leader.connect(10), leader.connect(10));
+    let first = leader.connect(10);
+    let second = leader.connect(10);
     assert_eq!([first, second].map(|consumer| data(&leader.receive(consumer))), ["ac", "bd"]);
     leader.dispatcher.disconnect(first, leader.now.mono);
     assert_eq!(data(&leader.receive(second)), "ac");
@@ -357,7 +362,8 @@ fn deleting_the_parked_stream_discards_its_events() {
     let got = leader.receive(consumer);
     leader.answer(consumer, &got, &park());
     leader.wait(2);
-    let (stream, id) = (leader.id.parked_stream(), EventId([9; 16]));
+    let stream = leader.id.parked_stream();
+    let id = EventId([9; 16]);
     leader
         .node
         .apply(&Command::Delete(Delete { stream, expected: Expected::Any, is_final: false, id }).encode());

@@ -23,7 +23,8 @@ pub(crate) struct Disk {
 
 impl Files for Disk {
     fn read(&self, number: u64, offset: u64, length: usize) -> Result<Bytes, Damaged> {
-        let (place, offset) = (usize::try_from(number - 1).unwrap(), usize::try_from(offset).unwrap());
+        let place = usize::try_from(number - 1).unwrap();
+        let offset = usize::try_from(offset).unwrap();
         self.read.set(self.read.get() + length);
         Ok(self.events.borrow()[place].slice(offset..offset + length))
     }
