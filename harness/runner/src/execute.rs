@@ -25,7 +25,7 @@ use nemesis_net::process::is_in_virtual_time;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::cleanup::Cleanup;
-use crate::cluster::places::traced::{Inspection, Request};
+use crate::cluster::places::traced::{Inspection, RUN_FOLDER, Request};
 use crate::cluster::start::log;
 use crate::error::Error;
 use crate::execution::course::Run;
@@ -125,14 +125,15 @@ async fn start(
     }
 }
 
-/// Returns the folder for a run in virtual time. Nodes print its path and hash it, so it is the same for all runs.
+/// Returns the folder for a run in virtual time.
 fn begin_in_machine(plan: &Plan) -> Result<Folder, Error> {
     if !is_in_virtual_time() {
         return Err(Error::Plan("a run in virtual time must be made inside a machine".to_owned()));
     }
     log(RunKind::Virtual, plan)?;
     Request::Begin.send::<()>().map_err(machine_failed)?;
-    Folder::named(Path::new("/dev/shm"), "harness", "run")
+    let [files, group, name] = RUN_FOLDER;
+    Folder::named(Path::new(files), group, name)
 }
 
 /// Copies that folder to a lasting one, after the last thing that must repeat.

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 pub use virtual_time::FILES;
 use virtual_time::{Cluster, Cut, End, OneCore, Process, Program, Stopped, Stream};
 
-use crate::cluster::places::traced::{Inspection, REQUEST, Request};
+use crate::cluster::places::traced::{Inspection, REQUEST, RUN_FOLDER, Request};
 use crate::folder::copy_without_data;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_NODES, Plan};
@@ -119,7 +119,7 @@ impl Machine {
 
     /// Copies the history and the output of the nodes so far. The run may not have begun, and then has none.
     fn rescue_files(&self) {
-        let run = Path::new(FILES).join("harness/run");
+        let run = PathBuf::from_iter(RUN_FOLDER);
         if run.exists() {
             drop(copy_without_data(&run, &self.rescue));
         }
@@ -152,5 +152,6 @@ mod tests {
     #[test]
     fn places_agree_with_the_tracer() {
         assert_eq!(nemesis_net::process::VIRTUAL_HOST, virtual_time::HOST_VARIABLE);
+        assert_eq!(super::RUN_FOLDER[0], virtual_time::FILES);
     }
 }

@@ -13,6 +13,9 @@ use nix::sys::wait::{WaitStatus, waitpid};
 use nix::sys::{prctl, ptrace};
 use nix::unistd::{ForkResult, Pid, fork};
 
+/// The offset of `si_pid` in a `siginfo_t`.
+pub(crate) const SENDER_OFFSET: usize = 16;
+
 /// Makes the child of this command a tracee with this seccomp filter, which stops after its `exec`.
 pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filter>) {
     let parent = Pid::this();
@@ -82,6 +85,15 @@ pub(crate) fn signal(process: i32, thread: Option<i32>, signal: i32) -> Result<(
         }
     };
     Errno::result(result).map(drop)
+}
+
+/// Replaces the sender of the signal at which a traced thread has stopped.
+pub(crate) fn set_sender(thread: i32, sender: i32) -> Result<(), Errno> {
+    let thread = Pid::from_raw(thread);
+    let mut information = ptrace::getsiginfo(thread)?;
+    // SAFETY: the field is an aligned `i32` within the structure.
+    unsafe { (&raw mut information).byte_add(SENDER_OFFSET).cast::<i32>().write(sender) };
+    ptrace::setsiginfo(thread, &information)
 }
 
 /// Raises this process's limit of open files to `wanted`, or as far as is allowed.

@@ -215,6 +215,24 @@ fn crash_of_one_thread_ends_the_program() {
 }
 
 #[test]
+fn libc_can_cancel_a_thread_and_change_the_user_of_all() {
+    if is_skipped() {
+        return;
+    }
+    let program = python(
+        "import ctypes, os, time
+libc = ctypes.CDLL(None)
+thread = ctypes.c_ulong()
+libc.pthread_create(ctypes.byref(thread), None, libc.pause, None)
+time.sleep(1)
+os.setuid(os.getuid())
+libc.pthread_cancel(thread)
+print(libc.pthread_join(thread, None))",
+    );
+    assert_eq!(Run::whole(&program, 0).stdout, "0\n");
+}
+
+#[test]
 fn missing_program_exits_as_in_a_shell() {
     if is_skipped() {
         return;

@@ -198,7 +198,7 @@ impl Tracer {
     }
 
     fn on_process_exit(&mut self, process: ThreadId, status: i32) {
-        self.judge_lacks(process, ExitStatus::from_raw(status));
+        self.check_lacks(process, ExitStatus::from_raw(status));
         self.forget_threads(process);
         self.resume_parent(process);
         self.timers.retain(|timer| timer.process != process);

@@ -102,6 +102,7 @@ impl Tracer {
             libc::S_IFIFO | libc::S_IFSOCK => {}
             _ => {
                 self.touch(&status);
+                self.note_writer(call.process, &file, &status);
                 return Ok(Reply::Kernel);
             }
         }

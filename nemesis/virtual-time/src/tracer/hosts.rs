@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::time::SystemTime;
 use std::{io, str};
 
@@ -58,6 +59,8 @@ pub(super) struct Hosts {
     pub(super) file_times: BTreeMap<libc::ino_t, Time>,
     /// What a process on each host has [done without](super::obstacles).
     pub(super) needless: BTreeSet<(Ipv4Addr, &'static str)>,
+    /// The node that first wrote each file in `/tmp`.
+    pub(super) writers: BTreeMap<PathBuf, Ipv4Addr>,
     /// The real time of the start.
     pub(super) started: SystemTime,
 }
@@ -71,6 +74,7 @@ impl Hosts {
             device: stat(FILES)?.st_dev,
             file_times: BTreeMap::new(),
             needless: BTreeSet::new(),
+            writers: BTreeMap::new(),
             started: SystemTime::now(),
         };
         hosts.reseed(seed);

@@ -16,12 +16,11 @@ use super::call::{Answer, Call, Reply, int};
 use super::calls::Handler;
 use super::returns::Return;
 use crate::scheduler::ThreadId;
+use crate::sys::SENDER_OFFSET;
 
 /// Above the largest id that Linux gives, so that a signal to such an id cannot reach another program. Threads are
 /// numbered from the end of this range.
 const PROCESS_IDS: Range<i32> = 5_000_000..9_999_999;
-/// The offset of `si_pid` in a `siginfo_t`.
-const SENDER_OFFSET: u64 = 16;
 
 /// The calls that are traced only because they take or return an id.
 pub(super) const ID_CALLS: &[(c_long, Handler)] = &[
@@ -104,10 +103,11 @@ impl Tracer {
             return Ok(self.ids.to_virtual(int(result)).unsigned_abs().into());
         }
         if call.number() == libc::SYS_waitid && information != 0 {
+            let address = information + SENDER_OFFSET as u64;
             let mut child = [0; 4];
-            call.read(information + SENDER_OFFSET, &mut child)?;
+            call.read(address, &mut child)?;
             let child = self.ids.to_virtual(i32::from_ne_bytes(child));
-            call.write(information + SENDER_OFFSET, &child.to_ne_bytes())?;
+            call.write(address, &child.to_ne_bytes())?;
         }
         Ok(result)
     }

@@ -228,6 +228,7 @@ impl Tracer {
                 // A stopped process would wait for a real signal to continue.
                 (_, libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU) => true,
                 (_, other) => {
+                    self.name_sender(id, other)?;
                     signal = other;
                     true
                 }

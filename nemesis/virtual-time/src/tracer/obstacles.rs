@@ -3,11 +3,14 @@
 //! Many programs ask for IPv6 or UDP, and do well without. So such a lack counts only if the program fails right after it,
 //! and no earlier process on its host has done without.
 
+use std::fs;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 
 use nix::errno::Errno;
 use nix::libc;
+use nix::sys::stat::FileStat;
 
 use super::Tracer;
 use super::call::{Answer, Call};
@@ -43,8 +46,31 @@ impl Tracer {
         }
     }
 
+    /// Notices a file in `/tmp` that two nodes write. On real machines each would have its own, and here they seem to agree.
+    pub(super) fn note_writer(&mut self, process: ThreadId, file: &OwnedFd, status: &FileStat) {
+        let host = self.member(process).host;
+        let Some(hosts) = &mut self.hosts else { return };
+        let is_named_file = status.st_mode & libc::S_IFMT == libc::S_IFREG && status.st_nlink > 0;
+        if !is_named_file || status.st_dev == hosts.device || host == hosts.first() {
+            return;
+        }
+        let Ok(path) = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())) else { return };
+        if !path.starts_with("/tmp") {
+            return;
+        }
+        let first = *hosts.writers.entry(path.clone()).or_insert(host);
+        if first != host {
+            let other = &hosts.cluster.names[&first];
+            let predicate = format!(
+                "writes {} as {other} does, and all nodes share /tmp in virtual time; use {{data}} or TMPDIR",
+                path.display()
+            );
+            self.record_obstacle(process, &predicate);
+        }
+    }
+
     /// Decides whether a process has ended because of what it lacked.
-    pub(super) fn judge_lacks(&mut self, process: ThreadId, status: ExitStatus) {
+    pub(super) fn check_lacks(&mut self, process: ThreadId, status: ExitStatus) {
         let was_stopped = matches!(status.signal(), Some(libc::SIGKILL | libc::SIGTERM));
         let has_failed = !status.success() && !was_stopped;
         let host = self.member(process).host;

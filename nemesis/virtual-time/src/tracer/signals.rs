@@ -20,6 +20,9 @@ use crate::sys;
 /// The signals that do nothing unless they have a handler.
 const HARMLESS: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINCH) | bit(libc::SIGCONT);
 
+/// The signals with which libc cancels a thread, and changes the user of all threads.
+const OF_LIBC: [i32; 2] = [32, 33];
+
 const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
 }
@@ -147,6 +150,16 @@ impl Tracer {
         }
         self.interrupt_wait(process, thread);
         Ok(())
+    }
+
+    /// Prepares the delivery of a signal. libc ignores its own signals unless they come from the same process, and the
+    /// kernel has recorded the tracer as their sender.
+    pub(super) fn name_sender(&mut self, thread: ThreadId, signal: i32) -> Result<(), Errno> {
+        if !OF_LIBC.contains(&signal) {
+            return Ok(());
+        }
+        let process = self.thread(thread).process;
+        sys::set_sender(thread, self.ids.to_virtual(process))
     }
 
     /// The thread that gets a signal for its process: as in Linux, the main thread unless that blocks it. Left to the

@@ -113,6 +113,18 @@ fn what_the_tracer_lacks_is_named() {
 }
 
 #[test]
+fn nodes_that_share_a_file_in_tmp_are_not_valid() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    let shared = tempfile::NamedTempFile::new_in("/tmp").unwrap();
+    let folder = one_node(&format!("echo {{host}} >> {}; {REDIS}", shared.path().display()));
+    let run = run(&folder, "--virtual-time --system system.toml --nodes 2 --time-limit 1");
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("all nodes share /tmp"), "{run}");
+}
+
+#[test]
 fn nothing_outlives_a_killed_harness() {
     if is_skipped() {
         return;
@@ -156,8 +168,8 @@ fn lost_write_of_sentinel_is_reduced_to_a_few_ops() {
     let search = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&folder));
     search.assert_verdict("invalid");
     let reduction = &search.report["findings"][0]["reduction"];
-    let ops = reduction["ops"].as_array().unwrap_or_else(|| panic!("{search}"));
-    assert!(ops.len() <= 5 && reduction["faults"].as_u64() <= Some(2), "{search}");
+    let size = |key: &str| reduction["after"][key].as_u64().unwrap_or_else(|| panic!("{search}"));
+    assert!(size("ops") <= 5 && size("faults") <= 2, "{search}");
 
     let case = reduction["report"].as_str().unwrap().replace("README.md", "case.json");
     run(&folder, &format!("--virtual-time --replay {case}")).assert_verdict("invalid");

@@ -24,6 +24,9 @@ use crate::error::Error;
 
 /// The faults that a cluster in virtual time can have.
 pub const VIRTUAL_FAULTS: &[Kind] = &[Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart];
+/// Where a run keeps its files inside the machine: the file system, the group and the name. Nodes print that path and hash
+/// it, so it is the same for all runs.
+pub(crate) const RUN_FOLDER: [&str; 3] = ["/dev/shm", "harness", "run"];
 /// How a line of the standard output begins that is a [`Request`].
 pub(crate) const REQUEST: &str = "?";
 
