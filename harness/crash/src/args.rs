@@ -9,7 +9,7 @@ use faulty_disk::model::Rules;
 use frontend::Output;
 use frontend::crash_model::CrashModelArgs;
 use frontend::exit::Refusal;
-use frontend::flags::{LONGEST, in_seconds, program, quote, seconds, writable_folder};
+use frontend::flags::{LONGEST, did_you_mean, in_seconds, program, quote, seconds, writable_folder};
 use frontend::threads::use_threads;
 
 /// Stands for the data folder in all commands.
@@ -110,6 +110,7 @@ impl CrashArgs {
                 "--check: the command must contain {data}, the folder with the state to check",
             ));
         }
+        refuse_misspelled_output(&self.check)?;
         if !(1..=MAX_STATES).contains(&self.max_states) {
             let states = self.max_states;
             return Err(Refusal::wrong(format_args!(
@@ -162,8 +163,40 @@ impl Settings {
     }
 }
 
+/// Refuses a name in braces that resembles `{output}`. The check would find no such file, and pass every state. Other
+/// braces belong to the shell or to a program.
+fn refuse_misspelled_output(check: &str) -> Result<(), Refusal> {
+    if check.contains(OUTPUT) {
+        return Ok(());
+    }
+    for (start, _) in check.match_indices('{').filter(|(start, _)| !check[..*start].ends_with('$')) {
+        let Some((name, _)) = check[start + 1..].split_once('}') else { break };
+        let placeholder = format!("{{{name}}}");
+        let hint = did_you_mean(&placeholder, &[OUTPUT]);
+        if !hint.is_empty() && name.chars().all(char::is_alphabetic) {
+            return Err(Refusal::wrong(format_args!("--check: unknown placeholder {placeholder}{hint}")));
+        }
+    }
+    Ok(())
+}
+
 /// Quotes a word for a shell. The placeholder alone needs no quotes.
 fn shell_word(word: &str) -> String {
     let without_placeholder = word.replace(DATA, "data");
     if quote(&without_placeholder) == without_placeholder { word.to_owned() } else { quote(word) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_misspellings_of_output_are_refused() {
+        for check in ["c {ouput}", "c {data} '{Output}'", "c {outputs}"] {
+            assert!(refuse_misspelled_output(check).is_err(), "{check}");
+        }
+        for check in ["c {data}", "c ${outputs}", "awk '{print}' {data}", "c {output} {outputs}", "c {"] {
+            assert!(refuse_misspelled_output(check).is_ok(), "{check}");
+        }
+    }
 }

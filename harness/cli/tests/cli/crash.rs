@@ -379,7 +379,7 @@ fn sample_says_so_and_shrinks_to_one_sector() {
     assert_eq!(report["states"], json!({ "checked": 1, "failed": 1, "complete": false }));
     assert_eq!(of_failures(&report, "lost"), json!([["bytes 32256 to 32766 of file"]]));
     assert_contains(&report["coverage"]["left_out"], "outside of the sample");
-    assert_eq!(report["coverage"]["facts"]["state"], report["states"]["checked"]);
+    assert_eq!(report["coverage"]["facts"]["crash_state"], report["states"]["checked"]);
 }
 
 #[test]
@@ -392,6 +392,16 @@ fn sample_of_many_moments_has_the_requested_size() {
     let report = report("valid", &["--max-states", "24", "--seed", "1"], check, script);
     assert_eq!(report["states"]["complete"], false);
     assert!((16..=24).contains(&report["states"]["checked"].as_u64().unwrap()), "{report:#}");
+}
+
+#[test]
+fn sample_without_a_loss_is_unknown() {
+    if !has_fuse() {
+        return;
+    }
+    let script = "for i in 1 2 3; do echo $i >> {data}/log; echo $i; done; sync {data}/log {data}";
+    let report = report("unknown", &["--max-states", "1", "--seed", "1"], "test -d {data}", script);
+    assert_contains(&report["reason"], "raise --max-states");
 }
 
 #[test]

@@ -46,6 +46,8 @@ pub(super) fn verdict(
         format!("the program did not finish ({cut})")
     } else if !recorded.has_states() {
         format!("the program changed nothing in {DATA}; pass that folder among its arguments")
+    } else if !explored.is_complete && explored.lossy == 0 {
+        "no state of the sample has lost a write; raise --max-states".to_owned()
     } else if findings.blindness == Some(Blindness::ToEverything) {
         format!(
             "the check cannot fail: it also passes if all writes are lost, and if all files are overwritten. Look for a \
