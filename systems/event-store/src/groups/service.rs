@@ -70,7 +70,7 @@ impl PersistentSubscriptions for Groups {
         let definition = definition(request.into_inner())?;
         let id = definition.id.clone();
         let first = self.first_place(&definition).await?;
-        match self.change(Change::Create(definition, first)).await? {
+        match self.change(Change::Create { definition, start: first }).await? {
             Ok(()) => Ok(Response::new(Empty {})),
             Err(Some(_)) => {
                 Err(refusal(Code::AlreadyExists, "persistent-subscription-exists", &id, "exists"))
@@ -83,7 +83,7 @@ impl PersistentSubscriptions for Groups {
         let definition = definition(request.into_inner())?;
         let first = self.first_place(&definition).await?;
         let Definition { id, settings, .. } = definition;
-        self.replace(&id, Change::Update(id.clone(), settings, first)).await
+        self.replace(&id, Change::Update { id: id.clone(), settings, start: first }).await
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Answer<Empty> {
@@ -91,7 +91,7 @@ impl PersistentSubscriptions for Groups {
         let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
         let (view, _) = self.node.lead().await?;
         view.group(&id).ok_or_else(|| missing(&id))?;
-        self.replace(&id, Change::Delete(id.clone())).await
+        self.replace(&id, Change::Delete { id: id.clone() }).await
     }
 
     async fn read(&self, request: Request<Streaming<ReadReq>>) -> Answer<Self::ReadStream> {
@@ -127,7 +127,7 @@ impl PersistentSubscriptions for Groups {
         drop(view);
         let until = stop.min(parked.end);
         if until > parked.start {
-            self.change(Change::Replay(id.clone(), until)).await?.map_err(|_| missing(&id))?;
+            self.change(Change::Replay { id: id.clone(), until }).await?.map_err(|_| missing(&id))?;
             self.wake(&id);
         }
         Ok(Response::new(Empty {}))

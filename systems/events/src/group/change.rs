@@ -25,15 +25,35 @@ use crate::store::Store;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub enum Change {
-    /// Creates a group that begins at this position or revision. The end of a computed stream is not part of the
-    /// replicated state, so the server looks up the start.
-    Create(Definition, u64),
-    /// Replaces the settings of a group. If they have another start, it is at this position or revision.
-    Update(GroupId, Settings, u64),
+    /// Creates a group.
+    Create {
+        /// What the client has asked for.
+        definition: Definition,
+        /// The position or revision at which it begins. The end of a computed stream is not part of the replicated
+        /// state, so the server looks it up.
+        start: u64,
+    },
+    /// Replaces the settings of a group.
+    Update {
+        /// The group.
+        id: GroupId,
+        /// Its new settings.
+        settings: Settings,
+        /// The position or revision at which it begins, if they have another start.
+        start: u64,
+    },
     /// Deletes a group and its parked events.
-    Delete(GroupId),
-    /// Has the parked events before this revision delivered again.
-    Replay(GroupId, u64),
+    Delete {
+        /// The group.
+        id: GroupId,
+    },
+    /// Has parked events delivered again.
+    Replay {
+        /// The group.
+        id: GroupId,
+        /// The first revision of its parked events that stays parked.
+        until: u64,
+    },
 }
 
 /// A log entry about a group.
@@ -123,7 +143,7 @@ fn unexpected(id: &GroupId, found: Option<&Group>) -> Refusal {
 impl Store {
     pub(crate) fn change_group(&mut self, entry: &Entry, command: Command) -> Result<Reply, Refusal> {
         match command {
-            Command::Change(Change::Create(definition, next)) => {
+            Command::Change(Change::Create { definition, start: next }) => {
                 let existing = self.view.groups.get(definition.id.to_string().as_bytes());
                 if existing.is_some() || self.view.groups.len() >= MAX_GROUPS {
                     return Err(unexpected(&definition.id, existing.map(|group| &**group)));
@@ -141,7 +161,7 @@ impl Store {
                     last_write,
                 });
             }
-            Command::Change(Change::Update(id, settings, next)) => {
+            Command::Change(Change::Update { id, settings, start: next }) => {
                 let mut group = self.existing_group(&id)?;
                 if !group.has_checkpoint && settings.start != group.definition.settings.start {
                     group.next = next;
@@ -150,12 +170,12 @@ impl Store {
                 group.version = self.new_version();
                 self.put_group(group);
             }
-            Command::Change(Change::Delete(id)) => {
+            Command::Change(Change::Delete { id }) => {
                 self.existing_group(&id)?;
                 self.view.groups.remove(id.to_string().as_bytes());
                 self.drop_parked(entry, &id, u64::MAX);
             }
-            Command::Change(Change::Replay(id, until)) => {
+            Command::Change(Change::Replay { id, until }) => {
                 let mut group = self.existing_group(&id)?;
                 let end = group.parked(&self.view).end;
                 group.replay_until = group.replay_until.max(until.min(end));

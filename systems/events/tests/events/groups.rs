@@ -56,7 +56,7 @@ impl Leader {
     fn new(definition: Definition) -> Leader {
         let mut node = Node::new(3);
         let id = definition.id.clone();
-        assert!(matches!(node.apply(&Change::Create(definition, 0).encode()), Reply::Done { .. }));
+        assert!(matches!(node.apply(&Change::Create { definition, start: 0 }.encode()), Reply::Done { .. }));
         let view = node.store.view();
         let dispatcher = Dispatcher::new(&view, view.group(&id).unwrap(), 1000).unwrap();
         Leader { node, id, dispatcher, now: Now::default(), written: Vec::new(), is_cut_off: false }
@@ -125,7 +125,7 @@ impl Leader {
     }
 
     fn replay(&mut self, until: u64) {
-        self.node.apply(&Change::Replay(self.id.clone(), until).encode());
+        self.node.apply(&Change::Replay { id: self.id.clone(), until }.encode());
     }
 
     fn parked(&self) -> usize {
@@ -407,9 +407,9 @@ fn checkpoint_of_an_earlier_group_is_refused() {
     leader.answer(consumer, &got[1..], &Action::Finish);
     leader.wait(2);
 
-    let create = Change::Create(definition("jobs", |_| {}), 0).encode();
+    let create = Change::Create { definition: definition("jobs", |_| {}), start: 0 }.encode();
     assert!(matches!(leader.node.apply(&create), Reply::Refused(Refusal::Unexpected { last: Some(_), .. })));
-    leader.node.apply(&Change::Delete(leader.id.clone()).encode());
+    leader.node.apply(&Change::Delete { id: leader.id.clone() }.encode());
     leader.node.restart();
     leader.node.apply(&create);
     assert!(!leader.dispatcher.is_current(&leader.node.store.view()));
@@ -425,7 +425,7 @@ fn update_moves_the_start_only_before_a_checkpoint() {
     let mut leader = Leader::with_jobs("abcd", |_| {});
     let start_at = |leader: &mut Leader, first| {
         let settings = definition("jobs", |settings| settings.start = Start::At(first)).settings;
-        leader.node.apply(&Change::Update(leader.id.clone(), settings, first).encode());
+        leader.node.apply(&Change::Update { id: leader.id.clone(), settings, start: first }.encode());
         leader.fail_over();
     };
     start_at(&mut leader, 1);
@@ -448,7 +448,10 @@ fn stored_formats_of_groups_are_read() {
     let mut node = Node::new(100);
     assert_eq!(node.store.freeze().next().unwrap()[0], 2);
 
-    let create = with_length(&[1, 3], &format!(r#"{{"Change":{{"Create":[{DEFINITION},0]}}}}"#));
+    let create = with_length(
+        &[1, 3],
+        &format!(r#"{{"Change":{{"Create":{{"definition":{DEFINITION},"start":0}}}}}}"#),
+    );
     assert_eq!(node.store.level_of(&create), 1);
     node.apply(&create);
     node.apply(&with_length(&[1, 3], PROGRESS));

@@ -59,7 +59,7 @@ fn new_group(rng: &mut impl RngExt) -> Change {
     settings.timeout_ms = 1000;
     settings.max_retries = 2;
     settings.checkpoint_after_ms = 100;
-    Change::Create(Definition::new(group_id(), settings), 0)
+    Change::Create { definition: Definition::new(group_id(), settings), start: 0 }
 }
 
 fn order_with_payment(message: u64) -> MultiAppend {
@@ -177,12 +177,12 @@ fn consume<W: Simulated<Machine = Store, Open = Open>>(
     let Some(group) = view.group(&group_id()) else { return change(new_group(&mut consumers.rng)) };
     let parked = group.parked(view);
     if !parked.is_empty() && consumers.rng.random_ratio(1, 16) {
-        return change(Change::Replay(group_id(), parked.end));
+        return change(Change::Replay { id: group_id(), until: parked.end });
     }
     let (id, order) = match consumers.receive(process, (view, group), disk) {
         Ok(Some(received)) => received,
         Ok(None) if parked.is_empty() => return ok(op, Value::Null),
-        Ok(None) => return change(Change::Replay(group_id(), parked.end)),
+        Ok(None) => return change(Change::Replay { id: group_id(), until: parked.end }),
         Err(why) if disk.has_rotted(&wal::attachment::file_name(why.number)) => {
             return Ok(fail(&why.to_string()));
         }
