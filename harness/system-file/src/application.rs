@@ -71,7 +71,7 @@ pub enum Rule {
 }
 
 /// What a model checks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Scope {
     /// The names of the ops.

@@ -21,7 +21,7 @@ use crate::http::{HttpApi, HttpHeader, LOGIN, Origin};
 use crate::placeholders::{Known, names_in_op};
 
 const KEYS: [&str; 4] = ["arguments", "final", "only-reads", "weight"];
-const LOGIN_KEYS: [&str; 2] = ["arguments", "ends"];
+const LOGIN_KEYS: [&str; 2] = ["arguments", "expired"];
 /// The keys at the top of a file that only the protocol `http` has.
 const HTTP_FILE_KEYS: [&str; 3] = ["cookies", "headers", "login"];
 
@@ -54,7 +54,7 @@ struct OpEntry {
     only_reads: Option<bool>,
     #[serde(default)]
     arguments: BTreeMap<Spanned<String>, ArgumentEntry>,
-    ends: Option<Vec<Spanned<u16>>>,
+    expired: Option<Vec<Spanned<u16>>>,
     sql: Option<Spanned<Names>>,
 }
 
@@ -285,7 +285,8 @@ impl Reader<'_> {
             };
             let requests = self.requests(&sent, name.span(), &around)?;
             if spec.is_login {
-                api.login_ends = Some(entry.ends.as_ref().map_or(Ok(vec![401]), |ends| self.statuses(ends))?);
+                api.login_ends =
+                    Some(entry.expired.as_ref().map_or(Ok(vec![401]), |list| self.statuses(list))?);
             } else {
                 let is_safe = requests.iter().all(|request| request.method.is_safe());
                 spec.only_reads = entry.only_reads.unwrap_or(is_safe);

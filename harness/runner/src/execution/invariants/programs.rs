@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use checker::{Budget, Checker as _, Verdict};
 use history::{Key, Operation as _, Reader};
+use itertools::Itertools as _;
 use nemesis_net::Launch;
 use nemesis_net::process::describe;
 use serde::Deserialize;
@@ -86,6 +87,12 @@ pub(super) fn check_model(
         return Err("none of its ops succeeded".to_owned());
     }
 
+    if let Some(key) = &scope.key
+        && history.attempts.iter().map(|attempt| &attempt.key).all_unique()
+    {
+        return Err(format!("no two of its ops have the same `{key}`, so none could contradict another"));
+    }
+
     let model = model::start(launch, Budget::default().time, cancel).map_err(|error| error.to_string())?;
     let assessment = model.assess(&history, &Budget::default());
     if let Some(caveat) = assessment.caveat {
@@ -108,6 +115,8 @@ pub(super) fn check_model(
 
 #[cfg(test)]
 mod tests {
+    use itertools::iproduct;
+
     use super::*;
     use crate::testing::DEADLINE;
 
@@ -122,6 +131,30 @@ mod tests {
             ..Launch::default()
         };
         run_program("it adds up", &launch, DEADLINE, 10, &Secrets::default()).await
+    }
+
+    #[test]
+    fn model_with_a_key_for_each_op_is_undecided() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("history.jsonl");
+        let lines = iproduct!([1, 2], ["invoke", "ok"]).map(|(id, kind)| {
+            format!(r#"{{"process":0,"type":"{kind}","f":"book","value":{{"id":{id},"seat":7}}}}"#)
+        });
+        std::fs::write(&path, lines.collect_vec().join("\n")).unwrap();
+        let launch = Launch {
+            program: "sh".into(),
+            arguments: vec!["-c".into(), r#"while echo '{"state":0}' && read step; do :; done"#.into()],
+            stderr: folder.path().join("stderr"),
+            ..Launch::default()
+        };
+        let by_key = |key: &str| {
+            let mut scope = Scope::default();
+            scope.ops = vec!["book".to_owned()];
+            scope.key = Some(key.to_owned());
+            check_model("booked once", &launch, &scope, &path, CancellationToken::new())
+        };
+        assert_eq!(by_key("seat").unwrap().verdict, Ruling::Valid);
+        assert!(by_key("id").unwrap_err().starts_with("no two of its ops have the same `id`"));
     }
 
     #[tokio::test(flavor = "multi_thread")]
