@@ -11,43 +11,52 @@ use serde::{Deserialize, Serialize};
 /// Something that a run can observe, with the words for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fact {
-    /// The words for one, which are also its name in JSON.
+    /// Its key in JSON, which stays when the words change.
+    name: &'static str,
     singular: &'static str,
     plural: &'static str,
 }
 
-const fn fact(singular: &'static str, plural: &'static str) -> Fact {
-    Fact { singular, plural }
+const fn fact(name: &'static str, singular: &'static str, plural: &'static str) -> Fact {
+    Fact { name, singular, plural }
 }
 
 impl Fact {
     /// Another node became the leader, and a write succeeded while it led.
-    pub const FAILOVER: Fact = fact("failover", "failovers");
+    pub const FAILOVER: Fact = fact("failover", "failover", "failovers");
     /// A node was asked after its successor had taken a write, and while a fault still hid that from it.
-    pub const OP_AT_DEPOSED_LEADER: Fact = fact("op at a deposed leader", "ops at a deposed leader");
+    pub const OP_AT_DEPOSED_LEADER: Fact =
+        fact("op_at_deposed_leader", "op at a deposed leader", "ops at a deposed leader");
     /// Most nodes of a role with several nodes were down at the same time.
-    pub const MAJORITY_RESTART: Fact = fact("restart of a majority", "restarts of a majority");
+    pub const MAJORITY_RESTART: Fact =
+        fact("majority_restart", "restart of a majority", "restarts of a majority");
     /// A fault began while another one was active.
-    pub const OVERLAP: Fact = fact("overlapping fault", "overlapping faults");
+    pub const OVERLAP: Fact = fact("overlap", "overlapping fault", "overlapping faults");
     /// A node ran another program after its restart.
-    pub const UPGRADE: Fact = fact("upgrade", "upgrades");
+    pub const UPGRADE: Fact = fact("upgrade", "upgrade", "upgrades");
     /// A consumer received a message that had been delivered before.
-    pub const REDELIVERY: Fact = fact("redelivery", "redeliveries");
+    pub const REDELIVERY: Fact = fact("redelivery", "redelivery", "redeliveries");
     /// An invariant of the user was evaluated.
-    pub const INVARIANT_CHECK: Fact = fact("check of an invariant", "checks of invariants");
+    pub const INVARIANT_CHECK: Fact =
+        fact("invariant_check", "check of an invariant", "checks of invariants");
     /// An op succeeded while a fault was active.
-    pub const OP_DURING_FAULT: Fact = fact("successful op during a fault", "successful ops during faults");
+    pub const OP_DURING_FAULT: Fact =
+        fact("op_during_fault", "successful op during a fault", "successful ops during faults");
     /// A write that was invoked after the last heal succeeded.
-    pub const WRITE_AFTER_FAULTS: Fact =
-        fact("successful write after the last fault", "successful writes after the last fault");
+    pub const WRITE_AFTER_FAULTS: Fact = fact(
+        "write_after_faults",
+        "successful write after the last fault",
+        "successful writes after the last fault",
+    );
     /// An op succeeded. Runs without faults report this.
-    pub const OP: Fact = fact("successful op", "successful ops");
+    pub const OP: Fact = fact("op", "successful op", "successful ops");
     /// The states that a power failure can leave were checked at one moment of a program.
-    pub const CRASH_POINT: Fact = fact("crash point", "crash points");
+    pub const CRASH_POINT: Fact = fact("crash_point", "crash point", "crash points");
     /// One such state was checked.
-    pub const CRASH_STATE: Fact = fact("state", "states");
+    pub const CRASH_STATE: Fact = fact("crash_state", "state", "states");
     /// That state lacked something that the program had written.
-    pub const STATE_WITH_LOSS: Fact = fact("state with lost writes", "states with lost writes");
+    pub const STATE_WITH_LOSS: Fact =
+        fact("state_with_loss", "state with lost writes", "states with lost writes");
 
     /// The facts that a report names, in its order.
     const REPORTED: &[Fact] = &[
@@ -68,30 +77,30 @@ impl Fact {
 }
 
 /// The words for each built-in kind of fault, by its name in `--nemesis`.
-const FAULTS: &[(&str, Fact)] = &[
-    ("partition", fact("partition", "partitions")),
-    ("kill", fact("kill", "kills")),
-    ("pause", fact("pause", "pauses")),
-    ("power", fact("power failure", "power failures")),
-    ("packets", fact("slow or lossy link", "slow or lossy links")),
-    ("clock", fact("wrong clock", "wrong clocks")),
-    ("slow-disk", fact("slow disk", "slow disks")),
-    ("full-disk", fact("full disk", "full disks")),
-    ("failed-sync", fact("failed sync", "failed syncs")),
-    ("bit-flip", fact("flipped bit", "flipped bits")),
-    ("wipe", fact("wiped disk", "wiped disks")),
-    ("restart", fact("orderly restart", "orderly restarts")),
-    ("membership", fact("change of members", "changes of members")),
-    ("transfer", fact("leadership transfer", "leadership transfers")),
+const FAULTS: &[Fact] = &[
+    fact("partition", "partition", "partitions"),
+    fact("kill", "kill", "kills"),
+    fact("pause", "pause", "pauses"),
+    fact("power", "power failure", "power failures"),
+    fact("packets", "slow or lossy link", "slow or lossy links"),
+    fact("clock", "wrong clock", "wrong clocks"),
+    fact("slow-disk", "slow disk", "slow disks"),
+    fact("full-disk", "full disk", "full disks"),
+    fact("failed-sync", "failed sync", "failed syncs"),
+    fact("bit-flip", "flipped bit", "flipped bits"),
+    fact("wipe", "wiped disk", "wiped disks"),
+    fact("restart", "orderly restart", "orderly restarts"),
+    fact("membership", "change of members", "changes of members"),
+    fact("transfer", "leadership transfer", "leadership transfers"),
     // Only node programs have these. Faults of messages last for a whole run, so the messages are counted.
-    ("isolate", fact("isolation of the busiest node", "isolations of the busiest node")),
-    ("loss", fact("lost message", "lost messages")),
-    ("late", fact("late message", "late messages")),
-    ("duplicates", fact("duplicated message", "duplicated messages")),
+    fact("isolate", "isolation of the busiest node", "isolations of the busiest node"),
+    fact("loss", "lost message", "lost messages"),
+    fact("late", "late message", "late messages"),
+    fact("duplicates", "duplicated message", "duplicated messages"),
 ];
 
 /// The only situation whose count a report gives. It is less than a failover, since no write need have followed.
-const LEADER_CHANGE: Fact = fact("leader change", "leader changes");
+const LEADER_CHANGE: Fact = fact("leader change", "leader change", "leader changes");
 
 /// A line names at most this many kinds of fault. Of more, it names the first few and counts the rest.
 const MAX_KINDS: usize = 8;
@@ -123,11 +132,10 @@ impl Coverage {
 
     /// Counts observations of a fact. With 0, it notes that the fact was possible.
     pub fn add(&mut self, fact: Fact, times: u64) {
-        self.add_named(fact.singular, times);
+        self.add_named(fact.name, times);
     }
 
-    /// The same for a fact that only one engine knows. It is counted, but [`Coverage::tried`] does not name it.
-    pub fn add_named(&mut self, name: &str, times: u64) {
+    fn add_named(&mut self, name: &str, times: u64) {
         *self.facts.entry(name.to_owned()).or_default() += times;
     }
 
@@ -156,7 +164,7 @@ impl Coverage {
 
     /// How often the fact was observed. None if it was not possible.
     pub fn count(&self, fact: Fact) -> Option<u64> {
-        self.facts.get(fact.singular).copied()
+        self.facts.get(fact.name).copied()
     }
 
     /// Each kind of fault, with the number that took effect.
@@ -224,11 +232,11 @@ impl Coverage {
 
     fn fault_phrases(&self) -> Vec<Phrase> {
         let mut phrases = Vec::new();
-        for (kind, fact) in FAULTS {
-            phrases.extend(self.faults.get(*kind).map(|times| phrase(*fact, *times)));
+        for fact in FAULTS {
+            phrases.extend(self.faults.get(fact.name).map(|times| phrase(*fact, *times)));
         }
         // Users have faults with other names.
-        for (kind, times) in self.faults().filter(|(kind, _)| FAULTS.iter().all(|(name, _)| name != kind)) {
+        for (kind, times) in self.faults().filter(|(kind, _)| FAULTS.iter().all(|fact| fact.name != *kind)) {
             let words = if times == 0 { format!("`{kind}`") } else { format!("× `{kind}`") };
             phrases.push((times, words));
         }
@@ -237,8 +245,7 @@ impl Coverage {
 
     fn fact_phrases(&self) -> Vec<Phrase> {
         let mut phrases = Vec::new();
-        phrases
-            .extend(self.situations.get(LEADER_CHANGE.singular).map(|times| phrase(LEADER_CHANGE, *times)));
+        phrases.extend(self.situations.get(LEADER_CHANGE.name).map(|times| phrase(LEADER_CHANGE, *times)));
         for fact in Fact::REPORTED {
             phrases.extend(self.count(*fact).map(|times| phrase(*fact, times)));
         }
@@ -247,7 +254,7 @@ impl Coverage {
 
     /// The situations that a report sums up.
     fn other_situations(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.situations().filter(|(name, _)| *name != LEADER_CHANGE.singular)
+        self.situations().filter(|(name, _)| *name != LEADER_CHANGE.name)
     }
 }
 
@@ -271,7 +278,7 @@ mod tests {
         coverage.add(Fact::FAILOVER, 1);
         coverage.add(Fact::FAILOVER, 2);
         coverage.add(Fact::OVERLAP, 0);
-        coverage.add_named("known to one engine", 7);
+        coverage.add_named("of_a_later_release", 7);
         for (kind, times) in [("switchover", 2), ("power", 0), ("kill", 1), ("drain", 0)] {
             coverage.add_faults(kind, times);
         }
@@ -287,7 +294,7 @@ mod tests {
     #[test]
     fn many_kinds_and_situations_are_summed_up() {
         let mut coverage = Coverage::default();
-        FAULTS[..10].iter().for_each(|(kind, _)| coverage.add_faults(kind, 0));
+        FAULTS[..10].iter().for_each(|fact| coverage.add_faults(fact.name, 0));
         for (name, times) in [("leader change", 2), ("torn tail", 5), ("node fenced", 0)] {
             coverage.add_situation(name, times);
         }
@@ -296,7 +303,7 @@ mod tests {
             "partitions, kills, pauses, power failures, 6 more kinds of fault (see --json), `node fenced`"
         );
 
-        FAULTS[..10].iter().for_each(|(kind, _)| coverage.add_faults(kind, 2));
+        FAULTS[..10].iter().for_each(|fact| coverage.add_faults(fact.name, 2));
         assert_eq!(
             coverage.tried().unwrap(),
             "2 partitions; 2 kills; 2 pauses; 2 power failures; 12 faults of 6 more kinds; 2 leader changes; \

@@ -72,6 +72,8 @@ pub struct Outcome {
     pub requested_faults: BTreeSet<String>,
     /// What the run has tried.
     pub coverage: Coverage,
+    /// Further counts that a series adds up, and that are no part of its coverage.
+    pub situations: BTreeMap<String, u64>,
     /// What users must hear of even if the series is valid: a sentence for each signature.
     pub notes: BTreeMap<String, String>,
     /// A checksum of all that happened, if the run repeats exactly.

@@ -26,5 +26,5 @@ pub use crate::folder::{Folder, FolderError, stamp};
 pub use crate::reducer::{Reducer, Reducible};
 pub use crate::rule::{Doubt, ENOUGH_RUNS, Rule};
 pub use crate::seeds::run_seeds;
-pub use crate::totals::{Example, Group, Note, Tally, Totals};
+pub use crate::totals::{Example, Group, Inconclusive, Note, Tally, Totals};
 pub use crate::verdict::Verdict;

@@ -12,7 +12,7 @@
 use std::fmt;
 
 use crate::finding::{Kind, Outcome};
-use crate::totals::{Example, Group, Note, Tally, Totals};
+use crate::totals::{Example, Group, Inconclusive, Note, Tally, Totals};
 use crate::verdict::Verdict;
 
 /// By default, each requested kind of fault must have taken effect after this many runs.
@@ -76,12 +76,14 @@ impl Rule {
             faults,
             requested_faults,
             coverage,
+            situations,
             notes,
             checksum,
             repeat,
             folder,
         } = outcome;
         let tally = |(name, times): (&str, u64)| (name.to_owned(), Tally::of_run(times));
+        let of_engine = situations.iter().map(|(name, times)| (name.as_str(), *times));
         let note = |(signature, sentence)| (signature, Note { runs: 1, seed, sentence });
         let mut totals = Totals {
             runs: 1,
@@ -89,14 +91,14 @@ impl Rule {
             ops,
             checksum,
             faults: requested_faults.iter().map(|kind| tally((kind, coverage.effective(kind)))).collect(),
-            situations: coverage.facts().chain(coverage.situations()).map(tally).collect(),
+            situations: of_engine.chain(coverage.situations()).map(tally).collect(),
             coverage,
             notes: notes.into_iter().map(note).collect(),
             ..Totals::default()
         };
         let Some(finding) = finding else { return totals };
         if finding.kind == Kind::Inconclusive && !self.requires_every_run {
-            totals.first_inconclusive = Some((seed, finding.sentence));
+            totals.first_inconclusive = Some(Inconclusive { seed, sentence: finding.sentence });
             return totals;
         }
 
@@ -139,7 +141,7 @@ impl Rule {
 
         let runs = totals.inconclusive_runs();
         if runs > totals.runs / 2 {
-            let why = totals.first_inconclusive.clone().map(|(_, why)| why);
+            let why = totals.first_inconclusive.clone().map(|first| first.sentence);
             doubts.push(Doubt::Inconclusive { runs, of: totals.runs, why });
         }
         doubts
@@ -256,6 +258,6 @@ mod tests {
         assert_eq!(runs, [1, 4, 1, 2]);
         assert_eq!(totals.failures["f"].seeds, [0, 1, 2, 7].into());
         assert_eq!(totals.failures["f"].smallest.seed, 2);
-        assert_eq!(totals.first_inconclusive, Some((3, "seed 3".to_owned())));
+        assert_eq!(totals.first_inconclusive, Some(Inconclusive { seed: 3, sentence: "seed 3".to_owned() }));
     }
 }

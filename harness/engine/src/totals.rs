@@ -26,7 +26,7 @@ pub struct Totals {
     pub checksum: u32,
     /// The faults that took effect, by kind. Requested kinds are listed even if they had none.
     pub faults: BTreeMap<String, Tally>,
-    /// The facts and situations that occurred, or could have.
+    /// The situations that occurred, or could have.
     pub situations: BTreeMap<String, Tally>,
     /// What all runs together have tried. Files of earlier releases have none.
     #[serde(default)]
@@ -38,9 +38,19 @@ pub struct Totals {
     pub failures: BTreeMap<String, Group>,
     /// The runs that make their series unknown, by the signature of their finding.
     pub unknown: BTreeMap<String, Group>,
-    /// The first seed of those that prove nothing but are tolerated, and why it proves nothing.
+    /// The first of the runs that prove nothing but are tolerated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first_inconclusive: Option<(u64, String)>,
+    pub first_inconclusive: Option<Inconclusive>,
+}
+
+/// A run that proves nothing.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Inconclusive {
+    /// Its seed.
+    pub seed: u64,
+    /// Why it proves nothing.
+    pub sentence: String,
 }
 
 /// How often something happened.

@@ -136,7 +136,7 @@ impl Search<'_> {
         let Printed { series } = run_harness(arguments)?;
         let undecided = series.unknown.values().map(|group| (group.smallest.seed, &group.smallest.sentence));
         let useless = series.first_inconclusive.as_ref().filter(|_| series.conclusive == 0);
-        let doubts = undecided.chain(useless.map(|(seed, why)| (*seed, why)));
+        let doubts = undecided.chain(useless.map(|first| (first.seed, &first.sentence)));
         let inconclusive = doubts.map(|(seed, why)| format!("seed {seed}: {why}")).collect();
         let found = series.failures.into_values().next().map(|group| group.smallest);
         Ok(Row { bug, runs: series.runs, took: began.elapsed(), found, inconclusive })

@@ -23,6 +23,7 @@ pub struct Leadership(Vec<Observation>);
 /// From this time on, this node was seen to lead, or none.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 struct Observation {
+    #[serde(rename = "from_s")]
     seconds: f64,
     leader: Option<NodeId>,
 }

@@ -8,6 +8,7 @@ use frontend::exit::Refusal;
 use frontend::formats;
 use runner::ScriptedOp;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::args::{Command, Harness, RunArgs};
 
@@ -15,6 +16,7 @@ use crate::args::{Command, Harness, RunArgs};
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CaseFile {
+    pub(crate) format: u64,
     /// Those of `harness run`, each as one word under its main name.
     pub(crate) flags: Vec<String>,
     /// The text of a file for `--schedule`.
@@ -26,6 +28,9 @@ pub(crate) struct CaseFile {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) checksum: Option<String>,
 }
+
+/// The version of the file's format.
+const FORMAT: u64 = 1;
 
 /// The flags that are no part of a case.
 const OTHER_FLAGS: [&str; 9] =
@@ -43,7 +48,7 @@ impl CaseFile {
             _ => flag,
         };
         let flags = given_flags(argv, &OTHER_FLAGS)?.into_iter().map(absolute).collect();
-        Ok(CaseFile { flags, ..CaseFile::default() })
+        Ok(CaseFile { format: FORMAT, flags, ..CaseFile::default() })
     }
 
     /// Reads this file, or that in this folder.
@@ -52,6 +57,10 @@ impl CaseFile {
         let wrong =
             |why: &dyn fmt::Display| Refusal::wrong(format_args!("--replay {}: {why}", path.display()));
         let text = history::read_text(&path).map_err(|error| wrong(&error))?;
+        let fields: Value = serde_json::from_str(&text).unwrap_or_default();
+        if let Some(format) = fields["format"].as_u64().filter(|format| *format > FORMAT) {
+            return Err(wrong(&format_args!("this case has format {format}, and needs a newer release")));
+        }
         let mut case: CaseFile = serde_json::from_str(&text)
             .map_err(|error| wrong(&format_args!("this is no case of `harness run`: {error}")))?;
 
@@ -120,5 +129,22 @@ pub(crate) fn parse(flags: &[String]) -> Result<(RunArgs, Vec<String>), Refusal>
             let message = error.to_string();
             Err(Refusal::wrong(message.lines().next().unwrap_or_default().trim_start_matches("error: ")))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn case_of_a_later_release_is_named_as_that() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |text: &str| {
+            std::fs::write(file.path(), text).unwrap();
+            CaseFile::read(file.path()).map(|case| case.flags).map_err(|error| error.why().to_owned())
+        };
+        assert_eq!(read(r#"{"format":1,"flags":["--seed=7"]}"#).unwrap(), ["--seed=7"]);
+        assert!(read(r#"{"format":2,"new":true}"#).unwrap_err().contains("needs a newer release"));
+        assert!(read(r#"{"workload":"echo"}"#).unwrap_err().contains("no case of `harness run`"));
     }
 }

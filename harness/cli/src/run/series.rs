@@ -102,7 +102,8 @@ pub(super) fn outcome(runs: &Runs, plan: &Plan, results: &Results) -> Outcome {
     outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
     outcome.requested_faults = built_in.chain(requested.own().into_iter().map(str::to_owned)).collect();
     outcome.coverage = results.coverage.clone();
-    outcome.coverage.add_named("leader change", report.figures.leader_changes);
+    outcome.situations.insert("leader change".to_owned(), report.figures.leader_changes);
+    outcome.notes.extend(results.note_on_service().map(|note| (note.clone(), note)));
     outcome.repeat.clone_from(&report.commands.repeat);
     outcome.folder = Some(report.folder.clone());
     outcome

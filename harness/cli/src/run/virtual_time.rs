@@ -190,13 +190,13 @@ fn repeat(runs: &Runs, orders: &Orders, folder: &Folder) -> Result<Repetition, F
 }
 
 fn save_case(runs: &Runs, plan: &Plan, folder: &Folder, checksum: Option<u32>) -> Result<(), Failure> {
-    let CaseFile { flags, schedule, ops, .. } = &runs.settings.case;
+    let CaseFile { format, flags, schedule, ops, .. } = &runs.settings.case;
     // The default rate is another in real time.
     let is_other = |flag: &&String| !flag.starts_with("--seed=") && !flag.starts_with("--rate=");
     let own = [format!("--rate={}", plan.rate), format!("--seed={}", plan.seed)];
     let flags = flags.iter().filter(is_other).cloned().chain(own).collect();
     let checksum = checksum.map(|checksum| format!("{checksum:08x}"));
-    let case = CaseFile { flags, schedule: schedule.clone(), ops: ops.clone(), checksum };
+    let case = CaseFile { format: *format, flags, schedule: schedule.clone(), ops: ops.clone(), checksum };
     folder.write_json(CaseFile::NAME, &case).map_err(broken)
 }
 

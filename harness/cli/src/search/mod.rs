@@ -135,13 +135,7 @@ pub(crate) fn search(
     let first =
         args.run.seed.unwrap_or_else(|| if part.is_some() { 0 } else { rand::random::<u32>().into() });
     let seeds = given.unwrap_or(first..first.saturating_add(SEEDS));
-    let mut rule = Rule::default();
-    rule.min_valid_runs = MIN_VALID_RUNS;
-    if mix.has_listed_faults() {
-        // Few searches of real processes reach the usual number.
-        rule.enough_runs = 1;
-    }
-    let definition = mix.definition(seeds.clone(), budget, &args.ignore, rule).within(budget);
+    let definition = mix.definition(seeds.clone(), budget, &args.ignore, rule_for(&mix)).within(budget);
     let out = match part {
         Some(_) => common.out.clone(),
         None => Folder::create(&common.out.join("searches"), &stamp(SystemTime::now()))?.path().to_owned(),
@@ -178,10 +172,20 @@ pub(crate) fn search(
         }
         ended => ended.err(),
     };
-    let printed = print(&summary, &reductions, &novelty, output.json);
+    let printed = print(&summary, &reductions, &novelty, error.as_ref(), output.json);
     let exit =
         output.report(&summary.title(), summary.cases(), printed.map(|()| summary.verdict().into()))?;
     Ok(error.map_or(exit, |error| error.tell().worse(exit)))
+}
+
+fn rule_for(mix: &Mix) -> Rule {
+    let mut rule = Rule::default();
+    rule.min_valid_runs = MIN_VALID_RUNS;
+    if mix.has_listed_faults() {
+        // Each of them must take effect, and few searches of real processes reach the usual number of runs.
+        rule.enough_runs = 1;
+    }
+    rule
 }
 
 fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {
@@ -332,24 +336,36 @@ fn reduce_findings(
     Ok(())
 }
 
-fn print(summary: &Summary, reductions: &[Reduction], novelty: &Novelty, json: bool) -> Result<(), Refusal> {
+fn print(
+    summary: &Summary,
+    reductions: &[Reduction],
+    novelty: &Novelty,
+    error: Option<&Refusal>,
+    json: bool,
+) -> Result<(), Refusal> {
     let totals = summary.totals();
     let reduction_of =
         |group: &Group| reductions.iter().find(|reduction| reduction.seed == group.smallest.seed);
     if json {
         let finding = |(signature, group): (&String, &Group)| {
-            let Example { seed, kind, sentence, repeat, folder, .. } = &group.smallest;
+            let Example { seed, kind, sentence, evidence, repeat, folder, .. } = &group.smallest;
             json!({
-                "name": signature, "kind": kind, "runs": group.seeds.len(), "seed": seed, "sentence": sentence, "repeat": repeat,
-                "folder": folder.as_deref().map(Path::to_string_lossy), "reduction": reduction_of(group).map(Reduction::object),
+                "name": signature,
+                "kind": kind,
+                "sentence": sentence,
+                "evidence": evidence,
+                "runs": group.seeds.len(),
+                "seed": seed,
+                "repeat": repeat,
+                "folder": folder.as_deref().map(Path::to_string_lossy),
+                "reduction": reduction_of(group).map(Reduction::object),
             })
         };
         return render::json(&json!({
             "verdict": summary.verdict(),
             "findings": totals.failures.iter().map(finding).collect::<Vec<Value>>(),
             "coverage": totals.coverage,
-            "line_kinds": novelty.line_kinds(),
-            "last_new_run": novelty.last_new_run,
+            "error": error.map(Refusal::why),
             "series": summary.object(),
         }));
     }
@@ -382,4 +398,29 @@ fn print(summary: &Summary, reductions: &[Reduction], novelty: &Novelty, json: b
     // Other series leave this out after a failure. A search may have more to find.
     totals.coverage.lines().iter().for_each(|line| out.add_whole(line));
     render::text(&format!("{out}{}verdict: {}\n", summary.page_line(), summary.verdict()))
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::Totals;
+
+    use super::*;
+
+    #[test]
+    fn listed_fault_must_take_effect() {
+        let verdict = |faults: &str| {
+            let argv = ["harness", "search", "--nemesis", faults].map(str::to_owned);
+            let rule = rule_for(&Mix::new(&argv).unwrap());
+            let mut totals = Totals::default();
+            for _ in 0..MIN_VALID_RUNS {
+                let mut outcome = Outcome::default();
+                outcome.requested_faults = ["kill", "pause"].map(str::to_owned).into();
+                outcome.coverage.add_faults("kill", 1);
+                totals.add(rule.count(outcome));
+            }
+            Rule::verdict(&totals, &rule.doubts(&totals, true))
+        };
+        assert_eq!(verdict("kill,pause"), Verdict::Unknown);
+        assert_eq!(verdict("all"), Verdict::Valid);
+    }
 }

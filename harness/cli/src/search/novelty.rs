@@ -45,7 +45,7 @@ impl Novelty {
         }
     }
 
-    pub(super) fn line_kinds(&self) -> u64 {
+    fn line_kinds(&self) -> u64 {
         self.line_kinds.len() as u64
     }
 }

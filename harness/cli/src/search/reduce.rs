@@ -59,7 +59,7 @@ pub(crate) struct ReduceArgs {
     #[arg(value_name = "RUN-FOLDER")]
     folder: PathBuf,
 
-    /// How long to try smaller runs
+    /// How long to try smaller runs; repeating the original and measuring the result take further time
     #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = in_seconds)]
     budget: f64,
 
@@ -108,6 +108,9 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     let finding = reduction.after.as_ref().and_then(|(_, outcome)| outcome.finding.as_ref());
     let verdict = if finding.is_some() { Verdict::Invalid } else { Verdict::Unknown };
     if output.json {
+        let finding = finding.map(|Finding { signature, kind, sentence, evidence, .. }| {
+            json!({ "name": signature, "kind": kind, "sentence": sentence, "evidence": evidence })
+        });
         render::json(&json!({ "verdict": verdict, "finding": finding, "reduction": reduction.object() }))?;
     } else {
         let mut out = Lines::default();
@@ -225,7 +228,6 @@ pub(super) fn reduce_run(
     Ok(reduction)
 }
 
-/// Such as `4 ops, `. Empty if the workload draws the ops.
 fn results_of(run: &Path) -> Result<Value, Refusal> {
     let path = run.join(Folder::RESULTS);
     let wrong = |why: &dyn fmt::Display| {

@@ -38,6 +38,7 @@ pub(super) struct Size {
     seconds: f64,
 }
 
+/// Such as `4 ops, `. Empty if the workload draws the ops.
 pub(super) fn count_of<Op>(ops: Option<&[Op]>) -> String {
     ops.map(|ops| format!("{}, ", count(ops.len() as u64, "op"))).unwrap_or_default()
 }
@@ -103,16 +104,17 @@ impl Reduction {
     }
 
     pub(super) fn object(&self) -> Value {
+        let after = self.after.as_ref().map(|(size, _)| {
+            let ops = self.ops.as_ref().map(Vec::len);
+            json!({ "faults": self.steps.len(), "seconds": size.seconds, "ops": ops })
+        });
+        let report = self.folder.join(bug_report::FILE);
         json!({
-            "faults_before": self.before.faults,
-            "seconds_before": self.before.seconds,
-            "faults": self.steps.len(),
-            "seconds": self.after.as_ref().map(|(size, _)| size.seconds),
-            "failures": self.failures,
-            "tries": self.tries,
-            "ops": self.ops,
-            "steps": self.steps,
-            "report": self.after.as_ref().map(|_| self.folder.join(bug_report::FILE).to_string_lossy().into_owned()),
+            "before": { "faults": self.before.faults, "seconds": self.before.seconds },
+            "after": after,
+            "runs": self.tries,
+            "failed_runs": self.failures,
+            "report": self.has_failed_again().then(|| report.to_string_lossy()),
             "repeat": self.repeat,
         })
     }
@@ -129,5 +131,34 @@ impl Reduction {
             example.sentence.clone_from(&finding.sentence);
             example.evidence.clone_from(&finding.evidence);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_smaller_case_is_called_reduced() {
+        let summary = |faults, seconds| {
+            let reduction = Reduction {
+                seed: 0,
+                folder: PathBuf::new(),
+                failures: Some(4),
+                tries: 5,
+                before: Size { faults: 2, seconds: 10.0 },
+                after: Some((Size { faults, seconds }, Outcome::default())),
+                steps: (0..faults).map(|_| "kill n1".to_owned()).collect(),
+                ops: None,
+                repeat: String::new(),
+            };
+            reduction.summary()
+        };
+        assert_eq!(
+            summary(2, 9.8),
+            "no smaller case found than 2 faults and 9.8 s, which fails in 4 of 5 runs"
+        );
+        assert!(summary(1, 10.0).starts_with("reduced from 2 faults and 10.0 s to 1 fault"));
+        assert!(summary(2, 5.0).starts_with("reduced"));
     }
 }

@@ -144,13 +144,18 @@ impl Summary {
         self.doubts.iter().map(ToString::to_string).collect()
     }
 
-    /// A line for each kind of note on the runs.
+    /// A line for each kind of note on the runs, and the reason of the first inconclusive run unless a doubt gives it.
     pub fn notes(&self) -> Vec<String> {
         let line = |Note { runs, seed, sentence, .. }: &Note| match runs.saturating_sub(1) {
             0 => format!("note on seed {seed}: {sentence}"),
             more => format!("note on seed {seed} and {more} more: {sentence}"),
         };
-        self.totals.notes.values().map(line).collect()
+        let mut lines: Vec<String> = self.totals.notes.values().map(line).collect();
+        let is_explained = self.doubts.iter().any(|doubt| matches!(doubt, Doubt::Inconclusive { .. }));
+        if let Some(first) = self.totals.first_inconclusive.as_ref().filter(|_| !is_explained) {
+            lines.push(format!("first inconclusive run, seed {}: {}", first.seed, first.sentence));
+        }
+        lines
     }
 
     /// What the runs have tried, and the verdict.

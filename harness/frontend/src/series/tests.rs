@@ -95,14 +95,17 @@ fn verdict_does_not_depend_on_the_division() {
 #[test]
 fn coverage_and_notes_are_summed_over_parts() {
     let out = tempdir().unwrap();
-    let engine = Recorded("vvvnvn");
+    let engine = Recorded("vivnvn");
     for number in 1..=3 {
         run(&mut open(out.path(), &engine, Rule::default(), Some(Part { number, count: 3 })), &engine)
             .unwrap();
     }
     let merged = merge::summarize(&[out.path().to_owned()]).unwrap();
     assert_eq!(merged.last_lines(), "tried: 4 kills\nnot tried: pauses\nverdict: valid\n");
-    assert_eq!(merged.notes(), ["note on seed 3 and 1 more: <idle 3>"]);
+    assert_eq!(
+        merged.notes(),
+        ["note on seed 3 and 1 more: <idle 3>", "first inconclusive run, seed 1: <sentence>"]
+    );
     assert_eq!(merged.object()["coverage"]["faults"], serde_json::json!({ "kill": 4, "pause": 0 }));
     let page = page::page(&merged, &out.path().join("page"));
     assert!(page.contains(">4 kills<") && page.contains("&lt;idle 3&gt;"), "{page}");

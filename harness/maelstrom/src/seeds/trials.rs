@@ -199,13 +199,13 @@ impl Engine for Trials<'_> {
         outcome.requested_faults = self.test.settings.nemesis.iter().map(ToString::to_string).collect();
         outcome.coverage = coverage(&trial.case.settings, &trial.case.script, record);
         for (name, times) in leaks {
-            outcome.coverage.add_named(&format!("{NOT_REPEATABLE}: {name}"), *times);
+            outcome.situations.insert(format!("{NOT_REPEATABLE}: {name}"), *times);
         }
         if trial.run.was_too_costly {
-            outcome.coverage.add_named(TOO_COSTLY, 1);
+            outcome.situations.insert(TOO_COSTLY.to_owned(), 1);
             outcome.notes.extend(results.verdict.reason().map(|why| ("budget".to_owned(), why.to_owned())));
         } else if outcome.finding.as_ref().is_some_and(|finding| finding.kind == Kind::Inconclusive) {
-            outcome.coverage.add_named(OVERWHELMED, 1);
+            outcome.situations.insert(OVERWHELMED.to_owned(), 1);
         }
         if let Some(sentence) = &results.stack_trace {
             outcome.notes.insert("stack trace".to_owned(), sentence.clone());

@@ -30,6 +30,7 @@ pub struct LogReport {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ReportedLine {
     node: NodeId,
+    #[serde(rename = "at_s")]
     seconds: f64,
     line: String,
     /// The pattern of the system file; none for a line of the level fatal or critical.

@@ -125,10 +125,12 @@ pub(crate) fn conclude(
         logs,
         checker_gave_up,
         outage: ending.outage,
+        nodes_without_service: ending.nodes_without_service,
         harness_failure: ending.harness_failure,
         ..Results::new(report, layout, writes, checked.invariants)
     };
     results.report.checks = checked.checks;
+    results.report.notes.extend(results.note_on_service());
     explain(&mut results, &history, fates, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks)?;
     folder.write_json("results.json", &results)?;

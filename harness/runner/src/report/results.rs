@@ -45,6 +45,8 @@ pub struct Results {
     pub checker_gave_up: bool,
     /// What the system no longer served at the end of the run, in a sentence.
     pub outage: Option<String>,
+    /// The nodes that answered clients only with errors, so that the verdict says nothing about their data.
+    pub nodes_without_service: Nodes,
     /// Why a disk or a link of the harness has not done its job. Then the system is not to blame for what it suffered.
     pub harness_failure: Option<String>,
 }
@@ -66,8 +68,15 @@ impl Results {
             logs: LogReport::default(),
             checker_gave_up: false,
             outage: None,
+            nodes_without_service: Nodes::new(),
             harness_failure: None,
         }
+    }
+
+    /// Names the [nodes without service](Results::nodes_without_service), if there are any.
+    pub fn note_on_service(&self) -> Option<String> {
+        let nodes = self.nodes_without_service.iter().join(" and ");
+        (!nodes.is_empty()).then(|| format!("not tested: {nodes}, where no op succeeded"))
     }
 
     /// A line for each fault of either sort, in the order of their beginnings.
@@ -94,6 +103,7 @@ impl Serialize for Results {
             logs,
             checker_gave_up,
             outage,
+            nodes_without_service,
             harness_failure,
         } = self;
         let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
@@ -115,6 +125,7 @@ impl Serialize for Results {
         all["logs"] = json!(logs);
         all["checker_gave_up"] = json!(checker_gave_up);
         all["outage"] = json!(outage);
+        all["nodes_without_service"] = json!(nodes_without_service);
         all["harness_failure"] = json!(harness_failure);
         all.serialize(serializer)
     }

@@ -38,7 +38,7 @@ fn service_that_stops_serving_is_unknown() {
 fn service_that_is_sold_out_is_valid() {
     let run = decided(&answering(&[r#"{"type":"fail","refused":true}"#]), SHORT_RUN);
     run.assert_verdict("valid");
-    assert_eq!(run.report["coverage"]["facts"]["successful op"], 1, "{run}");
+    assert_eq!(run.report["coverage"]["facts"]["op"], 1, "{run}");
 }
 
 #[test]

@@ -99,7 +99,7 @@ fn reduced_run_has_only_what_it_needs_and_no_local_path() {
     );
     let reduced = harness(&folder, "reduce latest");
     reduced.assert_verdict("invalid");
-    assert_eq!(reduced.report["reduction"]["faults"], 0, "{reduced}");
+    assert_eq!(reduced.report["reduction"]["after"]["faults"], 0, "{reduced}");
 
     let report = fs::read_to_string(folder.path().join("latest/reduced/README.md")).unwrap();
     assert!(report.contains("--set mode=brittle") && report.contains("is missing in ./log"), "{report}");
@@ -111,5 +111,5 @@ fn reduced_run_has_only_what_it_needs_and_no_local_path() {
 fn search_finds_and_reduces_a_stale_read() {
     let search = harness(&folder(&[]), "search --bug skip-read-quorum --for 3m --fail-fast --out .");
     search.assert_verdict("invalid");
-    assert!(search.report["findings"][0]["reduction"]["faults"].as_u64().unwrap() <= 3, "{search}");
+    assert!(search.report["findings"][0]["reduction"]["after"]["faults"].as_u64().unwrap() <= 3, "{search}");
 }

@@ -302,6 +302,7 @@ impl Run {
     }
 
     fn count_what_was_tried(&mut self, cluster: &Cluster, recorder: &Recorder) {
+        self.ending.nodes_without_service = recorder.with_log(coverage::service::nodes_without_service);
         let Ending { played, leaders, leadership, coverage, doubts, .. } = &mut self.ending;
         let successions = successions(leadership);
         *leaders = successions.iter().map(|(_, change)| *change).collect();

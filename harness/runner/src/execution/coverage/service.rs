@@ -59,6 +59,21 @@ pub(crate) struct Gap {
     pub(crate) has_errors: bool,
 }
 
+/// The nodes that clients have asked, and that have served no op. The run says nothing about their data.
+pub(crate) fn nodes_without_service(log: &OpLog) -> Nodes {
+    let mut errors: BTreeMap<NodeId, u64> = BTreeMap::new();
+    let mut serving = Nodes::new();
+    for op in log.all() {
+        if op.is_error() {
+            *errors.entry(op.node).or_default() += 1;
+        } else {
+            serving.insert(op.node);
+        }
+    }
+    errors.retain(|node, errors| *errors >= ENOUGH_ERRORS && !serving.contains(node));
+    errors.into_keys().collect()
+}
+
 impl Requirement<'_> {
     /// What is not shown to work so far. What never worked is reported elsewhere.
     pub(crate) fn gaps(&self, log: &OpLog) -> Vec<Gap> {

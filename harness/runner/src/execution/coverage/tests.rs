@@ -206,6 +206,17 @@ fn node_must_serve_again_only_if_all_nodes_did() {
 }
 
 #[test]
+fn node_that_never_served_is_named() {
+    let mut run = Recording::default();
+    for answer in [Unknown, failure("404"), failure("404"), Refusal] {
+        run.op(1, &write(), answer);
+        run.op(2, &write(), failure("404"));
+    }
+    run.op(3, &write(), Unknown);
+    assert_eq!(service::nodes_without_service(&run.log), [NodeId(2)].into());
+}
+
+#[test]
 fn plain_failure_is_a_refusal_if_it_alternated_with_successes() {
     let mut sold_out = Recording::default();
     sold_out
