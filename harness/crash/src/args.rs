@@ -163,18 +163,20 @@ impl Settings {
     }
 }
 
-/// Refuses a name in braces that resembles `{output}`. The check would find no such file, and pass every state. Other
-/// braces belong to the shell or to a program.
+/// Refuses a word that is meant as `{output}`. The check would find no such file, and pass every state. Other braces
+/// belong to the shell or to a program.
 fn refuse_misspelled_output(check: &str) -> Result<(), Refusal> {
     if check.contains(OUTPUT) {
         return Ok(());
     }
-    for (start, _) in check.match_indices('{').filter(|(start, _)| !check[..*start].ends_with('$')) {
-        let Some((name, _)) = check[start + 1..].split_once('}') else { break };
-        let placeholder = format!("{{{name}}}");
-        let hint = did_you_mean(&placeholder, &[OUTPUT]);
-        if !hint.is_empty() && name.chars().all(char::is_alphabetic) {
-            return Err(Refusal::wrong(format_args!("--check: unknown placeholder {placeholder}{hint}")));
+    let words = check.split([' ', '\t', '\n', ';', '|', '&', '<']).map(|word| word.trim_matches(['\'', '"']));
+    for word in words {
+        let Some(name) = word.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else { continue };
+        let is_similar = name == "stdout" || !did_you_mean(word, &[OUTPUT]).is_empty();
+        if is_similar && name.chars().all(char::is_alphabetic) {
+            return Err(Refusal::wrong(format_args!(
+                "--check: unknown placeholder {word}; did you mean {OUTPUT}?"
+            )));
         }
     }
     Ok(())
@@ -192,10 +194,12 @@ mod tests {
 
     #[test]
     fn only_misspellings_of_output_are_refused() {
-        for check in ["c {ouput}", "c {data} '{Output}'", "c {outputs}"] {
+        for check in ["c {ouput}", "c {data} '{Output}'", "c <{outputs};", "c {stdout}"] {
             assert!(refuse_misspelled_output(check).is_err(), "{check}");
         }
-        for check in ["c {data}", "c ${outputs}", "awk '{print}' {data}", "c {output} {outputs}", "c {"] {
+        for check in
+            ["c {data}", "c ${outputs}", "awk '{print}' {data}", "c {output} {outputs}", "c print(f'{out}')"]
+        {
             assert!(refuse_misspelled_output(check).is_ok(), "{check}");
         }
     }

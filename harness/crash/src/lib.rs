@@ -47,6 +47,8 @@ use crate::report::{Blindness, Finding, Findings, Report};
 
 /// How many kinds of failure are shrunk and reported. A check that quotes damaged data has a kind for each state.
 const MAX_KINDS: usize = 8;
+/// At how many moments a check that has passed every state is tried on bad ones.
+const BLINDNESS_MOMENTS: usize = 8;
 
 /// Runs `harness crash`. `argv` is the command line, for the command that repeats it.
 pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
@@ -147,12 +149,22 @@ fn find_blindness(recorded: &Recorded, checker: &Checker<'_>) -> Result<Option<B
     if !checker.reads_output() || recorded.output.is_empty() {
         return Ok(None);
     }
-    if !matches!(checker.check(&recording.start.image(), recording.printed)?, Answer::Passed) {
-        return Ok(None);
+
+    // A program may delete what it has written, so the end alone need not demand anything.
+    let critical = recording.critical_moments();
+    let step = critical.len().div_ceil(BLINDNESS_MOMENTS);
+    let mut replay = recording.replay();
+    let mut blindness = Blindness::ToEverything;
+    for ops in critical.into_iter().rev().step_by(step).rev() {
+        let moment = replay.until(ops);
+        if !matches!(checker.check(&recording.start.image(), moment.printed)?, Answer::Passed) {
+            return Ok(None);
+        }
+        if !matches!(checker.check_ruined(&moment.files.image(), moment.printed)?, Answer::Passed) {
+            blindness = Blindness::ToLosses;
+        }
     }
-    let end = recording.replay().until(recording.steps.len());
-    let accepts_anything = matches!(checker.check_ruined(&end.files.image(), end.printed)?, Answer::Passed);
-    Ok(Some(if accepts_anything { Blindness::ToEverything } else { Blindness::ToLosses }))
+    Ok(Some(blindness))
 }
 
 fn examine_failure(

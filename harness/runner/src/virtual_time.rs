@@ -55,7 +55,7 @@ impl Machine {
         }
     }
 
-    /// Where the files of a run go that does not end.
+    /// The folder for the files of an unfinished run.
     pub fn rescue_folder(&self) -> &Path {
         &self.rescue
     }

@@ -211,7 +211,9 @@ fn crash_of_one_thread_ends_the_program() {
         python("import os, threading, time; threading.Thread(target=os.abort).start(); time.sleep(9)");
     let mut run = Run::start(&program, 0);
     run.until(HOUR);
-    assert!(run.process.end().unwrap().to_string().contains("SIGABRT"));
+    let end = run.process.end();
+    let has_aborted = end.is_some_and(|end| end.to_string().contains("SIGABRT"));
+    assert!(has_aborted, "{end:?} at {:?}, with {:?}", run.now, run.process.leaks());
 }
 
 #[test]

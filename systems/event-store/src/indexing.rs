@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::figures::Figures;
 use crate::reading::Reader;
 
-/// While events are appended, the task rests so many times as long as it has worked.
+/// While events are appended, the task sleeps for this multiple of its working time.
 const REST_FACTOR: u32 = 50;
 /// How often the task looks for new events.
 const INTERVAL: Duration = Duration::from_millis(250);

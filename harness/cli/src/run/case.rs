@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_of_a_later_release_is_named_as_that() {
+    fn newer_case_format_is_refused() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read = |text: &str| {
             std::fs::write(file.path(), text).unwrap();

@@ -1,5 +1,6 @@
 //! `harness run --seeds`: real processes as an engine.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -11,6 +12,7 @@ use frontend::series::{Definition, Engine, Part, Series, Summary};
 use runner::{Overrides, Plan, Report, Results};
 use serde_json::json;
 
+use super::settings::Settings;
 use super::{Finished, Runs, Settings, case_of_error, describe};
 
 struct Processes<'a> {
@@ -91,22 +93,27 @@ impl Engine for Processes<'_> {
 pub(super) fn outcome(runs: &Runs, plan: &Plan, results: &Results) -> Outcome {
     let report = &results.report;
     let ops = report.figures.ops;
-    let requested = runs.settings.overrides.requested_faults(plan);
-    let kinds = requested.kinds();
-    let built_in = kinds.as_slice().iter().map(ToString::to_string);
 
     let mut outcome = Outcome::default();
     outcome.seed = report.seed;
     outcome.finding = finding(results);
     outcome.ops = ops.ok + ops.fail + ops.info;
     outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
-    outcome.requested_faults = built_in.chain(requested.own().into_iter().map(str::to_owned)).collect();
+    outcome.requested_faults = requested_faults(&runs.settings, plan);
     outcome.coverage = results.coverage.clone();
     outcome.situations.insert("leader change".to_owned(), report.figures.leader_changes);
     outcome.notes.extend(results.note_on_service().map(|note| (note.clone(), note)));
     outcome.repeat.clone_from(&report.commands.repeat);
     outcome.folder = Some(report.folder.clone());
     outcome
+}
+
+/// The kinds of fault that a run asks for, built in or the user's own.
+pub(crate) fn requested_faults(settings: &Settings, plan: &Plan) -> BTreeSet<String> {
+    let requested = settings.overrides.requested_faults(plan);
+    let kinds = requested.kinds();
+    let built_in = kinds.as_slice().iter().map(ToString::to_string);
+    built_in.chain(requested.own().into_iter().map(str::to_owned)).collect()
 }
 
 pub(super) fn finding(results: &Results) -> Option<Finding> {

@@ -208,6 +208,7 @@ fn describe(
     repetition: Option<&Repetition>,
 ) -> Result<(), Failure> {
     let checksum = format!("{:08x}", finished.outcome.checksum);
+    let recorded = runs.settings.case.checksum.as_ref();
     let sentence = repetition.map(|repetition| match repetition {
         Ok(()) => "a second run repeated it exactly".to_owned(),
         Err(difference) => format!("a second run was different: {difference}"),
@@ -231,8 +232,7 @@ fn describe(
                 "note: this case has only a few ops, so it proves no fix; for that, search again"
             ));
         }
-        if let Some(recorded) = runs.settings.case.checksum.as_ref().filter(|recorded| **recorded != checksum)
-        {
+        if let Some(recorded) = recorded.filter(|recorded| **recorded != checksum) {
             lines.add(format_args!(
                 "note: this is not the recorded run (checksum {recorded}): a flag, a program, a file or the environment differs"
             ));
@@ -251,6 +251,7 @@ fn describe(
         "repeated": repetition.map(Result::is_ok),
         "difference": repetition.and_then(|repetition| repetition.as_ref().err()),
         "replay": replay,
+        "is_recorded_run": recorded.map(|recorded| *recorded == checksum),
     });
     folder.write_json(Folder::RESULTS, &finished.object).map_err(broken)
 }

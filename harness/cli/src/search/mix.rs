@@ -5,6 +5,7 @@
 //! loopback hardly any message is in flight, and only a high rate reaches a snapshot, while a low one keeps a lost write
 //! from being overwritten.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use runner::{Keep, Plan, Variation};
 use workload::registry;
 
 use crate::run::case::{given_flags, parse};
-use crate::run::series::checksum_of_files;
+use crate::run::series::{checksum_of_files, requested_faults};
 use crate::run::settings::{Settings, of_flags};
 
 /// The flags that a search does not pass on to its runs.
@@ -153,9 +154,10 @@ impl Mix {
         self.settings.layout.has_running_nodes()
     }
 
-    /// Whether the user has asked for each kind of fault by its name.
-    pub(super) fn has_listed_faults(&self) -> bool {
-        self.named_faults.as_deref().is_some_and(|named| named.trim() != "all")
+    /// The kinds of fault that the user has asked for by their names.
+    pub(super) fn listed_faults(&self) -> BTreeSet<String> {
+        let is_listed = self.named_faults.as_deref().is_some_and(|named| named.trim() != "all");
+        if is_listed { requested_faults(&self.settings, &self.plan) } else { BTreeSet::new() }
     }
 
     pub(super) fn keeps_all_runs(&self) -> bool {
@@ -365,8 +367,6 @@ fn pick<T: Copy>(rng: &mut impl Rng, choices: &[T]) -> T {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     /// The values that a flag has in some cases of a search.

@@ -181,7 +181,7 @@ pub(crate) fn search(
 fn rule_for(mix: &Mix) -> Rule {
     let mut rule = Rule::default();
     rule.min_valid_runs = MIN_VALID_RUNS;
-    if mix.has_listed_faults() {
+    if !mix.listed_faults().is_empty() {
         // Each of them must take effect, and few searches of real processes reach the usual number of runs.
         rule.enough_runs = 1;
     }
@@ -278,7 +278,7 @@ impl Engine for Search<'_> {
         let mut outcome = Outcome::default();
         outcome.seed = seed;
         outcome.finding = Some(match ended {
-            Ended::Outcome(outcome) => return Some(Outcome::clone(outcome)),
+            Ended::Outcome(outcome) => return Some(with_listed_faults(outcome, self.mix)),
             Ended::NotStarted => return None,
             // Results count in the order of the seeds, so this run must not hide the finding of a later one.
             Ended::Interrupted => Finding::new(Kind::Inconclusive, "interrupted", "the run was interrupted"),
@@ -292,6 +292,13 @@ impl Engine for Search<'_> {
         });
         Some(outcome)
     }
+}
+
+/// A run takes only a few of the listed faults. Its series must also miss those that no run has drawn.
+fn with_listed_faults(outcome: &Outcome, mix: &Mix) -> Outcome {
+    let mut outcome = outcome.clone();
+    outcome.requested_faults.extend(mix.listed_faults());
+    outcome
 }
 
 /// The output folder of the run with this seed.
@@ -410,17 +417,18 @@ mod tests {
     fn listed_fault_must_take_effect() {
         let verdict = |faults: &str| {
             let argv = ["harness", "search", "--nemesis", faults].map(str::to_owned);
-            let rule = rule_for(&Mix::new(&argv).unwrap());
+            let mix = Mix::new(&argv).unwrap();
+            let rule = rule_for(&mix);
             let mut totals = Totals::default();
             for _ in 0..MIN_VALID_RUNS {
                 let mut outcome = Outcome::default();
-                outcome.requested_faults = ["kill", "pause"].map(str::to_owned).into();
+                outcome.requested_faults.insert("kill".to_owned());
                 outcome.coverage.add_faults("kill", 1);
-                totals.add(rule.count(outcome));
+                totals.add(rule.count(with_listed_faults(&outcome, &mix)));
             }
             Rule::verdict(&totals, &rule.doubts(&totals, true))
         };
         assert_eq!(verdict("kill,pause"), Verdict::Unknown);
-        assert_eq!(verdict("all"), Verdict::Valid);
+        assert_eq!(["kill", "all", "none"].map(verdict), [Verdict::Valid; 3]);
     }
 }

@@ -21,7 +21,7 @@ use crate::sys;
 const HARMLESS: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINCH) | bit(libc::SIGCONT);
 
 /// The signals with which libc cancels a thread, and changes the user of all threads.
-const OF_LIBC: [i32; 2] = [32, 33];
+const LIBC_SIGNALS: [i32; 2] = [32, 33];
 
 const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
@@ -78,10 +78,13 @@ impl Tracer {
         let group_of = |process| getpgid(Some(Pid::from_raw(process))).map(Pid::as_raw);
         let group = if group == 0 { group_of(call.process)? } else { group };
 
-        // A kill from another host ends a node. That includes its daemons, which have left its group and its family.
+        // A signal from another host is meant for a whole node. A kill ends all that has left the group. Other signals
+        // reach only daemons, since the harness finds the rest of the family by itself.
         let caller = self.member(call.process).host;
+        let family = self.with_descendants(group);
         let is_daemon = |member: &Member| {
-            signal == libc::SIGKILL && member.host != caller && member.ancestors.contains(&group)
+            let is_of_node = member.host != caller && member.ancestors.contains(&group);
+            is_of_node && (signal == libc::SIGKILL || !family.contains(&member.id))
         };
         let members =
             self.members.iter().filter(|member| group_of(member.id) == Ok(group) || is_daemon(member));
@@ -155,7 +158,7 @@ impl Tracer {
     /// Prepares the delivery of a signal. libc ignores its own signals unless they come from the same process, and the
     /// kernel has recorded the tracer as their sender.
     pub(super) fn name_sender(&mut self, thread: ThreadId, signal: i32) -> Result<(), Errno> {
-        if !OF_LIBC.contains(&signal) {
+        if !LIBC_SIGNALS.contains(&signal) {
             return Ok(());
         }
         let process = self.thread(thread).process;

@@ -152,6 +152,11 @@ fn check_that_cannot_fail_earns_no_verdict() {
     let of_damage = "test -e {output} && { ! test -s {data}/file || grep -q new {data}/file; }";
     let synced = "echo new > {data}/draft; sync {data}/draft; mv {data}/draft {data}/file; echo saved";
     assert_contains(&report("valid", &[], of_damage, synced)["notes"], "also passes if all are lost");
+
+    // This check demands something only while the job is queued.
+    let while_queued = "! grep -q queued {output} || grep -q taking {output} || grep -qs new {data}/job";
+    let spool = "cd {data}; echo new > job; sync job .; echo queued; sync .; echo taking; rm job; sync .";
+    report("valid", &[], while_queued, spool);
 }
 
 #[test]

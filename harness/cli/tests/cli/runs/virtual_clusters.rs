@@ -58,6 +58,8 @@ fn failure_repeats_in_another_folder_and_shell() {
         Run::of(command(other_folder.path(), &flags).arg(&case))
     });
     assert_ne!(checksum(&second), checksum(&third));
+    let is_recorded_run = |run: &Run| run.report["virtual_time"]["is_recorded_run"].as_bool();
+    assert_eq!([&first, &replayed, &second].map(is_recorded_run), [None, Some(true), Some(false)]);
 }
 
 #[test]
@@ -177,12 +179,14 @@ fn lost_write_of_sentinel_is_reduced_to_a_few_ops() {
 }
 
 #[test]
-fn kill_also_ends_the_daemon_of_a_node() {
+fn kill_and_restart_also_end_the_daemon_of_a_node() {
     if is_skipped() || !is_installed("redis-server") {
         return;
     }
-    // This server saves nothing, so a kill loses its data.
-    let folder = one_node(&format!("(setsid sh -c '{REDIS}' &); exec sleep 100000"));
-    let flags = "--virtual-time --system system.toml --workload set --nemesis kill --interval 1,1 --time-limit 5 --seed 1";
-    run(&folder, flags).assert_verdict("invalid");
+    // This server saves nothing, so it loses its data when it ends.
+    let folder = one_node(&format!("(setsid sh -c '{REDIS} --save \"\"' &); exec sleep 100000"));
+    let flags = "--virtual-time --system system.toml --workload set --interval 1,1 --time-limit 5 --seed 1";
+    for fault in ["kill", "restart"] {
+        run(&folder, &format!("{flags} --nemesis {fault}")).assert_verdict("invalid");
+    }
 }

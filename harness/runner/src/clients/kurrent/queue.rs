@@ -35,7 +35,7 @@ const GROUP: &str = "workers";
 const BUFFER: i32 = 4;
 /// A dequeue finds the queue empty if no event arrives for this long.
 const EMPTY_AFTER: Duration = Duration::from_millis(100);
-/// Of so many events, a consumer parks two, and replays the parked ones once.
+/// In each cycle of this many events, a consumer parks two, and replays the parked ones once.
 const CYCLE: u64 = 32;
 /// The first delivery of a message times out if its number is a multiple of this. These messages are not parked, since a replay would make the
 /// next delivery a first one: a message must not stay hidden for so long that it counts as lost.

@@ -87,12 +87,6 @@ pub(super) fn check_model(
         return Err("none of its ops succeeded".to_owned());
     }
 
-    if let Some(key) = &scope.key
-        && history.attempts.iter().map(|attempt| &attempt.key).all_unique()
-    {
-        return Err(format!("no two of its ops have the same `{key}`, so none could contradict another"));
-    }
-
     let model = model::start(launch, Budget::default().time, cancel).map_err(|error| error.to_string())?;
     let assessment = model.assess(&history, &Budget::default());
     if let Some(caveat) = assessment.caveat {
@@ -100,6 +94,13 @@ pub(super) fn check_model(
     }
     match assessment.verdict {
         Verdict::Valid { .. } => {
+            if let Some(key) = &scope.key
+                && history.attempts.iter().map(|attempt| &attempt.key).all_unique()
+            {
+                return Err(format!(
+                    "no two of its ops have the same `{key}`, so none could contradict another"
+                ));
+            }
             Ok(Finding::new(name, Ruling::Valid, format!("one order explains all {answered} answers")))
         }
         Verdict::Unknown { .. } => {
