@@ -49,6 +49,7 @@ mod records;
 mod rules;
 mod times;
 mod untimed;
+mod untyped;
 mod writer;
 
 pub use attempt::{Attempt, History, Pairing, Torn};
@@ -75,4 +76,5 @@ pub use reader::{Flaw, MixedKeys, ReadError, Reader};
 pub use rules::Breach;
 pub use times::TimeUnit;
 pub use untimed::Untimed;
+pub use untyped::Untyped;
 pub use writer::{WriteError, Writer};

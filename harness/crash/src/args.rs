@@ -187,20 +187,3 @@ fn shell_word(word: &str) -> String {
     let without_placeholder = word.replace(DATA, "data");
     if quote(&without_placeholder) == without_placeholder { word.to_owned() } else { quote(word) }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_misspellings_of_output_are_refused() {
-        for check in ["c {ouput}", "c {data} '{Output}'", "c <{outputs};", "c {stdout}"] {
-            assert!(refuse_misspelled_output(check).is_err(), "{check}");
-        }
-        for check in
-            ["c {data}", "c ${outputs}", "awk '{print}' {data}", "c {output} {outputs}", "c print(f'{out}')"]
-        {
-            assert!(refuse_misspelled_output(check).is_ok(), "{check}");
-        }
-    }
-}

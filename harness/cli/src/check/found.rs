@@ -10,7 +10,9 @@ use checker::proof::unproven;
 use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Fates, TimeUse, Verdict, Witness};
 use frontend::exit::Refusal;
 use frontend::flags::quote;
-use history::{Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn};
+use history::{
+    Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
+};
 use serde_json::Value;
 use terminal::source::{self, Remarks, RunRecord, Source};
 use terminal::{overwrite, threads};
@@ -161,7 +163,7 @@ pub(super) fn at_once<O: Operation>(
         && args.initial.is_none()
         && checker.name().ends_with("register")
     {
-        notes.extend(initial_value_hint(&history, witness));
+        notes.extend(initial_value_hint(&history.untyped(), witness));
     }
     let valid = matches!(verdict, Verdict::Valid { .. });
     if valid && unchecked.is_none() {
@@ -169,7 +171,7 @@ pub(super) fn at_once<O: Operation>(
     }
     let diagnosis = match &verdict {
         Verdict::Invalid { witness } => {
-            Some(Diagnosis::of(&history, witness, fates.as_ref(), run.map(RunRecord::leadership)))
+            Some(Diagnosis::of(&history.untyped(), witness, fates.as_ref(), run.map(RunRecord::leadership)))
         }
         Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
     };
@@ -185,7 +187,7 @@ pub(super) fn at_once<O: Operation>(
         notes,
     };
     if let Some(page) = &args.html {
-        write_page(page, &path, &history, &found, of_checker, fates.as_ref(), run)?;
+        write_page(page, &path, &history.untyped(), &found, of_checker, fates.as_ref(), run)?;
     }
     // The program ends after its only history. Freeing millions of ops one by one would only delay that.
     if args.together || args.files.len() == 1 {
@@ -251,10 +253,10 @@ pub(super) fn with_idle_flags(args: &CheckArgs, remarks: Remarks) -> Vec<String>
 }
 
 /// Writes the HTML page, with the checker's remarks and the summary of the run that recorded the history.
-fn write_page<O: Operation>(
+fn write_page(
     page: &Path,
     path: &Path,
-    history: &History<O, O::Ret>,
+    history: &History<Untyped<'_>, ()>,
     found: &Findings,
     remarks: Vec<String>,
     fates: Option<&Fates>,
@@ -275,7 +277,7 @@ fn write_page<O: Operation>(
 
 /// A hint for histories that only lack `--initial`: a register whose initial value is unknown looks broken
 /// when that value is read.
-fn initial_value_hint<O: Operation>(history: &History<O, O::Ret>, witness: &Witness) -> Option<String> {
+fn initial_value_hint(history: &History<Untyped<'_>, ()>, witness: &Witness) -> Option<String> {
     let culprit = witness.ops.iter().find(|op| op.completed == Some(witness.prefix_ends))?;
     let seen = if culprit.f == "cas" { culprit.value.get(0)? } else { &culprit.value };
     let mut writes =

@@ -12,7 +12,6 @@ use frontend::series::{Definition, Engine, Part, Series, Summary};
 use runner::{Overrides, Plan, Report, Results};
 use serde_json::json;
 
-use super::settings::Settings;
 use super::{Finished, Runs, Settings, case_of_error, describe};
 
 struct Processes<'a> {

@@ -33,7 +33,7 @@ pub(super) fn page(recorded: &RecordedRun, context: &Context<'_>) -> Result<Stri
         commands: Commands { repeat: context.repeat.to_owned(), ..Commands::default() },
         ..RunSummary::default()
     };
-    let mut page = html::run_page(&context.title, &history, &of_history, &summary);
+    let mut page = html::run_page(&context.title, &history.untyped(), &of_history, &summary);
 
     let trace = describe::trace(result.trace.as_deref().unwrap_or_default(), context.trace_file);
     let heading = if context.is_minimized { "What the failure needs" } else { "Faults" };

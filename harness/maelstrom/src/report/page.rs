@@ -52,7 +52,8 @@ pub(super) fn page(
         None => checker::Verdict::Valid { linearization: None },
     };
     let title = format!("{}, seed {}", report.maelstrom_workload, report.seed);
-    let page = html::run_page_with_fates(&title, history, &verdict, &summary, results.fates.as_ref());
+    let page =
+        html::run_page_with_fates(&title, &history.untyped(), &verdict, &summary, results.fates.as_ref());
 
     // A valid run may still have something to show.
     let witness = report

@@ -21,7 +21,6 @@ pub mod recorder;
 mod run_record;
 mod schedule;
 mod script;
-mod untyped;
 
 pub use invariants::model::{ModelError, model_of};
 pub use schedule::{time_for_all, time_for_faults};

@@ -7,7 +7,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use checker::{Assessment, Budget, Checker, Fates, Verdict, proof};
-use history::{Kind, Line, Observation, Operation as _, Outcome, Pairing, Process};
+use history::{History, Kind, Line, Observation, Operation, Outcome, Pairing, Process, Untyped};
 use nemesis::{NodeId, Nodes};
 use workload::application::Finding;
 use workload::registry::{Choice, Definition, OtherChecker, Translations, Visitor};
@@ -22,7 +22,6 @@ use crate::execution::online_check::{OnlineCheck, WAITING};
 use crate::execution::open_op::{Cause, Open};
 use crate::execution::recorder::{Meaning, PlainLine, Recorder};
 use crate::execution::script::Script;
-use crate::execution::untyped::{AnyHistory, untyped};
 use crate::settings::Settings;
 use crate::settings::overrides::ScriptedOp;
 use crate::settings::plan::Plan;
@@ -98,6 +97,17 @@ pub(crate) struct Checked {
     pub(crate) history: Box<dyn AnyHistory>,
     /// What became of the writes, if only a checker can tell.
     pub(crate) fates: Option<Fates>,
+}
+
+/// A history of any workload.
+pub(crate) trait AnyHistory {
+    fn untyped(&self) -> History<Untyped<'_>, ()>;
+}
+
+impl<O: Operation> AnyHistory for History<O, O::Ret> {
+    fn untyped(&self) -> History<Untyped<'_>, ()> {
+        History::untyped(self)
+    }
 }
 
 /// The ops of a run with these settings.
@@ -326,7 +336,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let checkers = self.checkers().into_iter();
         let OpsOf { workload, history, .. } = *self;
         let (history, found_online) = (history.finish(), online.conclude());
-        let unproven = proof::unproven(&untyped(&history));
+        let unproven = proof::unproven(&history.untyped());
         let mut unproven = unproven.map(|why| match history.attempts.first().map(|first| &first.outcome) {
             Some(Outcome::Fail(first) | Outcome::Info(first))
                 if history.attempts.iter().all(|attempt| attempt.ret().is_none()) =>

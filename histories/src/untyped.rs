@@ -1,0 +1,97 @@
+//! Histories without the types of their ops, for code that would otherwise be compiled once for each type.
+
+use std::fmt;
+
+use crate::{Answered, Asked, Attempt, History, Operation, Unreadable};
+
+/// An op in the terms of the history, whatever its types.
+trait AnyAttempt {
+    fn ask(&self) -> Asked;
+    fn answer(&self) -> Answered;
+    fn is_write(&self) -> bool;
+    fn is_read(&self) -> bool;
+    fn is_refused(&self) -> bool;
+}
+
+impl<O: Operation> AnyAttempt for Attempt<O, O::Ret> {
+    fn ask(&self) -> Asked {
+        self.op.ask()
+    }
+
+    fn answer(&self) -> Answered {
+        self.op.answer(self.ret().expect("only an op that happened is asked for its answer"))
+    }
+
+    fn is_write(&self) -> bool {
+        self.op.is_write()
+    }
+
+    fn is_read(&self) -> bool {
+        self.op.is_read()
+    }
+
+    fn is_refused(&self) -> bool {
+        self.ret().is_some_and(|ret| self.op.is_refused(ret))
+    }
+}
+
+/// An op of an [untyped history](History::untyped). It can be shown, but not read from a file.
+///
+/// It only refers to the original, since the answers of a long run may fill much memory.
+#[derive(Clone, Copy)]
+pub struct Untyped<'a>(&'a dyn AnyAttempt);
+
+impl fmt::Debug for Untyped<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.ask().fmt(f)
+    }
+}
+
+impl Operation for Untyped<'_> {
+    type Ret = ();
+
+    fn ask(&self) -> Asked {
+        self.0.ask()
+    }
+
+    fn answer(&self, (): &()) -> Answered {
+        self.0.answer()
+    }
+
+    fn is_write(&self) -> bool {
+        self.0.is_write()
+    }
+
+    fn is_read(&self) -> bool {
+        self.0.is_read()
+    }
+
+    fn is_refused(&self, (): &()) -> bool {
+        self.0.is_refused()
+    }
+
+    fn read_ask(_: &Asked) -> Result<Self, Unreadable> {
+        unreachable!("untyped ops are only shown")
+    }
+
+    fn read_answer(&self, _: &Answered) -> Result<(), Unreadable> {
+        unreachable!("untyped ops are only shown")
+    }
+}
+
+impl<O: Operation> History<O, O::Ret> {
+    /// The same history without the type of its ops, for reports and pages.
+    pub fn untyped(&self) -> History<Untyped<'_>, ()> {
+        let attempts = self.attempts.iter().map(|attempt| Attempt {
+            process: attempt.process,
+            node: attempt.node,
+            key: attempt.key.clone(),
+            op: Untyped(attempt),
+            invoked: attempt.invoked,
+            completed: attempt.completed,
+            outcome: attempt.outcome.map(|_| ()),
+        });
+        let nemesis = self.nemesis.clone();
+        History { attempts: attempts.collect(), nemesis, lines: self.lines, torn: self.torn }
+    }
+}
