@@ -192,7 +192,9 @@ impl<'a, O: Operation> Case<'a, O> {
         let (name, fate) = match (is_kept, is_lost) {
             (_, true) => ("lost write", "the final reads lack it"),
             (true, false) => ("stale read", "a later read shows the newer state again"),
-            (false, false) => ("stale read", "the history does not show whether that write is lost"),
+            (false, false) => {
+                ("stale read", "the history does not show whether this particular write is lost")
+            }
         };
         let detail = format!("a read{node} {answered} misses a write that had been {how} {known}; {fate}");
         Anomaly {

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use itertools::Itertools as _;
 use nemesis::{
     AnyAim, AnyFault, Effect, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Seen, Time, Turn,
 };
@@ -425,6 +426,7 @@ pub(crate) fn without_effect(played: &Played) -> Option<String> {
         .map(|fault| format!("{}: {}", fault.fault, fault.because))
         .chain(own.iter().map(|own| format!("{}: {}", own.fault, own.because)))
         .chain(played.skipped_lines())
+        .unique()
         .collect();
     Some(match reasons.as_slice() {
         [] => "faults were requested, but the run was too short for any to be injected".to_owned(),

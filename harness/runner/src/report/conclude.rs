@@ -131,6 +131,7 @@ pub(crate) fn conclude(
     };
     results.report.checks = checked.checks;
     results.report.notes.extend(results.note_on_service());
+    explanations.extend(results.note_on_service());
     explain(&mut results, &history, fates, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks)?;
     folder.write_json("results.json", &results)?;

@@ -72,7 +72,7 @@ impl LoggedOp {
         self.ended.since(self.began)
     }
 
-    pub(super) fn is_error(&self) -> bool {
+    fn is_error(&self) -> bool {
         matches!(self.answer, Answer::Failure(_) | Answer::Unknown)
     }
 

@@ -59,19 +59,20 @@ pub(crate) struct Gap {
     pub(crate) has_errors: bool,
 }
 
-/// The nodes that clients have asked, and that have served no op. The run says nothing about their data.
+/// The nodes at which no read has succeeded, or no op at all. The run says nothing about their data.
 pub(crate) fn nodes_without_service(log: &OpLog) -> Nodes {
-    let mut errors: BTreeMap<NodeId, u64> = BTreeMap::new();
-    let mut serving = Nodes::new();
-    for op in log.all() {
-        if op.is_error() {
-            *errors.entry(op.node).or_default() += 1;
-        } else {
-            serving.insert(op.node);
-        }
-    }
-    errors.retain(|node, errors| *errors >= ENOUGH_ERRORS && !serving.contains(node));
-    errors.into_keys().collect()
+    let asked: Nodes = log.all().iter().map(|op| op.node).collect();
+    let has_no_service = |node: &NodeId| {
+        let ops = log.all().iter().filter(|op| op.node == *node);
+        // A client may send its writes elsewhere, so these say little about the node.
+        let reads = ops.clone().filter(|op| !op.is_write);
+        have_all_failed(reads) || have_all_failed(ops)
+    };
+    asked.into_iter().filter(has_no_service).collect()
+}
+
+fn have_all_failed<'a>(ops: impl Iterator<Item = &'a LoggedOp> + Clone) -> bool {
+    ops.clone().all(|op| op.answer != Answer::Success) && ops.count() as u64 >= ENOUGH_ERRORS
 }
 
 impl Requirement<'_> {

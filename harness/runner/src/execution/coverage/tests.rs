@@ -208,12 +208,14 @@ fn node_must_serve_again_only_if_all_nodes_did() {
 #[test]
 fn node_that_never_served_is_named() {
     let mut run = Recording::default();
-    for answer in [Unknown, failure("404"), failure("404"), Refusal] {
+    for answer in [Unknown, failure("404"), failure("404"), Success] {
         run.op(1, &write(), answer);
         run.op(2, &write(), failure("404"));
+        run.op(4, &write(), Success);
+        run.op(4, &("list".to_owned(), false), Refusal);
     }
     run.op(3, &write(), Unknown);
-    assert_eq!(service::nodes_without_service(&run.log), [NodeId(2)].into());
+    assert_eq!(service::nodes_without_service(&run.log), [NodeId(2), NodeId(4)].into());
 }
 
 #[test]
