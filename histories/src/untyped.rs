@@ -70,13 +70,17 @@ impl Operation for Untyped<'_> {
         self.0.is_refused()
     }
 
-    fn read_ask(_: &Asked) -> Result<Self, Unreadable> {
-        unreachable!("untyped ops are only shown")
+    fn read_ask(asked: &Asked) -> Result<Self, Unreadable> {
+        Err(unreadable(asked))
     }
 
     fn read_answer(&self, _: &Answered) -> Result<(), Unreadable> {
-        unreachable!("untyped ops are only shown")
+        Err(unreadable(&self.ask()))
     }
+}
+
+fn unreadable(asked: &Asked) -> Unreadable {
+    Unreadable::UnknownF { f: asked.f.clone(), known: "no ops, since untyped ops can only be shown" }
 }
 
 impl<O: Operation> History<O, O::Ret> {

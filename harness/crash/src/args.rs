@@ -169,9 +169,11 @@ fn refuse_misspelled_output(check: &str) -> Result<(), Refusal> {
     if check.contains(OUTPUT) {
         return Ok(());
     }
-    let words = check.split([' ', '\t', '\n', ';', '|', '&', '<']).map(|word| word.trim_matches(['\'', '"']));
-    for word in words {
-        let Some(name) = word.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else { continue };
+    for (start, _) in check.match_indices('{') {
+        let (before, rest) = check.split_at(start);
+        let is_variable = ["$", "f'", "f\""].iter().any(|prefix| before.ends_with(prefix));
+        let Some(end) = rest.find('}').filter(|_| !is_variable) else { continue };
+        let (word, name) = (&rest[..=end], &rest[1..end]);
         let is_similar = name == "stdout" || !did_you_mean(word, &[OUTPUT]).is_empty();
         if is_similar && name.chars().all(char::is_alphabetic) {
             return Err(Refusal::wrong(format_args!(

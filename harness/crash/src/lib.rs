@@ -42,12 +42,13 @@ use crate::check::{Answer, Checker};
 use crate::commands::Commands;
 use crate::explore::{Example, Explorer, Group};
 use crate::record::Recorded;
+use crate::recording::Recording;
 use crate::remedy::Remedy;
 use crate::report::{Blindness, Finding, Findings, Report};
 
 /// How many kinds of failure are shrunk and reported. A check that quotes damaged data has a kind for each state.
 const MAX_KINDS: usize = 8;
-/// At how many moments a check that has passed every state is tried on bad ones.
+/// The number of moments at which a check that has passed every state is first tried on bad ones.
 const BLINDNESS_MOMENTS: usize = 8;
 
 /// Runs `harness crash`. `argv` is the command line, for the command that repeats it.
@@ -139,23 +140,48 @@ fn find_failures(
         explorer.checker.set_budget(settings.reduce_for);
         kinds.push(examine_failure(recorded, explorer, group, settings)?);
     }
-    let blindness = if kinds.is_empty() { find_blindness(recorded, explorer.checker)? } else { None };
+    let blindness = if kinds.is_empty() {
+        find_blindness(recorded, explorer.checker, settings.max_states)?
+    } else {
+        None
+    };
     Ok(Findings { explored, kinds, blindness })
 }
 
 /// Tries a check that has passed every state on states that it should refuse. A check without the output is noted anyway.
-fn find_blindness(recorded: &Recorded, checker: &Checker<'_>) -> Result<Option<Blindness>, Refusal> {
+fn find_blindness(
+    recorded: &Recorded,
+    checker: &Checker<'_>,
+    max_states: usize,
+) -> Result<Option<Blindness>, Refusal> {
     let recording = &recorded.recording;
     if !checker.reads_output() || recorded.output.is_empty() {
         return Ok(None);
     }
 
     // A program may delete what it has written, so the end alone need not demand anything.
-    let critical = recording.critical_moments();
-    let step = critical.len().div_ceil(BLINDNESS_MOMENTS);
+    let mut moments = recording.critical_moments();
+    let at_first = blindness_at(&moments, BLINDNESS_MOMENTS, recording, checker)?;
+    if at_first != Some(Blindness::ToEverything) {
+        return Ok(at_first);
+    }
+
+    // That would make the run unknown, so the check gets a chance with each part of the output.
+    moments.dedup_by_key(|ops| recording.printed_after(*ops));
+    blindness_at(&moments, max_states, recording, checker)
+}
+
+/// What the check does not see at any of these moments. At most `limit` of them are tried, the last one always.
+fn blindness_at(
+    moments: &[usize],
+    limit: usize,
+    recording: &Recording,
+    checker: &Checker<'_>,
+) -> Result<Option<Blindness>, Refusal> {
+    let step = moments.len().div_ceil(limit);
     let mut replay = recording.replay();
     let mut blindness = Blindness::ToEverything;
-    for ops in critical.into_iter().rev().step_by(step).rev() {
+    for ops in moments.iter().copied().rev().step_by(step).rev() {
         let moment = replay.until(ops);
         if !matches!(checker.check(&recording.start.image(), moment.printed)?, Answer::Passed) {
             return Ok(None);

@@ -15,6 +15,7 @@ use checker::draw::html::{RunDetails, RunSummary};
 use checker::{Diagnosis, Leadership};
 use engine::{Coverage, Verdict};
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
+use nemesis::Nodes;
 use runner::LogReport;
 use serde::Deserialize;
 use serde_json::Value;
@@ -123,6 +124,7 @@ struct Observed {
     coverage: Coverage,
     leadership: Leadership,
     logs: LogReport,
+    nodes_without_service: Nodes,
 }
 
 impl RunRecord {
@@ -131,9 +133,14 @@ impl RunRecord {
         &self.observed.leadership
     }
 
+    /// Names the nodes whose data the run has not tested, if there are any.
+    pub fn note_on_service(&self) -> Option<String> {
+        runner::report::note_on_service(&self.observed.nodes_without_service)
+    }
+
     /// What the page shows beside the summary. The diagnosis decides which lines of the logs these are.
     pub fn details(&self, diagnosis: Option<&Diagnosis>) -> RunDetails {
-        let Observed { coverage, leadership, logs } = &self.observed;
+        let Observed { coverage, leadership, logs, .. } = &self.observed;
         runner::report::page_details(&self.folder, coverage, leadership, logs, diagnosis)
     }
 

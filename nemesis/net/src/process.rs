@@ -385,6 +385,11 @@ impl Process {
         self.child.id()
     }
 
+    /// Its id for system calls, which is also that of its group.
+    fn id(&self) -> io::Result<Pid> {
+        i32::try_from(self.pid()).map(Pid::from_raw).map_err(io::Error::other)
+    }
+
     /// The wait status, if the process has ended. No process of its group is running any more then.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         if self.ended.is_none() && self.has_ended(WaitPidFlag::WNOHANG)? {
@@ -410,7 +415,7 @@ impl Process {
     /// Like [`Process::finish`] without a delay, if only the group has to end. It reads `/proc` only if the leader was
     /// not alone, since that costs as much as a short program.
     fn finish_group(&mut self) -> io::Result<()> {
-        let group = Pid::from_raw(i32::try_from(self.pid()).map_err(io::Error::other)?);
+        let group = self.id()?;
         let _ = self.signal(Signal::SIGKILL); // the group may be empty
         let status = self.child.wait()?;
         self.guard.forget(self.pid());
@@ -428,7 +433,7 @@ impl Process {
 
     /// Whether it has ended. It stays a zombie, so its id is not reused.
     fn has_ended(&self, how: WaitPidFlag) -> io::Result<bool> {
-        let pid = Pid::from_raw(i32::try_from(self.pid()).map_err(io::Error::other)?);
+        let pid = self.id()?;
         loop {
             match waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | how) {
                 Ok(WaitStatus::StillAlive) => return Ok(false),
@@ -499,7 +504,7 @@ impl Process {
             let lasts =
                 |pid: &u32| states(*pid).is_ok_and(|all| all.iter().any(|state| !ENDED.contains(state)));
             self.outside.extract_if(.., |pid| !lasts(pid)).for_each(|pid| self.guard.forget(pid));
-            if self.outside.is_empty() && followers(Path::new(PROC), self.pid()).is_empty() {
+            if self.outside.is_empty() && !self.has_followers()? {
                 break;
             }
             if Instant::now() >= deadline {
@@ -512,6 +517,12 @@ impl Process {
         self.release();
         self.ended = Some(status);
         Ok(status)
+    }
+
+    /// Whether a process is running that this one has started. In virtual time, the tracer also knows its daemons.
+    fn has_followers(&self) -> io::Result<bool> {
+        let has_daemons = is_in_virtual_time() && killpg(self.id()?, None).is_ok();
+        Ok(has_daemons || !followers(Path::new(PROC), self.pid()).is_empty())
     }
 
     /// Sends SIGTERM, and kills the process if it has not ended within `patience`.
@@ -655,8 +666,7 @@ impl Process {
 
     /// Signals the whole group, and the known processes outside. Its number is valid until the leader is reaped.
     fn signal(&self, signal: Signal) -> io::Result<()> {
-        let group = i32::try_from(self.pid()).map_err(io::Error::other)?;
-        killpg(Pid::from_raw(group), signal)?;
+        killpg(self.id()?, signal)?;
         if matches!(signal, Signal::SIGSTOP | Signal::SIGCONT) {
             self.has_stop_signal.store(signal == Signal::SIGSTOP, Ordering::Relaxed);
         }

@@ -146,6 +146,7 @@ pub(super) fn at_once<O: Operation>(
         // They describe the history without that answer.
         of_checker.clear();
     }
+    of_checker.extend(run.and_then(RunRecord::note_on_service));
     let verdict = with_impossible_answer(verdict, &remarks);
     let unread_modifier = guesses::unread_modifier(checker.name(), args, &verdict, &remarks);
 
@@ -333,6 +334,7 @@ pub(super) fn by_line<O: Operation>(
     let unchecked = audit(checker, &path, &watched.excerpt)?;
     let mut notes = with_idle_flags(args, remarks);
     notes.extend(watched.remarks);
+    notes.extend(run.and_then(RunRecord::note_on_service));
     if budget.time != DEFAULT_TIME_LIMIT {
         notes.push("--time-limit had no effect: --online checks for as long as lines arrive".to_owned());
     }

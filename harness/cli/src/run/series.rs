@@ -101,7 +101,8 @@ pub(super) fn outcome(runs: &Runs, plan: &Plan, results: &Results) -> Outcome {
     outcome.requested_faults = requested_faults(&runs.settings, plan);
     outcome.coverage = results.coverage.clone();
     outcome.situations.insert("leader change".to_owned(), report.figures.leader_changes);
-    outcome.notes.extend(results.note_on_service().map(|note| (note.clone(), note)));
+    let note = runner::report::note_on_service(&results.nodes_without_service);
+    outcome.notes.extend(note.map(|note| (note.clone(), note)));
     outcome.repeat.clone_from(&report.commands.repeat);
     outcome.folder = Some(report.folder.clone());
     outcome

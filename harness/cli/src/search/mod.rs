@@ -294,7 +294,7 @@ impl Engine for Search<'_> {
     }
 }
 
-/// A run takes only a few of the listed faults. Its series must also miss those that no run has drawn.
+/// A run takes only a few of the listed faults. The series must also report those that no run has drawn.
 fn with_listed_faults(outcome: &Outcome, mix: &Mix) -> Outcome {
     let mut outcome = outcome.clone();
     outcome.requested_faults.extend(mix.listed_faults());

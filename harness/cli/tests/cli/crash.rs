@@ -437,6 +437,7 @@ fn wrong_commands_are_refused() {
     for (flags, check, script, expected) in [
         (&[][..], "true", WRITE, "must contain {data}"),
         (&[], "check {data} '{ouput}'", WRITE, "unknown placeholder {ouput}; did you mean {output}?"),
+        (&[], "check {data} --acks=$(cat {outputs})", WRITE, "unknown placeholder {outputs}"),
         (&[], "check {data} <{stdout};", WRITE, "unknown placeholder {stdout}"),
         (&[], ": {data} ${outputs} '{print}' f'{out}'; false", WRITE, "fails without any power failure"),
         (&[], "! grep -s new {data}/file", WRITE, "(exit 1), after the program has ended\n  new"),

@@ -276,7 +276,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.ask().f));
         }
 
-        let meaning = Meaning { is_write: op.is_write(), is_refused };
+        let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused };
         let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());
         if is_conflict {

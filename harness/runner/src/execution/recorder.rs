@@ -146,6 +146,7 @@ struct Open {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Meaning {
     pub(crate) is_write: bool,
+    pub(crate) is_read: bool,
     /// Whether the system has refused it because of the data.
     pub(crate) is_refused: bool,
 }
@@ -421,7 +422,7 @@ impl Inner {
         }
     }
 
-    fn log(&mut self, open: &Open, seen: &PlainLine, Meaning { is_write, is_refused }: Meaning) {
+    fn log(&mut self, open: &Open, seen: &PlainLine, Meaning { is_write, is_read, is_refused }: Meaning) {
         let (answer, error) = match &seen.kind {
             _ if is_refused => (Answer::Refusal, None),
             Kind::Ok(_) | Kind::Invoke(_) => (Answer::Success, None),
@@ -441,6 +442,7 @@ impl Inner {
             node: open.node,
             name: self.log.number_of(&open.f),
             is_write,
+            is_read,
             phase,
             answer,
         };

@@ -19,7 +19,7 @@ use crate::logs::{Growth, LogReport};
 use crate::report::again::Commands;
 use crate::report::details::{page_details, write_logs};
 use crate::report::verdict::combined_verdict;
-use crate::report::{Figures, Report, Results};
+use crate::report::{Figures, Report, Results, note_on_service};
 use crate::settings::Settings;
 use crate::settings::layout::{Layout, LeaderSource};
 
@@ -130,8 +130,9 @@ pub(crate) fn conclude(
         ..Results::new(report, layout, writes, checked.invariants)
     };
     results.report.checks = checked.checks;
-    results.report.notes.extend(results.note_on_service());
-    explanations.extend(results.note_on_service());
+    let note = note_on_service(&results.nodes_without_service);
+    results.report.notes.extend(note.clone());
+    explanations.extend(note);
     explain(&mut results, &history, fates, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks)?;
     folder.write_json("results.json", &results)?;

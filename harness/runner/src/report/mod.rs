@@ -18,7 +18,7 @@ use serde::{Serialize, Serializer};
 
 pub(crate) use self::conclude::conclude;
 pub use self::details::page_details;
-pub use self::results::Results;
+pub use self::results::{Results, note_on_service};
 use crate::cluster::leaders::LeaderChange;
 pub use crate::execution::findings::{
     Check, Failings, FaultReport, OwnFaultReport, Program, Sent, Standing, Untested,

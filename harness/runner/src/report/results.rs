@@ -45,7 +45,7 @@ pub struct Results {
     pub checker_gave_up: bool,
     /// What the system no longer served at the end of the run, in a sentence.
     pub outage: Option<String>,
-    /// The nodes at which no read succeeded, or no op at all, so that the verdict says nothing about their data.
+    /// The nodes at which several reads or ops were tried and none succeeded. The verdict says nothing about their data.
     pub nodes_without_service: Nodes,
     /// Why a disk or a link of the harness has not done its job. Then the system is not to blame for what it suffered.
     pub harness_failure: Option<String>,
@@ -73,18 +73,18 @@ impl Results {
         }
     }
 
-    /// Names the [nodes without service](Results::nodes_without_service), if there are any.
-    pub fn note_on_service(&self) -> Option<String> {
-        let nodes = self.nodes_without_service.iter().join(" and ");
-        (!nodes.is_empty()).then(|| format!("not tested: the data of {nodes}, where no read succeeded"))
-    }
-
     /// A line for each fault of either sort, in the order of their beginnings.
     pub fn fault_lines(&self) -> Vec<String> {
         let built_in = self.report.faults.iter().map(|fault| (fault.began, fault.to_string()));
         let own = self.own_faults.iter().map(|fault| (fault.began, fault.to_string()));
         built_in.chain(own).sorted_by_key(|(began, _)| *began).map(|(_, line)| line).collect()
     }
+}
+
+/// Names the [nodes without service](Results::nodes_without_service), if there are any.
+pub fn note_on_service(nodes: &Nodes) -> Option<String> {
+    let nodes = nodes.iter().join(" and ");
+    (!nodes.is_empty()).then(|| format!("not tested: the data of {nodes}, where no read succeeded"))
 }
 
 impl Serialize for Results {

@@ -23,6 +23,9 @@ const HARMLESS: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINC
 /// The signals with which libc cancels a thread, and changes the user of all threads.
 const LIBC_SIGNALS: [i32; 2] = [32, 33];
 
+/// The signal that only asks whether its target exists.
+const PROBE: i32 = 0;
+
 const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
 }
@@ -78,20 +81,21 @@ impl Tracer {
         let group_of = |process| getpgid(Some(Pid::from_raw(process))).map(Pid::as_raw);
         let group = if group == 0 { group_of(call.process)? } else { group };
 
-        // A signal from another host is meant for a whole node. A kill ends all that has left the group. Other signals
-        // reach only daemons, since the harness finds the rest of the family by itself.
+        // A signal from another host is meant for a whole node. A probe and SIGKILL reach every process that has left the
+        // group. Other signals reach only daemons, since the harness finds the rest of the family by itself.
         let caller = self.member(call.process).host;
         let family = self.with_descendants(group);
         let is_daemon = |member: &Member| {
             let is_of_node = member.host != caller && member.ancestors.contains(&group);
-            is_of_node && (signal == libc::SIGKILL || !family.contains(&member.id))
+            is_of_node && (matches!(signal, PROBE | libc::SIGKILL) || !family.contains(&member.id))
         };
         let members =
             self.members.iter().filter(|member| group_of(member.id) == Ok(group) || is_daemon(member));
         let processes: Vec<ThreadId> = members.map(|member| member.id).collect();
         if processes.is_empty() {
-            // The kernel knows whether the group has an ended process. But to it, -1 means every process.
-            return if group == 1 { Err(Errno::ESRCH) } else { Ok(Reply::Kernel) };
+            // The kernel knows whether the group has an ended process, which a probe does not count. But to the kernel,
+            // -1 means every process.
+            return if group == 1 || signal == PROBE { Err(Errno::ESRCH) } else { Ok(Reply::Kernel) };
         }
         for process in processes {
             if self.is_traced(process) {

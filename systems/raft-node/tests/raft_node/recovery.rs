@@ -29,6 +29,8 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
     let mut cluster = with_small_snapshots(3).await;
     put_at_last(&cluster.nodes[0], "before", "1").await;
     cluster.nodes[2].kill().await;
+    // The killed node may have been ahead of this one, but it cannot have a later write.
+    put_at_last(&cluster.nodes[0], "away", "2").await;
     let had = number(&cluster.nodes[0], "raft_last_index").await;
     // A leader keeps more entries than usual for a follower that has only just become unreachable. So write
     // until no log has the entries that the killed node lacks.

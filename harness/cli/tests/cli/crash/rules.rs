@@ -157,6 +157,8 @@ fn check_that_cannot_fail_earns_no_verdict() {
     let while_queued = "! grep -q queued {output} || grep -q taking {output} || grep -qs new {data}/job";
     let spool = "cd {data}; echo new > job; sync job .; echo queued; sync .; echo taking; rm job; sync .";
     report("valid", &[], while_queued, spool);
+    let with_log = format!("{spool}; for line in $(seq 20); do sync .; done");
+    report("valid", &[], while_queued, &with_log);
 }
 
 #[test]

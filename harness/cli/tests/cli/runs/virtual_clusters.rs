@@ -190,3 +190,21 @@ fn kill_and_restart_also_end_the_daemon_of_a_node() {
         run(&folder, &format!("{flags} --nemesis {fault}")).assert_verdict("invalid");
     }
 }
+
+#[test]
+fn restart_waits_for_a_slow_daemon_and_kills_a_deaf_one() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    // The node does not start while a daemon of its predecessor is running, or if the slow one was cut short.
+    let script = format!(
+        r#"cd {{data}}
+        test -e unsaved && exit 1
+        test -e deaf && kill -0 $(cat deaf) && exit 1
+        (setsid sh -c 'trap "sleep 1.5; rm unsaved; exit" TERM; touch unsaved; sleep 100000' &)
+        (setsid sh -c 'trap "" TERM; echo $$ > deaf; exec sleep 100000' &)
+        {REDIS}"#
+    );
+    let flags = "--virtual-time --system system.toml --workload set --interval 1,1 --time-limit 4 --rate 20";
+    run(&one_node(&script), &format!("{flags} --nemesis restart --seed 1")).assert_verdict("valid");
+}

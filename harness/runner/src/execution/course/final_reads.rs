@@ -75,7 +75,7 @@ impl Run {
             closing: recorder.time(),
             nodes: &layout.clients,
             has_plain_refusals: self.system.protocol().starts_programs(),
-            login: layout.ops.iter().find(|(_, op)| op.is_login).map(|(f, _)| f.as_str()),
+            login: self.login(),
         };
         let timeouts = layout.timeouts;
         let limit = if requirement.faults.is_some() {

@@ -301,8 +301,14 @@ impl Run {
         record.write(&self.settings, &self.folder)
     }
 
+    /// The name of the op with which clients log in.
+    fn login(&self) -> Option<&str> {
+        self.settings.layout.ops.iter().find(|(_, op)| op.is_login).map(|(f, _)| f.as_str())
+    }
+
     fn count_what_was_tried(&mut self, cluster: &Cluster, recorder: &Recorder) {
-        self.ending.nodes_without_service = recorder.with_log(coverage::service::nodes_without_service);
+        self.ending.nodes_without_service =
+            recorder.with_log(|log| coverage::service::nodes_without_service(log, self.login()));
         let Ending { played, leaders, leadership, coverage, doubts, .. } = &mut self.ending;
         let successions = successions(leadership);
         *leaders = successions.iter().map(|(_, change)| *change).collect();

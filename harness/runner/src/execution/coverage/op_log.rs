@@ -63,6 +63,8 @@ pub(crate) struct LoggedOp {
     /// Its name, as [`OpLog::number_of`] has numbered it.
     pub(crate) name: usize,
     pub(crate) is_write: bool,
+    /// An op can be both, like a transaction, or neither, like the close of a queue.
+    pub(crate) is_read: bool,
     pub(crate) phase: Phase,
     pub(crate) answer: Answer,
 }

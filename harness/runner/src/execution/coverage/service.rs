@@ -59,13 +59,13 @@ pub(crate) struct Gap {
     pub(crate) has_errors: bool,
 }
 
-/// The nodes at which no read has succeeded, or no op at all. The run says nothing about their data.
-pub(crate) fn nodes_without_service(log: &OpLog) -> Nodes {
+/// The nodes at which all reads have failed, or all ops but the login. The run says nothing about their data.
+pub(crate) fn nodes_without_service(log: &OpLog, login: Option<&str>) -> Nodes {
     let asked: Nodes = log.all().iter().map(|op| op.node).collect();
     let has_no_service = |node: &NodeId| {
-        let ops = log.all().iter().filter(|op| op.node == *node);
+        let ops = log.all().iter().filter(|op| op.node == *node && login != Some(log.name(op.name)));
         // A client may send its writes elsewhere, so these say little about the node.
-        let reads = ops.clone().filter(|op| !op.is_write);
+        let reads = ops.clone().filter(|op| op.is_read);
         have_all_failed(reads) || have_all_failed(ops)
     };
     asked.into_iter().filter(has_no_service).collect()

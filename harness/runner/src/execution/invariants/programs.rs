@@ -142,20 +142,23 @@ mod tests {
             format!(r#"{{"process":0,"type":"{kind}","f":"book","value":{{"id":{id},"seat":7}}}}"#)
         });
         std::fs::write(&path, lines.collect_vec().join("\n")).unwrap();
-        let launch = Launch {
-            program: "sh".into(),
-            arguments: vec!["-c".into(), r#"while echo '{"state":0}' && read step; do :; done"#.into()],
-            stderr: folder.path().join("stderr"),
-            ..Launch::default()
-        };
-        let by_key = |key: &str| {
+        let check = |key: &str, answer: &str| {
+            let script = format!(r#"echo '{{"state":0}}'; while read step; do echo '{answer}'; done"#);
+            let launch = Launch {
+                program: "sh".into(),
+                arguments: vec!["-c".into(), script.into()],
+                stderr: folder.path().join("stderr"),
+                ..Launch::default()
+            };
             let mut scope = Scope::default();
             scope.ops = vec!["book".to_owned()];
             scope.key = Some(key.to_owned());
             check_model("booked once", &launch, &scope, &path, CancellationToken::new())
         };
-        assert_eq!(by_key("seat").unwrap().verdict, Ruling::Valid);
-        assert!(by_key("id").unwrap_err().starts_with("no two of its ops have the same `id`"));
+        let (accepts, rejects) = (r#"{"state":0}"#, r#"{"impossible":true}"#);
+        assert_eq!(check("seat", accepts).unwrap().verdict, Ruling::Valid);
+        assert!(check("id", accepts).unwrap_err().starts_with("no two of its ops have the same `id`"));
+        assert_eq!(check("id", rejects).unwrap().verdict, Ruling::Invalid);
     }
 
     #[tokio::test(flavor = "multi_thread")]
