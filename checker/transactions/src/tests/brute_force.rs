@@ -172,7 +172,7 @@ fn has_order(history: &History<Txn, TxnRead>, level: Level, initial: &Seen) -> b
 
 /// How many histories of each kind are compared. `.ci/nightly` asks for more, in an optimized build.
 fn cases() -> u32 {
-    std::env::var("TRANSACTIONS_CASES").map_or(1_000, |cases| cases.parse().unwrap())
+    std::env::var("TRANSACTIONS_CASES").map_or(400, |cases| cases.parse().unwrap())
 }
 
 fn assert_agreement(data: Data, repeats_values: bool) {

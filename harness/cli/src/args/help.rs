@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 
 use clap::{Arg, Command};
 use frontend::formats;
+use itertools::Itertools as _;
 
 /// The commands, by what a user wants.
 const GROUPS: &[(&str, &[&str])] = &[
@@ -101,11 +102,12 @@ fn organize_command(command: Command, parent: &str) -> Command {
 }
 
 fn with_headings(mut command: Command) -> Command {
+    let with_heading = |arg: &Arg| Some((heading_of(command.get_name(), arg)?, arg.get_id().clone()));
+    let mut ids_below = command.get_arguments().filter_map(with_heading).into_group_map();
+
     // clap lists headings in the order of their first flags, and moves a flag that is changed to the end.
     for (heading, _) in HEADINGS {
-        let is_below = |arg: &&Arg| heading_of(command.get_name(), arg) == Some(heading);
-        let ids: Vec<_> = command.get_arguments().filter(is_below).map(|arg| arg.get_id().clone()).collect();
-        for id in ids {
+        for id in ids_below.remove(heading).unwrap_or_default() {
             command = command.mut_arg(id, |arg| arg.help_heading(heading));
         }
     }
@@ -140,7 +142,8 @@ fn with_spellings(mut arg: Arg, taken: &[String]) -> Arg {
 
 /// Whether a list of flags has this one.
 fn names(flags: &str, flag: &str) -> bool {
-    flags.split_whitespace().any(|name| name == flag)
+    // Every start of the program comes here for each flag, and splitting is much slower than searching.
+    flags.contains(flag) && flags.split_whitespace().any(|name| name == flag)
 }
 
 #[cfg(all(test, feature = "full"))]

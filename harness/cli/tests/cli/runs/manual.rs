@@ -30,9 +30,9 @@ impl Example {
         self.command.starts_with("cargo harness run ")
     }
 
-    /// Whether it searches for a bug, and minimizes the failure. Other tests replay what these searches find.
+    /// Whether it searches for a bug or simulates many seeds. Other tests replay such findings, and sweep the simulator.
     fn is_slow(&self) -> bool {
-        !self.is_real_run() && self.command.contains(" --bug ")
+        !self.is_real_run() && [" --bug ", " --seeds 0..20"].iter().any(|flag| self.command.contains(flag))
     }
 
     fn is_in_readme(&self) -> bool {

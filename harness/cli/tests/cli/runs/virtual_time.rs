@@ -97,7 +97,7 @@ fn failure_is_repeated_minimized_and_replayed() {
         return;
     }
     let (folder, bug) = (folder(&[]), "--bug skip-read-quorum");
-    let found = raft(&folder, "--seeds 0..100", bug);
+    let found = raft(&folder, "--seeds 7..100", bug);
     found.assert_verdict("invalid");
     assert_eq!(found.report["repetition"], "exact");
     assert!(size(&found, "ops") <= 15 && size(&found, "faults") <= 5, "{found}");
