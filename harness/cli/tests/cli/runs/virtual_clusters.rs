@@ -165,8 +165,9 @@ fn lost_write_of_sentinel_is_reduced_to_a_few_ops() {
         return;
     }
     let folder = folder(&[]);
-    let words =
-        "search --json --out . --system redis-sentinel --workload set --virtual-time --fail-fast --seed 0";
+    // The limit is in real time, so a busy machine must not reach it.
+    let words = "search --json --out . --system redis-sentinel --workload set --virtual-time --fail-fast --seed 0 \
+                 --reduce-for 60m";
     let search = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&folder));
     search.assert_verdict("invalid");
     let reduction = &search.report["findings"][0]["reduction"];
