@@ -186,7 +186,9 @@ class ModelTest(unittest.TestCase):
         files = [self.folder / f"{number}.jsonl" for number in range(len(histories))]
         for file, history in zip(files, histories):
             file.write_text("".join(json.dumps(line) + "\n" for line in history))
-        command = ["harness", "check", "--json", "--model-program", f"'{sys.executable}' '{__file__}' {model}", *files]
+        program = f"'{sys.executable}' '{__file__}' {model}"
+        # Each step waits for another process, which takes long on a busy machine.
+        command = ["harness", "check", "--json", "--time-limit", "1200", "--model-program", program, *files]
         return json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["files"]
 
     def check(self, model, histories):

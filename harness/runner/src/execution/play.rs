@@ -305,10 +305,15 @@ impl Player {
         let onset = self.onset(began, played);
         self.recorder.fault_began();
         self.recorder.injects(true);
+        let at_request = self.recorder.client_state(&fault.nodes());
         let evidence = fault.inject(&mut self.cluster).map_err(|source| failed(&fault, name, source))?;
         self.recorder.injects(false);
         let confirmed = self.recorder.nemesis(name, line_value(&fault, Some(&evidence)))?;
-        let at_effect = self.recorder.client_state(&fault.nodes());
+        let at_effect = match fault {
+            // The shutdown is part of a restart, and a slow one takes all of its time.
+            Fault::Restart { .. } => at_request,
+            _ => self.recorder.client_state(&fault.nodes()),
+        };
         if ends_nodes(&fault) && played.excuse.is_none() {
             played.excuse = self.cluster.excuse(&fault.nodes()).map(|why| (why, from));
         }

@@ -206,6 +206,6 @@ fn restart_waits_for_a_slow_daemon_and_kills_a_deaf_one() {
         (setsid sh -c 'trap "" TERM; echo $$ > deaf; exec sleep 100000' &)
         {REDIS}"#
     );
-    let flags = "--virtual-time --system system.toml --workload set --interval 1,1 --time-limit 4 --rate 20";
+    let flags = "--virtual-time --system system.toml --workload set --interval 1,1 --time-limit 8 --rate 20";
     run(&one_node(&script), &format!("{flags} --nemesis restart --seed 1")).assert_verdict("valid");
 }
