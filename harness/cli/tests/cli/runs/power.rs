@@ -149,7 +149,8 @@ fn power_names_its_files_and_a_node_that_never_syncs() {
         return;
     }
     let logs = r#"(while sleep 0.05; do echo tick; done >> "$HARNESS_DATA/debug.log") & HARNESS_DATA=."#;
-    let step = format!("on = {{ write = 'debug.log' }}\n{POWER_FAILS}");
+    // Clients back off while the node stalls at its write, so the failure must last until they try again.
+    let step = format!("on = {{ write = 'debug.log' }}\n{}", POWER_FAILS.replace("200ms", "2s"));
     let run = run(&wrapped(logs, &step), WRAPPED);
     assert!(run.report["faults"][0]["because"].to_string().contains("`debug.log` on n1"), "{run}");
     assert!(run.report["notes"].to_string().contains("n1 never synced"), "{run}");

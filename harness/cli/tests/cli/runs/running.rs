@@ -215,8 +215,8 @@ fn invariant_asks_a_database_that_already_runs() {
     let file = server.fill(APPLICATION);
     fs::write(server.folder.path().join("system.toml"), file).unwrap();
     let mixed = server.run(&format!("--system system.toml {SHORT}"));
-    mixed.assert_verdict("invalid");
-    assert!(mixed.reason().contains("no seven"), "{mixed}");
+    mixed.assert_verdict("unknown");
+    assert!(mixed.reason().contains("violated before the run began, by (id 7)"), "{mixed}");
 }
 
 const APPLICATION: &str = r#"
