@@ -173,7 +173,8 @@ fn refuse_misspelled_output(check: &str) -> Result<(), Refusal> {
         let (before, rest) = check.split_at(start);
         let is_variable = ["$", "f'", "f\""].iter().any(|prefix| before.ends_with(prefix));
         let Some(end) = rest.find('}').filter(|_| !is_variable) else { continue };
-        let (word, name) = (&rest[..=end], &rest[1..end]);
+        let word = &rest[..=end];
+        let name = &rest[1..end];
         let is_similar = name == "stdout" || !did_you_mean(word, &[OUTPUT]).is_empty();
         if is_similar && name.chars().all(char::is_alphabetic) {
             return Err(Refusal::wrong(format_args!(

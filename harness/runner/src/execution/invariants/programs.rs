@@ -155,7 +155,8 @@ mod tests {
             scope.key = Some(key.to_owned());
             check_model("booked once", &launch, &scope, &path, CancellationToken::new())
         };
-        let (accepts, rejects) = (r#"{"state":0}"#, r#"{"impossible":true}"#);
+        let accepts = r#"{"state":0}"#;
+        let rejects = r#"{"impossible":true}"#;
         assert_eq!(check("seat", accepts).unwrap().verdict, Ruling::Valid);
         assert!(check("id", accepts).unwrap_err().starts_with("no two of its ops have the same `id`"));
         assert_eq!(check("id", rejects).unwrap().verdict, Ruling::Invalid);
