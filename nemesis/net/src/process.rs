@@ -385,8 +385,8 @@ impl Process {
         self.child.id()
     }
 
-    /// Its id for system calls, which is also that of its group.
-    fn id(&self) -> io::Result<Pid> {
+    /// The id of the group that it leads, which is its own id.
+    fn group(&self) -> io::Result<Pid> {
         i32::try_from(self.pid()).map(Pid::from_raw).map_err(io::Error::other)
     }
 
@@ -415,7 +415,7 @@ impl Process {
     /// Like [`Process::finish`] without a delay, if only the group has to end. It reads `/proc` only if the leader was
     /// not alone, since that costs as much as a short program.
     fn finish_group(&mut self) -> io::Result<()> {
-        let group = self.id()?;
+        let group = self.group()?;
         let _ = self.signal(Signal::SIGKILL); // the group may be empty
         let status = self.child.wait()?;
         self.guard.forget(self.pid());
@@ -433,9 +433,9 @@ impl Process {
 
     /// Whether it has ended. It stays a zombie, so its id is not reused.
     fn has_ended(&self, how: WaitPidFlag) -> io::Result<bool> {
-        let pid = self.id()?;
+        let leader = self.group()?;
         loop {
-            match waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | how) {
+            match waitid(Id::Pid(leader), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | how) {
                 Ok(WaitStatus::StillAlive) => return Ok(false),
                 Ok(_) => return Ok(true),
                 Err(Errno::EINTR) => {}
@@ -501,9 +501,7 @@ impl Process {
         let last = deadline + STOP_TIMEOUT;
         while Instant::now() < last {
             // Another process may get the number of one that has ended.
-            let lasts =
-                |pid: &u32| states(*pid).is_ok_and(|all| all.iter().any(|state| !ENDED.contains(state)));
-            self.outside.extract_if(.., |pid| !lasts(pid)).for_each(|pid| self.guard.forget(pid));
+            self.outside.extract_if(.., |pid| !is_running(*pid)).for_each(|pid| self.guard.forget(pid));
             if self.outside.is_empty() && !self.has_followers()? {
                 break;
             }
@@ -521,11 +519,12 @@ impl Process {
 
     /// Whether a process is running that this one has started. In virtual time, the tracer also knows its daemons.
     fn has_followers(&self) -> io::Result<bool> {
-        let has_daemons = is_in_virtual_time() && killpg(self.id()?, None).is_ok();
+        let has_daemons = is_in_virtual_time() && killpg(self.group()?, None).is_ok();
         Ok(has_daemons || !followers(Path::new(PROC), self.pid()).is_empty())
     }
 
-    /// Sends SIGTERM, and kills the process if it has not ended within `patience`.
+    /// Sends SIGTERM, and kills what has not ended within `patience`. If that includes a process that this one has
+    /// started, the status is SIGKILL too, since this one may only be the server's wrapper.
     pub fn stop(&mut self, patience: Duration) -> io::Result<Ending> {
         self.stop_with(Signal::SIGTERM, patience)
     }
@@ -536,6 +535,7 @@ impl Process {
         if earlier {
             return self.wait(earlier);
         }
+        let mut outside: Vec<u32> = self.outside().collect();
         self.signal(signal)?;
         self.signal(Signal::SIGCONT)?; // a stopped process does not handle other signals
         self.release();
@@ -545,9 +545,20 @@ impl Process {
                 return self.kill();
             }
             thread::sleep(POLL_INTERVAL);
+            outside.retain(|pid| is_running(*pid));
         }
-        let status = self.finish(deadline)?;
-        Ok(Ending { status, earlier })
+
+        // These are asked last, since a leader may stop them in an order of its own, as `postgres` does.
+        for pid in outside {
+            self.guard.watch(pid);
+            self.outside.push(pid);
+            signal_one(pid, signal);
+        }
+        self.finish(deadline)?;
+        if Instant::now() >= deadline {
+            self.ended = Some(ExitStatus::from_raw(Signal::SIGKILL as i32));
+        }
+        self.wait(earlier)
     }
 
     /// Sends SIGSTOP, unless the process has ended. To stop several processes at the same time, call this for
@@ -666,7 +677,7 @@ impl Process {
 
     /// Signals the whole group, and the known processes outside. Its number is valid until the leader is reaped.
     fn signal(&self, signal: Signal) -> io::Result<()> {
-        killpg(self.id()?, signal)?;
+        killpg(self.group()?, signal)?;
         if matches!(signal, Signal::SIGSTOP | Signal::SIGCONT) {
             self.has_stop_signal.store(signal == Signal::SIGSTOP, Ordering::Relaxed);
         }
@@ -688,6 +699,10 @@ fn signal_one(pid: u32, signal: Signal) {
     if let Ok(pid) = i32::try_from(pid) {
         let _ = kill(Pid::from_raw(pid), signal);
     }
+}
+
+fn is_running(pid: u32) -> bool {
+    states(pid).is_ok_and(|all| all.iter().any(|state| !ENDED.contains(state)))
 }
 
 /// The kernel's file system of processes.

@@ -74,8 +74,9 @@ impl Recovery {
 struct ActiveFault {
     fault: Fault,
     onset: Onset,
-    /// When it had taken effect, and the state of the clients at that time.
+    /// When it had taken effect.
     confirmed: Time,
+    /// The state of the clients when they could first notice it.
     at_effect: ClientState,
     evidence: Evidence,
 }
@@ -382,7 +383,7 @@ impl Player {
     }
 }
 
-/// The clients' ops between the time when the fault had taken effect and the request to heal it.
+/// The clients' ops between the time when they could first notice the fault and the request to heal it.
 fn met(active: &ActiveFault, until: Time, after: ClientState) -> Met {
     let before = active.at_effect;
     Met {

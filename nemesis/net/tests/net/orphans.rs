@@ -173,6 +173,21 @@ fn killed_node_has_a_wait_status_and_its_successor_a_new_pid() {
 }
 
 #[test]
+fn stop_asks_a_server_outside_the_group_and_tells_if_it_had_to_be_killed() {
+    for (on_signal, patience, is_orderly) in [("exit", DEADLINE, true), ("", Duration::from_secs(1), false)] {
+        let folder = tempfile::tempdir().unwrap();
+        let server = format!(r#"trap "{on_signal}" TERM; echo $$; while :; do sleep 0.1; done"#);
+        let wrapper = shell(folder.path(), &format!("setsid sh -c '{server}' & wait"));
+        let mut node = Supervisor::start().unwrap().spawn(wrapper).unwrap();
+        let output = || fs::read_to_string(folder.path().join("stdout")).unwrap();
+        assert!(becomes_true(|| output().ends_with('\n')));
+
+        assert_eq!(node.stop(patience).unwrap().stopped(), is_orderly);
+        assert!(!runs(output().trim().parse().unwrap()));
+    }
+}
+
+#[test]
 fn node_that_exited_does_not_count_as_killed() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), "exit 3")).unwrap();

@@ -197,15 +197,30 @@ fn restart_waits_for_a_slow_daemon_and_kills_a_deaf_one() {
     if is_skipped() || !is_installed("redis-server") {
         return;
     }
-    // The node does not start while a daemon of its predecessor is running, or if the slow one was cut short.
-    let script = format!(
+    let restart = |script: &str| {
+        let flags =
+            "--virtual-time --system system.toml --workload set --interval 1,1 --time-limit 8 --rate 20";
+        run(&one_node(script), &format!("{flags} --nemesis restart --seed 1"))
+    };
+
+    // The node does not start if the daemon was cut short. The server is a child that has left the group.
+    let slow = format!(
         r#"cd {{data}}
         test -e unsaved && exit 1
-        test -e deaf && kill -0 $(cat deaf) && exit 1
         (setsid sh -c 'trap "sleep 1.5; rm unsaved; exit" TERM; touch unsaved; sleep 100000' &)
+        setsid sh -c '{REDIS}' & wait"#
+    );
+    restart(&slow).assert_verdict("valid");
+
+    // The node does not start while the daemon of its predecessor is running.
+    let deaf = format!(
+        r#"cd {{data}}
+        test -e deaf && kill -0 $(cat deaf) && exit 1
         (setsid sh -c 'trap "" TERM; echo $$ > deaf; exec sleep 100000' &)
         {REDIS}"#
     );
-    let flags = "--virtual-time --system system.toml --workload set --interval 1,1 --time-limit 8 --rate 20";
-    run(&one_node(&script), &format!("{flags} --nemesis restart --seed 1")).assert_verdict("valid");
+    let killed = restart(&deaf);
+    killed.assert_verdict("unknown");
+    assert_eq!(killed.report["faults"][0]["because"], "no process stopped when it was asked to", "{killed}");
+    assert!(killed.report["coverage"]["facts"]["write_after_faults"].as_u64() > Some(0), "{killed}");
 }
