@@ -11,6 +11,7 @@ use frontend::crash_model::CrashModelArgs;
 use frontend::exit::Refusal;
 use frontend::flags::{LONGEST, did_you_mean, in_seconds, program, quote, seconds, writable_folder};
 use frontend::threads::use_threads;
+use itertools::Itertools;
 
 /// Stands for the data folder in all commands.
 pub(crate) const DATA: &str = "{data}";
@@ -166,23 +167,30 @@ impl Settings {
 /// Refuses a word that is meant as `{output}`. The check would find no such file, and pass every state. Other braces
 /// belong to the shell or to a program.
 fn refuse_misspelled_output(check: &str) -> Result<(), Refusal> {
-    if check.contains(OUTPUT) {
-        return Ok(());
-    }
     for (start, _) in check.match_indices('{') {
-        let (before, rest) = check.split_at(start);
-        let is_variable = ["$", "f'", "f\""].iter().any(|prefix| before.ends_with(prefix));
-        let Some(end) = rest.find('}').filter(|_| !is_variable) else { continue };
-        let word = &rest[..=end];
-        let name = &rest[1..end];
-        let is_similar = name == "stdout" || !did_you_mean(word, &[OUTPUT]).is_empty();
-        if is_similar && name.chars().all(char::is_alphabetic) {
+        let Some((name, _)) = check[start + 1..].split_once('}') else { continue };
+        let word = format!("{{{name}}}");
+        // A variable of an inline program, such as Python's `f'{out}'`, is also named outside of braces.
+        let is_variable = check[..start].ends_with('$') || names(&check.replace(&word, " ")).contains(&name);
+        if word != OUTPUT && !is_variable && resembles_output(name) {
             return Err(Refusal::wrong(format_args!(
                 "--check: unknown placeholder {word}; did you mean {OUTPUT}?"
             )));
         }
     }
     Ok(())
+}
+
+/// The names in a command. A flag keeps its dashes, so that `--out {out}` is not mistaken for a variable.
+fn names(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| !letter.is_alphanumeric() && !"_-".contains(letter))
+}
+
+fn resembles_output(name: &str) -> bool {
+    let is_shuffled = name.chars().sorted().eq("output".chars().sorted());
+    let is_similar = !did_you_mean(&format!("{{{name}}}"), &[OUTPUT]).is_empty();
+    let is_one_name = names(name).count() == 1;
+    is_one_name && (name == "stdout" || name.contains("output") || is_shuffled || is_similar)
 }
 
 /// Quotes a word for a shell. The placeholder alone needs no quotes.

@@ -140,33 +140,32 @@ fn find_failures(
         explorer.checker.set_budget(settings.reduce_for);
         kinds.push(examine_failure(recorded, explorer, group, settings)?);
     }
-    let blindness = if kinds.is_empty() {
-        find_blindness(recorded, explorer.checker, settings.max_states)?
-    } else {
-        None
-    };
+    let blindness =
+        if kinds.is_empty() { find_blindness(recorded, explorer, settings.max_states)? } else { None };
     Ok(Findings { explored, kinds, blindness })
 }
 
 /// Tries a check that has passed every state on states that it should refuse. A check without the output is noted anyway.
 fn find_blindness(
     recorded: &Recorded,
-    checker: &Checker<'_>,
+    explorer: &Explorer<'_>,
     max_states: usize,
 ) -> Result<Option<Blindness>, Refusal> {
     let recording = &recorded.recording;
+    let checker = explorer.checker;
     if !checker.reads_output() || recorded.output.is_empty() {
         return Ok(None);
     }
 
     // A program may delete what it has written, so the end alone need not demand anything.
-    let mut moments = recording.critical_moments();
-    let at_first = blindness_at(&moments, BLINDNESS_MOMENTS, recording, checker)?;
+    explorer.board.phase("trying whether the check can fail");
+    let at_first = blindness_at(&recording.critical_moments(), BLINDNESS_MOMENTS, recording, checker)?;
     if at_first != Some(Blindness::ToEverything) {
         return Ok(at_first);
     }
 
     // That would make the run unknown, so the check gets a chance with each part of the output.
+    let mut moments: Vec<usize> = (recording.uncertain_ops()..=recording.steps.len()).collect();
     moments.dedup_by_key(|ops| recording.printed_after(*ops));
     blindness_at(&moments, max_states, recording, checker)
 }
@@ -186,7 +185,9 @@ fn blindness_at(
         if !matches!(checker.check(&recording.start.image(), moment.printed)?, Answer::Passed) {
             return Ok(None);
         }
-        if !matches!(checker.check_ruined(&moment.files.image(), moment.printed)?, Answer::Passed) {
+        if blindness == Blindness::ToEverything
+            && !matches!(checker.check_ruined(&moment.files.image(), moment.printed)?, Answer::Passed)
+        {
             blindness = Blindness::ToLosses;
         }
     }

@@ -439,7 +439,14 @@ fn wrong_commands_are_refused() {
         (&[], "check {data} '{ouput}'", WRITE, "unknown placeholder {ouput}; did you mean {output}?"),
         (&[], "check {data} --acks=$(cat {outputs})", WRITE, "unknown placeholder {outputs}"),
         (&[], "check {data} <{stdout};", WRITE, "unknown placeholder {stdout}"),
-        (&[], ": {data} ${outputs} '{print}' f'{out}'; false", WRITE, "fails without any power failure"),
+        (&[], "check {data} {output} -f'{otuput}'", WRITE, "unknown placeholder {otuput}"),
+        (&[], "check {data} --output_file {output_file}", WRITE, "unknown placeholder {output_file}"),
+        (
+            &[],
+            ": {data} ${outputs} '{print}' out=1 f'got {out}'; false",
+            WRITE,
+            "fails without any power failure",
+        ),
         (&[], "! grep -s new {data}/file", WRITE, "(exit 1), after the program has ended\n  new"),
         (&[], "test -e {data}/file", WRITE, "before the program has started"),
         (

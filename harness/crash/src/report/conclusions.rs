@@ -51,7 +51,8 @@ pub(super) fn verdict(
     } else if findings.blindness == Some(Blindness::ToEverything) {
         format!(
             "the check cannot fail: it also passes if all writes are lost, and if all files are overwritten. Look for a \
-             pipe or a later command that hides its exit code, and for data outside {DATA}"
+             pipe or a later command that hides its exit code, and for data outside {DATA}. If it fails only at rare \
+             moments, raise --max-states"
         )
     } else {
         return (Verdict::Valid, None);

@@ -159,6 +159,7 @@ fn check_that_cannot_fail_earns_no_verdict() {
     report("valid", &[], while_queued, spool);
     let with_log = format!("{spool}; for line in $(seq 20); do sync .; done");
     report("valid", &[], while_queued, &with_log);
+    report("valid", &[], while_queued, &spool.replace("queued; sync .", "queued; touch other"));
 }
 
 #[test]
