@@ -30,7 +30,7 @@ impl Example {
         self.command.starts_with("cargo harness run ")
     }
 
-    /// Whether it searches for a bug or simulates many seeds. Other tests replay such findings, and sweep the simulator.
+    /// Whether it searches for a bug or simulates 20 seeds. The simulator's own tests cover both in the gate.
     fn is_slow(&self) -> bool {
         !self.is_real_run() && [" --bug ", " --seeds 0..20"].iter().any(|flag| self.command.contains(flag))
     }
