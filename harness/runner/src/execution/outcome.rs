@@ -36,7 +36,7 @@ pub(crate) struct Ending {
     pub(crate) doubts: Vec<String>,
     /// The doubt that says what the system no longer served at the end.
     pub(crate) outage: Option<String>,
-    /// The nodes at which no read succeeded, or no op at all.
+    /// The nodes at which several reads or ops were tried and none succeeded.
     pub(crate) nodes_without_service: nemesis::Nodes,
     /// What is wrong even if the history has no contradiction.
     pub(crate) finding: Option<String>,

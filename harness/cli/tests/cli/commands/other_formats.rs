@@ -281,6 +281,17 @@ fn unknown_run_stays_unknown_when_checked_again() {
 }
 
 #[test]
+fn check_of_a_run_names_its_nodes_without_service() {
+    let folder = tempfile::tempdir().unwrap();
+    run_folder(folder.path(), r#"{"verdict":"valid","nodes_without_service":["n2"]}"#);
+    let run = folder.path().to_str().unwrap();
+    for words in [&["check", run][..], &["check", "--online", run]] {
+        let (code, text, _) = output(words);
+        assert!(code == 0 && text.contains("not tested: the data of n2"), "{words:?}: {text}");
+    }
+}
+
+#[test]
 fn conversion_to_edn_and_back_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let (edn, back) = (folder.path().join("history.edn"), folder.path().join("back.jsonl"));

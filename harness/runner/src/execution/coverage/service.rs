@@ -59,11 +59,12 @@ pub(crate) struct Gap {
     pub(crate) has_errors: bool,
 }
 
-/// The nodes at which all reads have failed, or all ops but the login. The run says nothing about their data.
+/// The nodes at which all reads have failed, or all ops but successful logins. The run says nothing about their data.
 pub(crate) fn nodes_without_service(log: &OpLog, login: Option<&str>) -> Nodes {
     let asked: Nodes = log.all().iter().map(|op| op.node).collect();
+    let has_logged_in = |op: &LoggedOp| op.answer == Answer::Success && login == Some(log.name(op.name));
     let has_no_service = |node: &NodeId| {
-        let ops = log.all().iter().filter(|op| op.node == *node && login != Some(log.name(op.name)));
+        let ops = log.all().iter().filter(|op| op.node == *node && !has_logged_in(op));
         // A client may send its writes elsewhere, so these say little about the node.
         let reads = ops.clone().filter(|op| op.is_read);
         have_all_failed(reads) || have_all_failed(ops)

@@ -50,7 +50,7 @@ impl Recording {
             node: NodeId(node),
             name: self.log.number_of(name),
             is_write: *is_write,
-            is_read: !is_write,
+            is_read: !is_write && name != "ping",
             phase: if self.fault.is_none() || self.healed.is_some() { Phase::Calm } else { Phase::Fault },
             answer,
         };
@@ -214,10 +214,12 @@ fn node_that_never_served_is_named() {
         run.op(2, &write(), failure("404"));
         run.op(4, &write(), Success);
         run.op(4, &("login".to_owned(), false), Success);
+        run.op(4, &("ping".to_owned(), false), Success);
         run.op(4, &("list".to_owned(), false), Refusal);
+        run.op(5, &("login".to_owned(), false), failure("403"));
     }
     run.op(3, &write(), Unknown);
-    assert_eq!(service::nodes_without_service(&run.log, Some("login")), [NodeId(2), NodeId(4)].into());
+    assert_eq!(service::nodes_without_service(&run.log, Some("login")), [2, 4, 5].map(NodeId).into());
 }
 
 #[test]
