@@ -254,9 +254,9 @@ pub(crate) fn without_stall(check: impl Fn() -> Verdict) -> Verdict {
     check()
 }
 
-/// So many cases in `.ci/nightly`, and a quarter of them otherwise.
+/// So many cases in `.ci/nightly`, and an eighth of them otherwise.
 pub(crate) fn cases(at_night: u32) -> u32 {
-    if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 4 }
+    if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 8 }
 }
 
 /// Runs at least so many cases; `PROPTEST_CASES` can increase it.

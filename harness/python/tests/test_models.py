@@ -218,6 +218,7 @@ class ModelTest(unittest.TestCase):
         for report, words in zip(reports, expected):
             self.assertIn(words, report["reason"])
 
+    @unittest.skipUnless(os.environ.get("HARNESS_NIGHT"), "night: takes long")
     def test_too_many_orders_of_one_dict_are_merged(self):
         """Twelve rounds of four concurrent bookings have 24^12 orders."""
         seats = [*range(48), 0]

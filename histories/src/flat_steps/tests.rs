@@ -90,8 +90,9 @@ fn steps_share_the_text_of_their_key() {
 
 #[test]
 fn parsers_agree_on_every_single_change() {
+    let step = if std::env::var_os("HARNESS_NIGHT").is_some() { 1 } else { 3 };
     for (format, text) in [(Format::JsonLines, JSON), (Format::JepsenEdn, EDN)] {
-        for at in text.find('\n').unwrap()..text.len() {
+        for at in (text.find('\n').unwrap()..text.len()).step_by(step) {
             for (piece, skipped) in PIECES.iter().flat_map(|piece| [(piece, 0), (piece, 1)]) {
                 let changed = format!("{}{piece}{}", &text[..at], &text[at + skipped..]);
                 let reader = || Reader::<_, Txn>::of(format, changed.as_bytes());

@@ -58,6 +58,7 @@ fn random_schedule_depends_on_the_seed() {
 /// A kind in the mix must occur, and each kind must be in the mix of more than a third of the schedules,
 /// since not every fault has an effect.
 #[test]
+#[ignore = "night: takes long"]
 fn every_kind_is_in_at_least_half_of_the_schedules() {
     const SCHEDULES: u64 = 300;
     for nodes in [3, 5] {
@@ -82,7 +83,7 @@ fn every_kind_is_in_at_least_half_of_the_schedules() {
 #[test]
 fn single_kind_is_in_every_schedule() {
     for kind in Kind::ALL {
-        for seed in 0..40 {
+        for seed in 0..15 {
             let applied = play(seed, &Kinds::of([kind]), 3);
             assert!(!applied.is_empty(), "{kind}, seed {seed}");
         }

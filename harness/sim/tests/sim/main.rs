@@ -21,7 +21,11 @@ mod stored_seeds;
 mod watches;
 mod workloads;
 
+fn is_night() -> bool {
+    std::env::var_os("HARNESS_NIGHT").is_some()
+}
+
 /// How many seeds a sweep of a correct system has: few in the gate, and four times as many in `.ci/nightly`.
 fn seeds(in_gate: u64) -> u64 {
-    if std::env::var_os("HARNESS_NIGHT").is_some() { 4 * in_gate } else { in_gate }
+    if is_night() { 4 * in_gate } else { in_gate }
 }

@@ -41,7 +41,7 @@ fn power_cut_at_every_disk_call_is_survived() {
         assert!(whole.coverage.elections > 0 && whole.counts.ok > 20, "{:?}", whole.counts);
         for (node, calls) in (1..).zip(&whole.disk_calls) {
             assert!(*calls > 100, "n{node} made only {calls} calls");
-            for call in 0..*calls {
+            for call in (0..*calls).filter(|call| crate::is_night() || call % 3 == u64::from(node) % 3) {
                 let run = cut(&plan, &settings, seed, node, call);
                 assert_eq!(
                     run.outcome,

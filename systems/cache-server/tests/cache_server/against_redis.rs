@@ -366,7 +366,7 @@ fn invalidations_match_redis() {
     let (mut ours, mut redis) = (Clients::of(ours), Clients::of(redis));
     let mut random = Random::seeded();
     let mut steps = Vec::new();
-    let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 20_000 } else { 5_000 };
+    let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 20_000 } else { 2_500 };
     for _ in 0..count {
         let (client, command) = (random.below(3), TRACKING[random.below(TRACKING.len())]);
         steps.push(format!("{client}: {command}"));

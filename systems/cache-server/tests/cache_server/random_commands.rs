@@ -114,7 +114,7 @@ fn random_commands_get_the_replies_of_redis() {
         format!("{steps:?}\n   ours: {:?}\n  Redis: {:?}", replies(&ours, &steps), replies(&redis, &steps))
     };
     let mut random = Random::seeded();
-    let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 1000 } else { 300 };
+    let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 1000 } else { 150 };
     let sequences = (0..count).map(|_| (0..100).map(|_| step(&mut random)).collect::<Vec<_>>());
     let differences: Vec<String> = sequences.filter(|steps| differ(steps)).take(3).map(minimize).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));

@@ -89,6 +89,7 @@ async fn customers(node: &Running) -> Vec<u64> {
 }
 
 #[tokio::test]
+#[ignore = "night: takes long"]
 async fn events_emitted_once_while_leaders_are_killed() {
     let mut cluster = Cluster::start().await;
     insist(&cluster.nodes[0], "projection create -", MAILS);

@@ -337,6 +337,7 @@ async fn stuck_disk_delays_only_projections() {
 }
 
 #[tokio::test]
+#[ignore = "night: takes long"]
 async fn state_files_save_time_and_change_no_answer() {
     /// A state file is due after 2^17 events.
     const EVENTS: u64 = 140_000;

@@ -9,8 +9,8 @@ mod snapshots;
 mod strategies;
 mod watches;
 
-/// So many cases of a property in `.ci/nightly`, and a third of them otherwise.
+/// So many cases of a property in `.ci/nightly`, and a sixth of them otherwise.
 fn cases(at_night: u32) -> proptest::test_runner::Config {
     let is_night = std::env::var_os("HARNESS_NIGHT").is_some();
-    proptest::test_runner::Config::with_cases(if is_night { at_night } else { at_night / 3 })
+    proptest::test_runner::Config::with_cases(if is_night { at_night } else { at_night / 6 })
 }

@@ -203,7 +203,7 @@ fn every_model_has_a_sample() {
 
 #[test]
 fn conversion_keeps_the_verdict() {
-    let variants = if std::env::var_os("HARNESS_NIGHT").is_some() { 200 } else { 10 };
+    let variants = if std::env::var_os("HARNESS_NIGHT").is_some() { 200 } else { 5 };
     let folder = tempfile::tempdir().unwrap();
     let mut rng = StdRng::seed_from_u64(1);
     let mut seen = BTreeSet::new();

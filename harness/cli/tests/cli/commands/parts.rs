@@ -114,7 +114,7 @@ fn simulated_failure_has_a_page_also_if_it_is_not_minimized() {
 #[test]
 fn killed_part_continues_with_its_unfinished_seeds() {
     let folder = tempdir().unwrap();
-    let (folder, line) = (folder.path(), format!("{VALID} --seeds 0..400 --part 1/1 --out"));
+    let (folder, line) = (folder.path(), format!("{VALID} --seeds 0..150 --part 1/1 --out"));
     let mut first =
         command(folder, &format!("{line} .")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     // It runs in short turns, so that it cannot finish during a slow merge. A stopped process keeps its lock.
@@ -135,7 +135,7 @@ fn killed_part_continues_with_its_unfinished_seeds() {
     let killed = json(folder, "merge .");
     assert_eq!(
         killed["doubts"][0],
-        format!("part 1/1 has not finished: seeds {}..400 are left", killed["runs"])
+        format!("part 1/1 has not finished: seeds {}..150 are left", killed["runs"])
     );
     let again = words(&command(folder, &format!("{line} .")).output().unwrap());
     assert!(

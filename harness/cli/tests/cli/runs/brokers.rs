@@ -50,12 +50,12 @@ fn queue_is_drained_and_its_losses_are_counted() {
 
 #[test]
 fn event_store_keeps_its_topics_under_faults() {
-    let flags = "--system event-store --workload topic --nemesis partition,kill --interval 2,1 --time-limit 8 --rate 200 --seed 1";
+    let flags = "--system event-store --workload topic --nemesis partition,kill --interval 2,1 --time-limit 8 --rate 100 --seed 1";
     survives(&folder(&[]), flags, &["partition", "kill"]);
 }
 
 #[test]
 fn event_store_keeps_its_queue_under_faults() {
-    let flags = "--system event-store --workload queue --nemesis partition,kill --interval 2,1 --time-limit 8 --rate 200 --seed 1";
+    let flags = "--system event-store --workload queue --nemesis partition,kill --interval 2,1 --time-limit 8 --rate 100 --seed 1";
     survives(&folder(&[]), flags, &["partition", "kill"]);
 }

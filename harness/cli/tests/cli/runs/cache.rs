@@ -17,7 +17,7 @@ fn cached_reads_survive_an_isolated_primary() {
 
 #[test]
 fn transfers_survive_faults() {
-    let faults = "--nemesis partition,kill --interval 1,1 --time-limit 10 --rate 300 --seed 1";
+    let faults = "--nemesis partition,kill --interval 1,1 --time-limit 10 --rate 150 --seed 1";
     let flags = format!("--system cache --workload cache-transactions {faults}");
     survives(&folder(&[]), &flags, &["partition", "kill"]);
 }

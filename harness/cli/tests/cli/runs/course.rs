@@ -274,6 +274,7 @@ fn election_cannot_be_left_out() {
 }
 
 #[test]
+#[ignore = "night: takes long"]
 fn commit_may_not_wait_for_all_nodes() {
     assert_shortcut_breaks("commit", "from log import Log\nLog().run()", "no-commit");
 }

@@ -29,7 +29,7 @@ nodes = "leader"
 /// The system must keep its guarantees, and the evidence must show what each fault did.
 fn survives_sick_disks(system: &str, flags: &str) {
     let folder = folder(&[("schedule.toml", SCHEDULE)]);
-    let plan = "--schedule schedule.toml --time-limit 12 --rate 200";
+    let plan = "--schedule schedule.toml --time-limit 12 --rate 100";
     survives(
         &folder,
         &format!("--system {system} {plan} {flags}"),

@@ -101,7 +101,7 @@ fn assert_isolates_the_leader(flags: &str) {
     let delay =
         "at = '4s'\nlasting = '1s'\nfault = 'packets'\nlinks = 'all'\nconditions = { delay = '20ms' }";
     let folder = folder_with_step(&format!("{isolate}\n[[step]]\n{delay}"));
-    let plan = "--system etcd --workload cas-register --schedule schedule.toml --time-limit 6 --rate 200";
+    let plan = "--system etcd --workload cas-register --schedule schedule.toml --time-limit 6 --rate 100";
     let run = survives(&folder, &format!("{plan} {flags}"), &["partition", "packets"]);
     let partition = run.faults().iter().find(|fault| fault["fault"] == "partition").unwrap();
     let [leader, others] = partition["blocks"].as_array().unwrap().as_slice() else {

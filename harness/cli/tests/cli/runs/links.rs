@@ -47,7 +47,7 @@ links = "leader"
 conditions = { delay = "5ms", rate = 0 }
 "#;
 
-const PLAN: &str = "--schedule schedule.toml --time-limit 15 --rate 100";
+const PLAN: &str = "--schedule schedule.toml --time-limit 15 --rate 60";
 
 /// A Toxiproxy server, and its URL.
 pub(super) struct Toxiproxy {

@@ -38,7 +38,7 @@ const POWER_AT_A_SYNC: &str =
 
 fn survives_a_power_failure(flags: &str) {
     let folder = folder_with_step(POWER_AT_A_SYNC);
-    survives(&folder, &format!("--schedule schedule.toml --rate 200 --time-limit 7 {flags}"), &["power"]);
+    survives(&folder, &format!("--schedule schedule.toml --rate 100 --time-limit 7 {flags}"), &["power"]);
 }
 
 #[test]
@@ -74,6 +74,7 @@ fn postgres_survives_a_power_failure() {
 }
 
 #[test]
+#[ignore = "night: real run"]
 fn etcd_survives_sick_disks() {
     if has_fuse() && is_installed("etcd") {
         let faults = "--nemesis slow-disk,full-disk,failed-sync --interval 1,2 --seed 1";

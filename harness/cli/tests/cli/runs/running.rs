@@ -16,7 +16,7 @@ use super::{Run, assert_survives, command, decide, folder, has_namespaces, has_p
 /// It has all that needs an escape in a URL, a shell or `.pgpass`.
 const PASSWORD: &str = "s3cr/et:p@ss";
 const IN_URL: &str = "s3cr%2Fet%3Ap%40ss";
-const SHORT: &str = "--time-limit 1.5";
+const SHORT: &str = "--time-limit 1.5 --rate 200";
 /// Logins with TLS and SCRAM are slow without optimization, and count towards the timeout of a client's first op.
 const FEW_LOGINS: &str = "--concurrency 2";
 
@@ -107,7 +107,7 @@ impl Server {
     /// Asserts that each workload that a SQL client serves, other than transactions, is valid.
     fn assert_sql_workloads(&self, url: &str) {
         for workload in ["cas-register", "set", "counter", "unique-ids", "bank", "lock"] {
-            self.run(&format!("--system {url} --workload {workload} {FEW_LOGINS} --time-limit 2"))
+            self.run(&format!("--system {url} --workload {workload} {FEW_LOGINS} --time-limit 2 --rate 100"))
                 .assert_verdict("valid");
         }
     }
@@ -173,7 +173,7 @@ fn postgres_is_left_as_it_was_found() {
     assert_eq!(dump(), before);
 
     // Cutting the clients off leaves transactions open, which must not keep the tables alive.
-    let fault = "--nemesis partition:clients->node --interval 1,1 --time-limit 4";
+    let fault = "--nemesis partition:clients->node --interval 1,1 --time-limit 4 --rate 100";
     let mut cut = server.command(&format!("--system postgres://tester@{flags} {fault}"));
     let cut = server.keeping_the_password(assert_survives(&mut cut, &["partition"]));
     assert_eq!((cut.faults().len(), dump()), (1, before), "{cut}");
@@ -293,7 +293,8 @@ fn redis_keeps_its_other_keys() {
     let workloads =
         "cas-register set counter unique-ids bank list-append cached-reads cache-transactions lock,--fencing";
     for workload in workloads.split(' ') {
-        let flags = format!("--system {url} --time-limit 1 --workload {}", workload.replace(',', " "));
+        let flags =
+            format!("--system {url} --time-limit 1 --rate 200 --workload {}", workload.replace(',', " "));
         let run = server.run_with(&[("REDISCLI_AUTH", PASSWORD)], &flags);
         run.assert_verdict("valid");
         assert!(!run.to_string().contains("NOPERM"), "{run}");
@@ -376,7 +377,7 @@ fn etcd_keeps_its_other_keys_leases_and_old_revisions() {
 
     let url = format!("etcds://tester:{IN_URL}@HOST?ca=ca.pem");
     for workload in ["cas-register", "bank", "list-append", "set", "counter", "unique-ids", "lock"] {
-        let run = server.run(&format!("--system {url} --workload {workload} --time-limit 1"));
+        let run = server.run(&format!("--system {url} --workload {workload} --time-limit 1 --rate 200"));
         run.assert_verdict("valid");
         assert!(!run.to_string().contains("permission denied"), "{run}");
         assert_eq!(content(), "k0\nnew\nk0\nold\n", "{workload}");

@@ -92,6 +92,7 @@ fn seeds_give_the_same_messages_however_they_are_divided() {
 }
 
 #[test]
+#[ignore = "night: takes long"]
 fn failure_is_repeated_minimized_and_replayed() {
     if is_skipped() {
         return;

@@ -2,6 +2,7 @@
 
 import http.client
 import itertools
+import os
 import resource
 import shutil
 import ssl
@@ -17,6 +18,7 @@ CLIENT = "--cacert ca.crt --cert client.crt --key client.key"
 HTTP2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
 # Many TLS records, and more than one write takes.
 LARGE = "0123456789" * 20_000
+STRANGERS = 1000 if os.environ.get("HARNESS_NIGHT") else 300
 
 
 def client_hello() -> bytes:
@@ -89,7 +91,7 @@ class Ports(WithCertificates):
         hello = client_hello()
         for (port, protocol, request), sent in itertools.product(self.ports(), [b"", hello[:100], hello]):
             with ExitStack() as stack:
-                for _ in range(1000):
+                for _ in range(STRANGERS):
                     stranger = stack.enter_context(connect(port, None))
                     with suppress(ConnectionError):
                         stranger.sendall(sent)
