@@ -82,8 +82,9 @@ fn every_kind_is_in_at_least_half_of_the_schedules() {
 
 #[test]
 fn single_kind_is_in_every_schedule() {
+    let seeds = if std::env::var_os("HARNESS_NIGHT").is_some() { 40 } else { 15 };
     for kind in Kind::ALL {
-        for seed in 0..15 {
+        for seed in 0..seeds {
             let applied = play(seed, &Kinds::of([kind]), 3);
             assert!(!applied.is_empty(), "{kind}, seed {seed}");
         }

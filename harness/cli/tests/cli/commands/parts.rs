@@ -114,7 +114,8 @@ fn simulated_failure_has_a_page_also_if_it_is_not_minimized() {
 #[test]
 fn killed_part_continues_with_its_unfinished_seeds() {
     let folder = tempdir().unwrap();
-    let (folder, line) = (folder.path(), format!("{VALID} --seeds 0..150 --part 1/1 --out"));
+    let folder = folder.path();
+    let line = format!("{VALID} --seeds 0..150 --part 1/1 --out");
     let mut first =
         command(folder, &format!("{line} .")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     // It runs in short turns, so that it cannot finish during a slow merge. A stopped process keeps its lock.
