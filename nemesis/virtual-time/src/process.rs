@@ -101,6 +101,9 @@ pub struct Process {
 
 impl Process {
     /// Starts a program, and stops it before its first instruction. If it cannot be executed, it exits as in a shell.
+    ///
+    /// Several threads can start and run programs concurrently. While they do, don't spawn child processes by other
+    /// means: until its `exec`, such a child keeps the programs' pipes open, so a program can miss the end of a pipe.
     pub fn start(program: &Program, seed: u64, now: Duration) -> io::Result<Process> {
         Ok(Process {
             tracer: Tracer::start(program, seed, nanoseconds(now), None)?,

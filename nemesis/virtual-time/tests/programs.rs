@@ -2,9 +2,8 @@
 #![cfg(target_arch = "x86_64")]
 #![expect(clippy::unwrap_used, clippy::print_stderr, reason = "a test may panic, and shows why")]
 
-use std::process::Command;
 use std::time::Duration;
-use std::{fs, io};
+use std::{fs, io, thread};
 
 use virtual_time::{End, OneCore, Process, Program, Stream, check_machine};
 
@@ -181,7 +180,8 @@ fn timer_file_and_cycle_counter_follow_virtual_time() {
     let folder = tempfile::tempdir().unwrap();
     let executable = folder.path().join("timers");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/timers.c");
-    assert!(Command::new("cc").args([source, "-pthread", "-o"]).arg(&executable).status().unwrap().success());
+    // The compiler is traced too, because a child spawned by `Command` would briefly hold the pipes of other tests.
+    Run::whole(&Program::new("cc", [source, "-pthread", "-o", executable.to_str().unwrap()]), 0);
 
     let run = Run::whole(&Program::new(executable, [""; 0]), 0);
     assert_eq!(run.stdout, "100\n200\n300\n");
@@ -214,6 +214,30 @@ fn crash_of_one_thread_ends_the_program() {
     let end = run.process.end();
     let has_aborted = end.is_some_and(|end| end.to_string().contains("SIGABRT"));
     assert!(has_aborted, "{end:?} at {:?}, with {:?}", run.now, run.process.leaks());
+}
+
+/// Between `fork` and `exec`, a program that is being started holds the write end of every other program's input.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the race needs a second thread")]
+fn end_of_input_arrives_while_another_thread_starts_programs() {
+    if is_skipped() {
+        return;
+    }
+    let reader = thread::spawn(|| {
+        for round in 0..30 {
+            let mut run = Run::start(&shell("read line"), 0);
+            run.until(HOUR);
+            assert_eq!(run.process.end(), None);
+
+            run.process.close_input();
+            run.until(HOUR);
+            assert!(run.process.end().is_some(), "the shell still waits for input in round {round}");
+        }
+    });
+    while !reader.is_finished() {
+        Run::start(&shell(""), 0);
+    }
+    reader.join().unwrap();
 }
 
 #[test]

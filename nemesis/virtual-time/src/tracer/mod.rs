@@ -14,6 +14,7 @@ mod disk;
 mod family;
 mod files;
 mod filter;
+mod forks;
 mod futex;
 mod hosts;
 mod ids;
@@ -243,6 +244,8 @@ impl Tracer {
     fn run_to_next_stop(&mut self, id: ThreadId, signal: i32) -> Result<Option<i32>, Errno> {
         let process = self.thread(id).process;
         self.set_clock(process, id)?;
+        // The thread must not find a file still open that the tracer has closed.
+        forks::wait_for_exec();
         let _watch = self.watchdog.watch(process, id);
         let stops_at_return = self.thread(id).followed.is_some();
         sys::resume(id, signal, stops_at_return)?;

@@ -9,11 +9,11 @@ use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int, size};
 use super::clocks::{MICROSECOND, MILLISECOND, NANOSECOND, read_time, write_time};
 use super::signals::has_signal;
 use super::waits::Wait;
+use super::{Tracer, forks};
 use crate::network::SocketId;
 use crate::scheduler::{ThreadId, Time, Wakeup};
 
@@ -75,6 +75,8 @@ fn events<'a>(files: impl IntoIterator<Item = &'a Watched>) -> Result<Vec<PollFl
     let files: Vec<&Watched> = files.into_iter().collect();
     let mut entries: Vec<PollFd<'_>> = files.iter().copied().map(entry).collect();
     while !entries.is_empty() {
+        // A pipe reports its end only after every copy of its other end has been closed.
+        forks::wait_for_exec();
         match poll(&mut entries, PollTimeout::ZERO) {
             Ok(_) => break,
             Err(Errno::EINTR) => {}

@@ -14,6 +14,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::call::Call;
 use super::files::FileId;
+use super::forks::{self, ForkGuard};
 use super::hosts::Hosts;
 use super::ids::Ids;
 use super::input::Input;
@@ -62,6 +63,7 @@ impl Tracer {
         forbid_lasting_files(&mut command);
         command.envs(hosts.as_ref().map(|hosts| (HOST_VARIABLE, hosts.first().to_string())));
         sys::trace_child(&mut command, filter::program(hosts.is_some()));
+        let fork_guard = forks::lock();
         let first = command.spawn().map_err(explain)?.id().cast_signed();
 
         let mut random = ChaCha8Rng::seed_from_u64(seed);
@@ -87,12 +89,15 @@ impl Tracer {
             tracer.scheduler.allow_any_load();
         }
         tracer.add_thread(first, first, 0);
-        tracer.attach(first).map_err(|error| explain(error.into()))?;
+        tracer.attach(first, fork_guard).map_err(|error| explain(error.into()))?;
         Ok(tracer)
     }
 
-    fn attach(&mut self, first: ThreadId) -> Result<(), Errno> {
+    fn attach(&mut self, first: ThreadId, fork_guard: ForkGuard) -> Result<(), Errno> {
+        // `spawn` can return while `exec` is still closing the inherited files. At the first stop, all are closed.
         sys::wait(self.group)?;
+        drop(fork_guard);
+
         let options = Options::PTRACE_O_EXITKILL
             | Options::PTRACE_O_TRACESYSGOOD
             | Options::PTRACE_O_TRACESECCOMP
