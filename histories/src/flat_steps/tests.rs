@@ -88,8 +88,10 @@ fn steps_share_the_text_of_their_key() {
     assert!(std::ptr::eq(first.as_str(), last.as_str()));
 }
 
+/// Inserts each piece, or replaces one byte with it. CI edits every third position after the first line, and nightly CI
+/// edits every position after that line.
 #[test]
-fn parsers_agree_on_every_single_change() {
+fn parsers_agree_after_single_edit() {
     let step = if std::env::var_os("HARNESS_NIGHT").is_some() { 1 } else { 3 };
     for (format, text) in [(Format::JsonLines, JSON), (Format::JepsenEdn, EDN)] {
         for at in (text.find('\n').unwrap()..text.len()).step_by(step) {

@@ -80,8 +80,9 @@ fn every_kind_is_in_at_least_half_of_the_schedules() {
     }
 }
 
+/// Tests every fault kind, with 15 seeds in CI and 40 seeds in nightly CI.
 #[test]
-fn single_kind_is_in_every_schedule() {
+fn schedule_of_single_kind_injects_a_fault() {
     let seeds = if std::env::var_os("HARNESS_NIGHT").is_some() { 40 } else { 15 };
     for kind in Kind::ALL {
         for seed in 0..seeds {

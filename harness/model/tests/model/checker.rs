@@ -94,7 +94,8 @@ fn stopped_search_says_why() {
     }
 }
 
-/// The search of `stateright` visits the same states, by the same number of steps.
+/// The search of `stateright` visits the same states, by the same number of steps. CI compares the first two
+/// models in the list, and nightly CI compares all of them.
 #[test]
 fn stateright_visits_the_same_states() {
     let names = [

@@ -1,8 +1,8 @@
-//! Power cuts at every single disk call, with correct recovery each time.
+//! Recovery from a power cut during a disk call.
 //!
-//! A run of two seconds, with an election and some writes, makes a few hundred calls to each disk. It is repeated for
-//! each of them, and the power of that node fails in this call. What is left of unsynced data is random. The node
-//! returns a moment later. Invariants, the clients' history and the final states show whether it has forgotten
+//! A run of two seconds, with an election and some writes, makes a few hundred calls to each disk. The run is repeated
+//! once per tested call, and that node loses power during the call. A random part of the unsynced data survives. The
+//! node restarts a moment later. Invariants, the clients' history and the final states show whether it has forgotten
 //! anything.
 
 use std::time::Duration;
@@ -28,8 +28,10 @@ fn settings(zeros_ahead: u64) -> Settings {
     Settings { segment_size: 1024, zeros_ahead, ..Settings::plain() }
 }
 
+/// CI cuts the power at every third disk call of each node, with one seed. Nightly CI cuts it at every call, with four
+/// seeds.
 #[test]
-fn power_cut_at_every_disk_call_is_survived() {
+fn power_cut_during_disk_call_is_survived() {
     let plan = plan();
     // What a cut leaves of unsynced data depends on the seed: nothing, everything, or parts.
     for (seed, zeros_ahead) in (7..7 + crate::seeds(1)).flat_map(|seed| [(seed, 0), (seed, 512)]) {

@@ -215,6 +215,8 @@ fn failed_node_is_replaced_and_returns() {
 /// The node cannot know that it is itself the reason for the silence of its peers. A peer that becomes silent a moment
 /// before the others must not be removed: only the node itself and one other member would be left, and they could not
 /// continue without each other.
+///
+/// The fault starts at an offset of 0 to 49 ms. CI tests every seventh offset, and nightly CI tests all 50.
 #[test]
 fn node_that_receives_nothing_is_replaced() {
     let step = if std::env::var_os("HARNESS_NIGHT").is_some() { 1 } else { 7 };
