@@ -27,7 +27,6 @@ use crate::heal::HealArgs;
 use crate::init::InitArgs;
 use crate::list::ListArgs;
 use crate::script::ScriptArgs;
-#[cfg(feature = "full")]
 use crate::search::{SearchArgs, reduce::ReduceArgs};
 use crate::toxiproxy::ToxiproxyArgs;
 
@@ -85,9 +84,7 @@ fn with_suggestion(mut error: clap::Error, names: &[String]) -> clap::Error {
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
     Run(Box<RunArgs>),
-    #[cfg(feature = "full")]
     Search(Box<SearchArgs>),
-    #[cfg(feature = "full")]
     Reduce(ReduceArgs),
     Heal(HealArgs),
     Init(InitArgs),

@@ -29,9 +29,9 @@ mod name_service;
 #[cfg_attr(feature = "full", expect(dead_code, reason = "only a partial build needs all of it"))]
 mod partial_build;
 mod passwords;
+mod quick_build;
 mod run;
 mod script;
-#[cfg(feature = "full")]
 mod search;
 #[cfg(feature = "full")]
 mod sim;
@@ -74,7 +74,6 @@ fn words_of(arguments: &[OsString]) -> Vec<String> {
 }
 
 fn harness(mut arguments: Vec<OsString>) -> Exit {
-    #[cfg(feature = "full")]
     if let Some(exit) = run::virtual_time::helper(&words_of(&arguments)) {
         return exit;
     }
@@ -87,7 +86,6 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
     if let Err(refusal) = passwords::move_secret_settings(&words) {
         return refusal.tell_all(json);
     }
-    #[cfg(feature = "full")]
     if let [name, flags @ ..] = &words[..]
         && name == search::process::NAME
     {
@@ -99,45 +97,47 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
     }
     #[cfg(feature = "full")]
     let arguments = maelstrom::with_implied_command(arguments);
-    let result = match Harness::parse_from_words(arguments) {
+    let command = match Harness::parse_from_words(arguments) {
+        Ok(Harness { command }) => command,
         Err(error) => return exit::of_clap(&error, json),
-        Ok(Harness { command: Command::Run(args) }) => run::run(*args, words, password),
+    };
+    quick_build::hint_if_slow(&command);
+    let result = match command {
+        Command::Run(args) => run::run(*args, words, password),
+        Command::Search(args) => search::search(&args, &words, password),
+        Command::Reduce(args) => search::reduce::reduce(&args, password),
+        Command::Heal(args) => heal::heal(&args),
+        Command::Check(args) => check::check(&args),
         #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Search(args) }) => search::search(&args, &words, password),
+        Command::Crash(args) => crash::crash(args, &words),
         #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Reduce(args) }) => search::reduce::reduce(&args, password),
-        Ok(Harness { command: Command::Heal(args) }) => heal::heal(&args),
-        Ok(Harness { command: Command::Check(args) }) => check::check(&args),
+        Command::Maelstrom(args) => maelstrom::maelstrom(args, &words),
         #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Crash(args) }) => crash::crash(args, &words),
+        Command::Challenge(args) => maelstrom::challenge(&args, &words),
         #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Maelstrom(args) }) => maelstrom::maelstrom(args, &words),
+        Command::Course(args) => maelstrom::course(&args, &words),
+        Command::Merge(args) => frontend::series::merge(args),
+        Command::Convert(args) => convert::convert(&args),
         #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Challenge(args) }) => maelstrom::challenge(&args, &words),
+        Command::Bench(args) => bench::bench(args),
         #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Course(args) }) => maelstrom::course(&args, &words),
-        Ok(Harness { command: Command::Merge(args) }) => frontend::series::merge(args),
-        Ok(Harness { command: Command::Convert(args) }) => convert::convert(&args),
-        #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Bench(args) }) => bench::bench(args),
-        #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Sim(args) }) => sim::sim(&args),
+        Command::Sim(args) => sim::sim(&args),
         #[cfg(not(feature = "full"))]
-        Ok(Harness { command: Command::Sim(args) }) => {
+        Command::Sim(args) => {
             Err(args.check().err().unwrap_or_else(|| partial_build::build_and_continue("sim")))
         }
         #[cfg(not(feature = "full"))]
-        Ok(Harness { command: Command::Model(_) }) => Err(partial_build::build_and_continue("model")),
-        Ok(Harness { command: Command::Script(args) }) => script::script(&args),
+        Command::Model(_) => Err(partial_build::build_and_continue("model")),
+        Command::Script(args) => script::script(&args),
         #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Model(args) }) => model::model(&args),
+        Command::Model(args) => model::model(&args),
         #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Suite(args) }) => suite::suite(&args),
-        Ok(Harness { command: Command::Init(args) }) => init::init(args),
-        Ok(Harness { command: Command::List(args) }) => list::list(&args),
-        Ok(Harness { command: Command::Toxiproxy(args) }) => toxiproxy::toxiproxy(&args),
+        Command::Suite(args) => suite::suite(&args),
+        Command::Init(args) => init::init(args),
+        Command::List(args) => list::list(&args),
+        Command::Toxiproxy(args) => toxiproxy::toxiproxy(&args),
         #[cfg(feature = "full")]
-        Ok(Harness { command: Command::Completions(args) }) => completions::completions(&args),
+        Command::Completions(args) => completions::completions(&args),
     };
     result.unwrap_or_else(|refusal| refusal.tell_all(json))
 }

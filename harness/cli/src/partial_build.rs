@@ -1,24 +1,25 @@
-//! The commands and servers that are missing in a build without the feature `full`.
+//! The commands and servers that are missing from a build without the feature `full`.
 //!
-//! `cargo harness` builds without that feature, so that a first run needs only half of the time. When something is asked
-//! for that is missing, Cargo builds the whole program, and it continues there. An installed program never builds
+//! `cargo harness` builds without that feature, which halves the time to the first verdict. When the user asks for a
+//! missing part, this module has Cargo build the full program and continues there. An installed program never builds
 //! anything.
 
 use std::env;
 use std::ffi::OsStr;
+use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 use std::thread;
 use std::time::Duration;
 
 use frontend::exit::Refusal;
 use runner::Plan;
 
+use crate::quick_build::IS_QUICK_BUILD;
+
 /// The missing commands whose flags are missing too, with their descriptions for `--help`.
-pub(crate) const COMMANDS: [(&str, &str); 9] = [
-    ("search", "Look hard for bugs in many short runs, and reduce each finding"),
-    ("reduce", "Reduce a failed run, and write a bug report"),
+pub(crate) const COMMANDS: [(&str, &str); 7] = [
     ("maelstrom", "Test node programs that were written for Maelstrom, with its command line"),
     ("challenge", "Grade a solution of a Gossip Glomers challenge"),
     ("crash", "Check every state in which a power failure can leave a program's files"),
@@ -28,21 +29,55 @@ pub(crate) const COMMANDS: [(&str, &str); 9] = [
     ("completions", "Print a shell completion script"),
 ];
 
-/// The missing command that these words ask for, or ask for help with.
+/// A way to build the full program.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Build {
+    /// Shares its libraries with the first build and with the tests.
+    Quick,
+    /// The same binary that `cargo install` produces.
+    Release,
+}
+
+impl Build {
+    /// Returns the build for this command line, whose first word is the program's name.
+    fn for_command_line(words: &[String], is_quick_build: bool) -> Build {
+        // Figures from the quick build would be misleading, but its help text is as good as any.
+        let is_help = words.iter().any(|word| ["help", "--help", "-h"].contains(&word.as_str()));
+        let is_benchmark = command(words) == Some("bench") && !is_help;
+        if is_quick_build && !is_benchmark { Build::Quick } else { Build::Release }
+    }
+
+    /// Returns Cargo's flags for this build. `.ci/shared-builds` reads the list for `Quick` from this file.
+    fn flags(self) -> &'static [&'static str] {
+        match self {
+            Build::Quick => &["--features", "tokio/test-util"],
+            Build::Release => &["--release"],
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Build::Quick => "the full build",
+            Build::Release => "the release build",
+        }
+    }
+}
+
+/// Returns the missing command that these words run or ask for help with.
 pub(crate) fn command(words: &[String]) -> Option<&str> {
     let mut words = words.iter().skip(1).map(String::as_str).skip_while(|word| *word == "help");
     words.next().filter(|first| COMMANDS.iter().any(|(name, _)| name == first))
 }
 
-/// The missing server or client that this plan needs.
+/// Returns the missing server or client that this plan needs.
 pub(crate) fn server(plan: &Plan) -> Option<&str> {
-    let server = Some(&*plan.system).filter(|system| ["cache", "event-store"].contains(system));
-    let client = || runner::system::find(&plan.system).ok()?.missing_feature();
-    server.filter(|_| plan.bin.is_none()).or_else(client)
+    if plan.bin.is_none() && ["cache", "event-store"].contains(&plan.system.as_str()) {
+        return Some(&plan.system);
+    }
+    runner::system::find(&plan.system).ok()?.missing_feature()
 }
 
-/// Has Cargo build the whole program, and continues there with the same arguments. Returns only if that fails.
-#[expect(clippy::print_stderr, reason = "standard output is for results")]
+/// Has Cargo build the full program, and continues there with the same arguments. Returns only if that fails.
 pub(crate) fn build_and_continue(part: &str) -> Refusal {
     // Cargo sets these for every program that it starts. If another package's tests start this one, it is installed.
     let is_ours = env::var("CARGO_PKG_NAME").is_ok_and(|name| name == env!("CARGO_PKG_NAME"));
@@ -53,36 +88,42 @@ pub(crate) fn build_and_continue(part: &str) -> Refusal {
             "this program was built without `{part}`: use `cargo harness`, or build it with the feature `full`"
         ));
     };
-    let built = cargo_with(&cargo, &["build"], &package).spawn().and_then(|mut build| {
-        // If all is built already, there is nothing to say.
-        for _ in 0..10 {
-            if let Some(status) = build.try_wait()? {
-                return Ok(status);
-            }
-            thread::sleep(Duration::from_millis(100));
-        }
-        eprintln!("`{part}` needs the full build, which takes a few minutes the first time");
-        build.wait()
-    });
-    let failed = match built {
+    let arguments: Vec<_> = env::args_os().collect();
+    let build = Build::for_command_line(&crate::words_of(&arguments), IS_QUICK_BUILD);
+    let name = build.name();
+
+    let notice = format!("`{part}` needs {name}, which takes several minutes the first time");
+    let failure = match run_with_notice(cargo_command(&cargo, "build", build, &package), &notice) {
         Ok(status) if status.success() => None,
         Ok(status) => Some(status.to_string()),
         Err(error) => Some(error.to_string()),
     };
-    if let Some(why) = failed {
-        return Refusal::broken(format_args!(
-            "Cargo could not build the full program, which `{part}` needs: {why}"
-        ));
+    if let Some(why) = failure {
+        return Refusal::broken(format_args!("Cargo could not finish {name}, which `{part}` needs: {why}"));
     }
-    let mut program = cargo_with(&cargo, &["run", "--quiet"], &package);
-    Refusal::broken(program.arg("--").args(env::args_os().skip(1)).exec())
+    let mut program = cargo_command(&cargo, "run", build, &package);
+    Refusal::broken(program.args(["--quiet", "--"]).args(&arguments[1..]).exec())
 }
 
-/// Cargo with this command for the whole program, in the profile of this build.
-fn cargo_with(cargo: &OsStr, command: &[&str], package: &OsStr) -> Command {
-    let profile = if cfg!(debug_assertions) { "dev" } else { "release" };
+/// Runs a command, and prints the notice if it takes more than a second.
+#[expect(clippy::print_stderr, reason = "standard output is for results")]
+fn run_with_notice(mut command: Command, notice: &str) -> io::Result<ExitStatus> {
+    let mut child = command.spawn()?;
+    // If everything is built already, there is no wait to explain.
+    for _ in 0..10 {
+        if let Some(status) = child.try_wait()? {
+            return Ok(status);
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
+    eprintln!("{notice}");
+    child.wait()
+}
+
+/// Returns a Cargo command for the full program.
+fn cargo_command(cargo: &OsStr, subcommand: &str, build: Build, package: &OsStr) -> Command {
     let mut cargo = Command::new(cargo);
-    cargo.args(command).args(["--profile", profile, "--bin", "harness", "--manifest-path"]);
+    cargo.arg(subcommand).args(build.flags()).args(["--bin", "harness", "--manifest-path"]);
     cargo.arg(Path::new(package).join("Cargo.toml"));
     cargo
 }
@@ -91,16 +132,20 @@ fn cargo_with(cargo: &OsStr, command: &[&str], package: &OsStr) -> Command {
 mod tests {
     use super::*;
 
+    fn words(line: &str) -> Vec<String> {
+        line.split(' ').map(str::to_owned).collect()
+    }
+
     #[test]
     fn missing_parts_are_recognized() {
-        let asked =
-            |line: &str| command(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).map(str::to_owned);
+        let asked = |line: &str| command(&words(line)).map(str::to_owned);
         assert_eq!(asked("harness bench raft").as_deref(), Some("bench"));
         assert_eq!(asked("harness help suite").as_deref(), Some("suite"));
-        assert_eq!(
-            [asked("harness"), asked("harness --help"), asked("harness run --out bench")],
-            [None, None, None]
-        );
+        for line in
+            ["harness", "harness --help", "harness run --out bench", "harness search", "harness reduce x"]
+        {
+            assert_eq!(asked(line), None, "{line}");
+        }
         let plan = |system: &str, bin: Option<&str>| Plan {
             system: system.to_owned(),
             bin: bin.map(Into::into),
@@ -110,6 +155,16 @@ mod tests {
         assert_eq!([server(&plan("raft", None)), server(&plan("cache", Some("/opt/cache")))], [None, None]);
         let is_missing = !cfg!(feature = "full");
         assert_eq!(server(&plan("mariadb", Some("/opt/mariadbd"))), is_missing.then_some("mysql"));
+    }
+
+    #[test]
+    fn only_benchmarks_leave_the_quick_build() {
+        let build = |line: &str| Build::for_command_line(&words(line), true);
+        assert_eq!(build("harness bench raft"), Build::Release);
+        for line in ["harness sim", "harness bench --help", "harness help bench", "harness sim --out bench"] {
+            assert_eq!(build(line), Build::Quick, "{line}");
+        }
+        assert_eq!(Build::for_command_line(&words("harness sim"), false), Build::Release);
     }
 
     #[cfg(feature = "full")]

@@ -6,7 +6,6 @@ pub(crate) mod finished;
 pub(crate) mod series;
 pub(crate) mod settings;
 mod trial;
-#[cfg(feature = "full")]
 pub(crate) mod virtual_time;
 
 use std::io::{self, IsTerminal as _, Write as _};
@@ -53,7 +52,6 @@ pub(crate) struct Runs {
     /// Whether it is `--check`.
     is_trial: bool,
     /// Whether a run in virtual time that fails is made a second time.
-    #[cfg(feature = "full")]
     pub(crate) repeats_failures: bool,
 }
 
@@ -72,18 +70,6 @@ impl Runs {
         let is_trial = args.check && args.seeds.is_none();
         let (mut plan, mut settings) = settings::of_flags(args, argv)?;
         settings.overrides.password = password;
-        #[cfg(not(feature = "full"))]
-        if settings.overrides.is_virtual {
-            return Err(crate::partial_build::build_and_continue("virtual time"));
-        }
-        #[cfg(not(feature = "full"))]
-        if let Some(server) = crate::partial_build::server(&plan) {
-            return Err(crate::partial_build::build_and_continue(server));
-        }
-        #[cfg(not(feature = "full"))]
-        if plan.mounts_disks(&settings.overrides) {
-            return Err(crate::partial_build::build_and_continue("a faulty disk"));
-        }
         if let Some(note) = plan.enter_network_with(&settings.overrides).map_err(|error| refusal(&error))? {
             let _ = writeln!(io::stderr(), "note: {note}");
         }
@@ -95,26 +81,16 @@ impl Runs {
         if is_trial {
             plan = trial::plan(plan, &mut settings.overrides);
         }
-        let runs = Runs {
-            runtime,
-            cancel,
-            output,
-            settings,
-            is_trial,
-            #[cfg(feature = "full")]
-            repeats_failures: true,
-        };
+        let runs = Runs { runtime, cancel, output, settings, is_trial, repeats_failures: true };
         Ok((runs, plan))
     }
 
-    #[cfg(feature = "full")]
     pub(crate) fn is_virtual(&self) -> bool {
         self.settings.overrides.is_virtual
     }
 
     /// Carries out one run.
     pub(crate) fn carry_out(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, Failure> {
-        #[cfg(feature = "full")]
         if self.is_virtual() {
             return virtual_time::carry_out(self, plan);
         }

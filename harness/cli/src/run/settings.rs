@@ -29,7 +29,6 @@ pub(crate) struct Settings {
     /// The faults of `all` that need more nodes.
     pub(super) left_out: Kinds,
     /// The same run as a file, if it is in virtual time.
-    #[cfg_attr(not(feature = "full"), expect(dead_code, reason = "that build has no virtual time"))]
     pub(super) case: CaseFile,
 }
 
@@ -165,6 +164,11 @@ fn of_case(mut args: RunArgs, argv: Vec<String>, case: CaseFile) -> Result<(Plan
     };
     overrides.faults = Some(faults);
     plan.check_with(&overrides).map_err(Refusal::wrong)?;
+    // Every command that starts runs gets here before it has written or started anything, so it can start over.
+    #[cfg(not(feature = "full"))]
+    if let Some(server) = crate::partial_build::server(&plan) {
+        return Err(crate::partial_build::build_and_continue(server));
+    }
     Ok((plan, Settings { workload, overrides, layout, left_out, case }))
 }
 

@@ -1,5 +1,4 @@
 //! Each workload detects a bug of the kind that it exists for, from the history alone.
-#![cfg(feature = "bugs")]
 
 use std::time::Duration;
 
@@ -7,7 +6,7 @@ use nemesis::{Kind, Kinds};
 use sim::{Plan, RunOptions, RunOutcome, System};
 use workload::Name;
 
-use crate::stored_seeds::replay;
+use crate::simulator::stored_seeds::replay;
 
 /// Asserts that clients see this bug in a stored run.
 fn assert_detected(system: System, workload: Name, bug: &str, faults: &[Kind]) {

@@ -34,7 +34,7 @@ fn settings(zeros_ahead: u64) -> Settings {
 fn power_cut_during_disk_call_is_survived() {
     let plan = plan();
     // What a cut leaves of unsynced data depends on the seed: nothing, everything, or parts.
-    for (seed, zeros_ahead) in (7..7 + crate::seeds(1)).flat_map(|seed| [(seed, 0), (seed, 512)]) {
+    for (seed, zeros_ahead) in (7..7 + crate::simulator::seeds(1)).flat_map(|seed| [(seed, 0), (seed, 512)]) {
         let settings = settings(zeros_ahead);
         let mut config = plan.config(seed);
         config.settings = settings.clone();
@@ -43,7 +43,9 @@ fn power_cut_during_disk_call_is_survived() {
         assert!(whole.coverage.elections > 0 && whole.counts.ok > 20, "{:?}", whole.counts);
         for (node, calls) in (1..).zip(&whole.disk_calls) {
             assert!(*calls > 100, "n{node} made only {calls} calls");
-            for call in (0..*calls).filter(|call| crate::is_night() || call % 3 == u64::from(node) % 3) {
+            for call in
+                (0..*calls).filter(|call| crate::simulator::is_night() || call % 3 == u64::from(node) % 3)
+            {
                 let run = cut(&plan, &settings, seed, node, call);
                 assert_eq!(
                     run.outcome,
@@ -60,7 +62,7 @@ fn power_cut_during_disk_call_is_survived() {
 #[test]
 fn power_cut_during_recovery_is_survived() {
     let plan = Plan { kinds: Kinds::of([Kind::Power, Kind::SlowDisk]), nodes: 3, ..Plan::default() };
-    let seeds = crate::seeds(4);
+    let seeds = crate::simulator::seeds(4);
     let runs = (0..seeds).map(|seed| {
         let mut config = plan.config(seed);
         config.settings.power_cut_again = 60;
@@ -74,7 +76,6 @@ fn power_cut_during_recovery_is_survived() {
 }
 
 /// The same cuts detect a log that loses acknowledged data.
-#[cfg(feature = "bugs")]
 #[test]
 fn power_cuts_detect_bugs_of_the_log() {
     use raft::Bug;
@@ -82,7 +83,7 @@ fn power_cuts_detect_bugs_of_the_log() {
     for bug in [Bug::AckBeforeSync, Bug::ForgetVote, Bug::SkipFolderSync] {
         let plan = Plan { bugs: Bugs::of([bug]), ..plan() };
         // The stored number selects the node and the call.
-        crate::stored_seeds::replay(&format!("power cut, {bug}"), |number| {
+        crate::simulator::stored_seeds::replay(&format!("power cut, {bug}"), |number| {
             let node = u16::try_from(number % 3).ok()? + 1;
             cut(&plan, &settings(0), 7, node, number / 3).outcome.is_failure().then_some(())
         });

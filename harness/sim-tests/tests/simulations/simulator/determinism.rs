@@ -47,13 +47,13 @@ fn digest_differs_between_seeds() {
 fn digest_is_same_in_every_build() {
     let digest = |seed| format!("{:016x}\n", plan(Name::Bank, 5).run(seed).digest);
     let digests: String = (0..4).map(digest).collect();
-    assert_eq!(digests, include_str!("../digests.txt"));
+    assert_eq!(digests, include_str!("../../digests.txt"));
 }
 
 /// Reading and writing a replay file changes nothing, and its run can be repeated.
 #[test]
 fn replay_file_repeats_its_run() {
-    let text = include_str!("../replay.json");
+    let text = include_str!("../../../../sim/tests/replay.json");
     let file = ReplayFile::parse(text).unwrap();
     assert_eq!(file.to_json(), text);
     let (first, again) = (file.run(RunOptions::traced()).unwrap(), file.run(RunOptions::traced()).unwrap());
@@ -65,7 +65,7 @@ fn replay_file_repeats_its_run() {
 #[test]
 fn recorded_ops_repeat_the_same_run() {
     let plan = plan(Name::Register, 10);
-    for seed in 0..crate::seeds(10) {
+    for seed in 0..crate::simulator::seeds(10) {
         let again = plan.replay_file(seed).run(RunOptions::none()).unwrap();
         assert_eq!(again.result.digest, plan.run(seed).digest, "seed {seed}");
     }

@@ -22,7 +22,7 @@ fn plan(workload: Name, nodes: u16) -> Plan {
 
 #[test]
 fn cache_is_valid_under_all_faults() {
-    let seeds = crate::seeds(8);
+    let seeds = crate::simulator::seeds(8);
     let mut untested = vec![Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Membership];
     for (turn, (workload, nodes)) in
         (0..).zip([(Name::Register, 3), (Name::CasRegister, 5), (Name::Counter, 3)])

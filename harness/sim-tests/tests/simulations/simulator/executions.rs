@@ -1,12 +1,11 @@
 //! Nodes that execute the log differently are detected during the run, before clients notice.
-#![cfg(feature = "bugs")]
 
 use nemesis::{Kind, Kinds};
 use raft::invariants::Property;
 use raft::{Bug, Bugs};
 use sim::{Breach, Plan, RunOutcome};
 
-use crate::stored_seeds::replay;
+use crate::simulator::stored_seeds::replay;
 
 /// The violation in a failed run with this bug, under all faults.
 fn violation(bug: Bug) -> Breach {

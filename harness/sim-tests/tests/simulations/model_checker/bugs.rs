@@ -2,7 +2,6 @@
 //!
 //! `raft_bugs.txt` holds the steps that show each bug. `harness suite bugs-raft` searches for all of them without
 //! hints, which takes minutes; `docs/learning/bugs-raft.md` has the results.
-#![cfg(feature = "bugs")]
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use std::collections::BTreeSet;
@@ -15,7 +14,7 @@ use stateright::Model as _;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/raft_bugs.txt");
 const SEARCH: &str =
-    "UPDATE_GOLDENFILES=1 cargo test --release -p model --test model bugs::search -- --ignored";
+    "UPDATE_GOLDENFILES=1 cargo test --release -p sim-tests model_checker::bugs::search -- --ignored";
 
 /// A bug, the first profile that shows it, and the steps.
 struct Case {
@@ -133,7 +132,8 @@ fn counterexample_as_script_shows_the_violation() {
 
 #[test]
 fn profiles_without_bugs_have_no_violation() {
-    let limits = Limits { threads: 2, states: Some(crate::states(100_000)), ..Limits::default() };
+    let limits =
+        Limits { threads: 2, states: Some(crate::model_checker::states(100_000)), ..Limits::default() };
     for profile in CI {
         let report = check(*profile, Bugs::none(), limits, &|_| {});
         assert!(!matches!(report.verdict, Verdict::Invalid { .. }), "{}: {:?}", profile.name, report.verdict);

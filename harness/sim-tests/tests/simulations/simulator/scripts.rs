@@ -1,5 +1,4 @@
 //! Minimized failures are exported as scripts for the Raft cores alone.
-#![cfg(feature = "bugs")]
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use raft::script::play;
 use raft::{Bug, Bugs};
 use sim::{Breach, NoScript, Plan, RunOutcome, Shrunk};
 
-use crate::stored_seeds::replay;
+use crate::simulator::stored_seeds::replay;
 
 /// The first failures with this bug, minimized.
 fn minimized(bug: Bug, kinds: Kinds) -> impl Iterator<Item = Shrunk> {

@@ -2,7 +2,6 @@
 //!
 //! `cache_bugs.txt` holds the steps that show each. [`model::cache_model::hunt`] found them, which takes
 //! minutes.
-#![cfg(feature = "bugs")]
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use std::collections::BTreeSet;
@@ -12,7 +11,7 @@ use model::cache_model::{CI, CacheModel, Profile, Step, replay, walk};
 use model::{Limits, Verdict, check_model};
 
 fn recorded() -> Vec<(Bug, Profile, Vec<Step>)> {
-    let text = include_str!("../cache_bugs.txt");
+    let text = include_str!("../../cache_bugs.txt");
     text.trim_end()
         .split("\n\n")
         .skip(1)
@@ -63,15 +62,16 @@ fn bug_list_is_complete() {
 fn profiles_without_bugs_have_no_violation() {
     for profile in CI {
         let model = CacheModel::new(*profile, Bugs::none());
-        let limits = Limits { threads: 2, states: Some(crate::states(20_000)), ..Limits::default() };
+        let limits =
+            Limits { threads: 2, states: Some(crate::model_checker::states(20_000)), ..Limits::default() };
         let (verdict, ..) = check_model(&model, limits, &|_| {});
         assert!(!matches!(verdict, Verdict::Invalid { .. }), "{}: {verdict:?}", profile.name);
     }
     let walks = walk(
         Bugs::none(),
         5,
-        Limits { threads: 2, states: Some(crate::states(80_000)), ..Limits::default() },
+        Limits { threads: 2, states: Some(crate::model_checker::states(80_000)), ..Limits::default() },
     );
     assert_eq!(walks.found, None);
-    assert!(walks.paths > crate::states(100), "{walks:?}");
+    assert!(walks.paths > crate::model_checker::states(100), "{walks:?}");
 }

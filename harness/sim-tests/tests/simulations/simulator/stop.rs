@@ -31,7 +31,6 @@ fn run_in_progress_is_stopped() {
     assert!(Duration::from_nanos(run.lasted) < Duration::from_hours(24 * 365));
 }
 
-#[cfg(feature = "bugs")]
 #[test]
 #[ignore = "night: takes long"]
 fn stopped_shrink_returns_smallest_case_so_far() {
@@ -45,7 +44,7 @@ fn stopped_shrink_returns_smallest_case_so_far() {
         ..Plan::default()
     };
     let fails = |seed| plan.run(seed).outcome.is_failure().then_some(seed);
-    let seed = crate::stored_seeds::replay("minimizing is stopped", fails);
+    let seed = crate::simulator::stored_seeds::replay("minimizing is stopped", fails);
     let never = AtomicBool::new(false);
     let whole = plan.shrink(seed, &mut |_, _, _| {}, &never).unwrap();
     assert!(!whole.stopped);

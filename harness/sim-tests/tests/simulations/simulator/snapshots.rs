@@ -5,7 +5,7 @@ use std::time::Duration;
 use nemesis::{Kind, Kinds};
 use sim::{Coverage, Plan, PowerCut, RunOptions, RunOutcome, RunResult, Settings};
 
-use crate::stored_seeds::replay;
+use crate::simulator::stored_seeds::replay;
 
 /// Frequent snapshots, and a log so short that a node that was away for a moment needs one.
 const OFTEN: Option<(u64, u64, u64, usize)> = Some((25, 5, 20, 400));
@@ -32,7 +32,7 @@ const KINDS: [Kind; 8] = [
 
 #[test]
 fn snapshots_are_safe_under_faults() {
-    let seeds = crate::seeds(4);
+    let seeds = crate::simulator::seeds(4);
     let mut met = Coverage::default();
     for nodes in [3, 5] {
         let plan = Plan { kinds: Kinds::of(KINDS), nodes, ..Plan::default() };

@@ -28,7 +28,7 @@ pub(crate) fn replay<T>(what: &str, shows: impl Fn(u64) -> Option<T>) -> T {
             stored.map_or("no seed is stored for".to_owned(), |seed| format!("seed {seed} no longer shows"));
         panic!(
             "{cause} `{what}`. Unless a check has lost its power, this finds a new seed:\n\
-             UPDATE_GOLDENFILES=1 cargo test --release -p sim --test sim {test}"
+             UPDATE_GOLDENFILES=1 cargo test --release -p sim-tests {test}"
         );
     }
     let found = (0..SEARCHED).find_map(|seed| Some((seed, shows(seed)?)));

@@ -9,14 +9,14 @@ use sim::bug_search::Visibility;
 use sim::{Plan, RunOptions, RunOutcome};
 use workload::Name;
 
-use crate::events::swept;
-use crate::stored_seeds::replay;
+use crate::simulator::events::swept;
+use crate::simulator::stored_seeds::replay;
 
 #[test]
 fn watches_and_leases_are_valid_under_all_faults() {
     // A renewal rarely beats an expiry, so locks need more seeds.
     for (workload, seeds, own_situations) in [(Name::Watch, 8, 5), (Name::Lock, 20, 6)] {
-        let seeds = crate::seeds(seeds);
+        let seeds = crate::simulator::seeds(seeds);
         let swept = swept(workload, Bugs::none(), 0..seeds);
         assert!(swept.failed.is_none(), "{:?}", swept.failed.map(|(seed, run)| (seed, run.outcome)));
         assert!(swept.conclusive >= seeds * 9 / 10, "{:?}", swept.unproven);

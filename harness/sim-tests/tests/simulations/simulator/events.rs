@@ -8,7 +8,7 @@ use raft::{Bug, Bugs};
 use sim::{AnyPlan, Plan, RunResult, SweepResult, System, sweep};
 use workload::Name;
 
-use crate::stored_seeds::replay;
+use crate::simulator::stored_seeds::replay;
 
 fn plan(workload: Name, bugs: Bugs) -> Plan {
     Plan {
@@ -36,12 +36,11 @@ fn run_queue(bugs: Bugs, seed: u64) -> RunResult {
 #[test]
 fn queue_is_valid_under_all_faults() {
     let mut swept = SweepResult::default();
-    let seeds = crate::seeds(4);
+    let seeds = crate::simulator::seeds(4);
     let _ = (0..seeds).try_for_each(|seed| swept.add(seed, run_queue(Bugs::none(), seed)));
     is_valid(&swept, seeds);
 }
 
-#[cfg(feature = "bugs")]
 #[test]
 fn queue_detects_the_bugs_of_groups_and_appends() {
     for (name, expected) in [
@@ -57,7 +56,7 @@ fn queue_detects_the_bugs_of_groups_and_appends() {
 
 #[test]
 fn event_store_is_valid_under_all_faults() {
-    let seeds = crate::seeds(8);
+    let seeds = crate::simulator::seeds(8);
     for workload in [Name::Events, Name::Subscription, Name::Projection] {
         is_valid(&swept(workload, Bugs::none(), 0..seeds), seeds);
     }

@@ -157,7 +157,6 @@ fn profiles_have_unique_names_and_possible_steps() {
     }
 }
 
-#[cfg(feature = "bugs")]
 mod with_bugs {
     use super::*;
     use raft::Bug;

@@ -10,7 +10,7 @@ use sim::{ReplayFile, ReplayOp, RunOptions};
 /// state before the vote.
 #[test]
 fn vote_is_remembered_whichever_bit_rots() {
-    let mut file = ReplayFile::parse(include_str!("../rot.json")).unwrap();
+    let mut file = ReplayFile::parse(include_str!("../../rot.json")).unwrap();
     let write = |number: u64| ReplayOp {
         time: 150_000_000 + number * 20_000_000,
         client: number % 6,

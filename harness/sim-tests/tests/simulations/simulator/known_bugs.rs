@@ -1,8 +1,7 @@
 //! Each known bug fails one stored run, which passes without the bug.
 //!
 //! The plans are those of `harness suite`, which searches for all bugs at night. The bugs of watches and leases are in
-//! [`watches`](crate::watches).
-#![cfg(feature = "bugs")]
+//! [`watches`](crate::simulator::watches).
 
 use std::collections::BTreeSet;
 
@@ -10,7 +9,7 @@ use raft::Bugs;
 use sim::bug_search::{self, Visibility, plan_of};
 use sim::{Plan, System};
 
-use crate::stored_seeds::replay;
+use crate::simulator::stored_seeds::replay;
 
 /// The bugs of Raft that the simulator does not find. The model checker's tests replay steps for them.
 const NOT_FOUND_IN_RAFT: [&str; 4] =

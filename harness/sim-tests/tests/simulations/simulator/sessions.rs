@@ -1,5 +1,4 @@
 //! Clients with sessions repeat requests with an unknown outcome, and every request takes effect once.
-#![cfg(feature = "bugs")]
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! Failures are minimized, with the same result on every machine.
-#![cfg(feature = "bugs")]
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -8,7 +7,7 @@ use nemesis::Kinds;
 use raft::{Bug, Bugs};
 use sim::{Plan, ReplayFile, RunOptions, Shrunk};
 
-use crate::stored_seeds::replay;
+use crate::simulator::stored_seeds::replay;
 
 /// Half a minute under all faults that a cluster must survive, with this bug.
 fn all_faults(bug: Bug) -> Plan {

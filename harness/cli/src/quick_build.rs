@@ -1,0 +1,64 @@
+//! Tells the user of a slow command that the installed binary is faster.
+//!
+//! `cargo harness` optimizes only a few crates, so that it builds quickly. That hardly matters for a single run, but a
+//! long check takes about twice as long, and a search executes fewer operations.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::time::{ClockId, clock_gettime};
+
+use crate::args::Command;
+
+/// True in Cargo's `dev` profile, which enables debug assertions for this crate.
+pub(crate) const IS_QUICK_BUILD: bool = cfg!(debug_assertions);
+
+const HINT: &str = "note: this is a quick build; for a faster one: cargo install --locked --path harness/cli";
+const POLL: Duration = Duration::from_millis(200);
+
+/// The point at which a command counts as slow.
+#[derive(Clone, Copy)]
+enum Threshold {
+    /// For a command that does its work in this process. Waiting for input, as `check --online` does, doesn't count.
+    CpuTime(Duration),
+    /// For a command that does its work in child processes.
+    Elapsed(Duration),
+}
+
+impl Threshold {
+    fn of(command: &Command) -> Option<Threshold> {
+        match command {
+            Command::Check(_) => Some(Threshold::CpuTime(Duration::from_secs(2))),
+            Command::Sim(_) | Command::Model(_) => Some(Threshold::CpuTime(Duration::from_secs(20))),
+            Command::Search(_) => Some(Threshold::Elapsed(Duration::from_secs(15))),
+            _ => None,
+        }
+    }
+
+    fn is_reached(self, started: Instant) -> bool {
+        match self {
+            Threshold::CpuTime(limit) => clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID)
+                .is_ok_and(|used| Duration::from(used) >= limit),
+            Threshold::Elapsed(limit) => started.elapsed() >= limit,
+        }
+    }
+}
+
+/// In the quick build, prints one line on standard error as soon as this command turns out to be slow.
+pub(crate) fn hint_if_slow(command: &Command) {
+    if !IS_QUICK_BUILD {
+        return;
+    }
+    let Some(threshold) = Threshold::of(command) else { return };
+    let started = Instant::now();
+    // The hint is optional, so the command continues even if the thread can't start.
+    let _ = thread::Builder::new().spawn(move || {
+        while !threshold.is_reached(started) {
+            thread::sleep(POLL);
+        }
+        // On a terminal, the hint replaces the status line, which its owner then draws again below.
+        let clear_line = if io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
+        let _ = writeln!(io::stderr(), "{clear_line}{HINT}");
+    });
+}
