@@ -31,6 +31,40 @@ const MODEL: &str = "system bounds bugs threads states bad.profile bad.against b
     counterexample.property counterexample.message counterexample.initial_nodes counterexample.steps.command \
     counterexample.steps.effects counterexample.script";
 
+// The keys of 80b3236 that the lists above don't have.
+
+const FAILED_RUN: &str = "program.system program.version program.path leaders data commands.check commands.same_faults \
+    commands.repeat leader.source roles invariants left leadership faults.nodes faults.text figures.reasons \
+    writes.acknowledged writes.lost writes.lost_is_exact writes.longest_outage_s coverage.faults.kill \
+    coverage.facts.op_during_fault coverage.facts.overlap coverage.facts.write_after_faults logs.findings logs.notes \
+    logs.unsearched_bytes checker_gave_up outage nodes_without_service harness_failure virtual_time.checksum \
+    virtual_time.repeated virtual_time.difference virtual_time.replay virtual_time.is_recorded_run";
+
+const DIAGNOSIS: &str = "anomaly node leader deposed from_s to_s faults.fault faults.from_s faults.to_s";
+
+const WITNESS: &str = "sentence key by.engine by.since prefix_ends shortest minimal others states ops.process ops.node ops.f \
+    ops.value ops.invoked ops.completed ops.standing ops.needed ops.named";
+
+const RUNS: &str = "verdict runs error coverage.faults coverage.facts series";
+
+const SERIES: &str = "runs conclusive ops checksum faults.kill.runs faults.kill.times situations coverage.faults \
+    coverage.facts failures unknown version parts doubts page verdict search.command search.files search.seeds.start \
+    search.seeds.end search.enough_runs search.faults_are_optional search.requires_every_run search.min_valid_runs";
+
+const GROUP: &str = "seeds smallest.seed smallest.kind smallest.sentence smallest.ops smallest.faults smallest.minimized \
+    smallest.evidence smallest.repeat smallest.folder";
+
+const SEARCH: &str = "verdict error coverage.faults coverage.facts series.search.budget_millis findings.name findings.kind \
+    findings.sentence findings.evidence findings.runs findings.seed findings.repeat findings.folder";
+
+const REDUCE: &str = "verdict finding.name finding.kind finding.sentence finding.evidence";
+
+const REDUCTION: &str =
+    "before.faults before.seconds after.faults after.seconds after.ops runs failed_runs report repeat";
+
+const SIM_SERIES: &str = "runs ops.fail ops.info faults.runs faults.effective situations.situation situations.runs \
+    situations.times bad reason repeat coverage.faults coverage.facts.op coverage.facts.overlap coverage.situations";
+
 /// The keys that are missing. Of a list, the first element is searched.
 fn missing<'a>(object: &Value, keys: &'a str) -> Vec<&'a str> {
     let has = |path: &&str| {
@@ -43,9 +77,30 @@ fn missing<'a>(object: &Value, keys: &'a str) -> Vec<&'a str> {
     keys.split(' ').filter(|path| !has(path)).collect()
 }
 
+#[track_caller]
+fn assert_keys(object: &Value, keys: &str) {
+    assert_eq!(missing(object, keys), [""; 0], "{object:#}");
+}
+
+/// Checks the output of `run --seeds`, `search` and `reduce` for a system that loses data when it is killed in virtual time.
+pub(crate) fn assert_keys_of_a_finding(runs: &Value, search: &Value, reduce: &Value) {
+    assert_keys(runs, RUNS);
+    assert_keys(&runs["runs"][0], FAILED_RUN);
+    assert_keys(&runs["runs"][0]["diagnosis"], DIAGNOSIS);
+    assert_keys(&runs["runs"][0]["checks"][0]["witness"], WITNESS);
+    for series in [&runs["series"], &search["series"]] {
+        assert_keys(series, SERIES);
+        assert_keys(series["failures"].as_object().unwrap().values().next().unwrap(), GROUP);
+    }
+    assert_keys(search, SEARCH);
+    assert_keys(&search["findings"][0]["reduction"], REDUCTION);
+    assert_keys(reduce, REDUCE);
+    assert_keys(&reduce["reduction"], REDUCTION);
+}
+
 /// Checks the report of a run of registers with faults. Real runs are few, so another test makes it.
 pub(crate) fn assert_keys_of_a_run(report: &Value) {
-    assert_eq!(missing(report, RUN), [""; 0], "{report:#}");
+    assert_keys(report, RUN);
 }
 
 fn printed(arguments: &str) -> Value {
@@ -60,11 +115,19 @@ fn printed(arguments: &str) -> Value {
 
 #[test]
 fn json_keys_of_releases_stay() {
-    let none: [&str; 0] = [];
-    let check = printed(&format!("check {GOOD}"));
-    assert_eq!(missing(&check, CHECK), none, "{check:#}");
+    assert_keys(&printed(&format!("check {GOOD}")), CHECK);
+    let stale = printed(concat!(
+        "check ",
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../histories/corpus/bad/stale-read.jsonl"
+    ));
+    assert_keys(&stale["files"][0]["diagnosis"], DIAGNOSIS);
+    assert_keys(&stale["files"][0]["witness"], WITNESS);
+
     let sim = printed("sim --nemesis kill --seeds 0..3 --time-limit 5");
-    assert_eq!(missing(&sim, SIM), none, "{sim:#}");
+    assert_keys(&sim, SIM);
+    assert_keys(&sim, SIM_SERIES);
+    assert_keys(&sim["series"], SERIES);
     assert_eq!(missing(&sim, "digest gone"), ["gone"], "a key that is missing is noticed");
 }
 
@@ -72,5 +135,5 @@ fn json_keys_of_releases_stay() {
 #[test]
 fn json_keys_of_the_model_checker_stay() {
     let model = printed("model --profile figure-8 --bug commit-old-term");
-    assert_eq!(missing(&model, MODEL), [""; 0], "{model:#}");
+    assert_keys(&model, MODEL);
 }

@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use super::machine::PYTHON_PATH;
 use super::processes::{becomes_true, family, runs};
 use super::{Run, command, folder, has_namespaces, is_installed, record, run};
+use crate::commands::json_keys::assert_keys_of_a_finding;
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const REDIS: &str = "exec redis-server --bind {host} --port {port} --dir {data} --protected-mode no";
@@ -177,6 +178,26 @@ fn lost_write_of_sentinel_is_reduced_to_a_few_ops() {
     let case = reduction["report"].as_str().unwrap().replace("README.md", "case.json");
     run(&folder, &format!("--virtual-time --replay {case}")).assert_verdict("invalid");
     assert_eq!(record(&folder, "results.json")["virtual_time"]["repeated"], Value::Bool(true));
+}
+
+#[test]
+fn json_keys_of_a_finding_stay() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    let folder = one_node(&format!("{REDIS} --save \"\""));
+    let harness = |words: &str| {
+        let run =
+            Run::of(Command::new(HARNESS).args(words.split_whitespace()).arg("--json").current_dir(&folder));
+        run.assert_verdict("invalid");
+        run.report
+    };
+    let flags = "--virtual-time --system system.toml --workload set --nemesis kill --interval 1,1 --time-limit 4 \
+                 --rate 10 --concurrency 2 --seeds 1..2 --out .";
+    let runs = harness(&format!("run {flags}"));
+    let search = harness(&format!("search {flags} --reduce-for 1ms"));
+    let reduce = harness("reduce latest --for 1ms");
+    assert_keys_of_a_finding(&runs, &search, &reduce);
 }
 
 #[test]
