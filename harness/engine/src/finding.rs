@@ -1,18 +1,20 @@
 //! What one run has shown, in the same terms for all engines.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 use std::path::PathBuf;
 
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use crate::coverage::Coverage;
 use crate::verdict::Verdict;
 
-/// Why a run is not valid.
+/// One reason why a run is not valid. The code that detects a problem creates its finding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Finding {
-    /// What sort of trouble it is.
+    /// The kind of problem.
     pub kind: Kind,
     /// A few words without any detail of the run, such as `history: G1c`. Findings with one signature form a group.
     pub signature: String,
@@ -20,6 +22,21 @@ pub struct Finding {
     pub sentence: String,
     /// The ops and faults that show it, as text. It may be empty.
     pub evidence: String,
+    /// The signatures that earlier releases gave this finding. `--ignore` still accepts them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_signatures: Vec<String>,
+    /// When the problem showed, in milliseconds on the clock of the history.
+    #[serde(default)]
+    pub at_millis: Option<u64>,
+    /// The nodes involved.
+    #[serde(default)]
+    pub nodes: Vec<String>,
+    /// The operations involved. Each is the index of its invocation in the history.
+    #[serde(default)]
+    pub ops: Vec<u64>,
+    /// The faults that may have caused the problem, such as `kill n1`.
+    #[serde(default)]
+    pub faults: Vec<String>,
 }
 
 /// The sort of a [`Finding`].
@@ -33,24 +50,43 @@ pub enum Kind {
     Invariant,
     /// A node crashed.
     Crash,
+    /// A node did not start again after a fault.
+    Restart,
     /// The system made too little progress.
     Liveness,
-    /// The run or its check did not come to an end, so it may hide a violation.
+    /// The run saw something suspicious that it couldn't prove, or its check didn't finish. It may hide a violation.
     Undecided,
-    /// All checks passed, but they could not have failed.
+    /// The run tested nothing: all checks passed, but they could not have failed.
     Inconclusive,
 }
 
 impl Finding {
     /// A finding without evidence.
     pub fn new(kind: Kind, signature: impl Into<String>, sentence: impl Into<String>) -> Finding {
-        Finding { kind, signature: signature.into(), sentence: sentence.into(), evidence: String::new() }
+        Finding {
+            kind,
+            signature: signature.into(),
+            sentence: sentence.into(),
+            evidence: String::new(),
+            former_signatures: Vec::new(),
+            at_millis: None,
+            nodes: Vec::new(),
+            ops: Vec::new(),
+            faults: Vec::new(),
+        }
+    }
+
+    /// True if the signature, or a former one, contains this string. This is how `--ignore` selects findings.
+    pub fn matches(&self, pattern: &str) -> bool {
+        iter::once(&self.signature).chain(&self.former_signatures).any(|name| name.contains(pattern))
     }
 
     /// The verdict on a run with this finding.
     pub fn verdict(&self) -> Verdict {
         match self.kind {
-            Kind::History | Kind::Invariant | Kind::Crash | Kind::Liveness => Verdict::Invalid,
+            Kind::History | Kind::Invariant | Kind::Crash | Kind::Restart | Kind::Liveness => {
+                Verdict::Invalid
+            }
             Kind::Undecided | Kind::Inconclusive => Verdict::Unknown,
         }
     }
@@ -62,8 +98,11 @@ impl Finding {
 pub struct Outcome {
     /// The seed of the run.
     pub seed: u64,
-    /// None if the run is valid.
+    /// The most serious finding, which decides the verdict. None if the run is valid.
     pub finding: Option<Finding>,
+    /// The remaining findings. [`Outcome::set_findings`] fills both fields.
+    #[serde(default)]
+    pub other_findings: Vec<Finding>,
     /// The number of ops of its clients.
     pub ops: u64,
     /// The number of faults that were injected.
@@ -82,4 +121,23 @@ pub struct Outcome {
     pub repeat: String,
     /// The folder with the files of the run, if it has one.
     pub folder: Option<PathBuf>,
+}
+
+impl Outcome {
+    /// Returns all findings of the run, the most serious first.
+    pub fn findings(&self) -> impl Iterator<Item = &Finding> {
+        self.finding.iter().chain(&self.other_findings)
+    }
+
+    /// Replaces the findings. Of several with the same signature, only the first is kept.
+    pub fn set_findings(&mut self, findings: impl IntoIterator<Item = Finding>) {
+        let mut findings = findings.into_iter().unique_by(|finding| finding.signature.clone()).collect_vec();
+        // The sort is stable, so findings that are equally serious stay in the engine's order.
+        findings.sort_by_key(|finding| {
+            (finding.verdict() != Verdict::Invalid, finding.kind == Kind::Inconclusive)
+        });
+        let mut findings = findings.into_iter();
+        self.finding = findings.next();
+        self.other_findings = findings.collect();
+    }
 }

@@ -1,7 +1,7 @@
 //! What all engines share. Real processes, the simulator, node programs and `crash` each have their own scheduler; what
 //! follows a run exists only here. Flags and output are in the crate `frontend`.
 //!
-//! - A run has an [`Outcome`], with its [`Coverage`]. Unless it is valid, it also has a [`Finding`].
+//! - A run has an [`Outcome`], with its [`Coverage`]. Unless it is valid, it also has one [`Finding`] or more.
 //! - [`run_seeds`] runs many seeds, [`Totals`] adds up their outcomes, and the [`Rule`] turns these into one [`Verdict`].
 //! - The [`Reducer`] makes a failed case smaller.
 //! - A run keeps its files in a [`Folder`].

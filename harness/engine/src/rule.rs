@@ -9,9 +9,9 @@
 //!
 //! The rule reads only [`Totals`], so a series has the same verdict however its seeds were divided.
 
-use std::fmt;
+use std::{fmt, iter};
 
-use crate::finding::{Kind, Outcome};
+use crate::finding::{Finding, Kind, Outcome};
 use crate::totals::{Example, Group, Inconclusive, Note, Tally, Totals};
 use crate::verdict::Verdict;
 
@@ -72,6 +72,7 @@ impl Rule {
         let Outcome {
             seed,
             finding,
+            other_findings,
             ops,
             faults,
             requested_faults,
@@ -96,26 +97,30 @@ impl Rule {
             notes: notes.into_iter().map(note).collect(),
             ..Totals::default()
         };
-        let Some(finding) = finding else { return totals };
-        if finding.kind == Kind::Inconclusive && !self.requires_every_run {
-            totals.first_inconclusive = Some(Inconclusive { seed, sentence: finding.sentence });
+        let Some(first) = finding else { return totals };
+        if first.kind == Kind::Inconclusive && !self.requires_every_run {
+            totals.first_inconclusive = Some(Inconclusive { seed, sentence: first.sentence, repeat });
             return totals;
         }
 
-        let is_invalid = finding.verdict() == Verdict::Invalid;
-        let groups = if is_invalid { &mut totals.failures } else { &mut totals.unknown };
-        let smallest = Example {
-            seed,
-            kind: Some(finding.kind),
-            sentence: finding.sentence,
-            ops,
-            faults,
-            minimized: false,
-            evidence: finding.evidence,
-            repeat,
-            folder,
-        };
-        groups.insert(finding.signature, Group { seeds: [seed].into(), smallest });
+        // A run joins the group of each of its findings, but it has only one verdict: an invalid run isn't also unknown.
+        let verdict = first.verdict();
+        let groups = if verdict == Verdict::Invalid { &mut totals.failures } else { &mut totals.unknown };
+        let counts = |other: &Finding| other.verdict() == verdict && other.kind != Kind::Inconclusive;
+        for finding in iter::once(first).chain(other_findings.into_iter().filter(counts)) {
+            let smallest = Example {
+                seed,
+                kind: Some(finding.kind),
+                sentence: finding.sentence,
+                ops,
+                faults,
+                minimized: false,
+                evidence: finding.evidence,
+                repeat: repeat.clone(),
+                folder: folder.clone(),
+            };
+            groups.insert(finding.signature, Group { seeds: [seed].into(), smallest });
+        }
         totals
     }
 
@@ -183,7 +188,6 @@ impl fmt::Display for Doubt {
 mod tests {
     use super::*;
     use crate::coverage::Coverage;
-    use crate::finding::Finding;
 
     /// One letter for each run, with the faults `kill` and `pause`: valid with an effect of `b`oth, of `k`ill or of
     /// `n`either; `i`nconclusive, `u`ndecided, or `f`ailed. `power` is possible, but not requested.
@@ -258,6 +262,25 @@ mod tests {
         assert_eq!(runs, [1, 4, 1, 2]);
         assert_eq!(totals.failures["f"].seeds, [0, 1, 2, 7].into());
         assert_eq!(totals.failures["f"].smallest.seed, 2);
-        assert_eq!(totals.first_inconclusive, Some(Inconclusive { seed: 3, sentence: "seed 3".to_owned() }));
+        assert_eq!(totals.first_inconclusive.unwrap().sentence, "seed 3");
+    }
+
+    #[test]
+    fn run_joins_the_group_of_each_finding_but_counts_once() {
+        let totals_with = |findings: &[(Kind, &str)]| {
+            let mut outcome = Outcome::default();
+            outcome.set_findings(findings.iter().map(|(kind, name)| Finding::new(*kind, *name, "")));
+            Rule::default().count(outcome)
+        };
+        let doubts = [(Kind::Inconclusive, "no fault"), (Kind::Undecided, "no agreement")];
+
+        let totals = totals_with(&[doubts[0], doubts[1], (Kind::Crash, "crash"), (Kind::History, "lost")]);
+        assert_eq!(totals.failures.keys().collect::<Vec<_>>(), ["crash", "lost"]);
+        assert_eq!([totals.invalid_runs(), totals.unknown_runs(), totals.valid_runs()], [1, 0, 0]);
+
+        // A run that tested nothing is still suspicious.
+        let totals = totals_with(&doubts);
+        assert_eq!(totals.unknown.keys().collect::<Vec<_>>(), ["no agreement"]);
+        assert_eq!(totals.inconclusive_runs(), 0);
     }
 }

@@ -51,6 +51,9 @@ pub struct Inconclusive {
     pub seed: u64,
     /// Why it proves nothing.
     pub sentence: String,
+    /// The command that repeats it. It is empty in files of earlier releases, and for some engines.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub repeat: String,
 }
 
 /// How often something happened.

@@ -203,6 +203,13 @@ impl Series {
         }
     }
 
+    /// Changes the example of the finding with this signature. One run can be the example of several findings.
+    pub fn update_finding(&mut self, signature: &str, change: impl FnOnce(&mut Example)) {
+        if let Some(group) = self.record.totals.failures.get_mut(signature) {
+            change(&mut group.smallest);
+        }
+    }
+
     fn save(&mut self) -> Result<(), Refusal> {
         // Only whole milliseconds are counted now, and the rest next time.
         let millis = u64::try_from(self.saved.elapsed().as_millis()).unwrap_or_default();
@@ -213,9 +220,11 @@ impl Series {
 
     /// Reduces the smallest failure of each group. What is interrupted is not saved, so the next start does it again.
     pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), Refusal> {
-        let groups = self.totals().failures.values();
-        let examples: Vec<Example> = groups.map(|group| group.smallest.clone()).collect();
-        for mut example in examples.into_iter().filter(|example| example.folder.is_none()) {
+        for (signature, group) in self.totals().failures.clone() {
+            let mut example = group.smallest;
+            if example.folder.is_some() {
+                continue;
+            }
             if !is_interrupted() {
                 engine.reduce(&mut example, &self.out)?;
             }
@@ -223,7 +232,7 @@ impl Series {
                 break;
             }
             example.folder = example.folder.take().map(|folder| self.recorded_path(&folder));
-            self.update_example(example.seed, |old| *old = example);
+            self.update_finding(&signature, |old| *old = example);
             self.save()?;
         }
         Ok(())
