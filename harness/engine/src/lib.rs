@@ -3,12 +3,14 @@
 //!
 //! - A run has an [`Outcome`], with its [`Coverage`]. Unless it is valid, it also has one [`Finding`] or more.
 //! - [`run_seeds`] runs many seeds, [`Totals`] adds up their outcomes, and the [`Rule`] turns these into one [`Verdict`].
+//! - A [`Crash`] is named from the output and the exit status of a process.
 //! - The [`Reducer`] makes a failed case smaller.
 //! - A run keeps its files in a [`Folder`].
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod coverage;
+mod crash;
 mod finding;
 mod folder;
 mod reducer;
@@ -21,6 +23,7 @@ mod verdict;
 pub mod words;
 
 pub use crate::coverage::{Coverage, Fact};
+pub use crate::crash::Crash;
 pub use crate::finding::{Finding, Kind, Outcome};
 pub use crate::folder::{Folder, FolderError, stamp};
 pub use crate::reducer::{Reducer, Reducible};

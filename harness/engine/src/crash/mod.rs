@@ -1,0 +1,109 @@
+//! Names a crash from the output and the exit status of a process.
+//!
+//! Two crashes are the same bug if they have the same signal or exception, the same top application frames and the same
+//! source line. Messages don't count, because they contain keys and addresses. Each runtime has a parser that turns its
+//! stack traces into a [`Trace`], and [`blame`] decides which trace, if any, explains the exit. Without a trace, the
+//! name is the signal or exit code, followed by the stable words of the last error message.
+//!
+//! All of this is a heuristic: any program can print anything. A line is examined a bounded number of times, so the time
+//! is linear in the size of the output.
+
+mod blame;
+mod exit;
+mod go;
+mod jvm;
+mod lines;
+mod message;
+mod native;
+mod native_frames;
+mod python;
+mod ruby;
+mod rust;
+#[cfg(test)]
+mod tests;
+mod trace;
+
+use std::process::ExitStatus;
+
+use self::exit::Exit;
+use self::lines::Line;
+use self::trace::Trace;
+
+const MAX_SIGNATURE_CHARS: usize = 120;
+
+/// A crash of a process, or of one of its threads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Crash {
+    signature: String,
+    trace: String,
+    is_signal_or_panic: bool,
+}
+
+impl Crash {
+    /// Identifies why a process exited. `outputs` are what it printed during its whole life: stderr, then stdout.
+    pub fn identify(outputs: &[&str], status: ExitStatus) -> Crash {
+        let exit = Exit::from_status(status);
+        let outputs: Vec<Vec<Line>> = outputs.iter().map(|output| lines::split(output)).collect();
+
+        if let Some((trace, lines)) = blame::find_trace(&outputs, exit) {
+            let mut crash = Crash::from_trace(&trace, lines, &exit.to_string());
+            crash.is_signal_or_panic |= exit.is_fatal_signal();
+            return crash;
+        }
+
+        let Some(lines) = blame::find_message(&outputs, exit) else {
+            let lines = outputs.iter().find(|lines| !lines.is_empty());
+            let last_lines = lines.map(|lines| blame::last_lines(lines)).unwrap_or_default();
+            return Crash::new(&exit.to_string(), last_lines, exit.is_fatal_signal());
+        };
+        let words = message::stable_words(lines[0].text());
+        let name = if words.is_empty() { exit.to_string() } else { format!("{exit}: {words}") };
+        Crash::new(&name, lines, exit.is_fatal_signal())
+    }
+
+    /// Finds every stack trace in the output of a process that may still be running.
+    pub fn find_all(output: &str) -> Vec<Crash> {
+        let lines = lines::split(output);
+        let traces = trace::parse_all(&lines).into_iter().filter(Trace::has_site);
+        traces.map(|trace| Crash::from_trace(&trace, &lines, "stack trace")).collect()
+    }
+
+    /// Returns a short name that is the same on every run, node and machine. Examples are
+    /// `KeyError in handle, main (node.py:12)`, `panic at log.rs:40:9` and `exit 3: cannot open the log`.
+    pub fn signature(&self) -> String {
+        self.signature.clone()
+    }
+
+    /// Returns the lines of the output that show the crash. Long traces are shortened.
+    pub fn trace(&self) -> &str {
+        &self.trace
+    }
+
+    /// True for a fatal signal, a panic, a sanitizer report or a fatal error of the runtime. False for any other error
+    /// exit, including an uncaught exception, because that is how many servers reject a setting.
+    pub fn is_signal_or_panic(&self) -> bool {
+        self.is_signal_or_panic
+    }
+
+    fn from_trace(trace: &Trace, lines: &[Line], default_cause: &str) -> Crash {
+        Crash::new(&trace.name(default_cause), &lines[trace.evidence.clone()], trace.is_signal_or_panic)
+    }
+
+    fn new(name: &str, lines: &[Line], is_signal_or_panic: bool) -> Crash {
+        Crash { signature: to_signature(name), trace: lines::excerpt(lines), is_signal_or_panic }
+    }
+}
+
+/// Makes a name safe to print and limits its length. A shortened name ends with a hash, so that it stays distinct.
+fn to_signature(name: &str) -> String {
+    let is_safe = |c: char| c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric();
+    let safe = name.chars().map(|c| if is_safe(c) { c } else { '?' });
+    if name.chars().count() <= MAX_SIGNATURE_CHARS {
+        return safe.collect();
+    }
+    // This is FNV-1a. The standard library's hash may change between releases.
+    let hash =
+        name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    let suffix = format!("... {hash:08x}");
+    safe.take(MAX_SIGNATURE_CHARS - suffix.len()).chain(suffix.chars()).collect()
+}
