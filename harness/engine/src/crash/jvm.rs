@@ -1,4 +1,4 @@
-//! Exceptions and fatal errors of the JVM. Node.js prints its exceptions in almost the same format.
+//! Exceptions and fatal errors of the JVM. Node.js and .NET print their exceptions in almost the same format.
 
 use super::exit::Signal;
 use super::lines::Line;
@@ -10,7 +10,7 @@ const RUNTIME_PACKAGES: [&str; 8] =
     ["java.", "javax.", "jdk.", "sun.", "kotlin.", "scala.", "clojure.", "com.google.common.base."];
 
 pub(super) fn parse_exception(lines: &[Line], start: usize) -> Option<Trace> {
-    let text = lines[start].text();
+    let text = lines[start].text().trim_start_matches("Unhandled exception. ");
     let thread = text.split_once("Exception in thread \"").and_then(|(_, rest)| rest.split_once("\" "));
     let mut cause = parse_class(thread.map_or(text, |(_, exception)| exception))?;
     let is_boundary = |line: &Line| parse_frame(line).is_some() || parse_class(line.text()).is_some();
