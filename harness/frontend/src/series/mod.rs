@@ -56,6 +56,12 @@ pub trait Engine: Sync {
     fn reduce(&self, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
         Ok(())
     }
+
+    /// Reduces a failed run as [`Engine::reduce`] does, and preserves its finding with this signature. An engine whose
+    /// runs can have several findings overrides this method.
+    fn reduce_finding(&self, _signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
+        self.reduce(example, out)
+    }
 }
 
 /// A series at work.
@@ -226,7 +232,7 @@ impl Series {
                 continue;
             }
             if !is_interrupted() {
-                engine.reduce(&mut example, &self.out)?;
+                engine.reduce_finding(&signature, &mut example, &self.out)?;
             }
             if is_interrupted() {
                 break;
