@@ -1,6 +1,7 @@
 //! What a run needs from outside: a place for its nodes, and an observer of its progress.
 
 use std::io;
+use std::process::ExitStatus;
 
 use crate::script::Fault;
 
@@ -47,8 +48,11 @@ pub enum Event {
     Stdout(Vec<u8>),
     /// The same for its standard error.
     Stderr(Vec<u8>),
-    /// It ended by itself, after all of its output. The text continues its name: `exited with code 1`.
+    /// It ended by itself, after all of its output, and its exit status is unknown. The string continues its name, as in
+    /// `exited with code 1`.
     Exited(String),
+    /// It exited with this status, after all of its output. The string continues its name.
+    ExitedWith(ExitStatus, String),
 }
 
 /// Follows a run while it goes on. `()` ignores everything.

@@ -1,15 +1,19 @@
 //! All that is known of a run when it has ended.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::Witness;
-use history::{Answered, History, Line, Plain};
+use engine::Crash;
+use history::{Answered, History, Line, NodeId, Plain};
 
 use crate::journal::Journal;
 use crate::script::Script;
 
 /// A history whose ops are not interpreted.
 pub type PlainHistory = History<Plain, Answered>;
+
+/// The error codes that nodes returned to clients, by the index of the op's invocation.
+pub(crate) type ErrorCodes = BTreeMap<u64, i64>;
 
 /// The evidence of a run. Its times are those of the [`Place`](crate::Place).
 #[derive(Clone, PartialEq, Debug)]
@@ -27,6 +31,7 @@ pub struct Record {
     pub ending: Ending,
     /// Mistakes in the protocol that did not end the run.
     pub complaints: Vec<Complaint>,
+    pub(crate) error_codes: ErrorCodes,
 }
 
 /// Why a run ended.
@@ -45,7 +50,7 @@ pub enum Ending {
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The name of the rule, such as `crash` or `linearizability`. Two runs fail in the same way if it is equal.
+    /// The name of the rule, such as `crash` or `linearizability`.
     pub rule: &'static str,
     /// What happened, and what was expected.
     pub sentence: String,
@@ -53,16 +58,31 @@ pub struct Finding {
     pub witness: Option<Box<Witness>>,
     /// The last lines that the node wrote to its standard error, if they may tell more.
     pub output: Vec<String>,
+    /// The node that ended the run by breaking the rule.
+    pub node: Option<NodeId>,
+    /// When that node broke the rule.
+    pub time: Option<u64>,
+    /// The cause, if the node crashed.
+    pub(crate) crash: Option<Box<Crash>>,
 }
 
 impl Finding {
     /// A finding without further evidence.
     pub fn new(rule: &'static str, sentence: String) -> Finding {
-        Finding { rule, sentence, witness: None, output: Vec::new() }
+        Finding { rule, sentence, witness: None, output: Vec::new(), node: None, time: None, crash: None }
     }
 
     pub(crate) fn of_witness(rule: &'static str, witness: Box<Witness>) -> Finding {
-        Finding { rule, sentence: witness.sentence.clone(), witness: Some(witness), output: Vec::new() }
+        let sentence = witness.sentence.clone();
+        Finding { witness: Some(witness), ..Finding::new(rule, sentence) }
+    }
+
+    /// Returns the rule, followed by the cause of a crash. Two runs fail in the same way if their signatures are equal.
+    pub fn signature(&self) -> String {
+        match &self.crash {
+            Some(crash) => format!("{}: {}", self.rule, crash.signature()),
+            None => self.rule.to_owned(),
+        }
     }
 }
 

@@ -135,16 +135,6 @@ pub struct Run {
     pub was_stuck: bool,
     /// Whether it was ended because it had used up its budget. Such a run has no verdict either.
     pub was_too_costly: bool,
-    /// How the first node ended, if one did.
-    end: Option<End>,
-}
-
-/// What two runs have in common if they fail in the same way.
-#[derive(PartialEq, Eq)]
-pub(crate) struct Failure {
-    rule: &'static str,
-    /// For a crash: the exit status, and the last line of the node's output without its digits.
-    crash: Option<(End, String)>,
 }
 
 impl Case {
@@ -194,7 +184,6 @@ impl Case {
         }
 
         // The run takes a node that the tracer has killed for one that crashed. In real time, it might have worked.
-        let end = usage.ended.as_ref().map(|ended| ended.end);
         let stuck = usage.ended.filter(|ended| !matches!(ended.end, End::Exited(_)));
         let was_stuck = stuck.is_some();
         if let Some(Ended { position, end, last_input }) = stuck {
@@ -208,16 +197,7 @@ impl Case {
 
         let results = (subject.check)(&self.settings, &record);
         let cost = usage.calls + usage.starts * START_COST;
-        Ok(Run {
-            record,
-            results,
-            leaks: usage.leaks,
-            calls: usage.calls,
-            cost,
-            was_stuck,
-            was_too_costly,
-            end,
-        })
+        Ok(Run { record, results, leaks: usage.leaks, calls: usage.calls, cost, was_stuck, was_too_costly })
     }
 }
 
@@ -232,7 +212,6 @@ impl Run {
             cost: 0,
             was_stuck: false,
             was_too_costly: false,
-            end: None,
         }
     }
 
@@ -244,10 +223,8 @@ impl Run {
         }
     }
 
-    pub(crate) fn failure(&self) -> Option<Failure> {
-        let Finding { rule, output, .. } = self.finding()?;
-        let last_line = output.last().map(|line| line.replace(char::is_numeric, "")).unwrap_or_default();
-        let crash = self.end.filter(|_| *rule == "crash").map(|end| (end, last_line));
-        Some(Failure { rule, crash })
+    /// Returns the finding with this signature.
+    pub fn finding_named(&self, signature: &str) -> Option<&Finding> {
+        self.results.findings().find(|finding| finding.signature() == signature)
     }
 }

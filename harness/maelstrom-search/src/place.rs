@@ -115,19 +115,19 @@ impl Node {
             });
         }
         if let Some(end) = self.process.end() {
-            self.held.push(Event::Exited(describe(end)));
+            self.held.push(exit_event(end));
         }
         Ok(())
     }
 }
 
-/// The words that continue the name of a node.
-fn describe(end: End) -> String {
-    let End::Exited(status) = end else { return format!("{end}, and was killed") };
-    match (status.code(), status.signal()) {
+fn exit_event(end: End) -> Event {
+    let End::Exited(status) = end else { return Event::Exited(format!("{end}, and was killed")) };
+    let how = match (status.code(), status.signal()) {
         (Some(code), _) => format!("exited with code {code}"),
         (_, signal) => format!("was ended by signal {}", signal.unwrap_or_default()),
-    }
+    };
+    Event::ExitedWith(status, how)
 }
 
 impl Place for VirtualPlace<'_> {

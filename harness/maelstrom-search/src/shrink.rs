@@ -10,9 +10,9 @@
 use std::io;
 
 use engine::{Reducer, Reducible};
-use maelstrom_core::{MILLISECOND, Observer as _, PlannedOp, SECOND};
+use maelstrom_core::{Finding, MILLISECOND, Observer as _, PlannedOp, SECOND};
 
-use crate::case::{Case, Failure, Run, Subject};
+use crate::case::{Case, Run, Subject};
 
 /// The most work in all runs together, in traced calls. That is a few minutes on one core.
 const BUDGET: u64 = 15_000_000;
@@ -48,13 +48,24 @@ pub fn shrink(
     failed: &Run,
     progress: &mut dyn FnMut(&Case),
 ) -> io::Result<Option<Shrunk>> {
-    let Some(failure) = failed.failure() else { return Ok(None) };
+    let Some(finding) = failed.finding() else { return Ok(None) };
+    shrink_finding(subject, case, failed, finding, progress)
+}
+
+/// Reduces an invalid run as [`shrink`] does, but preserves the given one of its findings.
+pub fn shrink_finding(
+    subject: Subject<'_>,
+    case: &Case,
+    failed: &Run,
+    finding: &Finding,
+    progress: &mut dyn FnMut(&Case),
+) -> io::Result<Option<Shrunk>> {
     let case = Case { settings: case.settings.clone(), script: failed.record.script.clone() };
-    if failed.finding().is_some_and(|finding| RULES_OF_PROGRESS.contains(&finding.rule)) || case.size() == 0 {
+    if RULES_OF_PROGRESS.contains(&finding.rule) || case.size() == 0 {
         return Ok(None);
     }
 
-    let goal = Goal { subject, failure };
+    let goal = Goal { subject, signature: finding.signature(), is_first: failed.finding() == Some(finding) };
     let mut progress = |case: &Case, _| progress(case);
     let tries = if subject.real_run.is_some() { TRIES_IN_REAL_TIME } else { 1 };
     let Some(reducer) = Reducer::start(&goal, case, tries, BUDGET, &mut progress)? else { return Ok(None) };
@@ -116,7 +127,9 @@ impl Case {
 /// The failure that each smaller case must have.
 struct Goal<'a> {
     subject: Subject<'a>,
-    failure: Failure,
+    signature: String,
+    /// True if the finding is the reason for the verdict. It must then remain so, or a replay would report another one.
+    is_first: bool,
 }
 
 impl Reducible for Goal<'_> {
@@ -129,7 +142,10 @@ impl Reducible for Goal<'_> {
     }
 
     fn fails_alike(&self, run: &Run) -> bool {
-        run.failure().as_ref() == Some(&self.failure)
+        if self.is_first {
+            return run.finding().is_some_and(|finding| finding.signature() == self.signature);
+        }
+        run.finding_named(&self.signature).is_some()
     }
 
     fn cost(&self, run: &Run) -> u64 {

@@ -116,7 +116,7 @@ impl Pipes {
             events.extend(
                 read(&mut node.stdout, &mut self.buffer)?.map(|bytes| (position, Event::Stdout(bytes))),
             );
-            events.push((position, Event::Exited(describe(status))));
+            events.push((position, Event::ExitedWith(status, describe(status))));
             *slot = None;
         }
         Ok(())

@@ -2,26 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::journal::{Entry, Journal, Sent};
-use crate::json::{self, quoted};
-use crate::record::Finding;
+use crate::journal::{Journal, Sent};
+use crate::json;
 use crate::settings::Settings;
 use crate::{MILLISECOND, SECOND};
 
 /// How many messages a second one node may send to another without a remark, once all is calm. Regular gossip every
 /// 100 ms, with replies, stays below it.
 const MAX_CALM_RATE: u64 = 25;
-
-/// What common runtimes log when an error ends a thread or a task.
-const STACK_TRACES: [&str; 7] = [
-    "Traceback (most recent call last)",
-    "Exception in thread",
-    "panicked at",
-    "panic: ",
-    "terminated with exception",
-    "Unhandled exception",
-    "UnhandledPromiseRejection",
-];
 
 /// Says where the reply to the first wanted request went, if that was an address that never asked for it.
 pub(crate) fn misaddressed_reply(journal: &Journal, is_wanted: impl Fn(&Sent) -> bool) -> Option<String> {
@@ -72,35 +60,5 @@ pub(super) fn closed_client(journal: &Journal) -> Option<String> {
         "at {} ms, {node} replied to c{client}, which had timed out and was closed: the reply is dropped, but \
          Maelstrom would stop reading the output of {node}",
         time / MILLISECOND
-    ))
-}
-
-fn begins_trace(line: &str) -> bool {
-    STACK_TRACES.iter().any(|start| line.contains(start))
-}
-
-impl Finding {
-    /// Whether its output shows a stack trace, or the indented frames at the end of one.
-    pub fn has_stack_trace(&self) -> bool {
-        self.output.iter().any(|line| begins_trace(line) || line.starts_with(' '))
-    }
-}
-
-/// Remarks on the first stack trace in any log.
-pub(super) fn stack_trace(journal: &Journal) -> Option<String> {
-    let lines = journal.entries.iter().filter_map(|entry| match entry {
-        Entry::Log(line) => Some(line),
-        Entry::Message(_) => None,
-    });
-    let mut trace = lines.skip_while(|line| !begins_trace(&line.text)).peekable();
-    let first = *trace.peek()?;
-
-    // Headings end with a colon, and frames are indented. What is left names the error.
-    let names_error = |text: &str| !text.starts_with([' ', '\t']) && !text.ends_with(':');
-    let error = trace.find(|line| line.node == first.node && names_error(&line.text)).unwrap_or(first);
-    Some(format!(
-        "the log of {} has a stack trace, so one of its threads may have died: {}",
-        first.node,
-        quoted(&error.text)
     ))
 }

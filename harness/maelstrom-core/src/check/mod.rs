@@ -10,6 +10,7 @@ pub(crate) mod hints;
 pub(crate) mod progress;
 mod rules;
 mod set_rule;
+pub(crate) mod stack_traces;
 mod typed;
 
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ pub use self::progress::{Stall, is_write};
 pub use self::set_rule::SetFigures;
 use self::typed::PlainAttempt;
 use crate::random::real;
-use crate::record::{Complaint, Ending, Finding, PlainHistory, Record};
+use crate::record::{Complaint, Ending, ErrorCodes, Finding, PlainHistory, Record};
 use crate::settings::Settings;
 
 /// The steps that a checker gets for a history that is still growing.
@@ -81,8 +82,14 @@ pub struct Results {
     pub stricter: Vec<Finding>,
     /// What the checkers remark.
     pub remarks: Vec<String>,
-    /// The remark on the first stack trace in the logs of the nodes.
+    /// The first of the `stack_traces`.
     pub stack_trace: Option<String>,
+    /// A remark on each distinct stack trace in the logs of the nodes, by its signature.
+    pub stack_traces: BTreeMap<String, String>,
+    /// True if a checker gave up or had to ignore a response, so that an *unknown* verdict may hide a violation.
+    pub is_suspicious: bool,
+    /// The violations besides the one in the verdict.
+    other_findings: Vec<Finding>,
     /// Whether some kind of op was no longer served at the end.
     pub stall: Option<Stall>,
     /// How all ops ended.
@@ -133,6 +140,36 @@ impl Counts {
 }
 
 impl Results {
+    /// Returns one finding for each rule that makes the run invalid. The first is the one in the verdict.
+    pub fn findings(&self) -> impl Iterator<Item = &Finding> {
+        let first = if let Verdict::Invalid(finding) = &self.verdict { Some(finding) } else { None };
+        first.into_iter().chain(&self.other_findings)
+    }
+
+    /// Makes this finding the reason for the verdict, and keeps the findings of the other rules.
+    pub fn put_first(&mut self, finding: Finding) {
+        let earlier: Vec<Finding> = self.findings().cloned().collect();
+        self.verdict = Verdict::Invalid(finding);
+        self.other_findings.clear();
+        for finding in earlier {
+            self.add(Verdict::Invalid(finding));
+        }
+    }
+
+    /// Adds the verdict of one more rule.
+    fn add(&mut self, verdict: Verdict) {
+        match (&self.verdict, verdict) {
+            (Verdict::Invalid(_), Verdict::Invalid(finding)) => {
+                // Faults alone can keep every op from succeeding. A search rules that out only for the first finding.
+                let is_confirmed = finding.rule != "no-success";
+                if is_confirmed && self.findings().all(|known| known.rule != finding.rule) {
+                    self.other_findings.push(finding);
+                }
+            }
+            (current, verdict) => self.verdict = current.clone().and(verdict),
+        }
+    }
+
     fn empty() -> Results {
         Results {
             verdict: Verdict::Valid,
@@ -140,6 +177,9 @@ impl Results {
             stricter: Vec::new(),
             remarks: Vec::new(),
             stack_trace: None,
+            stack_traces: BTreeMap::new(),
+            is_suspicious: false,
+            other_findings: Vec::new(),
             stall: None,
             ops: Counts::default(),
             by_f: BTreeMap::new(),
@@ -151,11 +191,15 @@ impl Results {
 }
 
 /// Whether the start of a history is invalid, however it goes on. Its open ops count as unknown.
-pub(crate) fn is_already_invalid(settings: &Settings, history: &PlainHistory) -> bool {
+pub(crate) fn is_already_invalid(
+    settings: &Settings,
+    history: &PlainHistory,
+    error_codes: &ErrorCodes,
+) -> bool {
     // Steps are the same on every machine, so a seed ends at the same time everywhere.
     let budget = Budget { steps: INTERIM_STEPS, ..Budget::default() };
     let mut results = Results::empty();
-    let strict = rules::apply(settings, history, &budget, &mut results);
+    let strict = rules::apply(settings, history, error_codes, &budget, &mut results);
     let verdict = if settings.strict { results.workload.and(strict) } else { results.workload };
     matches!(verdict, Verdict::Invalid(_))
 }
@@ -163,7 +207,8 @@ pub(crate) fn is_already_invalid(settings: &Settings, history: &PlainHistory) ->
 /// Checks a run.
 pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
     let mut results = Results::empty();
-    results.stack_trace = hints::stack_trace(&record.journal);
+    results.stack_traces = stack_traces::remarks(record);
+    results.stack_trace = results.stack_traces.values().next().cloned();
     results.stall = progress::stall(settings, record);
     for attempt in &record.history.attempts {
         results.ops.add(&attempt.outcome);
@@ -178,60 +223,66 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
     };
     if let Some(verdict) = early {
         results.workload = Verdict::Unknown("the run ended early".to_owned());
-        // A finding about one node comes with the end of its log, which need not be said twice.
-        if matches!(&verdict, Verdict::Invalid(finding) if finding.has_stack_trace()) {
-            results.stack_trace = None;
-        }
-        results.remarks.extend(results.stack_trace.clone());
+        results.remarks.extend(results.stack_traces.values().cloned());
         results.verdict = verdict;
         return results;
     }
 
-    let strict = rules::apply(settings, &record.history, budget, &mut results);
-    let mut verdict = results
-        .workload
-        .clone()
-        .and(successes(settings, record, &results))
-        .and(availability(settings, record, &results));
+    let strict = rules::apply(settings, &record.history, &record.error_codes, budget, &mut results);
+    let verdicts = [
+        results.workload.clone(),
+        successes(settings, record, &results),
+        availability(settings, record, &results),
+    ];
 
-    // A mistake in the protocol is easier to mend than the ops without answers that it causes.
+    // A mistake in the protocol is easier to fix than the unanswered ops that it causes, so it replaces that finding.
     let mut complaints: Vec<&Complaint> = record.complaints.iter().collect();
-    if let Verdict::Invalid(finding) = &mut verdict {
-        let failed = failed_ops(finding, record, &results);
-        let explains_most = |complaint: &&Complaint| {
-            2 * failed.iter().filter(|op| complaint.ops.contains(&op.invoked.index)).count() > failed.len()
-        };
-        if let Some(position) = complaints.iter().position(explains_most) {
-            *finding = finding_of(complaints.remove(position));
-        } else if let Some(op) = failed.first() {
-            let hint = hints::misaddressed_reply(&record.journal, |sent| sent.op == Some(op.invoked.index));
-            results.remarks.extend(hint);
+    for mut verdict in verdicts {
+        if let Verdict::Invalid(finding) = &mut verdict {
+            let failed = failed_ops(finding, record, &results);
+            let explains_most = |complaint: &&Complaint| {
+                2 * failed.iter().filter(|op| complaint.ops.contains(&op.invoked.index)).count()
+                    > failed.len()
+            };
+            if let Some(cause) = record.complaints.iter().find(explains_most) {
+                *finding = finding_of(cause);
+                complaints.retain(|complaint| complaint.rule != cause.rule);
+            } else if let Some(op) = failed.first()
+                && results.findings().next().is_none()
+            {
+                let hint =
+                    hints::misaddressed_reply(&record.journal, |sent| sent.op == Some(op.invoked.index));
+                results.remarks.extend(hint);
+            }
         }
+        results.add(verdict);
     }
 
     match &strict {
         Verdict::Invalid(finding) if !matches!(results.workload, Verdict::Invalid(_)) => {
             results.stricter.push(finding.clone());
         }
-        Verdict::Unknown(why) if verdict == Verdict::Valid => {
+        Verdict::Unknown(why) if results.verdict == Verdict::Valid => {
             results.remarks.push(format!("the stricter rules cannot tell: {why}"));
         }
         _ => {}
     }
     results.stricter.extend(complaints.into_iter().map(finding_of));
     if settings.strict {
-        verdict =
-            results.stricter.iter().cloned().map(Verdict::Invalid).fold(verdict, Verdict::and).and(strict);
+        for finding in results.stricter.clone() {
+            results.add(Verdict::Invalid(finding));
+        }
+        results.add(strict);
     }
     if settings.needs_progress
         && let Some(stall) = results.stall.as_ref().filter(|stall| stall.is_stuck)
     {
-        verdict = verdict.and(Verdict::Invalid(Finding::new("no-progress", stall.sentence.clone())));
+        results.add(Verdict::Invalid(Finding::new("no-progress", stall.sentence.clone())));
     }
     results.remarks.extend(hints::closed_client(&record.journal));
     results.remarks.extend(hints::endless_messages(settings, &record.journal));
-    results.remarks.extend(results.stack_trace.clone());
-    Results { verdict, ..results }
+    results.remarks.extend(results.stack_traces.values().cloned());
+    results
 }
 
 fn finding_of(Complaint { rule, sentence, count, .. }: &Complaint) -> Finding {
@@ -290,12 +341,13 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
 
 /// How most ops of some kinds ended that did not succeed. The first ones often fail only because the nodes are starting.
 fn usual_failure(record: &Record, is_wanted: impl Fn(&str) -> bool) -> String {
-    let mut by_reason: BTreeMap<&str, Vec<&PlainAttempt>> = BTreeMap::new();
+    let mut by_reason: BTreeMap<_, Vec<&PlainAttempt>> = BTreeMap::new();
     for attempt in record.history.attempts.iter().filter(|attempt| is_wanted(&attempt.op.0.f)) {
-        if let Outcome::Fail(why) | Outcome::Info(why) = &attempt.outcome {
-            // The text of an error may differ in each reply.
-            let reason = why.split(':').next().unwrap_or(why);
-            by_reason.entry(reason).or_default().push(attempt);
+        if attempt.ret().is_none() {
+            // The message of an error may differ in each reply. An op with neither a code nor a complaint timed out.
+            let index = attempt.invoked.index;
+            let complaint = record.complaints.iter().position(|complaint| complaint.ops.contains(&index));
+            by_reason.entry((record.error_codes.get(&index), complaint)).or_default().push(attempt);
         }
     }
     let Some(ops) = by_reason.into_values().max_by_key(Vec::len) else { return String::new() };

@@ -16,7 +16,6 @@ use crate::SECOND;
 use crate::random::real;
 use crate::record::Record;
 use crate::settings::Settings;
-use crate::workloads::rpc;
 
 /// How long clients go on at most. A Raft leader that steps back one entry for each heartbeat needs tens of seconds.
 pub(crate) const RECOVERY_TIME: u64 = 60 * SECOND;
@@ -63,11 +62,11 @@ pub(crate) fn kind_of(asked: &Asked) -> Option<String> {
 
 /// Whether an op has succeeded, or was refused because of the data. A conflict of transactions is no sign of progress:
 /// it needs another transaction that succeeds, and that one counts.
-pub(crate) fn is_served<R>(asked: &Asked, outcome: &Outcome<R>) -> bool {
+pub(crate) fn is_served<R>(asked: &Asked, outcome: &Outcome<R>, error_code: Option<i64>) -> bool {
     match outcome {
         Outcome::Ok(_) => true,
-        Outcome::Fail(why) => {
-            matches!((asked.f.as_str(), rpc::error_code(why)), ("read", Some(20)) | ("cas", Some(20 | 22)))
+        Outcome::Fail(_) => {
+            matches!((asked.f.as_str(), error_code), ("read", Some(20)) | ("cas", Some(20 | 22)))
         }
         Outcome::Info(_) => false,
     }
@@ -102,7 +101,8 @@ pub(super) fn stall(settings: &Settings, record: &Record) -> Option<Stall> {
 }
 
 fn unserved<'a>(kind: String, mut ops: Vec<&'a PlainAttempt>, record: &Record) -> Option<Unserved<'a>> {
-    let served = ops.iter().filter(|op| is_served(&op.op.0, &op.outcome));
+    let error_code = |op: &PlainAttempt| record.error_codes.get(&op.invoked.index).copied();
+    let served = ops.iter().filter(|op| is_served(&op.op.0, &op.outcome, error_code(op)));
     let last_served = served.filter_map(|op| op.completed).max_by_key(|at| at.index);
     ops.retain(|op| last_served.is_none_or(|at| op.invoked.index > at.index));
     ops.sort_by_key(|op| op.invoked.index);
@@ -172,7 +172,7 @@ mod tests {
     use crate::journal::{Entry, Journal, LogLine};
     use crate::record::Ending;
     use crate::script::{Fault, PlannedFault, Script};
-    use crate::workloads::{Ends, Generator, Workload};
+    use crate::workloads::{Ends, Generator, Workload, rpc};
     use crate::{Verdict, check};
 
     const LENGTH: u64 = 80 * SECOND;
@@ -192,12 +192,14 @@ mod tests {
         settings.needs_progress = true;
         let mut generator = Generator::new(&settings);
         let mut history = Pairing::default();
+        let mut error_codes = BTreeMap::new();
         for number in 0..LENGTH / GAP {
             let time = number * GAP;
             let op = generator.next(time, 0, Process(0), &Ends::default());
             let outcome = match reply(time, &op.asked) {
                 Reply::Ok => Outcome::Ok(Answered { value: op.asked.value.clone(), result: None }),
                 Reply::Error(code) => {
+                    error_codes.insert(2 * number, code);
                     rpc::failed(workload, &op, Some(code), rpc::describe_error(Some(code), ""))
                 }
                 Reply::None => rpc::failed(workload, &op, None, "no reply".to_owned()),
@@ -221,6 +223,7 @@ mod tests {
             began: 0,
             ending: Ending::Complete,
             complaints: Vec::new(),
+            error_codes,
         };
         (settings, record)
     }
@@ -311,5 +314,37 @@ mod tests {
         let results = check(&settings, &record, &Budget::default());
         assert_ne!(results.verdict.word(), "invalid");
         assert!(results.stall.unwrap().is_notable && results.remarks.concat().contains("stack trace"));
+    }
+
+    #[test]
+    fn each_distinct_exception_has_its_own_remark() {
+        let (settings, mut record) = recorded(Workload::Echo, |_, _| Reply::Ok);
+        let traceback = |error: &str| {
+            format!("Traceback (most recent call last):\n  File \"a.py\", line 3, in tick\n{error}")
+        };
+        let logs = [traceback("KeyError: 1"), traceback("ValueError: 2"), traceback("KeyError: 3")];
+        for text in logs.join("\n").lines() {
+            let line = LogLine { time: 0, node: settings.nodes[0], text: text.to_owned() };
+            record.journal.entries.push(Entry::Log(line));
+        }
+
+        let remarks = check(&settings, &record, &Budget::default()).remarks;
+
+        let start = "the log of n0 has a stack trace, so one of its threads may have died of";
+        let expected =
+            ["KeyError in tick (a.py:3): `KeyError: 1`", "ValueError in tick (a.py:3): `ValueError: 2`"];
+        assert_eq!(remarks, expected.map(|end| format!("{start} {end}")));
+    }
+
+    #[test]
+    fn each_broken_rule_is_a_finding() {
+        let (mut settings, record) =
+            recorded(Workload::Echo, |time, _| if time < 10 * SECOND { Reply::Ok } else { Reply::None });
+        settings.availability = Some(0.9);
+
+        let results = check(&settings, &record, &Budget::default());
+
+        let rules: Vec<&str> = results.findings().map(|finding| finding.rule).collect();
+        assert_eq!(rules, ["unanswered", "availability", "no-progress"]);
     }
 }

@@ -13,14 +13,15 @@ use transactions::{Check, Level};
 
 use super::typed::{self, Checked, Job, PlainAttempt, whole};
 use super::{Results, Verdict, set_rule};
-use crate::record::PlainHistory;
+use crate::record::{ErrorCodes, PlainHistory};
 use crate::settings::Settings;
-use crate::workloads::{FINAL, Workload, rpc};
+use crate::workloads::{FINAL, Workload};
 
 /// Adds the verdict by Maelstrom's rules to the results, and returns the one by the stricter rules.
 pub(super) fn apply(
     settings: &Settings,
     history: &PlainHistory,
+    error_codes: &ErrorCodes,
     budget: &Budget,
     results: &mut Results,
 ) -> Verdict {
@@ -36,6 +37,7 @@ pub(super) fn apply(
             let (verdict, figures) = set_rule::check(history);
             (results.workload, results.set) = (verdict, Some(figures));
             let strict = job("eventual-set").by_workload(name, &[]);
+            results.is_suspicious = strict.is_suspicious();
             results.fates = strict.assessment.fates;
             return strict.verdict.and(final_reads_answered(history));
         }
@@ -46,13 +48,15 @@ pub(super) fn apply(
         }
         Workload::LinKv => {
             if settings.strict {
-                let attempts =
-                    history.attempts.iter().filter_map(with_refusals).map(Cow::into_owned).collect();
+                let attempts = history.attempts.iter().map(|attempt| with_refusals(attempt, error_codes));
+                let attempts = attempts.map(Cow::into_owned).collect();
                 results.strict_history =
                     Some(History { attempts, nemesis: history.nemesis.clone(), ..*history });
             }
             let lenient = Job { view: &without_empty_reads, ..job("linearizability") }.by_workload(name, &[]);
-            (lenient, Some(Job { view: &with_refusals, ..job("linearizability") }.by_workload(name, &[])))
+            let strict =
+                Job { view: &|attempt| Some(with_refusals(attempt, error_codes)), ..job("linearizability") };
+            (lenient, Some(strict.by_workload(name, &[])))
         }
         Workload::Kafka => {
             (job("logs").by_workload(name, &["jepsen-rules"]), Some(job("logs").by_workload(name, &[])))
@@ -66,6 +70,7 @@ pub(super) fn apply(
 
 /// Adds one check by Maelstrom's rules to the results, and returns the verdict of its stricter twin.
 fn conclude(lenient: Checked, strict: Option<Checked>, results: &mut Results) -> Verdict {
+    results.is_suspicious |= lenient.is_suspicious() || strict.as_ref().is_some_and(Checked::is_suspicious);
     results.workload = results.workload.clone().and(lenient.verdict);
     results.remarks.extend(lenient.assessment.remarks);
     results.fates = lenient.assessment.fates;
@@ -114,15 +119,14 @@ fn without_empty_reads(attempt: &PlainAttempt) -> Option<Cow<'_, PlainAttempt>> 
 }
 
 /// The errors 20 and 22 are answers, too: the key was absent, or had another value.
-#[expect(clippy::unnecessary_wraps, reason = "it is a `View`")]
-fn with_refusals(attempt: &PlainAttempt) -> Option<Cow<'_, PlainAttempt>> {
-    let code = if let Outcome::Fail(why) = &attempt.outcome { rpc::error_code(why) } else { None };
+fn with_refusals<'a>(attempt: &'a PlainAttempt, error_codes: &ErrorCodes) -> Cow<'a, PlainAttempt> {
+    let code = error_codes.get(&attempt.invoked.index).copied();
     let answered = match (attempt.op.0.f.as_str(), code) {
         ("read", Some(20)) => Answered { value: Value::Null, result: None },
         ("cas", Some(20 | 22)) => Answered { value: attempt.op.0.value.clone(), result: Some(false.into()) },
-        _ => return Some(Cow::Borrowed(attempt)),
+        _ => return Cow::Borrowed(attempt),
     };
-    Some(Cow::Owned(PlainAttempt { outcome: Outcome::Ok(answered), ..attempt.clone() }))
+    Cow::Owned(PlainAttempt { outcome: Outcome::Ok(answered), ..attempt.clone() })
 }
 
 fn transactions(settings: &Settings, job: Job<'_>, results: &mut Results) -> Verdict {

@@ -39,6 +39,13 @@ pub(super) struct Checked {
     pub(super) mismatch: Option<Finding>,
 }
 
+impl Checked {
+    /// True if the checker gave up, or had to ignore a response.
+    pub(super) fn is_suspicious(&self) -> bool {
+        matches!(self.assessment.verdict, checker::Verdict::Unknown { .. }) || self.mismatch.is_some()
+    }
+}
+
 impl Job<'_> {
     /// Checks as `harness check --model NAME` does, with some flags of that workload.
     pub(super) fn by_workload(self, name: &str, flags: &[&str]) -> Checked {

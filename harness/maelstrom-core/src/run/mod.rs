@@ -32,7 +32,7 @@ use crate::journal::Journal;
 use crate::message::{Directory, Message};
 use crate::place::{Notice, Observer, Place};
 use crate::random::Stream;
-use crate::record::{Complaint, Ending, Finding, Record};
+use crate::record::{Complaint, Ending, ErrorCodes, Finding, Record};
 use crate::router::Router;
 use crate::script::Script;
 use crate::services::Services;
@@ -77,6 +77,7 @@ pub fn run(
         journal: Journal::default(),
         played: Script { ops: Some(Vec::new()), faults: Vec::new() },
         complaints: Vec::new(),
+        error_codes: ErrorCodes::new(),
     };
     let ending = match run.play() {
         Ok(()) => Ending::Complete,
@@ -87,8 +88,8 @@ pub fn run(
     for node in 0..run.nodes.len() {
         run.flush_log(node);
     }
-    let Run { history, journal, played, began, complaints, .. } = run;
-    Ok(Record { history: history.finish(), journal, script: played, began, ending, complaints })
+    let Run { history, journal, played, began, complaints, error_codes, .. } = run;
+    Ok(Record { history: history.finish(), journal, script: played, began, ending, complaints, error_codes })
 }
 
 struct Run<'a> {
@@ -123,6 +124,7 @@ struct Run<'a> {
     journal: Journal,
     played: Script,
     complaints: Vec<Complaint>,
+    error_codes: ErrorCodes,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -204,7 +206,7 @@ impl Run<'_> {
             return Ok(());
         }
         self.checked = elapsed;
-        if is_already_invalid(self.settings, &self.history.clone().finish()) {
+        if is_already_invalid(self.settings, &self.history.clone().finish(), &self.error_codes) {
             self.end_faults()?;
             self.awaited.clear();
             self.phase = Phase::Ops { until: self.now };

@@ -2,10 +2,13 @@
 
 use std::collections::VecDeque;
 use std::mem;
+use std::process::ExitStatus;
+
+use engine::Crash;
 
 use super::{Run, Stop};
 use crate::SECOND;
-use crate::check::hints;
+use crate::check::{hints, stack_traces};
 use crate::clients::Connection;
 use crate::journal::{Entry, LogLine, Sent};
 use crate::json::{self, quoted};
@@ -43,10 +46,12 @@ pub(super) struct Node {
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     last_words: VecDeque<String>,
+    /// The length of the journal when this process started.
+    journal_start: usize,
 }
 
 impl Node {
-    fn new(setup: Connection) -> Node {
+    fn new(setup: Connection, journal_start: usize) -> Node {
         let (last_input, stdout, stderr, last_words) = Default::default();
         Node {
             setup,
@@ -58,6 +63,7 @@ impl Node {
             stdout,
             stderr,
             last_words,
+            journal_start,
         }
     }
 
@@ -92,7 +98,10 @@ impl Run<'_> {
         (0..count).try_for_each(|node| self.place.start(node))?;
         self.now = self.place.now();
         for node in 0..count {
-            self.nodes.push(Node::new(Connection::new(self.directory.add_client(), node)));
+            self.nodes.push(Node::new(
+                Connection::new(self.directory.add_client(), node),
+                self.journal.entries.len(),
+            ));
             if node + 1 == count && self.settings.init_delay > 0 {
                 self.nodes[node].init_due = Some(self.now + self.settings.init_delay);
             } else {
@@ -114,7 +123,8 @@ impl Run<'_> {
     /// Starts a node that was killed. It has lost all but its files.
     pub(super) fn restart(&mut self, node: usize) -> Result<(), Stop> {
         self.place.start(node)?;
-        self.nodes[node] = Node::new(Connection::new(self.directory.add_client(), node));
+        self.nodes[node] =
+            Node::new(Connection::new(self.directory.add_client(), node), self.journal.entries.len());
         self.initialize(node)
     }
 
@@ -157,26 +167,46 @@ impl Run<'_> {
         match event {
             Event::Stdout(bytes) => {
                 for line in split(&complete_lines(&mut self.nodes[node].stdout, &bytes)) {
-                    let message = self.directory.parse(node, line).map_err(Stop::Broken)?;
+                    let message =
+                        self.directory.parse(node, line).map_err(|finding| self.blame(node, finding))?;
                     self.send(message)?;
                     self.release_early(node)?;
                 }
                 if self.nodes[node].stdout.len() > MAX_LINE {
                     let sentence =
                         format!("{name} wrote more than {} MiB without a line end", MAX_LINE >> 20);
-                    return Err(Stop::Broken(Finding::new("no-line-end", sentence)));
+                    return Err(self.blame(node, Finding::new("no-line-end", sentence)));
                 }
             }
             Event::Stderr(bytes) => self.on_stderr(node, &bytes),
-            Event::Exited(how) => {
-                let input = quoted(&self.nodes[node].last_input);
-                let sentence = format!(
-                    "{name} {how}, but a node must run until it is stopped; its last input was {input}"
-                );
-                return Err(self.broken(node, Finding::new("crash", sentence)));
-            }
+            Event::Exited(how) => return Err(self.crashed(node, &how, None)),
+            Event::ExitedWith(status, how) => return Err(self.crashed(node, &how, Some(status))),
         }
         Ok(())
+    }
+
+    /// Ends the run because a node has exited.
+    fn crashed(&mut self, node: usize, how: &str, status: Option<ExitStatus>) -> Stop {
+        self.flush_log(node);
+        let name = self.settings.nodes[node];
+        let input = quoted(&self.nodes[node].last_input);
+        let sentence =
+            format!("{name} {how}, but a node must run until it is stopped; its last input was {input}");
+        let crash = status.map(|status| Box::new(Crash::identify(&[&self.log_of(node)], status)));
+        self.broken(node, Finding { crash, ..Finding::new("crash", sentence) })
+    }
+
+    /// Returns the log of the current process of a node.
+    fn log_of(&self, node: usize) -> String {
+        let Node { last_words, journal_start, .. } = &self.nodes[node];
+        // A full journal lacks the end of the log, which is the part that explains a crash.
+        let lines: Vec<&str> = if self.journal.left_out > 0 {
+            last_words.iter().map(String::as_str).collect()
+        } else {
+            let lines = stack_traces::log_lines(&self.journal.entries[*journal_start..]);
+            lines.filter(|line| line.node == self.settings.nodes[node]).map(|line| &*line.text).collect()
+        };
+        lines.join("\n")
     }
 
     /// Gives a node the messages that have waited for it. Returns whether there were any.
@@ -218,7 +248,13 @@ impl Run<'_> {
     /// Ends the run with a finding about a node, and the end of its log.
     fn broken(&mut self, node: usize, finding: Finding) -> Stop {
         self.flush_log(node);
-        Stop::Broken(Finding { output: self.nodes[node].last_words.iter().cloned().collect(), ..finding })
+        let output = self.nodes[node].last_words.iter().cloned().collect();
+        self.blame(node, Finding { output, ..finding })
+    }
+
+    /// Ends the run with a finding about a node.
+    fn blame(&self, node: usize, finding: Finding) -> Stop {
+        Stop::Broken(Finding { node: Some(self.settings.nodes[node]), time: Some(self.now), ..finding })
     }
 
     /// Ends the run if a node has not answered its setup in time.
@@ -279,7 +315,7 @@ impl Run<'_> {
                         }
                     }
                     Event::Stderr(bytes) => self.on_stderr(node, &bytes),
-                    Event::Exited(_) => return Ok(None),
+                    Event::Exited(_) | Event::ExitedWith(..) => return Ok(None),
                 }
             }
         }

@@ -230,11 +230,11 @@ impl Run<'_> {
     }
 
     fn complete(&mut self, client: usize, outcome: Outcome<Answered>) {
-        let OpenOp { op, .. } = self.clients[client].open.take().expect("only an open op ends");
+        let OpenOp { op, index, .. } = self.clients[client].open.take().expect("only an open op ends");
         if let (Outcome::Ok(answered), Workload::Kafka) = (&outcome, self.settings.workload) {
             self.ends.observe(&answered.value);
         }
-        if progress::is_served(&op.asked, &outcome) {
+        if progress::is_served(&op.asked, &outcome, self.error_codes.get(&index).copied()) {
             self.source.on_served(&op);
             if let Some(kind) = progress::kind_of(&op.asked) {
                 self.awaited.remove(&kind);
@@ -284,7 +284,11 @@ impl Run<'_> {
     }
 
     fn fail(&mut self, client: usize, code: Option<i64>, why: String) {
-        let op = &self.clients[client].open.as_ref().expect("a request belongs to an op").op;
+        let OpenOp { op, index, .. } =
+            self.clients[client].open.as_ref().expect("a request belongs to an op");
+        if let Some(code) = code {
+            self.error_codes.insert(*index, code);
+        }
         self.complete(client, rpc::failed(self.settings.workload, op, code, why));
     }
 

@@ -274,11 +274,6 @@ pub(crate) fn describe_error(code: Option<i64>, text: &str) -> String {
     format!("error {code} ({name}){separator}{text}")
 }
 
-/// The code in such a description.
-pub(crate) fn error_code(description: &str) -> Option<i64> {
-    description.strip_prefix("error ")?.split(' ').next()?.parse().ok()
-}
-
 /// The final read of a set or a counter.
 pub(crate) fn final_read() -> Op {
     Op::new("read", FINAL)

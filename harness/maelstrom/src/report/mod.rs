@@ -43,12 +43,16 @@ pub(crate) struct Report {
     reason: Option<String>,
     /// The name of the rule that was broken.
     rule: Option<&'static str>,
+    /// The rule, followed by the cause of a crash.
+    signature: Option<String>,
     witness: Option<Box<Witness>>,
+    /// The other rules that make the run invalid, unless they are in `stricter`.
+    other_findings: Vec<BrokenRule>,
     /// The end of the log of a node that has crashed or is silent.
     node_output: Vec<String>,
     strict: bool,
     /// What only the stricter rules have found, unless it is the reason.
-    stricter: Vec<Stricter>,
+    stricter: Vec<BrokenRule>,
     remarks: Vec<String>,
     targets: Vec<Grade>,
     coverage: Coverage,
@@ -75,9 +79,15 @@ pub(crate) struct Report {
 }
 
 #[derive(Debug, Serialize)]
-struct Stricter {
+struct BrokenRule {
     rule: &'static str,
     sentence: String,
+}
+
+impl From<&Finding> for BrokenRule {
+    fn from(finding: &Finding) -> BrokenRule {
+        BrokenRule { rule: finding.rule, sentence: finding.sentence.clone() }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -104,11 +114,16 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
     test.broke_stricter_rule.fetch_or(!results.stricter.is_empty(), Ordering::Relaxed);
 
     // A broken rule of a step is nearer to the mistake than what clients see of it.
-    if record.ending == Ending::Complete
-        && let Some(finding) =
-            test.rules.iter().find_map(|rule| rule(record)).or_else(|| test.majority?.check(record))
-    {
-        results.verdict = Verdict::Invalid(finding);
+    if record.ending == Ending::Complete {
+        let majority = test.majority.and_then(|duty| duty.check(record));
+        let broken: Vec<Finding> =
+            test.rules.iter().filter_map(|rule| rule(record)).chain(majority).collect();
+        for finding in broken.into_iter().rev() {
+            // A run is graded again when it is saved, which must not change the order of its findings.
+            if results.findings().all(|known| known.rule != finding.rule) {
+                results.put_first(finding);
+            }
+        }
     }
     let targets = test.targets.map(|targets| targets.grade(record, results)).unwrap_or_default();
     if let Some(Grade { name, unit, value, below, .. }) = targets.iter().find(|grade| !grade.met)
@@ -173,6 +188,7 @@ impl Report {
         let Record { journal, script, .. } = record;
         let finding = if let Verdict::Invalid(finding) = &results.verdict { Some(finding) } else { None };
         let stricter = results.stricter.iter().filter(|stricter| Some(*stricter) != finding);
+        let other_findings = results.findings().skip(1).filter(|other| !results.stricter.contains(other));
         let latency = |percentile: usize| Some((percentile, results.set.as_ref()?.latency(percentile)?));
         let faults = script.faults.iter().map(|planned| {
             let (from, until) = (seconds(planned.from), seconds(planned.until));
@@ -204,12 +220,12 @@ impl Report {
             verdict: typed(&results.verdict),
             reason: results.verdict.reason().map(str::to_owned),
             rule: finding.map(|finding| finding.rule),
+            signature: finding.map(Finding::signature),
+            other_findings: other_findings.map(BrokenRule::from).collect(),
             witness: finding.and_then(|finding| finding.witness.clone()),
             node_output: finding.map(|finding| finding.output.clone()).unwrap_or_default(),
             strict: test.settings.strict,
-            stricter: stricter
-                .map(|finding| Stricter { rule: finding.rule, sentence: finding.sentence.clone() })
-                .collect(),
+            stricter: stricter.map(BrokenRule::from).collect(),
             remarks,
             targets,
             coverage,

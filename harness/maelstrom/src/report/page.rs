@@ -26,6 +26,7 @@ pub(super) fn page(
 ) -> String {
     let mut remarks: Vec<String> =
         report.figures().into_iter().map(|(name, text)| format!("{name}: {text}")).collect();
+    remarks.extend(report.other_findings.iter().map(|other| format!("also invalid: {}", other.sentence)));
     remarks.extend(
         report.stricter.iter().map(|stricter| format!("by the stricter rules: {}", stricter.sentence)),
     );

@@ -52,6 +52,9 @@ impl Report {
         lines.add("");
         self.add_verdict(&mut lines);
 
+        for other in &self.other_findings {
+            lines.add(format_args!("also invalid: {}", other.sentence));
+        }
         for stricter in &self.stricter {
             let effect = if self.strict { "also" } else { "with --strict" };
             lines.add(format_args!("{effect} invalid: {}", stricter.sentence));

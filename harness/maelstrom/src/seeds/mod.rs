@@ -1,10 +1,12 @@
 //! `--seeds` and `--seed`: runs in virtual time, which repeat exactly. The runs themselves are in `maelstrom-search`.
 //!
 //! - `args`: the flags. `trials` is the engine: it runs a seed, and runs an invalid one again.
+//! - `finding` converts a broken rule into a finding of the series.
 //! - `progress` runs a case for longer, to tell a stuck cluster from a slow one.
 //! - `save` minimizes an invalid run, and writes its folder.
 
 mod args;
+mod finding;
 mod progress;
 mod save;
 mod trials;
@@ -25,11 +27,11 @@ use maelstrom_core::Verdict;
 use serde_json::{Value, json};
 
 pub(crate) use self::args::{CaseFile, SeedArgs, Seeds, without_flags};
-use self::trials::{Trial, Trials, is_warning};
+use self::trials::{Trial, Trials};
 use crate::report;
 use crate::test::Test;
 
-/// Runs all seeds of one `--part`, and then minimizes the smallest failure of each rule.
+/// Runs all seeds of one `--part`, and then minimizes the smallest run of each finding.
 pub(crate) fn part(tests: &[Test]) -> Result<Exit, Refusal> {
     let [test] = tests else {
         return Err(Refusal::wrong("--part needs a single test, and this challenge has several"));
@@ -116,8 +118,14 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
             trial.run.results.verdict = Verdict::Unknown(doubts.join("; "));
         }
         let seed = trial.seed;
-        let saved = save::save(trials, &test.out, trial)?;
-        series.update_example(seed, |example| saved.describe_in(example));
+        let finding = trial.run.finding().cloned();
+        let saved = save::save(trials, &test.out, trial, finding.as_ref())?;
+        match finding {
+            Some(finding) => {
+                series.update_finding(&finding.signature(), |example| saved.describe_in(example))
+            }
+            None => series.update_example(seed, |example| saved.describe_in(example)),
+        }
         test.output.print(&saved.text)?;
         object = saved.object;
     }
@@ -169,7 +177,7 @@ fn describe(trials: &Trials<'_>, summary: &Summary, effort: &Effort, has_report:
     if *runs > 1 || !has_report {
         summary.notes().iter().for_each(|note| lines.add(note));
     }
-    for (situation, tally) in situations.iter().filter(|(situation, _)| is_warning(situation)) {
+    for (situation, tally) in situations {
         lines.add(format_args!(
             "note: {situation}: {} in {}",
             count(tally.times, "time"),

@@ -9,7 +9,7 @@ use frontend::exit::Refusal;
 use frontend::flags::count;
 use frontend::render::Lines;
 use frontend::signals::stop_on_signal;
-use maelstrom_core::{Entry, Fate, Notice, Observer as _, Record};
+use maelstrom_core::{Entry, Fate, Finding, Notice, Observer as _, Record};
 use maelstrom_search::{Case, Run, Shrunk};
 use serde_json::{Value, json};
 
@@ -45,7 +45,13 @@ impl Saved {
     }
 }
 
-pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Saved, Refusal> {
+/// Saves a run. If it is invalid, `finding` selects the finding to reduce and to report first.
+pub(super) fn save(
+    trials: &Trials<'_>,
+    out: &Path,
+    trial: Trial,
+    finding: Option<&Finding>,
+) -> Result<Saved, Refusal> {
     let of_seed = trials.test.with_seed(trial.seed);
     let test = Test { out: out.to_owned(), ..of_seed.for_case(&trial.case) };
     let mut lines = Lines::default();
@@ -63,18 +69,21 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
     if trials.is_virtual {
         remarks.extend(doubt(&trial));
     }
-    let shrunk = shrink(trials, &trial)?;
+    let shrunk = match finding {
+        Some(finding) => shrink(trials, &trial, finding)?,
+        None => None,
+    };
     let folder = test.create_folder()?;
 
     let (mut run, mut planned, mut minimized) = (trial.run, trial.case.script, None);
-    if let Some(Shrunk { case, run: smaller, is_finished, .. }) = shrunk {
+    put_first(&mut run, finding);
+    if let Some(Shrunk { case, run: mut smaller, is_finished, .. }) = shrunk {
+        put_first(&mut smaller, finding);
         describe_minimizing(&mut lines, &run, &case, &smaller, is_finished);
 
         let path = CaseFile::of(&of_seed, &case).write(&folder)?;
         remarks.push(format!("this is the minimized run; add `--replay {path}` to repeat only that"));
-        if smaller.results.stack_trace.is_none() {
-            remarks.extend(run.results.stack_trace.map(|trace| format!("before minimizing, {trace}")));
-        }
+        remarks.extend(lost_by_reducing(&run, &smaller));
         run = smaller;
         planned = case.script.clone();
         minimized = run.finding().map(|finding| (case, finding.sentence.clone()));
@@ -88,6 +97,29 @@ pub(super) fn save(trials: &Trials<'_>, out: &Path, trial: Trial) -> Result<Save
     object["minimized"] = json!(minimized.as_ref().map(|(case, _)| CaseFile::of(&of_seed, case)));
     let text = format!("{lines}{}", report.text());
     Ok(Saved { folder: folder.path().to_owned(), text, object, minimized })
+}
+
+/// Makes the finding with the same signature the reason for the verdict.
+fn put_first(run: &mut Run, finding: Option<&Finding>) {
+    if let Some(same) = finding.and_then(|finding| run.finding_named(&finding.signature())) {
+        run.results.put_first(same.clone());
+    }
+}
+
+/// Returns a remark on each finding and stack trace that only the original run has.
+fn lost_by_reducing(original: &Run, reduced: &Run) -> Vec<String> {
+    let mut remarks = Vec::new();
+    for finding in original.results.findings() {
+        if reduced.finding_named(&finding.signature()).is_none() {
+            remarks.push(format!("before minimizing, the run was also invalid: {}", finding.sentence));
+        }
+    }
+    for (signature, remark) in &original.results.stack_traces {
+        if !reduced.results.stack_traces.contains_key(signature) {
+            remarks.push(format!("before minimizing, {remark}"));
+        }
+    }
+    remarks
 }
 
 /// What else may explain a node that crashed or stayed silent.
@@ -134,9 +166,9 @@ fn describe_minimizing(lines: &mut Lines, whole: &Run, case: &Case, smaller: &Ru
     }
 }
 
-fn shrink(trials: &Trials<'_>, trial: &Trial) -> Result<Option<Shrunk>, Refusal> {
+fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Option<Shrunk>, Refusal> {
     // A missed target is an average over all ops.
-    let has_cause = trial.run.finding().is_some_and(|finding| finding.rule != "target");
+    let has_cause = finding.rule != "target";
     // Minimizing in real time takes minutes, so it must be asked for.
     let is_wanted = trials.seeds.shrinks && (trials.is_virtual || trials.seeds.is_real_time);
     let cannot_repeat = trials.is_virtual && trial.repetition == Some(Repetition::NoFailure);
@@ -160,8 +192,9 @@ fn shrink(trials: &Trials<'_>, trial: &Trial) -> Result<Option<Shrunk>, Refusal>
             )
         });
     };
-    let shrunk = trials
-        .with_subject(|subject| maelstrom_search::shrink(subject, &trial.case, &trial.run, &mut progress));
+    let shrunk = trials.with_subject(|subject| {
+        maelstrom_search::shrink_finding(subject, &trial.case, &trial.run, finding, &mut progress)
+    });
     board.end();
     shrunk
 }

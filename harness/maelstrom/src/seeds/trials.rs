@@ -15,7 +15,7 @@ use frontend::{Board, Scratch};
 use maelstrom_core::{Ending, Entry, Record, Results, Settings, Verdict};
 use maelstrom_search::{Case, Program, Run, Subject};
 
-use super::{Seeds, save};
+use super::{Seeds, finding, save};
 use crate::coverage::coverage;
 use crate::pipes::Pipes;
 use crate::report;
@@ -27,13 +27,6 @@ const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but
 const TOO_COSTLY: &str = "a run was cut short by its budget";
 /// How many runs a case from another time gets to fail again, before it is minimized.
 const REPLAY_TRIES: u64 = 8;
-/// How the name of a situation begins in which real time or chance got into a run.
-const NOT_REPEATABLE: &str = "not repeatable";
-
-/// Whether a situation weakens the runs in which it occurs.
-pub(super) fn is_warning(situation: &str) -> bool {
-    situation == OVERWHELMED || situation == TOO_COSTLY || situation.starts_with(NOT_REPEATABLE)
-}
 
 /// What the runs of one test share.
 pub(super) struct Trials<'a> {
@@ -179,7 +172,7 @@ impl Engine for Trials<'_> {
             let again = self.run_case(&case)?;
             repetition = Some(match again.finding() {
                 _ if again.record == run.record => Repetition::Exact,
-                Some(other) if other.rule == finding.rule => Repetition::SameFailure,
+                Some(other) if other.signature() == finding.signature() => Repetition::SameFailure,
                 _ => Repetition::NoFailure,
             });
         }
@@ -195,20 +188,19 @@ impl Engine for Trials<'_> {
         outcome.faults = record.script.faults.len() as u64;
         outcome.checksum = trial.checksum;
         outcome.repeat = self.test.with_seed(seed).repeat();
-        outcome.finding = trial.finding();
+        outcome.set_findings(trial.findings());
         outcome.requested_faults = self.test.settings.nemesis.iter().map(ToString::to_string).collect();
         outcome.coverage = coverage(&trial.case.settings, &trial.case.script, record);
         for (name, times) in leaks {
-            outcome.situations.insert(format!("{NOT_REPEATABLE}: {name}"), *times);
+            outcome.situations.insert(format!("not repeatable: {name}"), *times);
         }
         if trial.run.was_too_costly {
             outcome.situations.insert(TOO_COSTLY.to_owned(), 1);
-            outcome.notes.extend(results.verdict.reason().map(|why| ("budget".to_owned(), why.to_owned())));
         } else if outcome.finding.as_ref().is_some_and(|finding| finding.kind == Kind::Inconclusive) {
             outcome.situations.insert(OVERWHELMED.to_owned(), 1);
         }
-        if let Some(sentence) = &results.stack_trace {
-            outcome.notes.insert("stack trace".to_owned(), sentence.clone());
+        for (signature, sentence) in &results.stack_traces {
+            outcome.notes.insert(format!("stack trace: {signature}"), sentence.clone());
         }
         if let Some(sentence) = report::stall_note(results) {
             outcome.notes.insert("no progress".to_owned(), sentence);
@@ -216,9 +208,12 @@ impl Engine for Trials<'_> {
         Some(outcome)
     }
 
-    fn reduce(&self, example: &mut Example, out: &Path) -> Result<(), Refusal> {
-        if let Some(trial) = self.run(example.seed, out)?.filter(|trial| trial.run.finding().is_some()) {
-            save::save(self, out, trial)?.describe_in(example);
+    fn reduce_finding(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
+        // A run in real time may fail differently the second time.
+        if let Some(trial) = self.run(example.seed, out)?
+            && let Some(finding) = trial.run.finding_named(signature).cloned()
+        {
+            save::save(self, out, trial, Some(&finding))?.describe_in(example);
         }
         Ok(())
     }
@@ -230,23 +225,27 @@ impl Trial {
         Duration::from_nanos(self.run.record.journal.entries.last().map_or(0, Entry::time))
     }
 
-    /// Why the run is not valid.
-    fn finding(&self) -> Option<Finding> {
-        let Run { record, results, was_stuck, .. } = &self.run;
-        if let Some(broken) = self.run.finding() {
-            let repetition = self.repetition.expect("an invalid run is repeated").text();
-            let sentence = format!("{}; {repetition}", broken.sentence);
-            return Some(Finding::new(kind_of(broken.rule), broken.rule, sentence));
-        }
+    /// Returns the reasons why the run is not valid.
+    fn findings(&self) -> Vec<Finding> {
+        let Run { record, results, .. } = &self.run;
+        let mut findings: Vec<Finding> =
+            results.findings().map(|broken| finding::convert(broken, record)).collect();
+        let Some(first) = findings.first_mut() else { return Vec::from_iter(self.doubt()) };
+        let repetition = self.repetition.expect("an invalid run is repeated").text();
+        first.sentence = format!("{}; {repetition}", first.sentence);
+        findings
+    }
+
+    /// Returns the reason why a run that broke no rule is still not valid.
+    fn doubt(&self) -> Option<Finding> {
+        let Run { record, results, was_stuck, was_too_costly, .. } = &self.run;
         // If no read has succeeded, the check has nothing to decide.
         let is_overwhelmed = !self.case.settings.needs_successes && record.ending == Ending::Complete;
         if let Verdict::Unknown(why) = &results.verdict
-            && !is_overwhelmed
+            && (!is_overwhelmed || results.is_suspicious)
         {
-            if self.run.was_too_costly {
-                return Some(Finding::new(Kind::Inconclusive, TOO_COSTLY, why));
-            }
             let signature = match record.ending {
+                _ if *was_too_costly => TOO_COSTLY,
                 _ if *was_stuck => "virtual time cannot follow a node",
                 Ending::Complete => "the check did not decide",
                 _ => "the run reached a limit",
@@ -262,19 +261,6 @@ impl Trial {
             format!("{OVERWHELMED}; name fewer faults, or raise --time-limit")
         };
         Some(Finding::new(Kind::Inconclusive, OVERWHELMED, sentence))
-    }
-}
-
-/// The kind of a finding, by the name of the rule that was broken.
-fn kind_of(rule: &str) -> Kind {
-    match rule {
-        "crash" => Kind::Crash,
-        "setup" | "no-success" | "no-progress" | "unanswered" | "availability" | "target" | "no-leader"
-        | "no-commit" | "no-copy" => Kind::Liveness,
-        "two-leaders" | "not-elected" | "no-term" | "read-in-log" | "read-elsewhere" | "read-unconfirmed" => {
-            Kind::Invariant
-        }
-        _ => Kind::History,
     }
 }
 

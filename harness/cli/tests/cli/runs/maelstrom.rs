@@ -178,6 +178,7 @@ fn assert_crash_is_reported(flags: &str) {
     let run = test("echo crashes", &format!("--node-count 1 {flags}"));
     assert_reason(&run, "crash", "n0 exited with code 1");
     assert!(run.report["node_output"].to_string().contains("the planted crash"), "{run}");
+    assert!(run.report["signature"].as_str().unwrap().starts_with("crash: KeyError in "), "{run}");
 }
 
 #[test]

@@ -123,7 +123,8 @@ fn storm_is_cut_short_and_the_search_goes_on() {
     let run = Run::of(&mut harness);
     run.assert_verdict("unknown");
     assert_eq!(run.report["series"]["runs"], 2);
-    assert!(run.report["series"]["doubts"].to_string().contains("beyond the budget"), "{run}");
+    let group = &run.report["series"]["unknown"]["a run was cut short by its budget"];
+    assert!(group.to_string().contains("beyond the budget"), "{run}");
 }
 
 #[test]

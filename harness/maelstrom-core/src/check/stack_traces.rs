@@ -1,0 +1,81 @@
+//! Finds stack traces in the logs of the nodes. An exception often ends only one thread, so the node keeps running and
+//! the run may be valid.
+
+use std::collections::BTreeMap;
+
+use engine::Crash;
+use history::NodeId;
+
+use crate::journal::{Entry, LogLine};
+use crate::json::quoted;
+use crate::record::{Ending, Finding, Record};
+
+/// Parts of the lines that common runtimes log when an error ends a thread or a task.
+const MARKERS: [&str; 7] = [
+    "Traceback (most recent call last)",
+    "Exception in thread",
+    "panicked at",
+    "panic: ",
+    "terminated with exception",
+    "Unhandled exception",
+    "UnhandledPromiseRejection",
+];
+
+impl Finding {
+    /// True if the output shows a stack trace, or the indented frames at the end of one.
+    pub fn has_stack_trace(&self) -> bool {
+        self.output.iter().any(|line| has_marker(line) || line.starts_with(' '))
+    }
+}
+
+/// Returns a remark on each distinct stack trace, by its signature.
+pub(super) fn remarks(record: &Record) -> BTreeMap<String, String> {
+    let mut logs: BTreeMap<NodeId, Vec<&str>> = BTreeMap::new();
+    for line in log_lines(&record.journal.entries) {
+        logs.entry(line.node).or_default().push(&line.text);
+    }
+    let finding = if let Ending::Broken(finding) = &record.ending { Some(finding) } else { None };
+
+    let mut remarks = BTreeMap::new();
+    for (node, lines) in logs {
+        // Most logs have no trace, and searching for a marker is much faster than parsing them.
+        let Some(first) = lines.iter().position(|line| has_marker(line)) else { continue };
+        let start = format!("the log of {node} has a stack trace, so one of its threads may have died");
+        let crashes = Crash::find_all(&lines[first..].join("\n"));
+        for crash in &crashes {
+            let signature = crash.signature();
+            let remark = || format!("{start} of {signature}: {}", error_line(crash.trace().lines()));
+            remarks.entry(signature.clone()).or_insert_with(remark);
+        }
+
+        // A trace in an unknown format still deserves a remark, unless the finding shows it.
+        if crashes.is_empty() && !finding.is_some_and(Finding::has_stack_trace) {
+            let remark = format!("{start}: {}", error_line(lines[first..].iter().copied()));
+            remarks.entry("unknown format".to_owned()).or_insert(remark);
+        }
+    }
+
+    // The trace of a crash is already part of its finding.
+    if let Some(crash) = finding.and_then(|finding| finding.crash.as_ref()) {
+        remarks.remove(&crash.signature());
+    }
+    remarks
+}
+
+pub(crate) fn log_lines(entries: &[Entry]) -> impl Iterator<Item = &LogLine> {
+    entries.iter().filter_map(|entry| match entry {
+        Entry::Log(line) => Some(line),
+        Entry::Message(_) => None,
+    })
+}
+
+fn has_marker(line: &str) -> bool {
+    MARKERS.iter().any(|marker| line.contains(marker))
+}
+
+/// Quotes the line of a trace that has the error message. Headings end with a colon, and frames are indented.
+fn error_line<'a>(mut lines: impl Iterator<Item = &'a str> + Clone) -> String {
+    let is_message = |line: &&str| !line.starts_with([' ', '\t']) && !line.ends_with(':');
+    let message = lines.clone().find(is_message);
+    quoted(message.or_else(|| lines.next()).unwrap_or_default())
+}
