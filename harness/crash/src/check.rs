@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use engine::Crash;
 use faulty_disk::model::Image;
 use foldhash::quality::FixedState;
 use frontend::exit::Refusal;
@@ -196,7 +197,10 @@ impl Complaint {
         let is_general =
             |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/');
         let words: Vec<&str> = message.split_whitespace().filter(is_general).collect();
-        let kind = if is_undecided { ending.to_string() } else { format!("{ending}: {}", words.join(" ")) };
+        // Different bugs can panic with the same message, such as `index out of range`.
+        let site = Crash::find_all(output).last().map(Crash::signature).unwrap_or_default();
+        let kind =
+            if is_undecided { ending.to_string() } else { format!("{ending}: {} {site}", words.join(" ")) };
         Complaint { ending, is_undecided, output: last_lines(output.as_bytes()), message, kind }
     }
 

@@ -183,8 +183,8 @@ fn record_once(
         Ending::Exited(status) if status.success() || flaw.is_some() => None,
         Ending::Exited(_) => {
             let said = if errors.is_empty() { last_lines(&recorder.output) } else { errors };
-            let is_shell_command =
-                said.starts_with("cannot start ") && settings.program[0].as_bytes().contains(&b' ');
+            let program = with_folder(&settings.program[0], &data);
+            let is_shell_command = program.as_bytes().contains(&b' ') && !Path::new(&program).exists();
             let why = if is_shell_command {
                 format!(
                     "the program is not run by a shell: pass each argument as its own word, or use `-- sh -c COMMAND`\n{said}"

@@ -48,6 +48,21 @@ fn title_is_the_message_of_a_panic_or_exception() {
 }
 
 #[test]
+fn panics_with_the_same_message_are_grouped_by_location() {
+    if !has_fuse() {
+        return;
+    }
+    let check = format!(
+        "if {IS_EMPTY}; then line=10; elif test -s {{output}} && ! test -e {{data}}/file; then line=20; else exit 0; fi; \
+         echo \"thread 'main' panicked at db.rs:$line:5:\"; echo torn; exit 101"
+    );
+
+    let report = Place::new().report("invalid", &["--no-shrink"], &check, WRITE);
+
+    assert_eq!(of_failures(&report, "message"), json!(["torn", "torn"]));
+}
+
+#[test]
 fn one_remedy_serves_files_with_any_names() {
     if !has_fuse() {
         return;
