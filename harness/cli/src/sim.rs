@@ -3,6 +3,7 @@
 mod arguments;
 mod describe;
 mod failure;
+mod findings;
 mod page;
 mod replay;
 mod report;
@@ -64,15 +65,21 @@ fn sweep(
     }
     let started = Instant::now();
     let mut swept = SweepResult::default();
-    series.run(arguments, &mut |seed, run| Ok(swept.add(seed, run)))?;
+    let mut failed = None;
+    series.run(arguments, &mut |seed, run| {
+        if let Some(first) = run.failures.first() {
+            failed = Some((seed, run.clone(), first.clone()));
+        }
+        Ok(swept.add(seed, run.result))
+    })?;
 
     // Minimizing takes a while, so the figures are printed first.
     let report = report::Report::of(arguments, &swept, started.elapsed(), &series.summary());
     output.print(&report.text())?;
     let mut failure = None;
-    if let Some((seed, run)) = &swept.failed {
-        let found = failure.insert(failure::investigate(arguments, &arguments.out, *seed, run)?);
-        series.update_example(*seed, |example| found.describe_in(example));
+    if let Some((seed, run, first)) = &failed {
+        let found = failure.insert(failure::investigate(arguments, &arguments.out, *seed, run, first)?);
+        series.update_finding(&first.signature(), |example| found.describe_in(example));
     }
 
     let summary = series.saved_summary();

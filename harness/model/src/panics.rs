@@ -4,28 +4,48 @@
 //! is neither printed nor does it end the program.
 
 use std::cell::{Cell, RefCell};
+use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
 thread_local! {
     static CATCHING: Cell<bool> = const { Cell::new(false) };
-    static LAST: RefCell<String> = const { RefCell::new(String::new()) };
+    static LAST: RefCell<Panic> = RefCell::default();
 }
 
 static HOOK: Once = Once::new();
 
-/// Runs `run`. If it panics, returns the message and the place. Panics of other threads are printed as usual.
+/// A caught panic.
+#[derive(Default)]
+pub(crate) struct Panic {
+    message: String,
+    /// The file name and the line, such as `log.rs:12`.
+    pub(crate) location: String,
+}
+
+impl fmt::Display for Panic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({})", self.message, self.location)
+    }
+}
+
+/// Runs `run`. If it panics, returns the message and the location as one string.
 pub(crate) fn caught<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+    catch(run).map_err(|panic| panic.to_string())
+}
+
+/// Runs `run`, and returns its panic if there is one. Panics of other threads are printed as usual.
+pub(crate) fn catch<T>(run: impl FnOnce() -> T) -> Result<T, Panic> {
     HOOK.call_once(|| {
         let usual = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             if CATCHING.get() {
-                let said = info.payload_as_str().unwrap_or("no message");
-                let place = info.location().map_or_else(String::new, |place| {
-                    let file = place.file().rsplit('/').next().unwrap_or_default();
-                    format!(" ({file}:{})", place.line())
+                let message = info.payload_as_str().unwrap_or("no message").to_owned();
+                let location = info.location().map_or_else(String::new, |location| {
+                    let file = location.file().rsplit('/').next().unwrap_or_default();
+                    format!("{file}:{}", location.line())
                 });
-                LAST.set(format!("{said}{place}"));
+                LAST.set(Panic { message, location });
             } else {
                 usual(info);
             }

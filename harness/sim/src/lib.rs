@@ -33,6 +33,7 @@ mod sweep;
 mod system;
 
 pub use checks::coverage::{Coverage, CoverageTable, SITUATIONS};
+pub use checks::failure::Failure;
 pub use checks::outcome::{Breach, Missing, OutcomeKind, RunOutcome};
 pub use clients::Counts;
 pub use clients::cache::CacheSettings;
@@ -43,7 +44,7 @@ pub use run::any_plan::AnyPlan;
 pub use run::options::RunOptions;
 pub use run::plan::Plan;
 pub use run::settings::{Limits, OperatorRequest, Settings};
-pub use run::{MOST_OPS, PowerCut, RunConfig, RunResult};
+pub use run::{CheckedRun, MOST_OPS, PowerCut, RunConfig, RunResult};
 pub use shrink::NotShrunk;
 pub use shrink::recorded_ops::ReplayOp;
 pub use shrink::replay_file::{RecordedRun, ReplayError, ReplayFile, Shrunk, bugs_of};

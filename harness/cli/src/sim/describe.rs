@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use checker::Verdict;
 use frontend::render::Lines;
-use sim::{ReplayFile, RunOutcome, RunResult};
+use sim::{Failure, ReplayFile, RunOutcome, RunResult};
 
 /// The most lines of a trace that are printed.
 const LINES: usize = 60;
@@ -19,6 +19,13 @@ pub(super) fn outcome(outcome: &RunOutcome) -> String {
         _ => out.add(format_args!("{start}{outcome}")),
     }
     out.to_string()
+}
+
+/// Adds a line for each further failed check of a run.
+pub(super) fn add_other_failures<'a>(lines: &mut Lines, failures: impl Iterator<Item = &'a Failure>) {
+    for Failure { outcome, .. } in failures {
+        lines.add(format_args!("also failed ({}): {outcome}", outcome.kind()));
+    }
 }
 
 /// A time as in a trace, in seconds with microseconds.

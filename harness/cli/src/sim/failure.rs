@@ -13,7 +13,7 @@ use frontend::signals::stop_on_signal;
 use history::printable;
 use nemesis::{Schedule, Step};
 use serde_json::{Value, json};
-use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
+use sim::{CheckedRun, NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
 use suite::simulated::{faults_flag, only};
 
 use super::arguments::Arguments;
@@ -36,22 +36,27 @@ pub(super) struct Failure {
     pub(super) object: Value,
 }
 
-/// Saves a failure in a new folder in `out`, minimizes and describes it.
+/// Saves a failed run in a new directory in `out`, and reduces and describes the selected one of its failures.
 pub(super) fn investigate(
     arguments: &Arguments,
     out: &Path,
     seed: u64,
-    result: &RunResult,
+    CheckedRun { result, failures, .. }: &CheckedRun,
+    selected: &sim::Failure,
 ) -> Result<Failure, Refusal> {
-    let outcome = &result.outcome;
+    let outcome = &selected.outcome;
     let kind = outcome.kind();
     let board = Board::new();
 
     // The run is saved first, since minimizing may be interrupted.
     board.phase(&format!("seed {seed} failed ({kind}); repeating it with a trace"));
-    let recorded = arguments.plan.record(seed, RunOptions::traced().until(stop_on_signal()));
+    let mut recorded = arguments.plan.record(seed, RunOptions::traced().until(stop_on_signal()));
+    if recorded.result.outcome.is_failure() {
+        recorded.result.outcome.clone_from(outcome);
+    }
     let folder = save(arguments, out, seed, &recorded)?;
-    let attempt = if arguments.shrinks { Some(shrink(arguments, seed, &folder, &board)?) } else { None };
+    let attempt =
+        if arguments.shrinks { Some(shrink(arguments, seed, selected, &folder, &board)?) } else { None };
     let (shrunk, details) = match attempt {
         Some(Ok(shrunk)) => {
             let details = describe_shrunk(&shrunk, seed, &recorded.result, &folder);
@@ -85,6 +90,7 @@ pub(super) fn investigate(
     let reason = format!("seed {seed} failed ({kind}): {outcome}");
     let mut headline = Lines::default();
     headline.add(&reason);
+    describe::add_other_failures(&mut headline, failures.iter().filter(|failure| *failure != selected));
     let mut text = format!("\n{headline}\n{details}");
     let _ = writeln!(text, "\nfolder: {}", printable(&folder.path().to_string_lossy()));
     let _ = writeln!(text, "page: {}", quoted_path(&folder, Folder::PAGE));
@@ -96,7 +102,7 @@ pub(super) fn investigate(
         "kind": kind.to_string(),
         "sort": kind.to_string(),
         "sentence": outcome.to_string(),
-        "witness": witness(result),
+        "witness": witness(outcome),
         "ops": result.counts.all(),
         "faults": result.faults.len(),
         "folder": folder.path(),
@@ -110,6 +116,7 @@ pub(super) fn investigate(
 fn shrink(
     arguments: &Arguments,
     seed: u64,
+    failure: &sim::Failure,
     folder: &Folder,
     board: &Board,
 ) -> Result<Result<Shrunk, NotShrunk>, Refusal> {
@@ -118,7 +125,7 @@ fn shrink(
         let left = format!("{} and {} left", count(ops as u64, "op"), count(faults as u64, "fault"));
         board.state(|| format!("{left}, after {}", count(events, "event")));
     };
-    let shrunk = arguments.plan.shrink(seed, &mut progress, stop_on_signal());
+    let shrunk = arguments.plan.shrink_failure(seed, Some(failure), &mut progress, stop_on_signal());
     shrunk.iter().try_for_each(|shrunk| save_shrunk(folder, shrunk))?;
     Ok(shrunk)
 }
@@ -179,7 +186,7 @@ fn object_of(Shrunk { file, recorded, ops, faults, .. }: &Shrunk, folder: &Folde
         "kind": recorded.result.outcome.kind().to_string(),
         "sort": recorded.result.outcome.kind().to_string(),
         "sentence": recorded.result.outcome.to_string(),
-        "witness": witness(&recorded.result),
+        "witness": witness(&recorded.result.outcome),
         "replay": path(REPLAY_FILE),
         "life": path(OLD_REPLAY_FILE),
         "repeat": again,
@@ -216,8 +223,8 @@ impl Failure {
     }
 }
 
-fn witness(result: &RunResult) -> Value {
-    match &result.outcome {
+fn witness(outcome: &RunOutcome) -> Value {
+    match outcome {
         RunOutcome::Invalid(witness) => json!(witness),
         _ => Value::Null,
     }

@@ -13,6 +13,7 @@ use frontend::signals::stop_on_signal;
 use serde_json::{Value, json};
 use sim::{OutcomeKind, ReplayError, ReplayFile, RunOptions, RunOutcome, System};
 
+use super::findings::findings;
 use super::{describe, print_trace, series, settings};
 
 /// Repeats the run, prints its outcome, and adds its test case.
@@ -34,18 +35,18 @@ pub(super) fn replay(
     let text =
         fs::read_to_string(path).map_err(|error| Refusal::wrong(format_args!("--replay {name}: {error}")))?;
     let file = ReplayFile::parse(&text).map_err(|error| wrong(&error))?;
-    let result =
-        file.run(RunOptions::traced().until(stop_on_signal())).map_err(|error| wrong(&error))?.result;
+    let checked = file.check(RunOptions::traced().until(stop_on_signal())).map_err(|error| wrong(&error))?;
+    let result = &checked.result;
     if trace {
         print_trace(result.trace.as_deref());
     }
     let kind = result.outcome.kind();
     let unproven = result.unproven.as_ref().filter(|_| kind == OutcomeKind::Passed);
-    let finding = series::finding(&result);
+    let finding = findings(&checked).into_iter().next();
     let verdict = finding.as_ref().map_or(Verdict::Valid, Finding::verdict);
     cases.push(TestCase::new(&name, verdict, &finding.map(|finding| finding.sentence).unwrap_or_default()));
     let system = System::named(&file.system).expect("a file that has run names a system");
-    let coverage = series::coverage(system, file.nodes, &result);
+    let coverage = series::coverage(system, file.nodes, result);
     let repeat = format!("{} sim --replay {}", program(), quote(&name));
     if as_json {
         let witness =
@@ -66,6 +67,7 @@ pub(super) fn replay(
             "sort": kind.to_string(),
             "sentence": result.outcome.to_string(),
             "witness": witness,
+            "signatures": checked.failures.iter().map(sim::Failure::signature).collect::<Vec<_>>(),
             "digest": format!("{:016x}", result.digest),
             "repeat": repeat,
             "coverage": coverage,
@@ -73,10 +75,12 @@ pub(super) fn replay(
         }))?;
     } else {
         let reason = unproven.map_or_else(String::new, |why| format!("{why}\n"));
-        let text = describe(&file, &result, unproven.is_some());
+        let text = describe(&file, result, unproven.is_some());
+        let mut others = render::Lines::default();
+        describe::add_other_failures(&mut others, checked.failures.iter().skip(1));
         let mut tried = render::Lines::default();
         tried.add_coverage(&coverage, verdict);
-        render::text(&format!("{text}repeat: {repeat}\n{tried}{reason}verdict: {verdict}\n"))?;
+        render::text(&format!("{text}{others}repeat: {repeat}\n{tried}{reason}verdict: {verdict}\n"))?;
     }
     Ok(verdict.into())
 }

@@ -2,16 +2,17 @@
 
 use std::path::Path;
 
-use engine::{Coverage, Example, Fact, Finding, Kind, Outcome, Rule, Verdict};
+use engine::{Coverage, Example, Fact, Outcome, Rule, Verdict};
 use frontend::exit::Refusal;
 use frontend::series::{Definition, Engine};
 use frontend::signals::stop_on_signal;
 use serde_json::json;
-use sim::{RunOutcome, RunResult, System};
+use sim::{CheckedRun, RunOutcome, RunResult, System};
 use suite::simulated::{command_of, flags_of, only};
 
 use super::arguments::{Arguments, possible_faults};
 use super::failure::investigate;
+use super::findings::findings;
 use super::report::applies_to;
 
 pub(super) fn definition(Arguments { plan, schedule, seeds, strict, .. }: &Arguments) -> Definition {
@@ -29,13 +30,14 @@ pub(super) fn definition(Arguments { plan, schedule, seeds, strict, .. }: &Argum
 }
 
 impl Engine for Arguments {
-    type Run = RunResult;
+    type Run = CheckedRun;
 
-    fn run(&self, seed: u64, _: &Path) -> Result<RunResult, Refusal> {
-        Ok(self.plan.run_until(seed, stop_on_signal()))
+    fn run(&self, seed: u64, _: &Path) -> Result<CheckedRun, Refusal> {
+        Ok(self.plan.check(seed, stop_on_signal()))
     }
 
-    fn outcome(&self, seed: u64, run: &RunResult) -> Option<Outcome> {
+    fn outcome(&self, seed: u64, checked: &CheckedRun) -> Option<Outcome> {
+        let run = &checked.result;
         if run.outcome == RunOutcome::Stopped {
             return None;
         }
@@ -44,7 +46,7 @@ impl Engine for Arguments {
         outcome.ops = run.counts.all();
         outcome.faults = run.faults.len() as u64;
         outcome.checksum = crc32c::crc32c(&run.digest.to_le_bytes());
-        outcome.finding = finding(run);
+        outcome.set_findings(findings(checked));
         if outcome.finding.is_some() {
             outcome.repeat = command_of(&self.plan, self.schedule.as_deref(), only(seed));
         }
@@ -53,9 +55,13 @@ impl Engine for Arguments {
         Some(outcome)
     }
 
-    fn reduce(&self, example: &mut Example, out: &Path) -> Result<(), Refusal> {
+    fn reduce_finding(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
         let run = self.run(example.seed, out)?;
-        let failure = investigate(self, out, example.seed, &run)?;
+        // An interrupted run has no failures.
+        let Some(selected) = run.failures.iter().find(|failure| failure.signature() == signature) else {
+            return Ok(());
+        };
+        let failure = investigate(self, out, example.seed, &run, selected)?;
         failure.describe_in(example);
         failure.save(&json!({
             "workload": self.plan.workload(),
@@ -87,21 +93,4 @@ pub(super) fn coverage(system: System, nodes: u16, run: &RunResult) -> Coverage 
         coverage.add_situation(name, times);
     }
     coverage
-}
-
-/// Why a run is not valid.
-pub(super) fn finding(RunResult { outcome, unproven, .. }: &RunResult) -> Option<Finding> {
-    let kind = match outcome {
-        RunOutcome::Passed => {
-            return unproven.as_ref().map(|why| Finding::new(Kind::Inconclusive, "nothing to check", why));
-        }
-        // These reasons have no detail of the run.
-        RunOutcome::Unknown(why) => return Some(Finding::new(Kind::Undecided, why, why)),
-        RunOutcome::Stopped => Kind::Undecided,
-        RunOutcome::Broken(_) => Kind::Invariant,
-        RunOutcome::Panicked(_) => Kind::Crash,
-        RunOutcome::Invalid(_) | RunOutcome::InvalidResponse(_) => Kind::History,
-        RunOutcome::Stuck { .. } => Kind::Liveness,
-    };
-    Some(Finding::new(kind, outcome.group(), outcome.to_string()))
 }

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use raft::{Bugs, Entry, Term};
 
+use super::failure::Failure;
+
 /// What has happened in a cluster, in true time.
 #[derive(Default)]
 pub(crate) struct Timeline {
@@ -28,8 +30,8 @@ impl Timeline {
 /// The result of an audit.
 #[derive(Default)]
 pub(crate) struct Findings {
-    /// The first violation, with the name of its rule in parentheses at the end.
-    pub(crate) violation: Option<String>,
+    /// The first violation.
+    pub(crate) violation: Option<Failure>,
     /// The situations that occurred.
     pub(crate) situations: Vec<&'static str>,
 }

@@ -193,10 +193,29 @@ pub(crate) enum Reason {
     Breach(&'static str),
     /// The assertion at this place failed.
     Assertion(String),
+    /// This rule of the audit was violated.
+    Audit(&'static str),
+    /// A response was not valid for its request.
+    InvalidResponse,
     /// The cluster made no progress, and this was missing.
     Missing(Missing),
     /// Any other outcome of this kind.
     Kind(OutcomeKind),
+}
+
+impl Reason {
+    pub(crate) fn signature(&self, kind: OutcomeKind) -> String {
+        let reason = match self {
+            Reason::Property(property) => property.to_string(),
+            Reason::Breach(name) => name.replace('-', " "),
+            Reason::Assertion(location) => location.clone(),
+            Reason::Audit(rule) => (*rule).to_owned(),
+            Reason::InvalidResponse => "invalid response".to_owned(),
+            Reason::Missing(missing) => format!("missing {}", <&str>::from(*missing)),
+            Reason::Kind(kind) => return kind.to_string(),
+        };
+        format!("{kind}: {reason}")
+    }
 }
 
 /// The kind of an outcome. Failures of one kind often have the same cause.
@@ -248,10 +267,12 @@ impl RunOutcome {
         match self {
             RunOutcome::Broken(Breach::Invariant(violation)) => Reason::Property(violation.property()),
             RunOutcome::Broken(breach) => Reason::Breach(breach.into()),
+            // Only callers of `group` get here. A run records the location of a panic in its `Failure`.
             RunOutcome::Panicked(message) => {
                 let place = message.rsplit_once(" (").map_or(message.as_str(), |(_, place)| place);
-                Reason::Assertion(place.to_owned())
+                Reason::Assertion(place.trim_end_matches(')').to_owned())
             }
+            RunOutcome::InvalidResponse(_) => Reason::InvalidResponse,
             RunOutcome::Stuck { missing, .. } => Reason::Missing(*missing),
             other => Reason::Kind(other.kind()),
         }
@@ -259,14 +280,7 @@ impl RunOutcome {
 
     /// The reason in a few words, the same for all runs that failed in this way: `invariant: log matching`.
     pub fn group(&self) -> String {
-        let reason = match self.reason() {
-            Reason::Property(property) => property.to_string(),
-            Reason::Breach(name) => name.replace('-', " "),
-            Reason::Assertion(place) => place.trim_end_matches(')').to_owned(),
-            Reason::Missing(missing) => format!("missing {}", <&str>::from(missing)),
-            Reason::Kind(kind) => return kind.to_string(),
-        };
-        format!("{}: {reason}", self.kind())
+        self.reason().signature(self.kind())
     }
 
     /// Whether the run violated safety or made no progress.
@@ -325,6 +339,7 @@ mod tests {
         let failed = |message: &str| RunOutcome::Panicked(message.to_owned()).reason();
         assert_eq!(failed("7 is too much (log.rs:12)"), failed("9 is too much (log.rs:12)"));
         assert_ne!(failed("7 is too much (log.rs:12)"), failed("7 is too much (log.rs:13)"));
+        assert_eq!(RunOutcome::InvalidResponse("no key 7".to_owned()).group(), "history: invalid response");
         let node = NodeId(1);
         let refused =
             |why: &str| RunOutcome::Broken(Breach::RefusedToStart { node, why: why.to_owned() }).reason();

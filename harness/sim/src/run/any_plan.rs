@@ -7,7 +7,7 @@ use workload::Name;
 use crate::clients::event_store::EventStoreSettings;
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
-use crate::run::{ObservedRun, RunConfig, RunResult};
+use crate::run::{CheckedRun, ObservedRun, RunConfig, RunResult};
 use crate::system::{OpSource, System, simulate};
 
 /// The name of a simulated workload.
@@ -77,7 +77,12 @@ impl AnyPlan {
 
     /// Runs this seed until `stop` becomes true.
     pub fn run_until(&self, seed: u64, stop: &AtomicBool) -> RunResult {
-        self.observe(&self.config(seed), RunOptions::none().until(stop)).result
+        self.check(seed, stop).result
+    }
+
+    /// Runs this seed until `stop` becomes true, and also returns all failed checks.
+    pub fn check(&self, seed: u64, stop: &AtomicBool) -> CheckedRun {
+        self.observe(&self.config(seed), RunOptions::none().until(stop)).into()
     }
 
     pub(crate) fn config(&self, seed: u64) -> RunConfig {

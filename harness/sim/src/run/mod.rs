@@ -33,7 +33,8 @@ use self::long_values::LongValues;
 use self::replacements::Replacement;
 use crate::checks::audit::{Audit, Timeline};
 use crate::checks::coverage::Coverage;
-use crate::checks::outcome::{Breach, Missing, RunOutcome};
+use crate::checks::failure::Failure;
+use crate::checks::outcome::{Breach, Missing, Reason, RunOutcome};
 use crate::clients::ops::{ClientHistory, Ops};
 use crate::clients::request::Response;
 use crate::clients::{Alarm, Clients, Counts, Issued};
@@ -136,10 +137,36 @@ pub struct RunResult {
     pub moves: Vec<Move>,
 }
 
-/// The result of a run and the history of its clients.
+/// The result of a run and all of its failed checks.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct CheckedRun {
+    /// The result.
+    pub result: RunResult,
+    /// The failed checks. The first one is the outcome of the run.
+    pub failures: Vec<Failure>,
+}
+
+impl From<ObservedRun> for CheckedRun {
+    fn from(ObservedRun { result, failures, .. }: ObservedRun) -> CheckedRun {
+        CheckedRun { result, failures }
+    }
+}
+
+/// The result of a run, its failed checks, and the history of its clients.
 pub(crate) struct ObservedRun {
     pub(crate) result: RunResult,
+    pub(crate) failures: Vec<Failure>,
     pub(crate) history: Box<dyn ClientHistory>,
+}
+
+impl ObservedRun {
+    /// Makes the failure with this reason the outcome of the run. Returns its position among the failures.
+    pub(crate) fn select(&mut self, reason: &Reason) -> Option<usize> {
+        let position = self.failures.iter().position(|failure| failure.reason == *reason)?;
+        self.result.outcome = self.failures[position].outcome.clone();
+        Some(position)
+    }
 }
 
 /// What a workload needs of a run, beside its ops.
@@ -161,8 +188,10 @@ pub(crate) fn run<M: Machine>(
 ) -> ObservedRun {
     let mut run = Run::new(config, ops, needs, options);
     // After a panic, the run is only asked for what it recorded.
-    let outcome = panics::caught(|| run.run()).unwrap_or_else(RunOutcome::Panicked);
-    run.finish(outcome)
+    match panics::catch(|| run.run()).unwrap_or_else(|panic| Err(vec![Failure::from_panic(panic)])) {
+        Ok(outcome) => run.finish(outcome, Vec::new()),
+        Err(failures) => run.finish(failures[0].outcome.clone(), failures),
+    }
 }
 
 /// A run in progress.
@@ -243,35 +272,46 @@ impl<'a, M: Machine> Run<'a, M> {
         }
     }
 
-    fn run(&mut self) -> RunOutcome {
+    /// Returns the failed checks, the most serious first, or else the outcome.
+    fn run(&mut self) -> Result<RunOutcome, Vec<Failure>> {
+        let fail = |outcome| Err(vec![Failure::new(outcome)]);
         self.start_nodes();
         let limit = self.start + nanoseconds(self.config.time_limit);
         let completed = self.safety(limit) && self.heal() && self.liveness();
         if let Some(breach) = self.cluster.breach.take() {
-            return RunOutcome::Broken(breach);
+            return fail(RunOutcome::Broken(breach));
         }
         if self.options.is_stopped() {
-            return RunOutcome::Stopped;
+            return Ok(RunOutcome::Stopped);
         }
         if let Some(breach) = self.background_failure() {
-            return RunOutcome::Broken(breach);
+            return fail(RunOutcome::Broken(breach));
         }
-        let violation = self.audit_log();
+
         // The history is checked even if the cluster is stuck: a safety violation says more than missing progress.
-        match self.check_history() {
-            bad if bad.is_failure() => bad,
-            _ if let Some(violation) = violation => RunOutcome::Panicked(violation),
-            _ if !completed => RunOutcome::Stuck { missing: self.missing(), nodes: self.describe_nodes() },
-            checked => match self.compare_states() {
-                RunOutcome::Passed if self.has_most_ops() && !checked.is_failure() => {
-                    RunOutcome::Unknown(format!(
-                        "the run ended after {MOST_OPS} ops, the most that are kept: use fewer clients or a lower rate"
-                    ))
-                }
-                RunOutcome::Passed => self.check_background().map_or(checked, RunOutcome::Broken),
-                differing => differing,
-            },
+        let mut failures = Vec::from_iter(self.audit_log());
+        let checked = self.check_history();
+        if checked.is_failure() {
+            failures.insert(0, Failure::new(checked.clone()));
         }
+        if !completed {
+            failures.push(Failure::new(RunOutcome::Stuck {
+                missing: self.missing(),
+                nodes: self.describe_nodes(),
+            }));
+        }
+        if !failures.is_empty() {
+            return Err(failures);
+        }
+
+        let outcome = match self.compare_states() {
+            RunOutcome::Passed if self.has_most_ops() => RunOutcome::Unknown(format!(
+                "the run ended after {MOST_OPS} ops, the most that are kept: use fewer clients or a lower rate"
+            )),
+            RunOutcome::Passed => self.check_background().map_or(checked, RunOutcome::Broken),
+            differing => differing,
+        };
+        if outcome.is_failure() { fail(outcome) } else { Ok(outcome) }
     }
 
     fn start_nodes(&mut self) {
@@ -585,7 +625,7 @@ impl<'a, M: Machine> Run<'a, M> {
     }
 
     /// Counts the situations that the log shows. Returns its first violation, unless the run sees only what clients see.
-    fn audit_log(&mut self) -> Option<String> {
+    fn audit_log(&mut self) -> Option<Failure> {
         let findings = self.audit?(self.cluster.view.timeline.as_ref()?, self.config.bugs);
         self.cluster.coverage.occurred(&findings.situations);
         findings.violation.filter(|_| !self.options.black_box)
@@ -674,7 +714,7 @@ impl<'a, M: Machine> Run<'a, M> {
         digest.value()
     }
 
-    fn finish(mut self, outcome: RunOutcome) -> ObservedRun {
+    fn finish(mut self, outcome: RunOutcome, failures: Vec<Failure>) -> ObservedRun {
         let digest = self.digest(&outcome);
         self.cluster.coverage.occurred(&self.clients.ops.situations());
         let moves = self.cluster.view.moves.take().unwrap_or_default();
@@ -691,7 +731,7 @@ impl<'a, M: Machine> Run<'a, M> {
             disk_calls: self.cluster.nodes.iter().map(|node| node.disk.calls()).collect(),
             trace: self.cluster.trace.map(|lines| as_text(&lines, self.start)),
         };
-        ObservedRun { result, history: self.clients.ops.into_history() }
+        ObservedRun { result, failures, history: self.clients.ops.into_history() }
     }
 }
 

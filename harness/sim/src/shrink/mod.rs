@@ -115,15 +115,16 @@ pub enum NotShrunk {
 /// Minimizes a failed run until `stop` is raised. Also returns whether the budget was spent.
 pub(crate) fn shrink(
     failed: &Case,
-    reason: Reason,
+    reason: &Reason,
+    is_first: bool,
     progress: &mut dyn FnMut(usize, usize, u64),
     stop: &AtomicBool,
 ) -> Result<(Case, bool), NotShrunk> {
-    let failure = Failure { reason, stop };
+    let goal = Goal { reason, is_first, stop };
     let mut progress = |case: &Case, spent| progress(case.ops.len(), case.faults.len(), spent);
-    let Ok(started) = Reducer::start(&failure, failed.clone(), FIRST_SEEDS, BUDGET, &mut progress);
+    let Ok(started) = Reducer::start(&goal, failed.clone(), FIRST_SEEDS, BUDGET, &mut progress);
     let Some(reducer) = started else {
-        return Err(if failure.is_stopped() { NotShrunk::Stopped } else { NotShrunk::NotReproducible });
+        return Err(if goal.is_stopped() { NotShrunk::Stopped } else { NotShrunk::NotReproducible });
     };
     let mut shrinker = Shrinker { reducer };
     shrinker.run();
@@ -131,22 +132,31 @@ pub(crate) fn shrink(
 }
 
 /// The failure that each smaller case must have.
-struct Failure<'a> {
-    reason: Reason,
+struct Goal<'a> {
+    reason: &'a Reason,
+    /// True if the failure is the outcome of the run. It must then remain so, or a replay would lead with another one.
+    is_first: bool,
     stop: &'a AtomicBool,
 }
 
-impl Reducible for Failure<'_> {
+impl Reducible for Goal<'_> {
     type Case = Case;
     type Run = RunResult;
     type Error = Infallible;
 
+    /// Runs a case, and ignores all of its failures except the one to preserve.
     fn run(&self, case: &Case) -> Result<RunResult, Infallible> {
-        Ok(case.run(RunOptions::none().until(self.stop)).result)
+        let mut observed = case.run(RunOptions::none().until(self.stop));
+        let has_failure =
+            observed.select(self.reason).is_some_and(|position| position == 0 || !self.is_first);
+        if !has_failure {
+            observed.result.outcome = RunOutcome::Passed;
+        }
+        Ok(observed.result)
     }
 
     fn fails_alike(&self, result: &RunResult) -> bool {
-        result.outcome != RunOutcome::Stopped && result.outcome.reason() == self.reason
+        result.outcome.is_failure()
     }
 
     fn cost(&self, result: &RunResult) -> u64 {
@@ -168,7 +178,7 @@ impl Reducible for Failure<'_> {
 
 /// Offers smaller cases.
 struct Shrinker<'a> {
-    reducer: Reducer<'a, Failure<'a>>,
+    reducer: Reducer<'a, Goal<'a>>,
 }
 
 impl Shrinker<'_> {

@@ -13,11 +13,12 @@ use raft::{Bug, Bugs};
 use serde::{Deserialize, Serialize};
 use workload::{Name, Visitor, Workload};
 
+use crate::checks::failure::Failure;
 use crate::run::any_plan::{AnyName, AnyPlan};
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
 use crate::run::settings::Settings;
-use crate::run::{ObservedRun, RunConfig, RunResult};
+use crate::run::{CheckedRun, ObservedRun, RunConfig, RunResult};
 use crate::shrink::recorded_ops::ReplayOp;
 use crate::shrink::script::{self, NoScript};
 use crate::shrink::{Case, NotShrunk, shrink};
@@ -164,9 +165,21 @@ impl ReplayFile {
 
     /// Runs it.
     pub fn run(&self, options: RunOptions<'_>) -> Result<RecordedRun, ReplayError> {
+        self.observe(options).map(RecordedRun::from)
+    }
+
+    /// Runs the file as [`ReplayFile::run`] does, and returns all failed checks instead of the history.
+    ///
+    /// # Errors
+    /// The file is not valid.
+    pub fn check(&self, options: RunOptions<'_>) -> Result<CheckedRun, ReplayError> {
+        self.observe(options).map(CheckedRun::from)
+    }
+
+    fn observe(&self, options: RunOptions<'_>) -> Result<ObservedRun, ReplayError> {
         let (config, (system, workload)) = (self.config()?, self.name()?);
         self.check_ops()?;
-        Ok(simulate(system, workload, &config, OpSource::Recorded(&self.ops), options).into())
+        Ok(simulate(system, workload, &config, OpSource::Recorded(&self.ops), options))
     }
 
     /// Checks the ops. One that would never be issued is an error in the file.
@@ -363,15 +376,35 @@ impl AnyPlan {
         progress: &mut dyn FnMut(usize, usize, u64),
         stop: &AtomicBool,
     ) -> Result<Shrunk, NotShrunk> {
+        self.shrink_failure(seed, None, progress, stop)
+    }
+
+    /// Reduces a run as [`AnyPlan::shrink`] does, but preserves the given failure. The default is the first one.
+    ///
+    /// # Errors
+    /// Why there is no smaller case.
+    pub fn shrink_failure(
+        &self,
+        seed: u64,
+        failure: Option<&Failure>,
+        progress: &mut dyn FnMut(usize, usize, u64),
+        stop: &AtomicBool,
+    ) -> Result<Shrunk, NotShrunk> {
         let config = self.config(seed);
         let observed = self.observe(&config, RunOptions::none().until(stop));
-        let reason = observed.result.outcome.reason();
+        let first = observed.failures.first();
+        let reason = failure
+            .or(first)
+            .map_or_else(|| observed.result.outcome.reason(), |failure| failure.reason.clone());
+        let is_first = first.is_some_and(|first| first.reason == reason);
         let (case, out_of_budget) =
-            shrink(&Case::of(self, &config, &observed), reason.clone(), progress, stop)?;
+            shrink(&Case::of(self, &config, &observed), &reason, is_first, progress, stop)?;
         let file = ReplayFile::of(&case);
         // This run must not be stopped: it is the result. It uses the file, to show that the file is complete.
-        let recorded = file.run(RunOptions::traced().with_core_inputs()).expect("a written file can be run");
-        assert_eq!(recorded.result.outcome.reason(), reason, "the replay file must repeat the failure");
+        let mut replayed =
+            file.observe(RunOptions::traced().with_core_inputs()).expect("a written file can be run");
+        replayed.select(&reason).expect("the replay file must repeat the failure");
+        let recorded = RecordedRun::from(replayed);
         Ok(Shrunk {
             file,
             ops: case.ops.len(),
@@ -385,7 +418,7 @@ impl AnyPlan {
 }
 
 impl From<ObservedRun> for RecordedRun {
-    fn from(ObservedRun { result, history }: ObservedRun) -> RecordedRun {
+    fn from(ObservedRun { result, history, .. }: ObservedRun) -> RecordedRun {
         RecordedRun { result, history: history.to_json() }
     }
 }

@@ -12,6 +12,7 @@ use nemesis::Skew;
 use raft::{Bugs, Entry, Payload, StateMachine as _, Term};
 
 use crate::checks::audit::{Findings, Timeline};
+use crate::checks::failure::Failure;
 
 const RENEWED: &str = "lease renewed";
 const EXPIRED: &str = "lease expired";
@@ -105,9 +106,8 @@ impl Auditor<'_> {
         let lasted = Duration::from_nanos(time.saturating_sub(since));
         if lasted < shortest {
             let (id, millis) = (id.0, lasted.as_millis());
-            let violation =
-                format!("lease {id} of {seconds} s expired {millis} ms after {what} (no lease ends early)");
-            self.findings.violation.get_or_insert(violation);
+            let details = format!("lease {id} of {seconds} s expired {millis} ms after {what}");
+            self.findings.violation.get_or_insert(Failure::from_audit("no lease ends early", &details));
         }
     }
 

@@ -1,0 +1,41 @@
+//! The failed checks of a run. A run stops at the first violated invariant, but several final checks can fail.
+
+use super::outcome::{Reason, RunOutcome};
+use crate::panics::Panic;
+
+/// One failed check.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct Failure {
+    /// The outcome that the run would have if no other check had failed.
+    pub outcome: RunOutcome,
+    pub(crate) reason: Reason,
+}
+
+impl Failure {
+    pub(crate) fn new(outcome: RunOutcome) -> Failure {
+        Failure { reason: outcome.reason(), outcome }
+    }
+
+    pub(crate) fn from_panic(panic: Panic) -> Failure {
+        Failure {
+            outcome: RunOutcome::Panicked(panic.to_string()),
+            reason: Reason::Assertion(panic.location),
+        }
+    }
+
+    /// A violation of a rule of the audit. [`RunOutcome`] is exhaustive and has no better variant for it.
+    pub(crate) fn from_audit(rule: &'static str, details: &str) -> Failure {
+        Failure { outcome: RunOutcome::Panicked(format!("{details} ({rule})")), reason: Reason::Audit(rule) }
+    }
+
+    /// Returns a name that is the same for all runs that failed in this way, such as `invariant: log matching`.
+    pub fn signature(&self) -> String {
+        self.reason.signature(self.outcome.kind())
+    }
+
+    /// True if the system or the simulator panicked.
+    pub fn is_panic(&self) -> bool {
+        matches!(self.reason, Reason::Assertion(_))
+    }
+}
