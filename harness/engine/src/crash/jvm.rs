@@ -136,17 +136,12 @@ fn parse_problematic_frame(text: &str) -> Option<Frame> {
         return Some(Frame { function: short_method(method).to_owned(), ..Frame::default() });
     }
     let (module, symbol) = text.split_once('[')?.1.split_once(']')?;
-    Some(match symbol.trim().rsplit_once('+') {
-        Some((name, offset)) => Frame {
-            function: short_function(name),
-            location: Some(format!("offset {offset}")),
-            is_runtime: false,
-        },
-        // JNI libraries are often extracted to a temporary file with a random number in its name.
-        None => {
-            let (file, offset) = module.rsplit_once('+')?;
-            let file = file.replace(|c: char| c.is_ascii_digit(), "");
-            Frame { function: format!("{file}+{offset}"), ..Frame::default() }
-        }
-    })
+    if let Some((name, offset)) = symbol.trim().rsplit_once('+') {
+        let location = Some(format!("offset {offset}"));
+        return Some(Frame { function: short_function(name), location, is_runtime: false });
+    }
+    // JNI libraries are often extracted to a temporary file with a random number in its name.
+    let (file, offset) = module.rsplit_once('+')?;
+    let file = file.replace(|c: char| c.is_ascii_digit(), "");
+    Some(Frame { function: format!("{file}+{offset}"), ..Frame::default() })
 }

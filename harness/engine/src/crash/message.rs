@@ -76,7 +76,6 @@ fn strip_values(message: &str) -> String {
         match (quote, c) {
             (Some('`'), '\'') => quote = None,
             (Some(open), _) if c == open && previous != '\\' => quote = None,
-            (Some(_), _) => {}
             // The apostrophe in `can't` opens no quote. The placeholder keeps the position of the value.
             (None, '"' | '`' | '\'') if c != '\'' || !previous.is_alphabetic() => {
                 quote = Some(c);
@@ -88,7 +87,7 @@ fn strip_values(message: &str) -> String {
             }
             (None, '}' | ']') => depth = depth.saturating_sub(1),
             (None, _) if depth == 0 => kept.push(c),
-            (None, _) => {}
+            _ => {}
         }
         previous = c;
     }

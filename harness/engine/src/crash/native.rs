@@ -16,7 +16,7 @@ const REDIS_START: &str = " BUG REPORT START";
 const REDIS_END: &str = " BUG REPORT END";
 const ASSERTION: &str = "assertion failure";
 
-/// Parts of the messages of failed assertions in glibc, musl, InnoDB, PostgreSQL, Redis and glog.
+/// Parts of the messages of failed assertions in glibc, musl, MySQL, PostgreSQL, Redis and glog.
 const ASSERTION_MARKERS: [&str; 7] = [
     ": Assertion `",
     "Assertion failed: ",
