@@ -145,6 +145,22 @@ fn trace_is_printed_line_by_line() {
 }
 
 #[test]
+fn run_reports_each_failed_check() {
+    // A lease that ends early breaks a rule of the log, and often lets two clients hold one lock.
+    let out = tempfile::tempdir().unwrap();
+    let flags =
+        "sim -w lock --nemesis kill --bug ignore-renewal --time-limit 15 --seeds 0..8 --part 1/1 --no-shrink";
+    let mut flags: Vec<&str> = flags.split(' ').collect();
+    flags.extend(["--json", "--out", out.path().to_str().unwrap()]);
+
+    let series: Value = serde_json::from_slice(&harness(&flags).stdout).unwrap();
+
+    let seeds = |signature: &str| series["failures"][signature]["seeds"].as_array().unwrap();
+    let has_both = seeds("history").iter().any(|seed| seeds("assertion: no lease ends early").contains(seed));
+    assert!(has_both, "{series}");
+}
+
+#[test]
 fn verdict_is_unknown_without_effect() {
     // A bit is flipped while a node is down, and these runs are too short for that.
     let flags = "sim --nemesis bit-flip --time-limit 0.1 --rate 300 --seeds 0..20";
