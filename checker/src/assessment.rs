@@ -2,11 +2,12 @@
 
 use history::{Attempt, Moment, Operation, Outcome};
 
+use crate::evidence::isolation::IsolationAnomaly;
 use crate::interface::Caveat;
 use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
 
 /// A verdict, and what belongs to it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Assessment {
     /// Whether the history has a contradiction.
@@ -17,12 +18,22 @@ pub struct Assessment {
     pub caveat: Option<Caveat>,
     /// What became of the writes, if only this checker can tell.
     pub fates: Option<Fates>,
+    /// The anomaly that the witness describes, if the history consists of transactions.
+    pub isolation_anomaly: Option<IsolationAnomaly>,
 }
 
 impl Assessment {
     /// A verdict with remarks.
     pub fn new(verdict: Verdict, remarks: Vec<String>) -> Assessment {
-        Assessment { verdict, remarks, caveat: None, fates: None }
+        Assessment { verdict, remarks, caveat: None, fates: None, isolation_anomaly: None }
+    }
+
+    /// The witness, if the verdict is *invalid*.
+    pub(crate) fn witness(&self) -> Option<&Witness> {
+        match &self.verdict {
+            Verdict::Invalid { witness } => Some(witness),
+            Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
+        }
     }
 }
 

@@ -36,6 +36,7 @@ pub use engine::setup::{Choice, Reductions, Setup};
 pub use evidence::certificate::{NotALinearization, verify_linearization};
 pub use evidence::diagnosis::{Diagnosis, Leadership};
 pub use evidence::explain::{Explanation, Refuted};
+pub use evidence::isolation::{Dependency, DependencyKind, IsolationAnomaly};
 pub use evidence::shrink::Contradiction;
 pub use evidence::writes::Writes;
 pub use evidence::{draw, proof};

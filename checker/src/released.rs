@@ -1,21 +1,31 @@
-//! What a [`Witness`] has only in its sentence, since it is released without a field for it.
+//! Adapters for programs written against earlier releases.
 
-use crate::verdict::{Witness, WitnessOp};
+use history::{History, Operation};
 
-/// The engine that writes the name of the anomaly as a label before its sentence.
-const TRANSACTIONS: &str = "the dependencies of transactions";
+use crate::assessment::Fates;
+use crate::evidence::diagnosis::{Diagnosis, Leadership};
+use crate::evidence::isolation::IsolationAnomaly;
+use crate::verdict::{By, Witness};
 
-impl Witness {
-    /// The name that the sentence gives to this op, if it has several with names: such as `T1`.
-    pub fn name_of(&self, op: &WitnessOp) -> Option<&str> {
-        let line = format!(" (index {})", op.completed.unwrap_or(op.invoked));
-        let (before, _) = self.sentence.split_once(&line)?;
-        before.rsplit(' ').next().filter(|name| op.f == "txn" && name.starts_with('T'))
+impl Diagnosis {
+    /// Diagnoses a witness without its [`Assessment`](crate::Assessment). Use [`Diagnosis::from_assessment`] instead.
+    #[doc(hidden)]
+    pub fn of<O: Operation>(
+        history: &History<O, O::Ret>,
+        witness: &Witness,
+        fates: Option<&Fates>,
+        leadership: Option<&Leadership>,
+    ) -> Diagnosis {
+        Diagnosis::new(history, witness, fates, isolation_anomaly(witness).as_ref(), leadership)
     }
+}
 
-    /// The name of an anomaly of transactions, such as `G1c`.
-    pub(crate) fn label(&self) -> Option<&str> {
-        let (name, _) = self.sentence.split_once(": ").filter(|_| self.by.engine == TRANSACTIONS)?;
-        Some(name)
+/// Recovers the label of an anomaly of transactions for callers that have only a witness. The sentence starts with the
+/// label, so no key or value can affect the result.
+pub(crate) fn isolation_anomaly(witness: &Witness) -> Option<IsolationAnomaly> {
+    if witness.by.engine != By::TRANSACTIONS {
+        return None;
     }
+    let (label, _) = witness.sentence.split_once(": ")?;
+    Some(IsolationAnomaly::new(label))
 }

@@ -97,6 +97,8 @@ pub struct By {
 impl By {
     /// The engine of a witness that a user's invariant has given. Its ops need not contradict each other.
     pub const INVARIANT: &str = "invariant";
+    /// The engine that checks isolation levels. Its witnesses [name their transactions](Witness::name_of).
+    pub const TRANSACTIONS: &str = "the dependencies of transactions";
 }
 
 /// The order of one key's ops.

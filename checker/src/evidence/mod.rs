@@ -5,6 +5,7 @@ pub(crate) mod diagnosis;
 pub mod draw;
 pub(crate) mod explain;
 pub(crate) mod explain_states;
+pub(crate) mod isolation;
 pub mod proof;
 pub(crate) mod shrink;
 pub(crate) mod writes;

@@ -132,8 +132,8 @@ fn acknowledged<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<(u64, bool
 /// A fault that took effect on line `from`, and whose end was requested on line `to`.
 pub(crate) struct Window {
     cause: Cause,
-    from: u64,
-    to: u64,
+    pub(crate) from: u64,
+    pub(crate) to: u64,
     /// The times of these lines, in nanoseconds.
     pub(crate) began: u64,
     pub(crate) ended: u64,
@@ -236,6 +236,9 @@ pub const ROLES: &str = "roles";
 
 /// The name of the nemesis lines with the results of a user's invariants.
 pub const INVARIANTS: &str = "invariants";
+
+/// The name of the nemesis line with which a run records that it was interrupted before the end of its final reads.
+pub const INTERRUPTED: &str = "run-interrupted";
 
 fn roles(nemesis: &[NemesisOp]) -> Option<Vec<Nodes>> {
     let line = nemesis.iter().find(|line| line.f == ROLES)?;

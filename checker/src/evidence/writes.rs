@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use history::{History, Operation};
+use history::{History, Key, Operation};
 use serde::Serialize;
 
-use super::draw::impact::{Loss, Outage};
+use super::draw::impact::{Loss, Outage, unsettled_keys};
 use crate::assessment::Fates;
 
 /// What became of the writes of a history. The page of a run shows the same numbers.
@@ -30,7 +30,9 @@ impl Writes {
         fates: Option<&Fates>,
     ) -> Writes {
         let loss = Loss::assessed(history, is_invalid, fates);
-        let is_exact = loss.is_exact() && loss.acknowledged > 0;
+        // After a violation, the last reads may have gone to a node whose writes were about to be discarded.
+        let is_unproven = is_invalid && loss.lacks_final_reads;
+        let is_exact = loss.is_exact() && loss.acknowledged > 0 && !is_unproven;
         let outage = Outage::longest(history).map(|outage| Duration::from_nanos(outage.duration()));
         Writes {
             acknowledged: loss.acknowledged,
@@ -38,6 +40,12 @@ impl Writes {
             lost_is_exact: is_exact,
             longest_outage_s: outage.map(|outage| outage.as_secs_f64()),
         }
+    }
+
+    /// The keys that a run should read again before it counts a write as lost, because its final reads miss a write,
+    /// disagree, or got no result. Each key comes with the time at which its newest doubtful write was acknowledged.
+    pub fn unsettled_keys<O: Operation>(history: &History<O, O::Ret>) -> Vec<(Key, Duration)> {
+        unsettled_keys(history).into_iter().map(|(key, time)| (key, Duration::from_nanos(time))).collect()
     }
 
     /// How many writes were acknowledged.

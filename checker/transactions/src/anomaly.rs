@@ -142,6 +142,20 @@ impl Kind {
         }
     }
 
+    /// True if a read that misses a committed write can cause this kind of anomaly.
+    pub(crate) fn can_follow_from_missed_write(self) -> bool {
+        !matches!(
+            self,
+            Kind::Unwritten
+                | Kind::Duplicate
+                | Kind::AbortedRead
+                | Kind::IntermediateRead
+                | Kind::FutureRead
+                | Kind::G0
+                | Kind::G1c
+        )
+    }
+
     /// The kind of a cycle. `process` is that of a transaction.
     pub(crate) fn of(cycle: &[Step], process: impl Fn(Node) -> Process) -> Kind {
         let step = |place: usize| cycle[place % cycle.len()];

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use checker::{Budget, By, Checker, KeyOrder, Linearization, Verdict, Why as Limit};
+use checker::{
+    Assessment, Budget, By, Checker, IsolationAnomaly, KeyOrder, Linearization, Verdict, Why as Limit,
+};
 use history::{History, Key, Line, MicroOp, Seen, Txn, TxnRead};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -104,6 +106,15 @@ impl Check {
 
     /// Checks a complete history.
     pub fn find(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> Findings {
+        self.find_with_anomaly(history, budget).0
+    }
+
+    /// Checks a complete history, and also returns the anomaly that the witness describes.
+    fn find_with_anomaly(
+        &self,
+        history: &History<Txn, TxnRead>,
+        budget: &Budget,
+    ) -> (Findings, Option<IsolationAnomaly>) {
         let mut findings = Findings {
             verdict: Verdict::Unknown { why: Limit::OutOfTime },
             anomalies: Vec::new(),
@@ -111,23 +122,24 @@ impl Check {
             ambiguous: 0,
         };
         if self.unfit(history).is_some() {
-            return findings;
+            return (findings, None);
         }
-        if deletions::occur_in(history) {
+        let anomaly = if deletions::occur_in(history) {
             let check = self.clone().starting_from(deletions::as_value(&self.initial));
-            check.decide_each_database(&deletions::as_values(history), budget, &mut findings);
+            check.decide_each_database(&deletions::as_values(history), budget, &mut findings)
         } else {
-            self.decide_each_database(history, budget, &mut findings);
-        }
-        findings
+            self.decide_each_database(history, budget, &mut findings)
+        };
+        (findings, anomaly)
     }
 
+    /// Fills in the findings. Returns the anomaly of the first invalid database, whose witness the verdict has.
     fn decide_each_database(
         &self,
         history: &History<Txn, TxnRead>,
         budget: &Budget,
         findings: &mut Findings,
-    ) {
+    ) -> Option<IsolationAnomaly> {
         let mut databases: BTreeMap<Option<&Key>, Vec<&Transaction>> = BTreeMap::new();
         for transaction in &history.attempts {
             databases.entry(transaction.key.as_ref()).or_default().push(transaction);
@@ -136,12 +148,14 @@ impl Check {
         let mut meter = Meter::new(budget);
         let mut orders = Vec::new();
         let mut worst = Verdict::Valid { linearization: None };
+        let mut first_anomaly = None;
         for (key, transactions) in databases {
             match meter.scope(|meter| self.decide(&transactions, meter, findings)) {
                 Ok(Decision::Valid(level, order)) => {
                     orders.push(key_order(key, level, &order, &transactions[..]));
                 }
-                Ok(Decision::Invalid(mut witness)) => {
+                Ok(Decision::Invalid(mut witness, anomaly)) => {
+                    first_anomaly.get_or_insert(anomaly);
                     witness.key = key.cloned();
                     worst = worst.and(Verdict::Invalid { witness });
                 }
@@ -155,6 +169,7 @@ impl Check {
         if let Some(worst) = findings.anomalies.first() {
             findings.strongest = worst.refutes().weaker();
         }
+        first_anomaly
     }
 
     /// Decides the transactions of one database, and adds its anomalies to the findings.
@@ -222,7 +237,7 @@ fn key_order(
         Visibility::Snapshot => "one order of all starts and commits explains every read",
         Visibility::Serial => "one order of all transactions explains every read",
     };
-    let by = By { engine: "the dependencies of transactions".into(), since: since.into() };
+    let by = By { engine: By::TRANSACTIONS.into(), since: since.into() };
     let lines: Vec<u64> = transactions.spans().map(|span| span.invoked).collect();
     let order = order.iter().map(|node| lines[*node as usize]).collect();
     KeyOrder { key: key.cloned(), by, order }
@@ -238,9 +253,16 @@ impl Checker<Txn, TxnRead> for Check {
     }
 
     fn check_with_remarks(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> (Verdict, Vec<String>) {
-        let findings = self.find(history, budget);
+        let Assessment { verdict, remarks, .. } = self.assess(history, budget);
+        (verdict, remarks)
+    }
+
+    fn assess(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> Assessment {
+        let (findings, anomaly) = self.find_with_anomaly(history, budget);
         let remarks = self.remarks(history, &findings);
-        (findings.verdict, remarks)
+        let mut assessment = Assessment::new(findings.verdict, remarks);
+        assessment.isolation_anomaly = anomaly;
+        assessment
     }
 
     fn watch(

@@ -3,7 +3,7 @@
 //! Stronger levels are searched first. A report names the strongest level that is not refuted, and a stronger level has
 //! more dependencies, which make its search easier. Only the requested level may use up the budget.
 
-use checker::Why as Limit;
+use checker::{IsolationAnomaly, Why as Limit, Witness};
 use history::{Key, Seen};
 use rustc_hash::FxHashSet;
 
@@ -36,7 +36,7 @@ const BYTES_PER_STEP: usize = 64;
 pub(crate) enum Decision {
     /// An order that explains the transactions at this level, which implies the requested one.
     Valid(Level, Vec<Node>),
-    Invalid(Box<checker::Witness>),
+    Invalid(Box<Witness>, IsolationAnomaly),
 }
 
 /// The searches for an order of the transactions of one database.
@@ -108,7 +108,7 @@ impl<'a> Searches<'a> {
             }
         }
         let anomaly = self.refutation(requested).expect("a search that fails finds an anomaly of its level");
-        Ok(self.invalid(anomaly))
+        Ok(self.invalid(anomaly, requested))
     }
 
     /// The worst anomaly so far that this level forbids.
@@ -147,14 +147,15 @@ impl<'a> Searches<'a> {
                 Ok(Decision::Valid(level, order))
             }
             Outcome::Refuted(anomaly) => {
-                let decision = self.invalid(&anomaly);
+                let decision = self.invalid(&anomaly, level);
                 self.anomalies.push(anomaly);
                 Ok(decision)
             }
         }
     }
 
-    fn invalid(&self, anomaly: &Anomaly) -> Decision {
-        Decision::Invalid(Box::new(explain::witness(anomaly, &self.keys, self.transactions)))
+    fn invalid(&self, anomaly: &Anomaly, level: Level) -> Decision {
+        let (witness, data) = explain::evidence(anomaly, level, &self.keys, self.transactions);
+        Decision::Invalid(Box::new(witness), data)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use checker::{Budget, Checker, Verdict};
+use checker::{Assessment, Budget, Checker, Verdict};
 use history::{History, Line, Txn, TxnRead};
 
 use crate::{Check, Findings, Isolation};
@@ -30,6 +30,10 @@ impl Checker<Txn, TxnRead> for Transactions {
 
     fn check_with_remarks(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> (Verdict, Vec<String>) {
         Check::new(self.0).check_with_remarks(history, budget)
+    }
+
+    fn assess(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> Assessment {
+        Check::new(self.0).assess(history, budget)
     }
 
     fn watch(

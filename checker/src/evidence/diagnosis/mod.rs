@@ -5,17 +5,20 @@
 
 mod anomaly;
 mod leadership;
+mod misses;
 
 use std::time::Duration;
 
 use history::{Attempt, History, Moment, NodeId, Operation};
 use serde::{Serialize, Serializer};
 
-use self::anomaly::Anomaly;
+use self::anomaly::{Anomaly, Evidence};
+pub(crate) use self::anomaly::{LOST_WRITE, MISSED_WRITE, STALE_READ};
 pub use self::leadership::Leadership;
-use crate::assessment::Fates;
+use crate::assessment::{Assessment, Fates};
 use crate::evidence::draw::bands::{Fault, faults};
 use crate::evidence::draw::charts::{length, start};
+use crate::evidence::isolation::IsolationAnomaly;
 use crate::verdict::Witness;
 
 /// How many faults a sentence names. JSON has all.
@@ -24,7 +27,12 @@ const MAX_NAMED_FAULTS: usize = 12;
 /// The circumstances of a contradiction. Times are those of the history, in nanoseconds; JSON has seconds.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub struct Diagnosis {
+    /// The first of the `anomalies`.
     anomaly: Option<String>,
+    anomalies: Vec<String>,
+    /// Pairs of an anomaly and the name that earlier releases gave it.
+    #[serde(skip)]
+    former_names: Vec<(String, String)>,
     /// The node that gave the answer that cannot be explained.
     node: Option<NodeId>,
     /// The leader at that time, if it is known.
@@ -39,9 +47,6 @@ pub struct Diagnosis {
     /// The same for people, by topic.
     #[serde(skip)]
     pub(super) sentences: Vec<(&'static str, String)>,
-    /// Whether a later read shows the write that a stale read has missed.
-    #[serde(skip)]
-    pub(super) is_write_kept: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -67,12 +72,25 @@ struct Clock {
 }
 
 impl Diagnosis {
-    /// Examines a witness of this history. A run passes its `leadership`, which may be empty: then its sentences count
-    /// time as the history does, and otherwise from the first op.
-    pub fn of<O: Operation>(
+    /// Examines an invalid history. Returns `None` for any other verdict.
+    ///
+    /// A run passes its `leadership`, which may be empty. The sentences then count time as the history does, and
+    /// otherwise from the first op.
+    pub fn from_assessment<O: Operation>(
+        history: &History<O, O::Ret>,
+        assessment: &Assessment,
+        leadership: Option<&Leadership>,
+    ) -> Option<Diagnosis> {
+        let Assessment { fates, isolation_anomaly, .. } = assessment;
+        let witness = assessment.witness()?;
+        Some(Diagnosis::new(history, witness, fates.as_ref(), isolation_anomaly.as_ref(), leadership))
+    }
+
+    pub(crate) fn new<O: Operation>(
         history: &History<O, O::Ret>,
         witness: &Witness,
         fates: Option<&Fates>,
+        isolation: Option<&IsolationAnomaly>,
         leadership: Option<&Leadership>,
     ) -> Diagnosis {
         let origin = length(history).map(|_| if leadership.is_some() { 0 } else { start(history) });
@@ -88,15 +106,16 @@ impl Diagnosis {
         let last_answer = ops.iter().copied().filter(|op| op.ret().is_some()).max_by_key(|op| op.completed);
         let culprit = ops.iter().copied().find(ends_prefix).or(last_answer);
         let culprit = culprit.or_else(|| history.attempts.iter().find(ends_prefix));
-        let anomaly = Anomaly::of(history, witness, &ops, culprit, fates, clock);
-
+        let anomalies =
+            Evidence { history, witness, ops: &ops, culprit, fates, isolation, clock }.anomalies();
         let mut diagnosis = Diagnosis::default();
-        if let Some(Anomaly { name, detail, is_write_kept, .. }) = &anomaly {
-            diagnosis.anomaly = Some(name.clone());
-            diagnosis.is_write_kept = *is_write_kept;
-            let sentence = detail.as_ref().map_or_else(|| name.clone(), |detail| format!("{name}: {detail}"));
-            diagnosis.sentences.push(("anomaly", sentence));
-        }
+        anomalies.iter().for_each(|anomaly| diagnosis.add_anomaly(anomaly));
+
+        // The leader and the faults are those of the main anomaly, which may lie outside the witness.
+        let anomaly = anomalies.first();
+        let of_anomaly = anomaly.and_then(|anomaly| anomaly.culprit);
+        let culprit =
+            of_anomaly.and_then(|at| history.attempts.iter().find(|op| op.invoked == at)).or(culprit);
         let Some((culprit, answered)) = culprit.and_then(|op| Some((op, op.completed?))) else {
             return diagnosis;
         };
@@ -121,6 +140,14 @@ impl Diagnosis {
         }
         diagnosis.add_faults(history, period, clock);
         diagnosis
+    }
+
+    fn add_anomaly(&mut self, Anomaly { name, former_name, detail, .. }: &Anomaly) {
+        self.anomaly.get_or_insert_with(|| name.clone());
+        self.anomalies.push(name.clone());
+        self.former_names.extend(former_name.clone().map(|former| (name.clone(), former)));
+        let sentence = detail.as_ref().map_or_else(|| name.clone(), |detail| format!("{name}: {detail}"));
+        self.sentences.push(("anomaly", sentence));
     }
 
     fn add_faults<O: Operation>(&mut self, history: &History<O, O::Ret>, period: Period, clock: Clock) {
@@ -156,9 +183,24 @@ impl Diagnosis {
         self.faults = within.collect();
     }
 
-    /// The field's name for the anomaly, such as `stale read` or `G1c`. None unless the ops show which one it is.
+    /// The name of the main anomaly, such as `stale read` or `G1c`. `None` unless the ops show which one it is.
     pub fn anomaly(&self) -> Option<&str> {
         self.anomaly.as_deref()
+    }
+
+    /// The names of all anomalies that the history proves, with the main one first. That is `lost write` if there is one.
+    pub fn anomalies(&self) -> impl Iterator<Item = &str> {
+        self.anomalies.iter().map(String::as_str)
+    }
+
+    /// The name that earlier releases gave to one of the [anomalies](Diagnosis::anomalies), if it was different. For
+    /// example, a stale read of a list used to be `G-single-realtime`. This never returns `stale read`.
+    pub fn former_name(&self, anomaly: &str) -> Option<&str> {
+        self.former_names.iter().find(|(name, _)| name == anomaly).map(|(_, former)| former.as_str())
+    }
+
+    pub(super) fn has(&self, anomaly: &str) -> bool {
+        self.anomalies().any(|name| name == anomaly)
     }
 
     /// When the contradicted op began, and when the contradiction was complete.

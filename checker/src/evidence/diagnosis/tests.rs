@@ -3,86 +3,164 @@ use serde_json::{Value, json};
 use super::*;
 use crate::evidence::draw::testing::Script;
 use crate::interface::{Budget, Checker};
-use crate::verdict::Verdict;
-use crate::{register, set};
+use crate::proof::INTERRUPTED;
+use crate::{Writes, counter, register, set};
 
 fn diagnosis<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     history: &History<O, O::Ret>,
     leadership: &Leadership,
 ) -> Diagnosis {
-    let Verdict::Invalid { witness } = checker.check(history, &Budget::default()) else {
-        panic!("it is valid")
-    };
-    Diagnosis::of(history, &witness, None, Some(leadership))
+    let assessment = checker.assess(history, &Budget::default());
+    Diagnosis::from_assessment(history, &assessment, Some(leadership)).expect("the history is invalid")
 }
 
-/// One op after the other, such as `write 1, fail write 2, read 1`.
-fn script(ops: &str) -> Script {
+/// One step after the other, such as `write 1, fail write 2, recover, at n2, read 1`.
+///
+/// `at NODE` and `on KEY` apply to the ops that follow. `pause`, `heal`, `recover`, `stuck` and `interrupt` are lines of the
+/// nemesis.
+fn script(steps: &'static str) -> Script {
     let mut script = Script::default();
-    for (op, time) in ops.split(", ").zip((0..).step_by(10)) {
-        let words: Vec<&str> = op.split(' ').collect();
-        let (outcome, [f, value]) =
-            (if words.len() == 3 { words[0] } else { "ok" }, *words.last_chunk().unwrap());
-        script.op([time, time + 1], outcome, f, &serde_json::from_str::<Value>(value).unwrap());
-        if f == "cas" {
-            script.result(json!(true));
-        }
+    let nodes = json!({ "nodes": ["n1"] });
+    for (step, time) in steps.split(", ").zip((0..).step_by(10)) {
+        let value = |text| serde_json::from_str::<Value>(text).unwrap();
+        match step.split(' ').collect::<Vec<_>>()[..] {
+            ["at", node] => script.node(node),
+            ["on", key] => script.key(key),
+            ["pause"] => script.nemesis(time, "pause", &nodes),
+            ["heal"] => script.nemesis(time, "heal-pause", &nodes),
+            ["recover"] => script.recover(time),
+            ["stuck"] => script.nemesis(time, "await-health", &json!({ "healthy": false })),
+            ["interrupt"] => script.nemesis(time, INTERRUPTED, &Value::Null),
+            ["cas", pair] => script.op([time, time + 1], "ok", "cas", &value(pair)).result(json!(true)),
+            [f, argument] => script.op([time, time + 1], "ok", f, &value(argument)),
+            [outcome, f, argument] => script.op([time, time + 1], outcome, f, &value(argument)),
+            _ => panic!("unknown step `{step}`"),
+        };
     }
     script
 }
 
-#[test]
-fn anomaly_is_named_only_if_the_history_shows_it() {
-    for (ops, name, is_kept) in [
-        ("write 1, write 2, read 1, read 2", Some("stale read"), true),
-        ("write 1, write 2, read 1, write 3, read 3", Some("stale read"), false),
-        ("write 1, write 2, read 1, write 2, read 2", Some("stale read"), false),
-        ("write 1, write 2, read 1", Some("stale read"), false),
-        ("write 1, info write 2, read 2, read 1, read 2", Some("stale read"), true),
-        ("write 1, read null, read null", Some("lost write"), false),
-        ("write 1, write 2, read 1, read 1, write 3", Some("stale read"), false),
-        ("write 1, fail write 2, read 2", Some("aborted read"), false),
-        ("write 1, cas [1,2], cas [1,3]", Some("lost update"), false),
-        ("write 1, write 2, cas [1,3]", None, false),
-        ("write 1, read 7", None, false),
-        ("write 1, read 2, write 2", None, false),
-        ("add 1, add 2, read [2], read [1,2]", Some("stale read"), true),
-        ("add 1, add 2, read [2]", Some("lost write"), false),
-        ("add 1, add 2, read [2], read [1,2], read [2]", Some("lost write"), false),
-        ("write 1, write 2, read 1, read 2, read 1", Some("lost write"), false),
-        ("add 1, read [], add 2", Some("stale read"), false),
-        ("add 1, read [1,7]", None, false),
-    ] {
-        let (script, none) = (script(ops), Leadership::default());
-        let found = if ops.starts_with("add") {
-            diagnosis(&set::set(), &script.history(), &none)
-        } else {
-            diagnosis(&register::cas_register(), &script.history(), &none)
-        };
-        assert_eq!((found.anomaly(), found.is_write_kept), (name, is_kept), "{ops}");
+/// Asserts the anomalies of each script, and that the count of lost writes doesn't contradict them.
+#[track_caller]
+fn assert_names<O: Operation>(checker: &dyn Checker<O, O::Ret>, cases: &[(&'static str, &str)]) {
+    for (steps, expected) in cases {
+        let history = script(steps).history();
+        let found = diagnosis(checker, &history, &Leadership::default());
+        assert_eq!(found.anomalies().collect::<Vec<_>>().join(", "), *expected, "{steps}");
+        assert_eq!(found.anomaly(), found.anomalies().next(), "{steps}");
+        let counts_loss = Writes::of(&history, true).lost() > Some(0);
+        assert!(!counts_loss || found.anomaly() == Some(LOST_WRITE), "{steps}");
     }
 }
 
 #[test]
-fn write_is_not_lost_if_a_fault_lasts_beyond_the_last_read() {
-    let mut script = script("add 1, read []");
-    script.fault([5, 30], "partition");
-    assert_eq!(
-        diagnosis(&set::set(), &script.history(), &Leadership::default()).anomaly(),
-        Some("stale read")
-    );
+fn register_anomaly_is_named_only_if_the_history_proves_it() {
+    let cases = [
+        ("write 1, write 2, read 1, read 2", "stale read"),
+        ("write 1, write 2, read 1, recover, read 2", "stale read"),
+        ("write 1, write 2, read 1, recover, read 1", "lost write"),
+        ("write 1, write 2, read 1", "missed write"),
+        ("write 1, read null, read null", "missed write"),
+        // A later write hides what became of the missed one, even if it writes the same value.
+        ("write 1, write 2, read 1, write 3, recover, read 3", "missed write"),
+        ("write 1, write 2, read 1, write 2, recover, read 2", "missed write"),
+        // A write with an unknown outcome counts once a read has shown it, and may take effect late until then.
+        ("write 1, info write 2, read 2, read 1, read 2", "stale read"),
+        ("write 1, info write 2, read 2, recover, read 1", "lost write"),
+        ("write 1, info write 3, write 2, read 1, recover, read 3", "missed write"),
+        ("write 1, fail write 2, read 2", "aborted read"),
+        ("write 1, cas [1,2], cas [1,3]", "lost update"),
+        ("write 1, write 2, cas [1,3]", ""),
+        ("write 1, read 7", ""),
+        ("write 1, read 2, write 2", ""),
+    ];
+    assert_names(&register::cas_register(), &cases);
 }
 
 #[test]
-fn one_stale_replica_of_a_set_has_lost_nothing() {
-    let anomaly = |last_node| {
-        let mut history = script("add 1, read [], read []").history::<set::Op>();
-        history.attempts[1].node = Some(NodeId(2));
-        history.attempts[2].node = Some(NodeId(last_node));
-        diagnosis(&set::set(), &history, &Leadership::default()).anomaly.unwrap()
-    };
-    assert_eq!([anomaly(2), anomaly(3)], ["stale read", "lost write"]);
+fn loss_is_found_on_any_key_and_comes_first() {
+    let cases = [
+        // A wipe is first seen on a key that is written again.
+        ("on a, write 1, on b, write 2, read null, write 3, recover, read 3, on a, read null", "lost write"),
+        ("on a, write 1, read null, read 1, on b, write 2, recover, read null", "lost write, stale read"),
+        ("on a, fail write 1, read 1, on b, write 2, recover, read null", "lost write, aborted read"),
+        // The wipe can't be proven here, but it must not pass as another stale read.
+        (
+            "write 1, read null, read 1, pause, heal, read null, write 2, recover, read 2",
+            "stale read, missed write",
+        ),
+        ("write 1, read null, read 1, write 2, read 1, write 3, recover, read 3", "stale read"),
+    ];
+    assert_names(&register::register(), &cases);
+}
+
+#[test]
+fn set_loses_an_add_only_if_the_final_reads_miss_it_at_every_node() {
+    let cases = [
+        ("add 1, add 2, read [2], recover, read [1,2]", "stale read"),
+        ("add 1, add 2, recover, read [2]", "lost write"),
+        ("add 1, add 2, read [1], read [1,2], recover, read [2]", "lost write, stale read"),
+        ("info add 1, read [1], recover, read []", "lost write"),
+        ("at n1, add 1, recover, read [1], at n2, read []", "stale read"),
+        ("at n1, add 1, recover, at n2, read [], read [1]", "stale read"),
+        ("at n1, add 1, recover, read [], at n2, read []", "lost write"),
+        ("add 1, read [], stuck, read []", "missed write"),
+        ("add 1, read [], recover, read [], interrupt", "missed write"),
+        ("add 1, recover, read [], add 2", "missed write"),
+        ("add 1, read [1,7]", ""),
+    ];
+    assert_names(&set::set(), &cases);
+}
+
+#[test]
+fn imported_history_proves_a_loss_only_if_it_ends_with_final_reads() {
+    let cases = [
+        ("add 1, read []", "missed write"),
+        ("add 1, pause, read [], heal", "missed write"),
+        ("add 1, pause, heal, read []", "lost write"),
+        ("on a, add 1, on b, add 2, pause, heal, read []", "missed write"),
+        ("at n1, add 1, pause, heal, at n2, read [], read []", "missed write"),
+        ("at n1, add 1, at n2, read [], at n3, read []", "missed write"),
+        ("at n1, add 1, at n2, read [], at n1, read []", "lost write"),
+    ];
+    assert_names(&set::set(), &cases);
+}
+
+#[test]
+fn losing_side_of_a_split_brain_does_not_prove_that_a_write_survived() {
+    let cases = [
+        ("pause, at n1, on a, write 1, at n2, read null, at n1, read 1, interrupt", "stale read"),
+        (
+            "pause, at n2, on b, write 2, at n1, on a, write 1, at n2, read null, at n1, read 1, interrupt",
+            "missed write",
+        ),
+    ];
+    assert_names(&register::register(), &cases);
+}
+
+#[test]
+fn counter_is_judged_by_its_sums() {
+    let cases = [
+        ("add 1, add 2, read 1, recover, read 3", "stale read"),
+        ("add 1, add 2, read 1, recover, read 1", "lost write"),
+        ("add 1, add 2, read 1, info add 2, recover, read 3", "missed write"),
+        ("add 1, read 5", ""),
+    ];
+    assert_names(&counter::counter(), &cases);
+}
+
+#[test]
+fn neutral_name_and_its_sentence_match_neither_definite_name() {
+    let history = script("on x, at n2, write 1, read null").history();
+    let found = diagnosis(&register::register(), &history, &Leadership::default());
+    assert_eq!(
+        found.lines(),
+        [
+            "anomaly: missed write: a read of x from n2 at 31.000 s misses a write that was acknowledged at 21.000 s; \
+          the history can't tell whether the write was lost or the read was stale"
+        ]
+    );
 }
 
 #[test]

@@ -11,8 +11,8 @@ use history::{History, Operation};
 use rustc_hash::FxHashSet;
 use serde::Serialize;
 
-use crate::assessment::Fates;
-use crate::evidence::diagnosis::{Diagnosis, Leadership, Period};
+use crate::assessment::Assessment;
+use crate::evidence::diagnosis::{Diagnosis, LOST_WRITE, Leadership, MISSED_WRITE, Period, STALE_READ};
 use crate::evidence::draw::bands::{Fault, faults};
 use crate::evidence::draw::charts::{length, start};
 use crate::evidence::draw::cycle;
@@ -65,13 +65,13 @@ impl<'a> Answers<'a> {
     pub(super) fn of<O: Operation>(
         history: &History<O, O::Ret>,
         word: &'a str,
-        witness: Option<&'a Witness>,
+        assessment: &'a Assessment,
         run: &RunSummary,
-        fates: Option<&Fates>,
         leadership: Option<&Leadership>,
     ) -> Answers<'a> {
         let start = length(history).map(|_| if leadership.is_some() { 0 } else { start(history) });
-        let diagnosis = witness.map(|witness| Diagnosis::of(history, witness, fates, leadership));
+        let witness = assessment.witness();
+        let diagnosis = Diagnosis::from_assessment(history, assessment, leadership);
         let leaders = run.leaders.iter().filter_map(|change| {
             let time = Duration::try_from_secs_f64(change.seconds).ok()?.as_nanos().try_into().ok()?;
             Some(NewLeader { time, node: change.leader.clone() })
@@ -85,7 +85,7 @@ impl<'a> Answers<'a> {
             witness,
             start,
             diagnosis: diagnosis.unwrap_or_default(),
-            loss: Loss::assessed(history, word == "invalid", fates),
+            loss: Loss::assessed(history, word == "invalid", assessment.fates.as_ref()),
             outage: start.and_then(|_| Outage::longest(history)),
             holds: Holds::of(history),
             faults: faults(&history.nemesis),
@@ -97,6 +97,9 @@ impl<'a> Answers<'a> {
     /// The most important finding, in one line.
     pub(super) fn headline(&self, cycle: Option<&cycle::Figure>) -> String {
         let Loss { lost, .. } = self.loss;
+        // The cycle is only a symptom of a missed write.
+        let is_about_miss =
+            [LOST_WRITE, STALE_READ, MISSED_WRITE].into_iter().any(|name| self.diagnosis.has(name));
         match (self.word, cycle) {
             ("valid", _) if lost > 0 => "No violation was found: this model allows lost writes".to_owned(),
             ("valid", _) => "No violation was found".to_owned(),
@@ -104,7 +107,7 @@ impl<'a> Answers<'a> {
                 let verb = if lost == 1 { "was" } else { "were" };
                 format!("{}{} {verb} lost", self.at_least(), counted(lost, "acknowledged write"))
             }
-            ("invalid", Some(cycle)) => cycle.headline(),
+            ("invalid", Some(cycle)) if !is_about_miss => cycle.headline(),
             ("invalid", _) if self.is_held_twice() => {
                 "Two clients held the same lock at the same time".to_owned()
             }
@@ -145,11 +148,18 @@ impl<'a> Answers<'a> {
         let all = counted(acknowledged, "acknowledged write");
         let (tone, short, detail) = if lost > 0 {
             ("bad", format!("{}{}", self.at_least(), counted(lost, "write")), self.details_of_loss())
+        } else if self.diagnosis.has(LOST_WRITE) {
+            let detail =
+                "The final reads miss a write that had taken effect. The ops don't show how many are lost.";
+            ("bad", "Yes".to_owned(), detail.to_owned())
         } else if doubtful > 0 {
             let missing = grouped(doubtful as u64);
             let detail =
                 format!("The last reads lack {missing} of {all}, but these reads may have been stale.");
             ("warning", "Possibly".to_owned(), detail)
+        } else if self.diagnosis.has(MISSED_WRITE) {
+            let detail = "A read missed a write. The history can't tell whether the write was lost or the read was stale.";
+            ("warning", "Possibly".to_owned(), detail.to_owned())
         } else if acknowledged == 0 {
             ("plain", "Nothing to lose".to_owned(), "No write was acknowledged.".to_owned())
         } else if kept == acknowledged {
@@ -158,9 +168,9 @@ impl<'a> Answers<'a> {
             let detail =
                 format!("Reads confirm {} of {all}, and cannot tell for the rest.", grouped(kept as u64));
             ("plain", "None seen".to_owned(), detail)
-        } else if self.diagnosis.is_write_kept {
+        } else if self.diagnosis.has(STALE_READ) {
             let detail =
-                "A later read shows the write that the stale read missed. The ops cannot confirm the others.";
+                "Another read shows the write that the stale read missed. The ops cannot confirm the others.";
             ("plain", "None seen".to_owned(), detail.to_owned())
         } else {
             let detail = "A later write can hide a lost one. To find lost writes, use the workload set or list-append.";

@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::evidence::draw::text::shortened;
+use crate::evidence::proof::{INTERRUPTED, INVARIANTS, ROLES};
 
 /// A fault, or a wait of the nemesis.
 #[derive(Serialize)]
@@ -37,9 +38,7 @@ pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
         error: Option<&'a str>,
     }
     let mut bands: Vec<Band<'_>> = Vec::new();
-    for op in
-        nemesis.iter().filter(|op| ![crate::proof::ROLES, crate::proof::INVARIANTS].contains(&op.f.as_str()))
-    {
+    for op in nemesis.iter().filter(|op| ![ROLES, INVARIANTS, INTERRUPTED].contains(&op.f.as_str())) {
         let (f, heals) = match op.f.strip_prefix("heal-") {
             Some(f) => (f, true),
             None => (op.f.as_str(), false),
@@ -71,12 +70,13 @@ pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
         }
     }
     let drawn = bands.iter().map(|band| {
-        let name = format!("{}{}", band.f, nodes_of(&band.on));
+        let label = format!("{}{}", band.f, nodes_of(&band.on));
+        let name = format!("{label}{}", details_of(&band.on));
         let until = band.to.map_or("to the end".to_owned(), |to| format!("to {to}"));
         let error = band.error.map_or_else(String::new, |error| format!("\n{}", shortened(error, 160)));
         Fault {
             tip: format!("{name}\nindex {} {until}{error}", band.from),
-            label: beginning(name.split(" (").next().unwrap_or_default(), 40),
+            label: beginning(&label, 40),
             name: shortened(&name, 60),
             from: band.from,
             to: band.to,
@@ -91,7 +91,7 @@ pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
 /// More links than these would not fit into a label, so they are counted.
 const MAX_LINKS: usize = 4;
 
-/// The nodes or links of a fault and how it is done, such as " n4 | n1 n2 n3 n5 (hold)" or " n2".
+/// The nodes or links of a fault, such as " n4 | n1 n2 n3 n5" or " n2".
 fn nodes_of(on: &Value) -> String {
     let names = |value: &Value| {
         let names = value
@@ -102,20 +102,24 @@ fn nodes_of(on: &Value) -> String {
     let blocks =
         || Some(on.get("blocks")?.as_array()?.iter().filter_map(names).collect::<Vec<_>>().join(" | "));
     let listed = |field| names(on.get(field)?);
-    let Value::Object(fields) = on else {
+    if !on.is_object() {
         return if on.is_null() { String::new() } else { format!(" {on}") };
-    };
+    }
     let node = || on.get("node")?.as_str().map(str::to_owned);
     let links = || match on.get("links")?.as_array()?.len() {
         ..=MAX_LINKS => listed("links"),
         many => Some(format!("on {many} links")),
     };
     let named = blocks().or_else(|| listed("nodes")).or_else(links).or_else(node);
-    let others =
-        fields.iter().filter(|(name, _)| !["blocks", "nodes", "links", "node"].contains(&name.as_str()));
+    named.map_or_else(String::new, |named| format!(" {named}"))
+}
+
+/// How a fault is done, such as " (hold)".
+fn details_of(on: &Value) -> String {
+    let fields = on.as_object().into_iter().flatten();
+    let others = fields.filter(|(name, _)| !["blocks", "nodes", "links", "node"].contains(&name.as_str()));
     let details: Vec<String> = others.map(|(name, value)| detail(name, value)).collect();
-    let named = named.map_or_else(String::new, |named| format!(" {named}"));
-    if details.is_empty() { named } else { format!("{named} ({})", details.join(", ")) }
+    if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) }
 }
 
 /// The text, without its end if it is longer than `most`.

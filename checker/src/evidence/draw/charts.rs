@@ -113,8 +113,8 @@ mod tests {
         script.op([2, 30], "fail", "write", &json!(2)).op([3, 80], "info", "write", &json!(3));
         script.op([29, 30], "ok", "cas", &json!([8, 9])).result(json!(false));
         let history = script.history::<Op>();
-        let drawn =
-            charts(&history, &Answers::of(&history, "valid", None, &RunSummary::default(), None, None));
+        let valid = crate::Assessment::new(crate::Verdict::Valid { linearization: None }, Vec::new());
+        let drawn = charts(&history, &Answers::of(&history, "valid", &valid, &RunSummary::default(), None));
 
         let columns = drawn["columns"].as_array().unwrap();
         let counts = |place: usize| {

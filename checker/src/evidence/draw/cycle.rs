@@ -1,16 +1,14 @@
 //! The data of the figure that shows a cycle of transactions as a graph.
 //!
-//! A [`Witness`] has the transactions with their steps, but their dependencies only in its sentence. A graph is
-//! drawn only if the dependencies that were recognized there form a closed cycle; otherwise the page has just the
-//! sentence.
+//! The [`Witness`] has the transactions with their steps, and the [`IsolationAnomaly`](crate::IsolationAnomaly) has the
+//! dependencies between them. An anomaly without a cycle has no figure.
 
-mod sentence;
-
-use sentence::{Edge, SINCE, Why};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::assessment::Assessment;
 use crate::evidence::draw::text::shortened;
+use crate::evidence::isolation::{Dependency, DependencyKind};
 use crate::verdict::{Standing, Witness, WitnessOp};
 
 /// How many cases of a proof are drawn.
@@ -29,7 +27,7 @@ pub(super) struct Figure {
     premise: Option<String>,
     /// Each transaction comes before the next, and the last before the first.
     cycles: Vec<Vec<Node>>,
-    /// How many more cases the sentence has.
+    /// How many more cases the proof has.
     omitted: usize,
 }
 
@@ -46,6 +44,18 @@ struct Node {
     is_assumed: bool,
 }
 
+/// The kind of an arrow, as the script knows it.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Why {
+    Write,
+    Read,
+    Replaced,
+    Session,
+    Time,
+    Omitted,
+}
+
 #[derive(Serialize)]
 struct Step {
     text: String,
@@ -54,19 +64,19 @@ struct Step {
 }
 
 impl Figure {
-    /// `None` if the witness is no cycle of transactions.
-    pub(super) fn of(witness: &Witness) -> Option<Figure> {
-        let (kind, proof) = witness.sentence.split_once(": ")?;
-        let (premise, cycles) = if proof.contains(SINCE) {
-            let cases = proof.split("; ").filter_map(sentence::case);
-            let premise = proof.split_once(": if ").map(|(premise, _)| premise.to_owned());
-            (premise, cases.filter_map(|edges| nodes(witness, &edges, true)).collect())
-        } else {
-            (None, vec![nodes(witness, &sentence::cycle(proof)?, false)?])
-        };
+    /// `None` unless the checker has found a cycle of transactions.
+    pub(super) fn of(assessment: &Assessment) -> Option<Figure> {
+        let witness = assessment.witness()?;
+        let anomaly = assessment.isolation_anomaly.as_ref()?;
+        let is_by_cases = anomaly.premise.is_some();
+        let mut cycles: Vec<Vec<Node>> =
+            anomaly.cycles.iter().filter_map(|edges| nodes(witness, edges, is_by_cases)).collect();
+        if cycles.is_empty() {
+            return None;
+        }
         let omitted = cycles.len().saturating_sub(MAX_CASES);
-        let cycles: Vec<Vec<Node>> = cycles.into_iter().take(MAX_CASES).collect();
-        (!cycles.is_empty()).then(|| Figure { kind: kind.to_owned(), premise, cycles, omitted })
+        cycles.truncate(MAX_CASES);
+        Some(Figure { kind: anomaly.label.clone(), premise: anomaly.premise.clone(), cycles, omitted })
     }
 
     /// What the figure shows, in one line.
@@ -91,25 +101,30 @@ impl Figure {
 }
 
 /// The transactions of a cycle; `None` if the edges form none.
-fn nodes(witness: &Witness, edges: &[Edge<'_>], is_case: bool) -> Option<Vec<Node>> {
+fn nodes(witness: &Witness, edges: &[Dependency], is_case: bool) -> Option<Vec<Node>> {
     let count = edges.len();
-    let is_closed = (0..count).all(|place| edges[place].next == edges[(place + 1) % count].one);
+    let is_closed = (0..count).all(|place| edges[place].to == edges[(place + 1) % count].from);
     if count < 2 || !is_closed {
         return None;
     }
-    let named = |name| witness.ops.iter().find(|op| witness.name_of(op) == Some(name));
-    let ops: Vec<&WitnessOp> = edges.iter().map(|edge| named(edge.one)).collect::<Option<_>>()?;
-    let causes: Vec<Cause> =
-        (0..count).map(|place| Cause::of(edges[place], ops[place], ops[(place + 1) % count])).collect();
+    let named = |edge: &Dependency| {
+        let op = witness.ops.iter().find(|op| op.invoked == edge.from)?;
+        Some((witness.name_of(op)?, op))
+    };
+    let transactions: Vec<Named<'_>> = edges.iter().map(named).collect::<Option<_>>()?;
+    let cause =
+        |place: usize| Cause::of(&edges[place].kind, transactions[place], transactions[(place + 1) % count]);
+    let causes: Vec<Cause> = (0..count).map(cause).collect();
 
     let node = |place: usize| {
         let previous = (place + count - 1) % count;
         let marked = [(causes[place].steps[0], place), (causes[previous].steps[1], previous)];
+        let (name, op) = transactions[place];
         Node {
-            name: edges[place].one.to_owned(),
-            client: client(ops[place]),
-            steps: shown_steps(ops[place], marked),
-            why: edges[place].why,
+            name: name.to_owned(),
+            client: client(op),
+            steps: shown_steps(op, marked),
+            why: causes[place].why,
             because: causes[place].text.clone(),
             is_assumed: is_case && place == 0,
         }
@@ -117,20 +132,41 @@ fn nodes(witness: &Witness, edges: &[Edge<'_>], is_case: bool) -> Option<Vec<Nod
     Some((0..count).map(node).collect())
 }
 
+/// A transaction with its name.
+type Named<'a> = (&'a str, &'a WitnessOp);
+
 /// What makes one transaction come before the next.
 struct Cause {
+    why: Why,
     text: String,
     /// The step of each of the two.
     steps: [Option<usize>; 2],
 }
 
 impl Cause {
-    fn of(edge: Edge<'_>, earlier: &WitnessOp, later: &WitnessOp) -> Cause {
-        let Edge { why, one, next, .. } = edge;
-        let key = shortened(edge.key, MAX_TEXT);
+    fn of(kind: &DependencyKind, (one, earlier): Named<'_>, (next, later): Named<'_>) -> Cause {
+        let without_key = |why, text| Cause { why, text, steps: [None, None] };
+        let (why, whole_key) = match kind {
+            DependencyKind::WriteWrite(key) => (Why::Write, key),
+            DependencyKind::WriteRead(key) => (Why::Read, key),
+            DependencyKind::ReadWrite(key) => (Why::Replaced, key),
+            DependencyKind::Session => {
+                return without_key(Why::Session, format!("the same process ran {one} before {next}"));
+            }
+            DependencyKind::RealTime => {
+                return without_key(Why::Time, format!("{one} ended before {next} began"));
+            }
+            DependencyKind::Omitted(count) => {
+                return without_key(
+                    Why::Omitted,
+                    format!("{count} more dependencies lead from {one} to {next}"),
+                );
+            }
+        };
+        let key = shortened(whole_key.as_str(), MAX_TEXT);
         let on_key = |op, is_read: bool| {
             let all = steps(op).iter().enumerate();
-            all.filter(move |(_, step)| plain(&step[1]) == edge.key && (step[0] == "r") == is_read)
+            all.filter(move |(_, step)| plain(&step[1]) == whole_key.as_str() && (step[0] == "r") == is_read)
         };
         let last_write = on_key(earlier, false).next_back();
         let (from, to) = match why {
@@ -160,12 +196,9 @@ impl Cause {
             }
             (Why::Write, ..) => format!("{one} wrote {key} before {next} did"),
             (Why::Read, ..) => format!("{one} wrote to {key} what {next} read"),
-            (Why::Replaced, ..) => format!("{one} read {key} before {next} wrote it"),
-            (Why::Session, ..) => format!("the same process ran {one} before {next}"),
-            (Why::Time, ..) => format!("{one} ended before {next} began"),
-            (Why::Omitted, ..) => format!("{key} more dependencies lead from {one} to {next}"),
+            _ => format!("{one} read {key} before {next} wrote it"),
         };
-        Cause { text, steps: [from, to].map(|step| step.map(|(number, _)| number)) }
+        Cause { why, text, steps: [from, to].map(|step| step.map(|(number, _)| number)) }
     }
 }
 

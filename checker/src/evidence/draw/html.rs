@@ -11,14 +11,14 @@ use std::borrow::Cow;
 use history::{History, Operation, printable_lines};
 use serde_json::{Value, json};
 
-use crate::assessment::Fates;
+use crate::assessment::{Assessment, Fates};
 use crate::evidence::diagnosis::Diagnosis;
 use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::charts::{charts, start};
-use crate::evidence::draw::impact::Loss;
 use crate::evidence::draw::text::abridged;
 use crate::evidence::draw::words::{capitalized, details, escaped, facts, footer, sentence};
 use crate::evidence::draw::{cycle, locks, timeline};
+use crate::released;
 use crate::verdict::Verdict;
 
 pub use crate::evidence::draw::details::{LogKind, LogLine, RunDetails};
@@ -74,14 +74,27 @@ pub fn run_page_with_details<O: Operation>(
     fates: Option<&Fates>,
     more: Option<&RunDetails>,
 ) -> String {
-    let witness = match verdict {
-        Verdict::Invalid { witness } => Some(&**witness),
-        Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
-    };
+    let mut assessment = Assessment::new(verdict.clone(), Vec::new());
+    assessment.fates = fates.cloned();
+    assessment.isolation_anomaly = assessment.witness().and_then(released::isolation_anomaly);
+    report(title, history, &assessment, run, more)
+}
+
+/// Renders the HTML report of a history from everything that its checker has found. Only this function can draw a cycle
+/// of transactions. The remarks come from `run`, not from the assessment.
+pub fn report<O: Operation>(
+    title: &str,
+    history: &History<O, O::Ret>,
+    assessment: &Assessment,
+    run: &RunSummary,
+    more: Option<&RunDetails>,
+) -> String {
+    let verdict = &assessment.verdict;
+    let witness = assessment.witness();
     let word = if run.verdict.is_empty() { verdict.word() } else { &run.verdict };
-    let answers = Answers::of(history, word, witness, run, fates, more.map(|more| &more.leadership));
+    let answers = Answers::of(history, word, assessment, run, more.map(|more| &more.leadership));
     let start = answers.start.unwrap_or_else(|| start(history));
-    let cycle = witness.and_then(cycle::Figure::of);
+    let cycle = cycle::Figure::of(assessment);
     let drawn = timeline::choose(history, witness);
 
     let mut scene = json!({
@@ -105,11 +118,13 @@ pub fn run_page_with_details<O: Operation>(
     } else {
         format!("<p class=\"sentence\">{reason}</p>")
     };
+    let has_transactions = history.attempts.first().is_some_and(|op| op.op.ask().f == "txn");
+    let has_lost_commits = has_transactions && answers.loss.lost > 0;
     let parts = [
         ("{{reason}}", reason),
         ("{{answers}}", answers.html()),
         ("{{explanation}}", answers.explanation()),
-        ("{{remarks}}", remarks(verdict, run, more, &answers.loss)),
+        ("{{remarks}}", remarks(verdict, run, more, has_lost_commits)),
         ("{{facts}}", escaped(&abridged(&facts(history, verdict)))),
         ("{{below}}", witness.map_or_else(String::new, details)),
         ("{{faults}}", run.sent() + &run.described_faults()),
@@ -155,15 +170,14 @@ fn logs(more: Option<&RunDetails>, diagnosis: &Diagnosis) -> Value {
 
 /// The coverage, what the logs and the checkers remark, the verdict on the history if it differs, faults without effect,
 /// and the program.
-fn remarks(verdict: &Verdict, run: &RunSummary, more: Option<&RunDetails>, loss: &Loss) -> String {
+fn remarks(verdict: &Verdict, run: &RunSummary, more: Option<&RunDetails>, has_lost_commits: bool) -> String {
     let of_run = more.into_iter().flat_map(|more| more.coverage.iter().chain(&more.notes));
     let mut lines: Vec<String> = of_run.map(|line| capitalized(line)).collect();
-    for remark in &run.remarks {
-        let mut line = capitalized(remark);
-        if loss.lost > 0 && remark.contains("not refuted") {
-            line.push_str(" That is not a pass: an isolation level does not promise that commits survive.");
-        }
-        lines.push(line);
+    lines.extend(run.remarks.iter().map(|remark| capitalized(remark)));
+    if has_lost_commits {
+        let caveat =
+            "No isolation level promises that commits survive, so a level that is not refuted is not a pass.";
+        lines.push(caveat.to_owned());
     }
     if !run.verdict.is_empty() && run.verdict != verdict.word() {
         lines.push(format!("The verdict on the history alone is {}.", verdict.word()));

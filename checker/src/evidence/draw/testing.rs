@@ -11,11 +11,18 @@ pub(crate) struct Script {
     lines: Vec<Value>,
     /// The key of the ops that follow.
     key: Option<&'static str>,
+    /// The node of the ops that follow.
+    node: Option<String>,
 }
 
 impl Script {
     pub(crate) fn key(&mut self, key: &'static str) -> &mut Script {
         self.key = Some(key);
+        self
+    }
+
+    pub(crate) fn node(&mut self, node: &str) -> &mut Script {
+        self.node = Some(node.to_owned());
         self
     }
 
@@ -39,6 +46,9 @@ impl Script {
             if let Some(key) = self.key {
                 line["key"] = key.into();
             }
+            if let Some(node) = &self.node {
+                line["node"] = node.as_str().into();
+            }
             self.lines.push(line);
         }
         self
@@ -52,11 +62,19 @@ impl Script {
 
     /// A fault of node n1 between these times.
     pub(crate) fn fault(&mut self, [from, to]: [u64; 2], f: &str) -> &mut Script {
-        for (time, f) in [(from, f.to_owned()), (to, format!("heal-{f}"))] {
-            let (time, value) = (time * SECOND, json!({ "nodes": ["n1"] }));
-            self.lines
-                .push(json!({ "time": time, "process": "nemesis", "type": "info", "f": f, "value": value }));
-        }
+        let nodes = json!({ "nodes": ["n1"] });
+        self.nemesis(from, f, &nodes).nemesis(to, &format!("heal-{f}"), &nodes)
+    }
+
+    /// The line with which a run records that the cluster has recovered. The final reads follow it.
+    pub(crate) fn recover(&mut self, time: u64) -> &mut Script {
+        self.nemesis(time, "await-health", &json!({ "healthy": true }))
+    }
+
+    pub(crate) fn nemesis(&mut self, time: u64, f: &str, value: &Value) -> &mut Script {
+        let time = time * SECOND;
+        self.lines
+            .push(json!({ "time": time, "process": "nemesis", "type": "info", "f": f, "value": value }));
         self
     }
 

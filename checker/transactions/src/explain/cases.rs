@@ -17,6 +17,7 @@ pub(super) fn sentence(arguments: &[Argument], names: &mut Names<'_>) -> String 
         let conclusion =
             argument.conclusion.map(|conclusion| format!("{}, because ", claim(conclusion, names)));
         let premise = premise(argument.premise, names);
+        names.premise.get_or_insert_with(|| premise.clone());
         let alternatives = alternatives(argument, names);
         parts.push(format!("{label}{}{premise}{alternatives}", conclusion.unwrap_or_default()));
     }
@@ -74,10 +75,16 @@ fn alternatives(argument: &Argument, names: &mut Names<'_>) -> String {
 }
 
 fn alternative(alternative: &Alternative, names: &mut Names<'_>) -> String {
+    // Earlier claims were conclusions, or assumptions without a cycle.
+    names.path.clear();
     let assumed = claim(alternative.claim, names);
     match &alternative.objection {
         Objection::Cycle(steps) => {
             let path = names.path(steps, first_of(alternative.claim));
+            // The other kind of claim is not a dependency between two transactions, so it can't be drawn.
+            if matches!(alternative.claim, Claim::Before(..)) {
+                names.close_cycle();
+            }
             format!("if {assumed}, there is a cycle, since {path}")
         }
         Objection::Contradiction(number) => format!("if {assumed}, ({number}) is a contradiction"),

@@ -1,26 +1,46 @@
-//! Describes an anomaly in one sentence, and lists its transactions.
+//! Describes an anomaly twice: in one sentence for people, and as data for the diagnosis and the HTML report.
 
 mod cases;
 
-use checker::{By, Standing, Witness, WitnessOp};
+use std::mem;
+
+use checker::{By, Dependency, DependencyKind, IsolationAnomaly, Standing, Witness, WitnessOp};
 use history::{Key, Operation as _, show_value};
 
 use crate::Transaction;
 use crate::anomaly::{Anomaly, Evidence, Kind, Step};
 use crate::graph::{Node, Why};
-
-/// By this name, `checker` knows that a sentence begins with the name of its anomaly.
-const ENGINE: &str = "the dependencies of transactions";
+use crate::level::{Level, Timing};
 
 /// A sentence names at most so many steps of a cycle.
 const MAX_STEPS: usize = 12;
 
-/// The evidence for people.
-pub(crate) fn witness(anomaly: &Anomaly, keys: &[&Key], transactions: &[&Transaction]) -> Witness {
-    let mut names = Names::new(keys, transactions);
-    let sentence = match &anomaly.evidence {
-        Evidence::Cycle(steps) => cycle(steps, &mut names),
-        Evidence::Cases(arguments) => cases::sentence(arguments, &mut names),
+/// The evidence that an anomaly refutes a level.
+pub(crate) fn evidence(
+    anomaly: &Anomaly,
+    level: Level,
+    keys: &[&Key],
+    transactions: &[&Transaction],
+) -> (Witness, IsolationAnomaly) {
+    let (sentence, names) = Names::write(keys, transactions, &|names| sentence(anomaly, names));
+    let witness = witness_of(format!("{}: {sentence}", anomaly.kind.name()), &names);
+
+    let mut data = IsolationAnomaly::new(anomaly.kind.name());
+    data.cycles = names.cycles;
+    data.premise = names.premise;
+    data.can_follow_from_missed_write = anomaly.kind.can_follow_from_missed_write();
+    data.forbids_stale_reads = level.timing == Timing::RealTime;
+    (witness, data)
+}
+
+fn sentence(anomaly: &Anomaly, names: &mut Names<'_>) -> String {
+    match &anomaly.evidence {
+        Evidence::Cycle(steps) => {
+            let sentence = cycle(steps, names);
+            names.close_cycle();
+            sentence
+        }
+        Evidence::Cases(arguments) => cases::sentence(arguments, names),
         Evidence::Partial { key, element, reader, writer } => {
             let [reader, writer] = [reader, writer].map(|node| names.of(*node));
             let element = show_value(*element);
@@ -30,10 +50,9 @@ pub(crate) fn witness(anomaly: &Anomaly, keys: &[&Key], transactions: &[&Transac
             )
         }
         Evidence::Reads { key, element, transactions } => {
-            reads(anomaly.kind, *key, *element, transactions, &mut names)
+            reads(anomaly.kind, *key, *element, transactions, names)
         }
-    };
-    witness_of(format!("{}: {sentence}", anomaly.kind.name()), &names)
+    }
 }
 
 /// The evidence for the first of so many lost commits.
@@ -44,16 +63,15 @@ pub(crate) fn lost_commit(
     all: usize,
     transactions: &[&Transaction],
 ) -> Witness {
-    let mut names = Names::new(&[], transactions);
     let element = show_value(element);
-    let [writer, reader] = writer_and_reader.map(|node| names.of(node));
     let more = if all > 1 { format!("; {all} acknowledged commits are lost") } else { String::new() };
-    witness_of(
+    let (sentence, names) = Names::write(&[], transactions, &|names| {
+        let [writer, reader] = writer_and_reader.map(|node| names.of(node));
         format!(
             "lost commit: {writer} appended {element} to {key}, and the final read by {reader} does not have it{more}"
-        ),
-        &names,
-    )
+        )
+    });
+    witness_of(sentence, &names)
 }
 
 fn witness_of(sentence: String, names: &Names<'_>) -> Witness {
@@ -66,7 +84,7 @@ fn witness_of(sentence: String, names: &Names<'_>) -> Witness {
     Witness {
         sentence,
         key: None,
-        by: By { engine: ENGINE.into(), since: "reads show which writes came before them".into() },
+        by: By { engine: By::TRANSACTIONS.into(), since: "reads show which writes came before them".into() },
         prefix_ends,
         shortest: false,
         others: before.saturating_sub(ops.len()),
@@ -97,28 +115,73 @@ fn witness_op(attempt: &Transaction) -> WitnessOp {
     }
 }
 
-/// Names transactions T1, T2, … in the order in which a sentence mentions them.
+/// Names the transactions of a sentence, and collects the dependencies that the sentence states.
 struct Names<'a> {
+    /// The transactions that the sentence has mentioned so far.
     known: Vec<Node>,
+    /// All transactions of the sentence in the order of their invocations. The first is T1.
+    numbered: Vec<Node>,
     /// Whether the sentence has left out no step of its proof.
     is_complete: bool,
+    /// The dependencies of the cycle that is being described.
+    path: Vec<Dependency>,
+    cycles: Vec<Vec<Dependency>>,
+    /// The fact that a proof by cases starts from.
+    premise: Option<String>,
     keys: &'a [&'a Key],
     transactions: &'a [&'a Transaction],
 }
 
 impl<'a> Names<'a> {
-    fn new(keys: &'a [&'a Key], transactions: &'a [&'a Transaction]) -> Names<'a> {
-        Names { known: Vec::new(), is_complete: true, keys, transactions }
+    /// Writes a sentence with the names that [`Witness::name_of`] returns. These follow the order of the invocations, so
+    /// a first pass has to find out which transactions the sentence mentions.
+    fn write(
+        keys: &'a [&'a Key],
+        transactions: &'a [&'a Transaction],
+        sentence: &dyn Fn(&mut Names<'_>) -> String,
+    ) -> (String, Names<'a>) {
+        let mut draft = Names::new(keys, transactions, Vec::new());
+        sentence(&mut draft);
+        let mut mentioned = draft.known;
+        mentioned.sort_by_key(|node| transactions[*node as usize].invoked.index);
+
+        let mut names = Names::new(keys, transactions, mentioned);
+        (sentence(&mut names), names)
     }
 
+    fn new(keys: &'a [&'a Key], transactions: &'a [&'a Transaction], numbered: Vec<Node>) -> Names<'a> {
+        Names {
+            known: Vec::new(),
+            numbered,
+            is_complete: true,
+            path: Vec::new(),
+            cycles: Vec::new(),
+            premise: None,
+            keys,
+            transactions,
+        }
+    }
+
+    /// The name of a transaction. Its first mention also has its index.
     fn of(&mut self, node: Node) -> String {
-        if let Some(place) = self.known.iter().position(|known| *known == node) {
-            return format!("T{}", place + 1);
+        let number = 1 + self.numbered.iter().position(|numbered| *numbered == node).unwrap_or_default();
+        if self.known.contains(&node) {
+            return format!("T{number}");
         }
         self.known.push(node);
         let attempt = self.transactions[node as usize];
         let line = attempt.completed.unwrap_or(attempt.invoked).index;
-        format!("T{} (index {line})", self.known.len())
+        format!("T{number} (index {line})")
+    }
+
+    fn add_dependency(&mut self, from: Node, to: Node, kind: DependencyKind) {
+        let [from, to] = [from, to].map(|node| self.transactions[node as usize].invoked.index);
+        self.path.push(Dependency::new(from, to, kind));
+    }
+
+    /// Records the dependencies since the last cycle as a cycle.
+    fn close_cycle(&mut self) {
+        self.cycles.push(mem::take(&mut self.path));
     }
 
     fn key(&self, key: u32) -> &'a str {
@@ -127,6 +190,16 @@ impl<'a> Names<'a> {
 
     /// Why the transaction of a step comes before the next one.
     fn step(&mut self, step: Step, next: Node) -> String {
+        let key = || self.keys[step.key as usize].clone();
+        let kind = match step.why {
+            Why::Write => DependencyKind::WriteWrite(key()),
+            Why::Read => DependencyKind::WriteRead(key()),
+            Why::Replaced => DependencyKind::ReadWrite(key()),
+            Why::Session => DependencyKind::Session,
+            Why::Time | Why::Same => DependencyKind::RealTime,
+        };
+        self.add_dependency(step.transaction, next, kind);
+
         let [one, next] = [step.transaction, next].map(|node| self.of(node));
         match step.why {
             Why::Write => format!("{one} wrote {} before {next} did", self.key(step.key)),
@@ -150,6 +223,7 @@ impl<'a> Names<'a> {
             steps[..named].iter().map(|(step, next)| self.step(*step, *next)).collect();
         if let Some((step, _)) = steps.get(named) {
             self.is_complete = false;
+            self.add_dependency(step.transaction, end, DependencyKind::Omitted(steps.len() - named));
             let [from, to] = [step.transaction, end].map(|node| self.of(node));
             parts.push(format!("{} more such steps lead from {from} to {to}", steps.len() - named));
         }
@@ -183,6 +257,14 @@ fn cycle(steps: &[Step], names: &mut Names<'_>) -> String {
 }
 
 fn reads(kind: Kind, key: u32, element: Option<i64>, transactions: &[Node], names: &mut Names<'_>) -> String {
+    // A lost update is a cycle, too: each transaction read the version that the other one replaced.
+    if let (Kind::LostUpdate, &[one, other, ..]) = (kind, transactions) {
+        let replaced = DependencyKind::ReadWrite(names.keys[key as usize].clone());
+        names.add_dependency(one, other, replaced.clone());
+        names.add_dependency(other, one, replaced);
+        names.close_cycle();
+    }
+
     let key = names.key(key);
     let one = names.of(transactions[0]);
     let other = transactions.get(1).map_or_else(String::new, |other| names.of(*other));

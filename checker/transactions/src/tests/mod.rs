@@ -2,6 +2,7 @@
 
 mod brute_force;
 mod long;
+mod names;
 mod packing;
 mod random;
 
@@ -68,7 +69,7 @@ fn odd_histories_are_understood() {
         (&[("ok", r#"[["r","x",5]]"#)], "garbage read: T1 (index 1) read 5 in x, which no transaction wrote"),
         (
             &[("ok", r#"[["append","x",1],["append","x",2]]"#), ("ok", r#"[["r","x",[2,1]]]"#)],
-            "incompatible order: T1 (index 3) read 2 in x, but not before it what T2 (index 1) had appended there earlier",
+            "incompatible order: T2 (index 3) read 2 in x, but not before it what T1 (index 1) had appended there earlier",
         ),
         (
             &[("ok", r#"[["r","x",[1]],["append","x",1]]"#)],
@@ -82,11 +83,11 @@ fn odd_histories_are_understood() {
                 ("ok", r#"[["append","c",1],["append","y",2],["r","a",[]],["append","x",1]]"#),
                 ("ok", r#"[["append","a",1],["append","x",2],["r","b",[]]]"#),
             ],
-            "G-SI: T1 (index 3) and T2 (index 1) both wrote y, so one committed before the other began: \
-             if T1 wrote y before T2 did, there is a cycle, since T2 read c before T1 wrote it; \
-             and if T2 wrote y before T1 did, there is a cycle, since T1 wrote x before T3 (index 5) did, and T3 read b before T2 wrote it; \
-             (1) T1 wrote x before T3 did, because T1 and T3 both wrote x, so one committed before the other began: \
-             if T3 wrote x before T1 did, there is a cycle, since T1 read a before T3 wrote it",
+            "G-SI: T2 (index 3) and T1 (index 1) both wrote y, so one committed before the other began: \
+             if T2 wrote y before T1 did, there is a cycle, since T1 read c before T2 wrote it; \
+             and if T1 wrote y before T2 did, there is a cycle, since T2 wrote x before T3 (index 5) did, and T3 read b before T1 wrote it; \
+             (1) T2 wrote x before T3 did, because T2 and T3 both wrote x, so one committed before the other began: \
+             if T3 wrote x before T2 did, there is a cycle, since T2 read a before T3 wrote it",
         ),
     ] {
         match checked(transactions).verdict {
@@ -102,9 +103,9 @@ fn blind_writes_are_refuted_by_cases() {
     assert_eq!(sentence("serializable", &stale), "valid");
     assert_eq!(
         sentence("strong-serializable", &stale),
-        "G-single-realtime: T1 (index 5) read the version of x that T2 (index 1) wrote, and T3 (index 3) also wrote x: \
-         if T3 wrote x before T2 did, there is a cycle, since T2 ended before T3 began; \
-         and if T1 read x before T3 wrote it, there is a cycle, since T3 ended before T1 began"
+        "G-single-realtime: T3 (index 5) read the version of x that T1 (index 1) wrote, and T2 (index 3) also wrote x: \
+         if T2 wrote x before T1 did, there is a cycle, since T1 ended before T2 began; \
+         and if T3 read x before T2 wrote it, there is a cycle, since T2 ended before T3 began"
     );
 
     let half_of_each =

@@ -196,13 +196,29 @@ fn level_that_is_not_refuted_is_no_pass_under_a_loss() {
     let is_qualified = |read: Value| {
         let mut script = Script::default();
         script.op([0, 1], "ok", "txn", &json!([["append", "x", 1]]));
-        script.op([2, 3], "ok", "txn", &json!([["r", "x", read]]));
-        let remarks = vec!["the strongest isolation level that is not refuted: read-committed".to_owned()];
-        let run = RunSummary { verdict: "invalid".to_owned(), remarks, ..RunSummary::default() };
+        script.recover(1).op([2, 3], "ok", "txn", &json!([["r", "x", read]]));
+        let run = RunSummary { verdict: "invalid".to_owned(), ..RunSummary::default() };
         let page = run_page("", &script.history::<Txn>(), &Verdict::Valid { linearization: None }, &run);
-        page.contains("read-committed. That is not a pass")
+        page.contains("a level that is not refuted is not a pass")
     };
     assert_eq!([is_qualified(json!(null)), is_qualified(json!([1]))], [true, false]);
+}
+
+#[test]
+fn loss_is_not_claimed_without_final_reads() {
+    let mut script = Script::default();
+    script.op([0, 1], "ok", "write", &json!(1)).op([2, 3], "ok", "write", &json!(2));
+    script.op([4, 5], "ok", "read", &json!(1));
+    let page = drawn(&script.history());
+    assert!(page.contains("<h1>Anomaly: missed write<") && page.contains("<b>Possibly<"));
+    assert_eq!(crate::Writes::of(&script.history::<Op>(), true).lost(), None);
+
+    script.recover(6).op([7, 8], "ok", "read", &json!(1));
+    let page = drawn(&script.history());
+    assert!(
+        page.contains("<h1>At least 1 acknowledged write was lost<") && page.contains("<dd>lost write: ")
+    );
+    assert_eq!(crate::Writes::of(&script.history::<Op>(), true).lost(), Some(1));
 }
 
 #[test]

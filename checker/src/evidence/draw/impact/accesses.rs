@@ -1,16 +1,25 @@
 //! What ops write and read, in the same terms for sets, lists, logs, streams, counters and registers.
 
-use history::{Asked, Attempt, History, Key, Operation};
+use history::{Asked, Attempt, History, Key, NodeId, Operation};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
 use super::succeeded;
 
 /// What is written or read: the key of an op, and within a transaction the key of a step.
-pub(super) type Place = (Option<Key>, Option<Value>);
+pub(crate) type Place = (Option<Key>, Option<Value>);
+
+/// The innermost key of a place.
+pub(crate) fn key_of((of_op, of_step): &Place) -> Option<Key> {
+    match of_step {
+        Some(Value::String(name)) => Some(Key::new(name.as_str())),
+        Some(other) => Some(Key::new(other.to_string())),
+        None => of_op.clone(),
+    }
+}
 
 /// What a write does.
-pub(super) enum Change {
+pub(crate) enum Change {
     /// Adds an element to a collection, or a number to a counter.
     Add(Value),
     /// Replaces the value of a register.
@@ -20,7 +29,7 @@ pub(super) enum Change {
 }
 
 /// The changes that an op asks for; none for ops whose effect no read can be compared with.
-pub(super) fn changes<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<(Place, Change)> {
+pub(crate) fn changes<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<(Place, Change)> {
     let Asked { f, value } = attempt.op.ask();
     let own = |change| ((attempt.key.clone(), None), change);
     match f.as_str() {
@@ -46,7 +55,8 @@ pub(super) fn changes<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<(Place,
     }
 }
 
-/// What the last read of a place shows, together with the reads that were concurrent with it.
+/// What the last read of a place shows, together with concurrent reads and the last final read at each other node.
+#[derive(Default)]
 pub(super) struct LastRead {
     /// The line at which it began.
     pub(super) began: u64,
@@ -54,25 +64,51 @@ pub(super) struct LastRead {
     pub(super) elements: FxHashSet<Value>,
     /// The values of a register or counter. `null` can also be an empty list.
     pub(super) values: Vec<Value>,
+    /// The result of the last final read at each node.
+    finals: Vec<(Option<NodeId>, Value)>,
 }
 
-/// The last successful read of each place that was read as a whole.
-pub(super) fn last_reads<O: Operation>(history: &History<O, O::Ret>) -> FxHashMap<Place, LastRead> {
+impl LastRead {
+    /// True if the place was read during the final reads.
+    pub(super) fn is_final(&self) -> bool {
+        !self.finals.is_empty()
+    }
+
+    /// True if the final reads got different results from different nodes.
+    pub(super) fn is_disputed(&self) -> bool {
+        self.finals.windows(2).any(|pair| pair[0].1 != pair[1].1)
+    }
+
+    fn has_final_read_at(&self, node: Option<NodeId>) -> bool {
+        self.finals.iter().any(|(known, _)| *known == node)
+    }
+}
+
+/// The last successful read of each place that was read as a whole. The final reads begin after the line `final_start`.
+pub(super) fn last_reads<O: Operation>(
+    history: &History<O, O::Ret>,
+    final_start: Option<u64>,
+) -> FxHashMap<Place, LastRead> {
     let mut reads: FxHashMap<Place, LastRead> = FxHashMap::default();
     for attempt in history.attempts.iter().rev().filter(|attempt| attempt.op.is_read()) {
         let Some(ended) = succeeded(attempt) else { continue };
-        // Answers can be long, so only those that count are looked at.
-        let counts = |read: &LastRead| ended.index > read.began;
+        let began = attempt.invoked.index;
+        let is_final = final_start.is_some_and(|start| began > start);
+        let is_last_at_node = |read: &LastRead| is_final && !read.has_final_read_at(attempt.node);
+
+        // Results can be long, so only those that count are looked at.
+        let counts = |read: &LastRead| ended.index > read.began || is_last_at_node(read);
         let places = places_read(attempt);
         if !places.iter().any(|place| reads.get(place).is_none_or(counts)) {
             continue;
         }
         for (place, content) in places.into_iter().zip(contents_read(attempt)) {
-            let began = attempt.invoked.index;
-            let new = || LastRead { began, elements: FxHashSet::default(), values: Vec::new() };
-            let read = reads.entry(place).or_insert_with(new);
+            let read = reads.entry(place).or_insert_with(|| LastRead { began, ..LastRead::default() });
             if !counts(read) {
                 continue;
+            }
+            if is_last_at_node(read) {
+                read.finals.push((attempt.node, content.clone()));
             }
             match content {
                 Value::Array(elements) => read.elements.extend(elements.into_iter().map(element)),
@@ -84,7 +120,7 @@ pub(super) fn last_reads<O: Operation>(history: &History<O, O::Ret>) -> FxHashMa
 }
 
 /// The places that an op reads as a whole. A log is read as a whole from offset 0.
-fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Place> {
+pub(crate) fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Place> {
     let Asked { f, value } = attempt.op.ask();
     match f.as_str() {
         "txn" => read_steps(&value).map(|step| place_of_step(attempt, step)).collect(),
@@ -94,7 +130,7 @@ fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Place> {
 }
 
 /// What an op found at each of its [`places_read`].
-fn contents_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Value> {
+pub(crate) fn contents_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Value> {
     let Some(answer) = attempt.ret().map(|ret| attempt.op.answer(ret)) else { return Vec::new() };
     if attempt.op.ask().f == "txn" {
         return read_steps(&answer.value).map(|step| step[2].clone()).collect();
@@ -103,7 +139,7 @@ fn contents_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Value> {
 }
 
 /// An element as it was written. An event is read as `[position, revision, event]`.
-fn element(read: Value) -> Value {
+pub(crate) fn element(read: Value) -> Value {
     read.get(2).cloned().unwrap_or(read)
 }
 

@@ -7,16 +7,18 @@
 //!   later write would have hidden its loss.
 //! - A counter that is too low has lost adds. Which ones is unknown, so the count is the fewest that explain it.
 //!
-//! A read may be stale, so *missing* is not yet *lost*. A write is lost if it is missing from a *final* read: one
-//! that began after the last write of the history began. Some models allow even a final read to be stale, or a
-//! key to have another initial value. So transactions, registers and counters lose writes only in an invalid run.
+//! A read may be stale, so *missing* is not yet *lost*. A write is lost if the [final reads](super::final_reads) miss it
+//! at every node that they ask. Some models allow even a final read to be stale, or a key to have another initial
+//! value. So transactions, registers and counters lose writes only in an invalid run.
+
+use std::collections::BTreeMap;
 
 use history::{Attempt, History, Key, Moment, Operation};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
-use super::accesses::{Change, LastRead, Place, changes, last_reads};
-use super::succeeded;
+use super::accesses::{Change, LastRead, Place, changes, key_of, last_reads};
+use super::{final_reads_start, succeeded};
 use crate::assessment::Fates;
 
 /// What became of the acknowledged writes. Those that no field counts could not be checked.
@@ -33,6 +35,8 @@ pub(crate) struct Loss {
     pub(crate) moments: Vec<Moment>,
     /// How many keys have lost writes.
     pub(crate) keys: usize,
+    /// True if the history has no final reads, so that a write which the last reads show may still be lost later.
+    pub(crate) lacks_final_reads: bool,
 }
 
 /// What became of a change. Of several changes of one op, the greatest counts.
@@ -61,7 +65,8 @@ impl Loss {
     pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Loss {
         let writes: Vec<_> = history.attempts.iter().filter(|attempt| attempt.op.is_write()).collect();
         let end = End::of(history, &writes, is_invalid);
-        let mut loss = Loss::default();
+        let mut loss =
+            Loss { lacks_final_reads: !end.reads.values().any(LastRead::is_final), ..Loss::default() };
         let mut lossy: FxHashSet<Place> = FxHashSet::default();
 
         for write in writes {
@@ -91,7 +96,7 @@ impl Loss {
             let missing = counter.fewest_missing(read);
             if counter.is_complete(read) {
                 loss.kept += counter.adds;
-            } else if missing > 0 && is_invalid && end.is_final(read) {
+            } else if missing > 0 && is_invalid && read.is_final() {
                 loss.lost += missing;
                 loss.keys += 1;
             } else {
@@ -107,13 +112,35 @@ impl Loss {
     }
 }
 
+/// The keys on which the final reads leave doubts, each with the time at which its newest doubtful write was
+/// acknowledged. The final reads miss such a write, disagree about its key, or haven't read that key.
+pub(crate) fn unsettled_keys<O: Operation>(history: &History<O, O::Ret>) -> BTreeMap<Key, u64> {
+    let mut keys = BTreeMap::new();
+    if final_reads_start(history).is_none() {
+        return keys;
+    }
+    let writes: Vec<_> = history.attempts.iter().filter(|attempt| attempt.op.is_write()).collect();
+    let end = End::of(history, &writes, true);
+    for write in writes {
+        let Some(acknowledged) = succeeded(write) else { continue };
+        for (place, change) in changes(write) {
+            let is_lost = end.fate(&place, &change, write.invoked.index, acknowledged.index) == Fate::Lost;
+            if (is_lost || !end.is_settled(&place))
+                && let Some(key) = key_of(&place)
+            {
+                let newest = keys.entry(key).or_default();
+                *newest = acknowledged.time.max(*newest);
+            }
+        }
+    }
+    keys
+}
+
 /// What the end of a history shows.
 struct End {
     reads: FxHashMap<Place, LastRead>,
     /// The stream of an event store that has the events of all streams.
     all_streams: Place,
-    /// The line at which the last write began.
-    last_write: u64,
     is_invalid: bool,
     /// Streams of which clients have hidden events.
     hidden: FxHashSet<Place>,
@@ -129,9 +156,8 @@ impl End {
         is_invalid: bool,
     ) -> End {
         let mut end = End {
-            reads: last_reads(history),
+            reads: last_reads(history, final_reads_start(history)),
             all_streams: (Some(Key::new("$all")), None),
-            last_write: writes.last().map_or(0, |write| write.invoked.index),
             is_invalid,
             hidden: FxHashSet::default(),
             written_until: FxHashMap::default(),
@@ -184,11 +210,14 @@ impl End {
             return Fate::Unchecked;
         }
         let may_be_stale = place.1.is_some() || matches!(change, Change::Assign(_));
-        if self.is_final(read) && (self.is_invalid || !may_be_stale) { Fate::Lost } else { Fate::Doubtful }
+        if read.is_final() && (self.is_invalid || !may_be_stale) { Fate::Lost } else { Fate::Doubtful }
     }
 
-    fn is_final(&self, read: &LastRead) -> bool {
-        read.began > self.last_write
+    /// True if the final reads agree on this place and, for a counter, show a sum that is high enough.
+    fn is_settled(&self, place: &Place) -> bool {
+        let Some(read) = self.reads.get(place) else { return false };
+        let is_too_low = self.counters.get(place).is_some_and(|counter| counter.fewest_missing(read) > 0);
+        read.is_final() && !read.is_disputed() && !is_too_low
     }
 }
 

@@ -4,14 +4,17 @@
 //! they work for every workload, and say so where its ops cannot tell.
 
 mod accesses;
+mod final_reads;
 mod holds;
 mod loss;
 mod outage;
 
 use history::{Attempt, Moment, Operation};
 
+pub(crate) use accesses::{Change, Place, changes, contents_read, element, key_of, places_read};
+pub(crate) use final_reads::final_reads_start;
 pub(super) use holds::{Hold, Holds};
-pub(crate) use loss::Loss;
+pub(crate) use loss::{Loss, unsettled_keys};
 pub(crate) use outage::Outage;
 
 /// When an op was acknowledged; `None` if it failed, was refused, or has an unknown outcome.

@@ -1,0 +1,241 @@
+//! Decides which writes a read of a register, collection or counter misses, and which it shows.
+
+use rustc_hash::FxHashMap;
+use serde_json::Value;
+
+use super::{KeyHistory, Miss, Read, Sight, Write};
+use crate::evidence::draw::impact::element;
+
+/// The reads of one key with their results, in the order of their invocations.
+type Contents<'a> = &'a mut dyn Iterator<Item = (Read, Value)>;
+
+/// The earliest evidence that a write has taken effect.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Proof {
+    /// The line that acknowledges the write, or that ends a read which shows it.
+    line: u64,
+    op: usize,
+}
+
+impl Proof {
+    fn of_write(write: &Write) -> Option<Proof> {
+        write.acknowledged.map(|line| Proof { line, op: write.op })
+    }
+
+    fn of_read(read: Read) -> Proof {
+        Proof { line: read.ended, op: read.op }
+    }
+
+    /// Records this proof unless an earlier one is known.
+    fn offer_to(self, known: &mut Option<Proof>) {
+        *known = Some(known.map_or(self, |known| known.min(self)));
+    }
+}
+
+/// When a register got the value that a read returned.
+#[derive(Clone, Copy)]
+enum Written {
+    Initially,
+    /// The latest write of that value began at the first line, and all of them had taken effect by the second.
+    Between(u64, u64),
+    /// No write explains the value, or a write with an unknown outcome may have set it at any time.
+    Unknown,
+}
+
+impl Written {
+    /// True if the value was certainly written before this write began.
+    fn precedes(self, write: &Write) -> bool {
+        match self {
+            Written::Initially => true,
+            Written::Between(_, by) => by < write.invoked,
+            Written::Unknown => false,
+        }
+    }
+
+    /// True if this value was certainly written after the `older` one, and before the line `before`.
+    fn is_between(self, older: Written, before: u64) -> bool {
+        match (older, self) {
+            (Written::Initially, Written::Between(_, by)) => by < before,
+            (Written::Between(_, older), Written::Between(from, by)) => older < from && by < before,
+            _ => false,
+        }
+    }
+}
+
+impl KeyHistory<'_> {
+    /// A read of a register misses a write if it returns a value that was written before that write began.
+    pub(super) fn register_misses(&self, contents: Contents<'_>) -> Vec<Miss> {
+        let mut writers: FxHashMap<&Value, Vec<usize>> = FxHashMap::default();
+        for (position, write) in self.writes.iter().enumerate() {
+            writers.entry(&write.value).or_default().push(position);
+        }
+
+        // A read proves that a write has taken effect if no other write can explain its result.
+        let mut proofs: Vec<Option<Proof>> = self.writes.iter().map(Proof::of_write).collect();
+        let mut reads = Vec::new();
+        let mut sources = Vec::new();
+        for (read, value) in contents {
+            let all = writers.get(&value).map_or(&[][..], Vec::as_slice);
+            let in_time = &all[..all.partition_point(|&write| self.writes[write].invoked < read.ended)];
+            if let [only] = *in_time
+                && !value.is_null()
+            {
+                Proof::of_read(read).offer_to(&mut proofs[only]);
+            }
+            reads.push(read);
+            sources.push((in_time, value.is_null()));
+        }
+        let reads = self.index_reads(reads);
+        let written: Vec<Written> =
+            sources.into_iter().map(|(writers, is_null)| self.written(writers, is_null, &proofs)).collect();
+
+        // It is enough to compare each read with the newest write that was proven before the read began.
+        let mut proven = in_order_of_proof(&proofs).into_iter().peekable();
+        let mut newest: Option<(usize, Proof)> = None;
+        let mut misses = Vec::new();
+        for (position, read) in reads.all.iter().enumerate() {
+            while let Some(next) = proven.next_if(|(_, proof)| proof.line < read.invoked) {
+                newest = newest.max(Some(next));
+            }
+            let Some((write, proof)) = newest else { continue };
+            let write = &self.writes[write];
+            if !written[position].precedes(write) {
+                continue;
+            }
+            let sight = |other: usize| match written[other] {
+                shown if shown.precedes(write) => Sight::Misses,
+                shown if shown.is_between(written[position], read.invoked) => Sight::Shows,
+                _ => Sight::Unclear,
+            };
+            misses.push(self.miss(&reads, position, write, proof.op, &sight));
+        }
+        misses
+    }
+
+    /// When the value of these `writers` was written.
+    fn written(&self, writers: &[usize], is_null: bool, proofs: &[Option<Proof>]) -> Written {
+        let Some(&latest) = writers.last() else {
+            return if is_null { Written::Initially } else { Written::Unknown };
+        };
+        let by = writers.iter().try_fold(0, |by, &write| proofs[write].map(|proof| proof.line.max(by)));
+        by.map_or(Written::Unknown, |by| Written::Between(self.writes[latest].invoked, by))
+    }
+
+    /// The misses of a key that only gets adds. Its reads show whether it is a counter or a collection.
+    pub(super) fn add_misses(&self, contents: Contents<'_>) -> Vec<Miss> {
+        let mut contents = contents.peekable();
+        if contents.peek().is_some_and(|(_, content)| content.is_number()) {
+            self.counter_misses(&mut contents)
+        } else {
+            self.collection_misses(&mut contents)
+        }
+    }
+
+    /// A read of a set, list or log misses the write of each element that it lacks.
+    fn collection_misses(&self, contents: Contents<'_>) -> Vec<Miss> {
+        // An element is identified by its first add.
+        let mut elements: FxHashMap<&Value, usize> = FxHashMap::default();
+        let mut proofs: Vec<Option<Proof>> = vec![None; self.writes.len()];
+        let mut last_added = vec![0; self.writes.len()];
+        for (position, write) in self.writes.iter().enumerate() {
+            let first = *elements.entry(&write.value).or_insert(position);
+            last_added[first] = write.invoked;
+            if let Some(proof) = Proof::of_write(write) {
+                proof.offer_to(&mut proofs[first]);
+            }
+        }
+
+        let mut reads = Vec::new();
+        let mut shown_by_read = Vec::new();
+        for (read, content) in contents {
+            let items = match content {
+                Value::Array(items) => items,
+                Value::Null => Vec::new(),
+                _ => return Vec::new(),
+            };
+            let find = |item: Value| elements.get(&item).or_else(|| elements.get(&element(item))).copied();
+            let mut shown: Vec<usize> = items.into_iter().filter_map(find).collect();
+            shown.sort_unstable();
+            for &add in shown.iter().filter(|&&add| self.writes[add].invoked < read.ended) {
+                Proof::of_read(read).offer_to(&mut proofs[add]);
+            }
+            reads.push(read);
+            shown_by_read.push(shown);
+        }
+        let reads = self.index_reads(reads);
+        let shows = |read: usize, add: usize| shown_by_read[read].binary_search(&add).is_ok();
+
+        let proven = in_order_of_proof(&proofs);
+        let mut misses = Vec::new();
+        for (position, read) in reads.all.iter().enumerate() {
+            let due = &proven[..proven.partition_point(|(_, proof)| proof.line < read.invoked)];
+            let mut missing = due.iter().filter(|(add, _)| !shows(position, *add));
+            // A read may miss thousands of elements. The oldest is the most likely to be lost, the newest to be late.
+            for &(add, proof) in [missing.next(), missing.next_back()].into_iter().flatten() {
+                let is_added_again = last_added[add] > read.invoked;
+                let sight = |other: usize| match (shows(other, add), is_added_again) {
+                    (false, _) => Sight::Misses,
+                    (true, false) => Sight::Shows,
+                    (true, true) => Sight::Unclear,
+                };
+                misses.push(self.miss(&reads, position, &self.writes[add], proof.op, &sight));
+            }
+        }
+        misses
+    }
+
+    /// A read of a counter misses a write if its sum is below that of the acknowledged adds. The sum doesn't say which
+    /// add is missing, so the latest one stands for all.
+    fn counter_misses(&self, contents: Contents<'_>) -> Vec<Miss> {
+        // A negative add could explain a low sum.
+        let amounts: Option<Vec<u64>> = self.writes.iter().map(|write| write.value.as_u64()).collect();
+        let Some(amounts) = amounts else { return Vec::new() };
+        let sums = contents.filter_map(|(read, sum)| Some((read, u128::from(sum.as_u64()?))));
+        let (reads, sums): (Vec<Read>, Vec<u128>) = sums.unzip();
+        let reads = self.index_reads(reads);
+
+        // Each read must return at least the acknowledged adds, and at most the invoked ones.
+        let proofs: Vec<Option<Proof>> = self.writes.iter().map(Proof::of_write).collect();
+        let proven = in_order_of_proof(&proofs);
+        let acknowledged_sums = running_sums(proven.iter().map(|(add, _)| amounts[*add]));
+        let invoked_sums = running_sums(amounts.iter().copied());
+        let due = |read: usize| proven.partition_point(|(_, proof)| proof.line < reads.all[read].invoked);
+        let floor = |read: usize| acknowledged_sums[due(read)];
+        let ceiling = |read: usize| {
+            invoked_sums[self.writes.partition_point(|add| add.invoked < reads.all[read].ended)]
+        };
+
+        let mut misses = Vec::new();
+        for position in (0..sums.len()).filter(|&read| sums[read] < floor(read)) {
+            let deficit = floor(position) - sums[position];
+            let (add, proof) = proven[due(position) - 1];
+            // If the deficit were lost, no later sum could come closer to its ceiling than that.
+            let sight = |other: usize| match sums[other] {
+                sum if sum < floor(other) => Sight::Misses,
+                sum if sum + deficit > ceiling(other) => Sight::Shows,
+                _ => Sight::Unclear,
+            };
+            misses.push(self.miss(&reads, position, &self.writes[add], proof.op, &sight));
+        }
+        misses
+    }
+}
+
+/// The positions of the writes that have a proof, with the earliest proof first.
+fn in_order_of_proof(proofs: &[Option<Proof>]) -> Vec<(usize, Proof)> {
+    let mut proven: Vec<(usize, Proof)> =
+        proofs.iter().enumerate().filter_map(|(write, proof)| Some((write, (*proof)?))).collect();
+    proven.sort_unstable_by_key(|&(write, proof)| (proof, write));
+    proven
+}
+
+/// The sum of the first n amounts, for each n from 0 on.
+fn running_sums(amounts: impl Iterator<Item = u64>) -> Vec<u128> {
+    let mut sums = vec![0];
+    let mut sum = 0;
+    for amount in amounts {
+        sum += u128::from(amount);
+        sums.push(sum);
+    }
+    sums
+}

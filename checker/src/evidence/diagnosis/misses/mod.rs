@@ -1,0 +1,252 @@
+//! Finds every read that misses a write, and what became of that write.
+//!
+//! A read *misses* a write that had taken effect before the read began: it was acknowledged, or another read had shown
+//! it. The miss alone doesn't say whether the write was lost or the read was stale. The rest of the history decides:
+//!
+//! - The write is *lost* if the [final reads](final_reads_start) miss it at every node that they ask.
+//! - It *survived* if a final read or a later read shows it. In a split brain, the losing side keeps showing writes
+//!   that are about to be discarded. So if the node that missed the write was accepting writes during a fault, a later
+//!   read counts only if it went to that same node.
+//! - Otherwise its fate is unknown.
+//!
+//! This module groups the ops by key and decides the fate. `data_types` knows what a read of a register, collection or
+//! counter shows. Ops are recognized by their JSON fields, so imported histories work too.
+
+mod data_types;
+
+use history::{Attempt, History, NodeId, Operation};
+use rustc_hash::{FxHashMap, FxHashSet};
+use serde_json::Value;
+
+use crate::evidence::draw::impact::{
+    Change, Place, changes, contents_read, final_reads_start, places_read, succeeded,
+};
+use crate::evidence::proof::windows;
+
+/// How many of the following reads of a key are searched for a missed write, besides the last read.
+const MAX_LATER_READS: usize = 256;
+
+/// A read that misses a write. Ops are positions in [`History::attempts`].
+#[derive(Clone, Debug)]
+pub(super) struct Miss {
+    pub(super) place: Place,
+    pub(super) read: usize,
+    pub(super) write: usize,
+    /// The op which proves that the write had taken effect: the write itself, or a read that showed it.
+    pub(super) proof: usize,
+    pub(super) fate: Fate,
+}
+
+/// What became of a missed write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fate {
+    Lost,
+    Survived,
+    /// A later write replaced it, and no fault began between the write and the read that missed it.
+    Overwritten,
+    Unknown,
+}
+
+/// A successful read of one key.
+#[derive(Clone, Copy)]
+struct Read {
+    op: usize,
+    /// The lines at which it began and ended.
+    invoked: u64,
+    ended: u64,
+    node: Option<NodeId>,
+}
+
+/// A write to one key that took effect, or may have.
+struct Write {
+    op: usize,
+    invoked: u64,
+    acknowledged: Option<u64>,
+    value: Value,
+}
+
+/// What a read says about a particular write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sight {
+    Shows,
+    Misses,
+    /// The read returned a newer value, for example.
+    Unclear,
+}
+
+/// A fault, from the line at which it took effect to the line that asked to heal it.
+struct FaultWindow {
+    from: u64,
+    to: u64,
+    /// The nodes that accepted a write during the fault.
+    writable: FxHashSet<NodeId>,
+}
+
+/// All misses of a history, in the order in which their reads ended.
+pub(super) fn find<O: Operation>(history: &History<O, O::Ret>) -> Vec<Miss> {
+    let faults = fault_windows(history);
+    let final_start = final_reads_start(history);
+
+    // Results can be long, so only those of one key are expanded at a time.
+    let mut misses = Vec::new();
+    for (place, ops) in ops_by_place(history) {
+        let Some((writes, is_register)) = writes_to(history, &place, &ops) else { continue };
+        let mut contents = ops.iter().flat_map(|&op| reads_of(history, &place, op));
+        let key = KeyHistory { place: &place, faults: &faults, final_start, writes: &writes };
+        misses.extend(if is_register {
+            key.register_misses(&mut contents)
+        } else {
+            key.add_misses(&mut contents)
+        });
+    }
+    misses.sort_by_key(|miss| (history.attempts[miss.read].completed, miss.write));
+    misses
+}
+
+/// The ops that read or change each key. Keys with a write that we don't understand, such as a removal, are left out.
+fn ops_by_place<O: Operation>(history: &History<O, O::Ret>) -> FxHashMap<Place, Vec<usize>> {
+    let mut by_place: FxHashMap<Place, Vec<usize>> = FxHashMap::default();
+    let mut opaque_keys = FxHashSet::default();
+    for (position, op) in history.attempts.iter().enumerate().filter(|(_, op)| may_have_happened(op)) {
+        let changed = changes(op);
+        if changed.is_empty() && op.op.is_write() {
+            opaque_keys.insert(&op.key);
+        }
+        for place in changed.into_iter().map(|(place, _)| place).chain(places_read(op)) {
+            let ops = by_place.entry(place).or_default();
+            if ops.last() != Some(&position) {
+                ops.push(position);
+            }
+        }
+    }
+    by_place.retain(|(key, _), _| !opaque_keys.contains(key));
+    by_place
+}
+
+fn may_have_happened<O: Operation>(op: &Attempt<O, O::Ret>) -> bool {
+    op.is_open() || succeeded(op).is_some()
+}
+
+/// The writes to a key, and whether it is a register. `None` unless they all assign values or all add values.
+fn writes_to<O: Operation>(
+    history: &History<O, O::Ret>,
+    place: &Place,
+    ops: &[usize],
+) -> Option<(Vec<Write>, bool)> {
+    let mut writes = Vec::new();
+    let mut is_register = None;
+    for &op in ops {
+        let attempt = &history.attempts[op];
+        for (_, change) in changes(attempt).into_iter().filter(|(changed, _)| changed == place) {
+            let (value, assigns) = match change {
+                Change::Assign(value) => (value, true),
+                Change::Add(value) => (value, false),
+                Change::Hide => return None,
+            };
+            if *is_register.get_or_insert(assigns) != assigns {
+                return None;
+            }
+            let acknowledged = succeeded(attempt).map(|at| at.index);
+            writes.push(Write { op, invoked: attempt.invoked.index, acknowledged, value });
+        }
+    }
+    Some((writes, is_register?))
+}
+
+/// The reads of a key within one op, with their results. A transaction can have several.
+fn reads_of<O: Operation>(history: &History<O, O::Ret>, place: &Place, op: usize) -> Vec<(Read, Value)> {
+    let attempt = &history.attempts[op];
+    let Some(ended) = succeeded(attempt) else { return Vec::new() };
+    let read = Read { op, invoked: attempt.invoked.index, ended: ended.index, node: attempt.node };
+    let steps = places_read(attempt).into_iter().zip(contents_read(attempt));
+    steps.filter(|(other, _)| other == place).map(|(_, content)| (read, content)).collect()
+}
+
+fn fault_windows<O: Operation>(history: &History<O, O::Ret>) -> Vec<FaultWindow> {
+    let mut faults = Vec::new();
+    for window in windows(&history.nemesis, history.lines) {
+        let first = history.attempts.partition_point(|op| op.invoked.index < window.from);
+        let during = history.attempts[first..].iter().take_while(|op| op.invoked.index < window.to);
+        let accepted =
+            during.filter(|op| op.op.is_write() && succeeded(op).is_some_and(|at| at.index < window.to));
+        let writable = accepted.filter_map(|op| op.node).collect();
+        faults.push(FaultWindow { from: window.from, to: window.to, writable });
+    }
+    faults
+}
+
+/// The writes to one key, and the circumstances that decide their fates.
+struct KeyHistory<'a> {
+    place: &'a Place,
+    faults: &'a [FaultWindow],
+    final_start: Option<u64>,
+    /// In the order of their invocations.
+    writes: &'a [Write],
+}
+
+/// The reads of one key, in the order of their invocations.
+struct Reads {
+    all: Vec<Read>,
+    /// The position of each node's last final read.
+    finals: Vec<usize>,
+}
+
+impl KeyHistory<'_> {
+    fn index_reads(&self, all: Vec<Read>) -> Reads {
+        let is_final =
+            |position: &usize| self.final_start.is_some_and(|start| all[*position].invoked > start);
+        let mut nodes = FxHashSet::default();
+        let latest_first = (0..all.len()).rev().take_while(is_final);
+        let finals = latest_first.filter(|&position| nodes.insert(all[position].node)).collect();
+        Reads { all, finals }
+    }
+
+    /// Describes the miss of `write` by the read at `position`. `sight` says what any other read shows of that write.
+    fn miss(
+        &self,
+        reads: &Reads,
+        position: usize,
+        write: &Write,
+        proof: usize,
+        sight: &dyn Fn(usize) -> Sight,
+    ) -> Miss {
+        let fate = self.fate(reads, position, write, sight);
+        Miss { place: self.place.clone(), read: reads.all[position].op, write: write.op, proof, fate }
+    }
+
+    fn fate(&self, reads: &Reads, position: usize, write: &Write, sight: &dyn Fn(usize) -> Sight) -> Fate {
+        // The final reads have the last word. One node that still has the write is enough, since others may lag.
+        if reads.finals.iter().any(|&read| sight(read) == Sight::Shows) {
+            return Fate::Survived;
+        }
+        if !reads.finals.is_empty() && reads.finals.iter().all(|&read| sight(read) == Sight::Misses) {
+            return Fate::Lost;
+        }
+
+        // The final reads don't tell, so look for an earlier read that shows the write.
+        let read = reads.all[position];
+        let last = reads.all.len() - 1;
+        let may_be_split = self.may_be_split_brain(read, write);
+        let is_proof = |other: usize| {
+            let later = reads.all[other];
+            let is_trusted = later.node == read.node || !may_be_split;
+            later.invoked > read.ended && is_trusted && sight(other) == Sight::Shows
+        };
+        if (position + 1..last).take(MAX_LATER_READS).chain([last]).any(is_proof) {
+            return Fate::Survived;
+        }
+
+        let spans_fault = self.faults.iter().any(|fault| (write.invoked..read.invoked).contains(&fault.from));
+        if sight(last) == Sight::Unclear && !spans_fault { Fate::Overwritten } else { Fate::Unknown }
+    }
+
+    /// True if the node that missed a write may have been the other half of a split brain.
+    fn may_be_split_brain(&self, read: Read, write: &Write) -> bool {
+        let Some(node) = read.node else { return false };
+        // A split can outlast its fault, so the latest fault always counts.
+        let latest_first = self.faults.iter().rev().filter(|fault| fault.from < read.ended);
+        let mut relevant =
+            latest_first.enumerate().filter(|(age, fault)| *age == 0 || fault.to > write.invoked);
+        relevant.any(|(_, fault)| fault.writable.contains(&node))
+    }
+}

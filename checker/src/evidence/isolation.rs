@@ -1,0 +1,89 @@
+//! An anomaly of transactions as data: its label, and the dependencies that form its cycle.
+//!
+//! The crate `transactions` finds the anomaly and describes it in the sentence of a [`Witness`]. It also returns an
+//! [`IsolationAnomaly`], from which the diagnosis takes its name and the HTML report draws its graph.
+
+use std::sync::LazyLock;
+
+use history::Key;
+
+use crate::verdict::{By, Witness, WitnessOp};
+
+/// An anomaly that refutes an isolation level. It belongs to the [`Witness`] that lists its transactions.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct IsolationAnomaly {
+    /// The name that Adya and Elle use, such as `G-single`.
+    pub label: String,
+    /// The cycle, or one cycle for each case of a proof by cases. Empty if the anomaly is not a cycle.
+    pub cycles: Vec<Vec<Dependency>>,
+    /// The fact that a proof by cases starts from. The first dependency of each cycle is then an assumption.
+    pub premise: Option<String>,
+    /// True if a lost write or a stale read can cause this kind of anomaly. It can't cause a garbage read, for example.
+    pub can_follow_from_missed_write: bool,
+    /// True if the checked level requires a read to see every commit that was acknowledged before it began.
+    pub forbids_stale_reads: bool,
+}
+
+impl IsolationAnomaly {
+    /// Creates an anomaly that has only a label.
+    pub fn new(label: &str) -> IsolationAnomaly {
+        IsolationAnomaly { label: label.to_owned(), ..IsolationAnomaly::default() }
+    }
+}
+
+/// An edge of a cycle: one transaction must come before another.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Dependency {
+    /// The index of the line that invokes the earlier transaction.
+    pub from: u64,
+    /// The index of the line that invokes the later transaction.
+    pub to: u64,
+    /// The reason for this order.
+    pub kind: DependencyKind,
+}
+
+impl Dependency {
+    /// Creates the edge between the transactions that these lines invoke.
+    pub fn new(from: u64, to: u64, kind: DependencyKind) -> Dependency {
+        Dependency { from, to, kind }
+    }
+}
+
+/// The reason why one transaction must come before another.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum DependencyKind {
+    /// The later transaction overwrote what the earlier one wrote to this key.
+    WriteWrite(Key),
+    /// The later transaction read what the earlier one wrote to this key.
+    WriteRead(Key),
+    /// The later transaction overwrote what the earlier one read from this key.
+    ReadWrite(Key),
+    /// The same process ran both.
+    Session,
+    /// The earlier transaction ended before the later one began.
+    RealTime,
+    /// A path of this many dependencies, which is left out to keep a long cycle readable.
+    Omitted(usize),
+}
+
+impl Witness {
+    /// The name that the sentence gives to a transaction. They are `T1`, `T2` and so on, in the order of their
+    /// invocations. `None` if this witness is not an anomaly of transactions.
+    pub fn name_of(&self, op: &WitnessOp) -> Option<&str> {
+        if self.by.engine != By::TRANSACTIONS {
+            return None;
+        }
+        let position = self.ops.iter().position(|known| known.invoked == op.invoked)?;
+        NAMES.get(position).map(String::as_str)
+    }
+}
+
+/// More transactions than the longest proof by cases mentions.
+const MAX_NAMED: usize = 512;
+
+/// The names of transactions. They are static because [`Witness::name_of`] returns a borrowed string.
+static NAMES: LazyLock<Vec<String>> =
+    LazyLock::new(|| (1..=MAX_NAMED).map(|number| format!("T{number}")).collect());

@@ -1,0 +1,67 @@
+//! The names that the diagnosis gives to anomalies of lists.
+
+use checker::{Budget, Checker as _, Diagnosis};
+use history::{History, NemesisOp, Txn, TxnRead};
+use serde_json::json;
+
+use super::history;
+use crate::{Check, Level};
+
+const APPEND: &str = r#"[["append","x",1]]"#;
+const MISSES: &str = r#"[["r","x",[]]]"#;
+const SHOWS: &str = r#"[["r","x",[1]]]"#;
+
+/// Acknowledged transactions, one after the other.
+fn serial(transactions: &[&str]) -> History<Txn, TxnRead> {
+    history(&transactions.iter().map(|steps| ("ok", *steps)).collect::<Vec<_>>())
+}
+
+/// The same history, in which the cluster recovers just before the last transaction.
+fn with_final_read(transactions: &[&str]) -> History<Txn, TxnRead> {
+    let mut history = serial(transactions);
+    let index = history.attempts.last().unwrap().invoked.index - 1;
+    let value = json!({ "healthy": true });
+    history.nemesis.push(NemesisOp { index, time: 0, f: "await-health".to_owned(), value, error: None });
+    history
+}
+
+/// The anomalies at this level, each with its former name in parentheses.
+fn names(level: &str, history: &History<Txn, TxnRead>) -> Vec<String> {
+    let assessment = Check::new(level.parse::<Level>().unwrap()).assess(history, &Budget::default());
+    let diagnosis = Diagnosis::from_assessment(history, &assessment, None).expect("the history is invalid");
+    let describe = |name: &str| match diagnosis.former_name(name) {
+        Some(former) => format!("{name} ({former})"),
+        None => name.to_owned(),
+    };
+    diagnosis.anomalies().map(describe).collect()
+}
+
+#[test]
+fn missed_append_has_the_same_name_as_in_other_workloads() {
+    let names = |history| names("strict-serializable", &history);
+    assert_eq!(names(serial(&[APPEND, MISSES])), ["missed write (G-single-realtime)"]);
+    assert_eq!(names(with_final_read(&[APPEND, MISSES, SHOWS])), ["stale read (G-single-realtime)"]);
+    assert_eq!(names(with_final_read(&[APPEND, MISSES, MISSES])), ["lost write (G-single-realtime)"]);
+}
+
+#[test]
+fn wiped_list_is_a_lost_write_at_every_level() {
+    let wiped = with_final_read(&[APPEND, SHOWS, r#"[["append","x",2]]"#, r#"[["r","x",[2]]]"#]);
+    for level in ["strict-serializable", "read-committed"] {
+        assert_eq!(names(level, &wiped), ["lost write (incompatible order)"]);
+    }
+}
+
+#[test]
+fn anomaly_keeps_its_label_if_the_level_allows_stale_reads() {
+    let write_skew = [r#"[["r","y",[]],["append","x",1]]"#, r#"[["r","x",[]],["append","y",2]]"#, SHOWS];
+    assert_eq!(names("serializable", &with_final_read(&write_skew)), ["G2-item"]);
+}
+
+#[test]
+fn anomaly_that_no_missed_write_explains_keeps_its_label() {
+    let garbage = r#"[["r","x",[]],["r","y",[7]]]"#;
+    assert_eq!(names("strict-serializable", &serial(&[APPEND, garbage, SHOWS])), ["garbage read"]);
+    let with_loss = with_final_read(&[APPEND, garbage, MISSES]);
+    assert_eq!(names("strict-serializable", &with_loss), ["lost write", "garbage read"]);
+}
