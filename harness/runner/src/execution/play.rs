@@ -332,11 +332,15 @@ impl Player {
         let active = played.active.remove(active.expect("only what was injected is healed"));
         let name = fault.kind().heal_name();
         let requested = self.recorder.nemesis(name, line_value(fault, None))?;
-        let met = met(&active, requested, self.recorder.client_state(&fault.nodes()));
+        let mut met = met(&active, requested, self.recorder.client_state(&fault.nodes()));
         let symptoms = self.symptoms(&active.onset, &fault.nodes(), played);
         self.recorder.fault_ended();
         let evidence = fault.heal(&mut self.cluster).map_err(|source| failed(fault, name, source))?;
         let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
+        // A node is down until it has started again, which may take much longer than the fault itself.
+        if fault.harm().is_some_and(|(harm, _)| harm.ends_nodes()) {
+            met.ops = ops_since(&active, self.recorder.client_state(&fault.nodes()));
+        }
         let mut effect = match self.cluster.breakdown() {
             Some(why) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
                 Effect::NotObserved(format!("its effect is unknown: {why}"))
@@ -387,10 +391,15 @@ impl Player {
 fn met(active: &ActiveFault, until: Time, after: ClientState) -> Met {
     let before = active.at_effect;
     Met {
-        ops: after.invoked - before.invoked + before.open,
+        ops: ops_since(active, after),
         outlived: after.open_here + after.lost_here - before.lost_here,
         lasted: until.since(active.confirmed),
     }
+}
+
+/// The ops that were open when clients could first notice the fault, or that have begun since.
+fn ops_since(active: &ActiveFault, now: ClientState) -> u64 {
+    now.invoked - active.at_effect.invoked + active.at_effect.open
 }
 
 /// The value of a history line about a fault. The second line of each pair has the evidence.
