@@ -142,6 +142,11 @@ impl<Op, Ret> Pairing<Op, Ret> {
         attempt.node = attempt.node.or(node);
     }
 
+    /// The history so far. Ops that are still open have an unknown outcome.
+    pub fn history(&self) -> &History<Op, Ret> {
+        &self.history
+    }
+
     /// Ends the history. Ops that are still open end with `Info`.
     pub fn finish(mut self) -> History<Op, Ret> {
         for open in self.open.into_values() {

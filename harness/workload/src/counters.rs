@@ -5,6 +5,7 @@
 
 use checker::Checker;
 use checker::counter::{self, Op, Ret};
+use history::Key;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
@@ -49,6 +50,10 @@ impl Workload for Counters {
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
         let ops = CounterOps { greatest: i64::from(self.greatest.max(1)) };
         Box::new(per_key(ops, Keys::new(self.spread, self.share), seed))
+    }
+
+    fn read_of(&self, key: &Key) -> Option<(Option<Key>, Op)> {
+        Some((Some(key.clone()), Op::Read))
     }
 
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {

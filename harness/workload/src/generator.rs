@@ -233,6 +233,12 @@ pub trait Workload: Send + Sync + 'static {
         None
     }
 
+    /// An op that reads everything under this key and changes nothing, with the key for its history line. A run uses it
+    /// to tell a lost write from a stale read. `None` if the workload has no such op.
+    fn read_of(&self, _key: &Key) -> Option<(Option<Key>, Self::Op)> {
+        None
+    }
+
     /// How many others commit before this transaction ends.
     fn stays_open(&self, _op: &Self::Op) -> u32 {
         0

@@ -71,6 +71,10 @@ impl Workload for ListAppend {
         })
     }
 
+    fn read_of(&self, key: &Key) -> Option<(Option<Key>, Txn)> {
+        Some((None, Txn(vec![MicroOp::Read(key.clone())])))
+    }
+
     fn checkers(&self) -> Vec<Box<dyn Checker<Txn, TxnRead>>> {
         vec![Box::new(Check::new(self.isolation))]
     }

@@ -6,6 +6,7 @@
 
 use checker::Checker;
 use checker::set::{self, Op, Ret};
+use history::Key;
 use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Workload};
@@ -45,6 +46,10 @@ impl Workload for Sets {
 
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
         Box::new(per_key(SetOps { last: 0 }, Keys::new(self.spread, self.share), seed))
+    }
+
+    fn read_of(&self, key: &Key) -> Option<(Option<Key>, Op)> {
+        Some((Some(key.clone()), Op::Read))
     }
 
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {

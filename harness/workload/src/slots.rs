@@ -289,6 +289,12 @@ impl<G: Generator> ClientSlots<G> {
     pub fn generator(&self) -> &G {
         &self.generator
     }
+
+    /// Lets another generator decide the next ops, and returns the previous one. No op may be open.
+    pub fn replace_generator(&mut self, generator: G) -> G {
+        assert!(self.idle(), "an op ends with the generator that invoked it");
+        std::mem::replace(&mut self.generator, generator)
+    }
 }
 
 /// The backoff in nanoseconds: none after `ok`, then doubling up to the longest.

@@ -20,8 +20,6 @@ const MAX_REQUESTS: usize = 32;
 /// How many invalid responses are printed.
 const MAX_VIOLATIONS: usize = 3;
 
-const NOT_TESTED: &str = "not tested: ";
-
 /// A short title: system, workload and faults.
 pub(super) fn title(plan: &Plan, settings: &Settings) -> String {
     format!("{}, {}, faults: {}", plan.system, settings.workload, settings.overrides.faults_of(plan))
@@ -111,21 +109,22 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
 
 /// The report. Its last lines are the reason and the verdict.
 pub(super) fn results(results: &Results) -> String {
-    let Results { report, leader, writes, coverage, diagnosis, logs, .. } = results;
+    let Results { report, leader, writes, coverage, diagnosis, logs, coverage_notes, .. } = results;
     // A finding in the logs may be the reason, which is printed anyway.
     let mut last_lines = logs.lines();
     last_lines.retain(|line| report.reason.as_ref() != Some(line));
     last_lines.extend(diagnosis.iter().flat_map(Diagnosis::lines));
     last_lines.extend(coverage.lines());
-    report_with(report, &results.fault_lines(), *leader, writes, &last_lines)
+    report_with(report, &results.fault_lines(), *leader, writes, coverage_notes, &last_lines)
 }
 
-/// `last_lines` stand right before the reason.
+/// The `coverage_notes` are printed near the verdict, since they limit it. The `last_lines` come right before the reason.
 fn report_with(
     report: &Report,
     faults: &[String],
     leader: LeaderSource,
     writes: &Writes,
+    coverage_notes: &[String],
     last_lines: &[String],
 ) -> String {
     let mut out = Lines::default();
@@ -153,9 +152,7 @@ fn report_with(
     for fault in faults {
         out.add(fault);
     }
-    // What a verdict does not cover stands next to it.
-    let (untested, notes): (Vec<_>, Vec<_>) =
-        report.notes.iter().partition(|note| note.starts_with(NOT_TESTED));
+    let notes = report.notes.iter().filter(|note| !coverage_notes.contains(note));
     for line in report.skipped.iter().chain(notes) {
         out.add(line);
     }
@@ -201,9 +198,9 @@ fn report_with(
         out.add(format_args!("acknowledged writes lost: {at_least}{lost} of {}", writes.acknowledged()));
     }
     for fault in &report.untested {
-        out.add(format_args!("{NOT_TESTED}{fault}"));
+        out.add(format_args!("not tested: {fault}"));
     }
-    for note in untested.into_iter().chain(last_lines) {
+    for note in coverage_notes.iter().chain(last_lines) {
         out.add(note);
     }
     if let Some(reason) = &report.reason {
@@ -234,8 +231,9 @@ mod tests {
         run.program.version = Some(forged());
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
-        let text = report_with(&run, &[forged()], LeaderSource::Observed, &Writes::default(), &[forged()])
-            + &summary_line(&run);
+        let text =
+            report_with(&run, &[forged()], LeaderSource::Observed, &Writes::default(), &[], &[forged()])
+                + &summary_line(&run);
         let verdicts: Vec<&str> = text.lines().filter(|line| line.starts_with("verdict:")).collect();
         assert_eq!(verdicts, ["verdict: invalid"]);
         assert!(text.len() < 10_000 && text.contains("… and 968 more"), "{text}");

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use history::{Answered, Process};
+use history::{Answered, Key, Process};
 use nemesis::{NodeId, Time};
 use serde_json::Value;
 use tokio::sync::watch;
@@ -183,6 +183,42 @@ impl<'a> Drive<'a> {
                 () = tokio::time::sleep_until(wake.into()), if end == End::Done => {}
             }
         }
+    }
+
+    /// Lets the open ops end, and invokes no others.
+    pub(crate) async fn drain(&mut self, cancel: &CancellationToken) -> Result<End, Error> {
+        self.run(Instant::now(), cancel).await
+    }
+
+    /// Reads these keys at every node, and skips a node after `max_failures` failures in a row. All earlier ops must have
+    /// ended, unless the run is cancelled.
+    pub(crate) async fn read_at_every_node(
+        &mut self,
+        keys: &[Key],
+        max_failures: u32,
+        deadline: Instant,
+        cancel: &CancellationToken,
+    ) -> Result<End, Error> {
+        if cancel.is_cancelled() {
+            return Ok(End::Cancelled);
+        }
+        self.ops.begin_read_round(keys, max_failures);
+        let end = self.run(deadline, cancel).await?;
+        // A cancelled round may leave ops open, and no op follows it.
+        if end != End::Cancelled {
+            self.ops.end_read_round();
+        }
+        Ok(end)
+    }
+
+    /// True if the workload can read a single key.
+    pub(crate) fn can_read_keys(&self) -> bool {
+        self.ops.can_read_keys()
+    }
+
+    /// The [keys on which the final reads leave doubts](checker::Writes::unsettled_keys).
+    pub(crate) fn unsettled_keys(&mut self) -> Vec<(Key, Duration)> {
+        self.ops.unsettled_keys()
     }
 
     /// After a phase that ended at its deadline: ops are invoked again.
@@ -437,6 +473,27 @@ mod tests {
         cancelled.cancel();
         let far = Instant::now() + Duration::from_mins(1);
         assert_eq!(drive.run(far, &cancelled).await.unwrap(), End::Cancelled);
+    }
+
+    #[tokio::test]
+    async fn round_reads_each_key_at_every_node_and_then_returns_to_the_workload() {
+        let recorder = recorder();
+        let (mut ops, seen) = ops(&recorder, Op::Read, 1, 4);
+        let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
+        let far = Instant::now() + Duration::from_mins(1);
+        let cancel = CancellationToken::new();
+        let keys = [Key::new("a"), Key::new("b")];
+        assert_eq!(drive.read_at_every_node(&keys, 1, far, &cancel).await.unwrap(), End::Done);
+        drive.go_on();
+        drive.run(far, &cancel).await.unwrap();
+        drop(drive);
+
+        let attempts = ops.history.finish().attempts;
+        let mut reads: Vec<String> =
+            attempts.iter().filter_map(|op| Some(format!("{} {}", op.node?, op.key.as_ref()?))).collect();
+        reads.sort();
+        assert_eq!(reads, ["n1 a", "n1 b", "n2 a", "n2 b", "n3 a", "n3 b"]);
+        assert_eq!(seen.lock().unwrap().len(), 2, "the workload observes only its own op");
     }
 
     #[tokio::test]

@@ -17,6 +17,7 @@ pub(crate) mod outcome;
 mod own_faults;
 pub mod play;
 pub mod progress;
+mod read_round;
 pub mod recorder;
 mod run_record;
 mod schedule;

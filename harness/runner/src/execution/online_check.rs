@@ -10,7 +10,7 @@
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
-use checker::Verdict;
+use checker::{Verdict, Witness};
 use tokio_util::sync::CancellationToken;
 
 /// How many lines may wait to be checked.
@@ -20,8 +20,8 @@ pub(crate) const WAITING: usize = 1 << 16;
 pub(crate) struct OnlineCheck {
     /// Cancelled at the first violation.
     ending: CancellationToken,
-    /// That violation, in a sentence.
-    found: Arc<OnceLock<String>>,
+    /// That violation.
+    found: Arc<OnceLock<Witness>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -37,7 +37,7 @@ impl OnlineCheck {
         self.threads.push(std::thread::spawn(move || {
             if let Verdict::Invalid { witness } = check() {
                 // If two checkers find a violation, the first one counts.
-                let _ = found.set(witness.sentence);
+                let _ = found.set(*witness);
                 ending.cancel();
             }
         }));
@@ -49,8 +49,8 @@ impl OnlineCheck {
     }
 
     /// The violation, if one was found so far.
-    pub(crate) fn found(&self) -> Option<&str> {
-        self.found.get().map(String::as_str)
+    pub(crate) fn found(&self) -> Option<&Witness> {
+        self.found.get()
     }
 
     /// Waits until the last lines are checked. All senders of lines must be gone.
@@ -58,6 +58,6 @@ impl OnlineCheck {
         for thread in self.threads {
             thread.join().expect("checkers do not panic");
         }
-        self.found.get().cloned()
+        self.found.get().map(|witness| witness.sentence.clone())
     }
 }

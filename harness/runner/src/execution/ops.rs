@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-use checker::{Assessment, Budget, Checker, Fates, Verdict, proof};
-use history::{History, Kind, Line, Observation, Operation, Outcome, Pairing, Process, Untyped};
+use checker::{Assessment, Budget, Checker, Fates, IsolationAnomaly, Verdict, Writes, proof};
+use history::{History, Key, Kind, Line, Observation, Operation, Outcome, Pairing, Process, Untyped};
 use nemesis::{NodeId, Nodes};
 use workload::application::Finding;
 use workload::registry::{Choice, Definition, OtherChecker, Translations, Visitor};
@@ -20,6 +20,7 @@ use crate::error::Error;
 use crate::execution::findings::Check;
 use crate::execution::online_check::{OnlineCheck, WAITING};
 use crate::execution::open_op::{Cause, Open};
+use crate::execution::read_round::ReadRound;
 use crate::execution::recorder::{Meaning, PlainLine, Recorder};
 use crate::execution::script::Script;
 use crate::settings::Settings;
@@ -42,6 +43,18 @@ pub(crate) trait Ops: Send {
 
     /// The faults are healed: from now on, only the final reads.
     fn conclude(&mut self);
+
+    /// True if the workload can read a single key. Otherwise there are no unsettled keys, and a round of reads is empty.
+    fn can_read_keys(&self) -> bool;
+
+    /// The [keys on which the final reads leave doubts](Writes::unsettled_keys).
+    fn unsettled_keys(&mut self) -> Vec<(Key, Duration)>;
+
+    /// Suspends the workload for a [`ReadRound`] of these keys. No op may be open.
+    fn begin_read_round(&mut self, keys: &[Key], max_failures: u32);
+
+    /// Returns to the workload after a round of reads.
+    fn end_read_round(&mut self);
 
     /// How many final reads were never answered.
     fn given_up(&self) -> usize;
@@ -97,6 +110,8 @@ pub(crate) struct Checked {
     pub(crate) history: Box<dyn AnyHistory>,
     /// What became of the writes, if only a checker can tell.
     pub(crate) fates: Option<Fates>,
+    /// The anomaly of the first invalid check, if the history consists of transactions.
+    pub(crate) isolation_anomaly: Option<IsolationAnomaly>,
 }
 
 /// A history of any workload.
@@ -161,12 +176,19 @@ impl<'a> Visitor for Start<'_, 'a> {
     }
 }
 
+/// A generator of this workload's ops.
+type BoxedGenerator<'a, W> = Box<dyn Generator<Op = <W as Workload>::Op, Ret = <W as Workload>::Ret> + 'a>;
+
 /// The ops of this workload.
 pub(crate) struct OpsOf<'a, W: Workload> {
     workload: Arc<W>,
     translations: Translations<W>,
     recorder: &'a Recorder,
-    clients: ClientSlots<Box<dyn Generator<Op = W::Op, Ret = W::Ret> + 'a>>,
+    clients: ClientSlots<BoxedGenerator<'a, W>>,
+    /// The number of nodes that clients talk to.
+    nodes: usize,
+    /// The workload's generator during a round of reads.
+    suspended: Option<BoxedGenerator<'a, W>>,
     pub(super) history: Pairing<W::Op, W::Ret>,
     /// Checkers that get every line at once. Without its type, since a queue is much code.
     online: Vec<SyncSender<Box<dyn Any + Send>>>,
@@ -186,13 +208,15 @@ impl<'a, W: Workload> OpsOf<'a, W> {
         recorder: &'a Recorder,
         nodes: Nodes,
         concurrency: usize,
-        generator: Box<dyn Generator<Op = W::Op, Ret = W::Ret> + 'a>,
+        generator: BoxedGenerator<'a, W>,
     ) -> OpsOf<'a, W> {
-        let nodes = nodes.into_iter().map(|node| history::NodeId(node.0)).collect();
+        let nodes: Vec<_> = nodes.into_iter().map(|node| history::NodeId(node.0)).collect();
         OpsOf {
             workload: Arc::new(workload),
             translations,
             recorder,
+            nodes: nodes.len(),
+            suspended: None,
             clients: ClientSlots::new(concurrency, nodes, generator),
             history: Pairing::default(),
             online: Vec::new(),
@@ -292,6 +316,31 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         self.clients.conclude();
     }
 
+    fn can_read_keys(&self) -> bool {
+        self.workload.read_of(&Key::new("")).is_some()
+    }
+
+    fn unsettled_keys(&mut self) -> Vec<(Key, Duration)> {
+        if !self.can_read_keys() {
+            return Vec::new();
+        }
+        self.push_nemesis();
+        Writes::unsettled_keys(&self.history.history().untyped())
+    }
+
+    fn begin_read_round(&mut self, keys: &[Key], max_failures: u32) {
+        let reads: Vec<_> = keys.iter().filter_map(|key| self.workload.read_of(key)).collect();
+        let round = ReadRound::new(&reads, self.clients.count(), self.nodes, max_failures);
+        self.suspended = Some(self.clients.replace_generator(Box::new(round)));
+        self.clients.reopen();
+    }
+
+    fn end_read_round(&mut self) {
+        if let Some(generator) = self.suspended.take() {
+            self.clients.replace_generator(generator);
+        }
+    }
+
     fn given_up(&self) -> usize {
         self.clients.generator().given_up()
     }
@@ -333,7 +382,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     ) -> Checked {
         self.push_nemesis();
         self.online.clear(); // there are no more lines
-        let checkers = self.checkers().into_iter();
+        let checkers = self.checkers();
         let OpsOf { workload, history, .. } = *self;
         let (history, found_online) = (history.finish(), online.conclude());
         let unproven = proof::unproven(&history.untyped());
@@ -348,27 +397,38 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let began = Instant::now();
         let mut is_excused = may_lose_from.is_some();
         let mut all_fates = None;
-        let checks = checkers.map(|checker| {
-            let Assessment { mut verdict, remarks, caveat, fates, .. } =
+        let mut checks = Vec::new();
+        let mut anomalies = Vec::new();
+        for checker in checkers {
+            let Assessment { mut verdict, remarks, caveat, fates, mut isolation_anomaly, .. } =
                 checker.assess(&history, &Budget::default());
-            unproven = unproven.take().or(caveat.map(|caveat| caveat.to_string()));
-            all_fates = all_fates.take().or(fates);
+            unproven = unproven.or(caveat.map(|caveat| caveat.to_string()));
+            all_fates = all_fates.or(fates);
             if let (Verdict::Invalid { .. }, Some(from)) = (&verdict, may_lose_from) {
-                let before = checker.check(&history.before(from), &Budget::default());
-                if matches!(before, Verdict::Invalid { .. }) {
-                    (verdict, is_excused) = (before, false);
+                let before = checker.assess(&history.before(from), &Budget::default());
+                if matches!(before.verdict, Verdict::Invalid { .. }) {
+                    verdict = before.verdict;
+                    isolation_anomaly = before.isolation_anomaly;
+                    is_excused = false;
                 }
             }
-            Check { name: checker.name(), verdict, remarks }
-        });
+            if matches!(verdict, Verdict::Invalid { .. }) {
+                anomalies.push(isolation_anomaly);
+            }
+            checks.push(Check { name: checker.name(), verdict, remarks });
+        }
+
+        // A lost commit is worse than any anomaly of isolation, so it comes first.
         let lost =
             agreed_from.filter(|_| may_lose_from.is_none()).and_then(|from| workload.lost(&history, from));
-        let lost = lost.map(|witness| Check {
-            name: Check::DURABILITY,
-            verdict: Verdict::Invalid { witness: Box::new(witness) },
-            remarks: Vec::new(),
-        });
-        let (checks, took) = (lost.into_iter().chain(checks).collect(), began.elapsed());
+        if let Some(witness) = lost {
+            let verdict = Verdict::Invalid { witness: Box::new(witness) };
+            checks.insert(0, Check { name: Check::DURABILITY, verdict, remarks: Vec::new() });
+            let mut anomaly = IsolationAnomaly::new("lost commit");
+            anomaly.can_follow_from_missed_write = true;
+            anomalies.insert(0, Some(anomaly));
+        }
+        let took = began.elapsed();
         let invariants = recorded_findings(&history.nemesis);
         let redeliveries = workload.redeliveries(&history);
         let history = Box::new(history);
@@ -382,6 +442,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             redeliveries,
             history,
             fates: all_fates,
+            isolation_anomaly: anomalies.into_iter().next().flatten(),
         }
     }
 }
@@ -403,7 +464,6 @@ pub(crate) fn invalid_outcome<Ret>(response: &InvalidResponse) -> Outcome<Ret> {
 #[cfg(test)]
 mod tests {
     use checker::register::{Op, Ret};
-    use history::Key;
     use workload::Registers;
 
     use super::*;

@@ -26,6 +26,8 @@ pub(crate) struct Ending {
     pub(crate) leadership: Observations,
     /// Facts for the user, which no checker considers.
     pub(crate) notes: Vec<String>,
+    /// Notes on what the run has not tested.
+    pub(crate) coverage_notes: Vec<String>,
     /// What clients sent for the ops that contradict each other.
     pub(crate) sent: Vec<Sent>,
     /// The faults.
@@ -50,7 +52,7 @@ pub(crate) struct Ending {
     pub(crate) own_failure: Option<String>,
     /// The same, or why another part of the harness has not done its job.
     pub(crate) harness_failure: Option<String>,
-    /// Whether the run was cancelled while clients and faults were active.
+    /// Whether the run was cancelled.
     pub(crate) interrupted: bool,
     /// Whether some final reads have no answer.
     pub(crate) misses_final_reads: bool,

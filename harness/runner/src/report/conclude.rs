@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use checker::draw::html::{self, RunSummary};
-use checker::{Diagnosis, Fates, Leadership, Verdict, Writes};
+use checker::{Assessment, Diagnosis, Fates, IsolationAnomaly, Leadership, Verdict, Writes};
 use engine::Verdict::{Invalid, Unknown};
 use history::{History, Operation};
 use nemesis::{NodeId, Time};
@@ -61,7 +61,8 @@ pub(crate) fn conclude(
         report.untested = [played.own.untested(&own), untested(built_in.as_slice(), &played)].concat();
         doubts.extend(played.failovers.missing.iter().cloned());
     }
-    report.notes.extend(note_on_leader(&report, layout, &played));
+    let mut coverage_notes = ending.coverage_notes;
+    coverage_notes.extend(note_on_leader(&report, layout, &played));
     doubts.extend(never_acknowledged(&tally));
     doubts.extend(unsearched_for_findings(&logs, layout));
     if plan.strict {
@@ -131,9 +132,11 @@ pub(crate) fn conclude(
     };
     results.report.checks = checked.checks;
     let note = note_on_service(&results.nodes_without_service);
-    results.report.notes.extend(note.clone());
+    coverage_notes.extend(note.clone());
+    results.report.notes.extend(coverage_notes.iter().cloned());
+    results.coverage_notes = coverage_notes;
     explanations.extend(note);
-    explain(&mut results, &history, fates, explanations, settings, folder)?;
+    explain(&mut results, &history, fates, checked.isolation_anomaly, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks)?;
     folder.write_json("results.json", &results)?;
     Ok(results)
@@ -144,6 +147,7 @@ fn explain<O: Operation>(
     results: &mut Results,
     history: &History<O, O::Ret>,
     fates: Option<&Fates>,
+    isolation_anomaly: Option<IsolationAnomaly>,
     explanations: Vec<String>,
     settings: &Settings,
     folder: &Folder,
@@ -152,9 +156,10 @@ fn explain<O: Operation>(
     let wrong = checks.iter().find(|check| matches!(check.verdict, Verdict::Invalid { .. }));
     let unchecked = Verdict::Valid { linearization: None };
     let shown = wrong.or(checks.first()).map_or(&unchecked, |check| &check.verdict);
-    if let Verdict::Invalid { witness } = shown {
-        results.diagnosis = Some(Diagnosis::of(history, witness, fates, Some(&results.leadership)));
-    }
+    let mut assessment = Assessment::new(shown.clone(), Vec::new());
+    assessment.fates = fates.cloned();
+    assessment.isolation_anomaly = isolation_anomaly;
+    results.diagnosis = Diagnosis::from_assessment(history, &assessment, Some(&results.leadership));
 
     let Settings { plan, workload, .. } = settings;
     let title =
@@ -163,7 +168,7 @@ fn explain<O: Operation>(
     let summary = RunSummary { remarks, ..results.report.summary(results.fault_lines()) };
     let Results { coverage, leadership, logs, diagnosis, .. } = &*results;
     let details = page_details(folder.path(), coverage, leadership, logs, diagnosis.as_ref());
-    let page = html::run_page_with_details(&title, history, shown, &summary, fates, Some(&details));
+    let page = html::report(&title, history, &assessment, &summary, Some(&details));
     folder.write("report.html", page)
 }
 

@@ -49,6 +49,8 @@ pub struct Results {
     pub nodes_without_service: Nodes,
     /// Why a disk or a link of the harness has not done its job. Then the system is not to blame for what it suffered.
     pub harness_failure: Option<String>,
+    /// The notes of the report that say what the run has not tested. In JSON, they are only among the `notes`.
+    pub coverage_notes: Vec<String>,
 }
 
 impl Results {
@@ -70,6 +72,7 @@ impl Results {
             outage: None,
             nodes_without_service: Nodes::new(),
             harness_failure: None,
+            coverage_notes: Vec::new(),
         }
     }
 
@@ -105,6 +108,7 @@ impl Serialize for Results {
             outage,
             nodes_without_service,
             harness_failure,
+            coverage_notes: _,
         } = self;
         let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
         if let Some(faults) = all["faults"].as_array_mut() {

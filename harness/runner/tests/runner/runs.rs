@@ -240,7 +240,7 @@ async fn fail_fast_ends_the_run_at_the_first_violation() {
     assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{:?}", report.reason);
     let why = report.notes.iter().find(|note| note.starts_with("ended early"));
     assert!(why.is_some_and(|note| note.contains("was answered 4711")), "{:?}", report.notes);
-    assert!(lines(&report.folder, "await-health").is_empty(), "there are no final reads");
+    assert_eq!(lines(&report.folder, "await-health").len(), 2, "the cluster recovers for the final reads");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -304,26 +304,40 @@ async fn kinds_of_fault_without_time_are_reported_as_untested() {
     assert_eq!(results["untested"][0]["why"], "was not injected: the run was too short");
 }
 
-/// Cancels as soon as the clients begin.
-struct CancelAtStart(CancellationToken);
-
-impl Progress for CancelAtStart {
-    fn phase(&self, phase: Phase) {
-        if phase == Phase::Running {
-            self.0.cancel();
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
 async fn cancelled_run_ends_at_once() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
     let endless = Plan { time_limit: Duration::from_hours(1), ..plan(&out) };
-    let report = run(endless, Arc::new(CancelAtStart(cancel.clone())), cancel).await.unwrap();
+    let report = run(endless, Arc::new(CancelAt(Phase::Running, cancel.clone())), cancel).await.unwrap();
     assert_eq!(report.verdict, "unknown");
     assert!(report.reason.unwrap().contains("interrupted"));
+}
+
+/// Cancels when this phase begins.
+struct CancelAt(Phase, CancellationToken);
+
+impl Progress for CancelAt {
+    fn phase(&self, phase: Phase) {
+        if phase == self.0 {
+            self.1.cancel();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "night: real run"]
+async fn run_that_is_cancelled_in_any_phase_is_unknown_and_has_a_report() {
+    use Phase::{Checking, FinalReads, Healing, Running, Starting, Stopping};
+    for phase in [Starting, Running, Healing, FinalReads, Stopping, Checking] {
+        let out = tempfile::tempdir().unwrap();
+        let cancel = CancellationToken::new();
+        let report = run(plan(&out), Arc::new(CancelAt(phase, cancel.clone())), cancel).await.unwrap();
+        assert_eq!(report.exit_code(), 2, "{phase:?}");
+        assert!(report.reason.unwrap().contains("interrupted"), "{phase:?}");
+        assert!(report.folder.join("report.html").exists(), "{phase:?}");
+    }
 }
 
 /// Cancels at the first fault.

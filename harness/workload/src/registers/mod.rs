@@ -10,6 +10,7 @@ mod sessions;
 
 use checker::Checker;
 use checker::register::{self, Op, Ret};
+use history::Key;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
@@ -85,6 +86,10 @@ impl Workload for Registers {
         let share = Share { ops: self.ops_per_key, unanswered: self.unanswered_per_key };
         let ops = RegisterOps { values: self.values, last: 0 };
         Box::new(per_key(ops, Keys::new(spread, share), seed))
+    }
+
+    fn read_of(&self, key: &Key) -> Option<(Option<Key>, Op)> {
+        Some((Some(key.clone()), Op::Read))
     }
 
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {

@@ -45,6 +45,11 @@ fn detected(step: &str, flags: &str) -> Run {
 fn stale_read_of_a_deposed_leader_is_detected() {
     let run = detected(ISOLATE_LEADER, "--concurrency 96 --rate 400 --bug skip-read-quorum");
 
+    // This bug loses nothing. On a busy machine, the missed write may be overwritten before any read can show that.
+    let anomaly = run.report["diagnosis"]["anomaly"].as_str();
+    assert!(matches!(anomaly, Some("stale read" | "missed write")), "{run}");
+    assert_eq!(run.report["writes"]["lost"], Value::Null, "{run}");
+
     let witness = &run.report["checks"][0]["witness"];
     let named = witness["ops"].as_array().unwrap().iter().filter(|op| op["named"] == true);
     let named: Vec<&Value> = named.collect();
@@ -59,7 +64,8 @@ fn stale_read_of_a_deposed_leader_is_detected() {
 #[test]
 #[ignore = "night: real run"]
 fn missing_sync_is_detected_on_a_lossy_disk() {
-    detected(KILL_ALL, "--nodes 1 --disk lossy --rate 200 --bug skip-sync");
+    let run = detected(KILL_ALL, "--nodes 1 --disk lossy --rate 200 --bug skip-sync");
+    assert_eq!(run.report["diagnosis"]["anomaly"], "lost write", "{run}");
 }
 
 #[test]

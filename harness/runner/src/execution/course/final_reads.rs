@@ -1,9 +1,9 @@
 //! The end of a run: the healed cluster recovers, its nodes agree, and clients read every key once more.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use nemesis::{Nodes, Target as _};
+use history::Key;
+use nemesis::{Nodes, Target as _, Time};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
@@ -18,7 +18,7 @@ use crate::execution::progress::Phase;
 use crate::execution::recorder::Recorder;
 
 /// How long clients continue at least after the heal.
-const AFTER_HEAL: Duration = Duration::from_millis(500);
+pub(super) const AFTER_HEAL: Duration = Duration::from_millis(500);
 /// For how many timeouts of an op clients try to be served at the end: after faults, and in a run without any.
 const TIMEOUTS_AFTER_FAULTS: u32 = 15;
 const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
@@ -26,7 +26,13 @@ const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
 const COMPARE_EVERY: Duration = Duration::from_millis(100);
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// How long the final reads may take.
-const FINAL_READS: Duration = Duration::from_mins(1);
+pub(super) const FINAL_READS: Duration = Duration::from_mins(1);
+/// How long after its acknowledgement a write may be missing at every node before it counts as lost.
+const MAX_LAG: Duration = Duration::from_secs(5);
+/// The pause before missing writes are read for the second time. It doubles with each round.
+const FIRST_REREAD_PAUSE: Duration = Duration::from_millis(250);
+/// How often in a row a read may fail before its node is skipped. The first try may use a broken connection.
+pub(super) const TRIES_PER_NODE: u32 = 3;
 
 impl Run {
     /// All that follows the heal. If `outlive_all_nodes`, the reads are repeated after all nodes were killed.
@@ -37,38 +43,94 @@ impl Run {
         recorder: &Recorder,
         outlive_all_nodes: bool,
     ) -> Result<(), Error> {
-        let system = Arc::clone(&self.system);
-        let protocol = system.protocol();
+        // The main phase leaves ops open if a violation has ended it.
+        drive.drain(&self.cancel).await?;
         self.recover(cluster, recorder).await?;
         if let Some(FailedRecovery { sentence, output }) = cluster.failed_recovery() {
             self.ending.finding = Some(sentence);
             self.ending.explanations.extend(output);
             return Ok(());
         }
-        let failing = self.cancel.run_until_cancelled(cluster.await_stable_nodes()).await;
-        self.ending.doubts.extend(failing.unwrap_or_default());
-        self.await_service(drive, recorder).await?;
 
-        // Only the nodes of SQL databases are compared row by row.
-        let agree = self.await_agreement(cluster).await && protocol.isolates();
-        self.ending.agreed_from = agree.then(|| recorder.next_index());
-        self.cancel.run_until_cancelled(self.invariants.await_background_work()).await;
+        // Each of these steps returns promptly once the run is cancelled.
+        self.prepare_final_reads(cluster, drive, recorder).await?;
+        if self.cancel.is_cancelled() {
+            return self
+                .interrupt_clients("interrupted while the cluster was recovering".to_owned(), recorder);
+        }
         self.progress.phase(Phase::FinalReads);
         self.read_all(drive).await?;
-        if outlive_all_nodes && cluster.can_restart_all() && !self.ending.interrupted {
+        if outlive_all_nodes && cluster.can_restart_all() && !self.cancel.is_cancelled() {
             restart_all(cluster, recorder)?;
             self.recover(cluster, recorder).await?;
             self.await_agreement(cluster).await;
             self.read_all(drive).await?;
         }
+        self.reread_unsettled_keys(drive, recorder).await?;
+        if self.cancel.is_cancelled() {
+            return self.interrupt_clients("interrupted during the final reads".to_owned(), recorder);
+        }
+
+        // After an early stop the verdict is certain, and the final reads were only needed to name the anomaly.
+        if self.has_stopped_early {
+            return Ok(());
+        }
         if self.ending.failings.disagreement.is_none() {
-            self.ending.failings.disagreement = protocol.disagreement(&cluster.addresses()).await;
+            let nodes = cluster.addresses();
+            let compared = self.cancel.run_until_cancelled(self.system.protocol().disagreement(&nodes)).await;
+            self.ending.failings.disagreement = compared.flatten();
         }
         self.evaluate_invariants(recorder).await
     }
 
+    /// Waits until the recovered cluster serves clients and its nodes agree.
+    async fn prepare_final_reads(
+        &mut self,
+        cluster: &Cluster,
+        drive: &mut Drive<'_>,
+        recorder: &Recorder,
+    ) -> Result<(), Error> {
+        let failing = self.cancel.run_until_cancelled(cluster.await_stable_nodes()).await;
+        self.ending.doubts.extend(failing.unwrap_or_default());
+
+        let avoids_writes = self.has_stopped_early && drive.can_read_keys();
+        if !avoids_writes {
+            self.await_service(drive, recorder).await?;
+        } else if self.settings.has_faults() {
+            // A deposed leader needs the same time as in any other run to notice the heal.
+            self.pause(AFTER_HEAL).await;
+        }
+
+        // Only the nodes of SQL databases are compared row by row.
+        let agree = self.await_agreement(cluster).await && self.system.protocol().isolates();
+        if avoids_writes {
+            self.await_reads(drive, recorder).await?;
+        }
+        self.ending.agreed_from = agree.then(|| recorder.next_index());
+        self.cancel.run_until_cancelled(self.invariants.await_background_work()).await;
+        Ok(())
+    }
+
+    /// Sleeps. Returns false if the run is cancelled meanwhile.
+    pub(super) async fn pause(&self, duration: Duration) -> bool {
+        self.cancel.run_until_cancelled(tokio::time::sleep(duration)).await.is_some()
+    }
+
+    /// How long clients try to be served after the main phase.
+    pub(super) fn service_limit(&self) -> Duration {
+        let timeouts = self.settings.layout.timeouts;
+        if self.ending.played.span().is_none() {
+            return timeouts.for_op() * TIMEOUTS_WITHOUT_FAULTS;
+        }
+        let to_reconnect = (timeouts.for_op() * TIMEOUTS_AFTER_FAULTS).min(timeouts.for_recovery());
+        to_reconnect.max(timeouts.failover.unwrap_or_default())
+    }
+
     /// Lets clients continue until the system has shown that it still serves them.
     async fn await_service(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
+        if self.cancel.is_cancelled() {
+            return Ok(());
+        }
         let layout = &self.settings.layout;
         let requirement = Requirement {
             faults: self.ending.played.span(),
@@ -77,14 +139,7 @@ impl Run {
             has_plain_refusals: self.system.protocol().starts_programs(),
             login: self.login(),
         };
-        let timeouts = layout.timeouts;
-        let limit = if requirement.faults.is_some() {
-            let to_reconnect = (timeouts.for_op() * TIMEOUTS_AFTER_FAULTS).min(timeouts.for_recovery());
-            to_reconnect.max(timeouts.failover.unwrap_or_default())
-        } else {
-            timeouts.for_op() * TIMEOUTS_WITHOUT_FAULTS
-        };
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + self.service_limit();
 
         if self.settings.has_faults() {
             drive.go_on();
@@ -102,6 +157,10 @@ impl Run {
             if end == End::Done {
                 break;
             }
+        }
+        // The system has not had its time to close the gaps.
+        if self.cancel.is_cancelled() {
+            return Ok(());
         }
         // The first gap is the most general one.
         let gap = gaps.into_iter().find(|gap| gap.is_decisive);
@@ -124,7 +183,7 @@ impl Run {
             });
             self.ending.doubts.push(format!("the op `{f}` was never invoked{why}"));
         }
-        if self.ending.interrupted || self.ending.misses_final_reads {
+        if self.ending.misses_final_reads {
             return Ok(());
         }
         let history = self.folder.file("history.jsonl");
@@ -217,6 +276,10 @@ impl Run {
 
     /// The final reads.
     async fn read_all(&mut self, drive: &mut Drive<'_>) -> Result<(), Error> {
+        // A cancelled phase leaves ops open, so no other phase can follow it.
+        if self.cancel.is_cancelled() {
+            return Ok(());
+        }
         drive.conclude();
         let end = drive.run(Instant::now() + FINAL_READS, &self.cancel).await?;
         self.ending.misses_final_reads |= end != End::Done || drive.given_up() > 0;
@@ -228,7 +291,30 @@ impl Run {
             End::OutOfTime => {
                 self.ending.doubts.push(format!("the final reads did not finish within {FINAL_READS:?}"));
             }
-            End::Cancelled => self.interrupt("interrupted during the final reads".to_owned()),
+            End::Cancelled => {}
+        }
+        Ok(())
+    }
+
+    /// Reads again, at every node, the keys whose final reads miss a write. The node that was asked may only lag, and
+    /// many systems can't tell us whether their replicas have caught up.
+    ///
+    /// This ends when the nodes show the writes, or after a round that began at least [`MAX_LAG`] after the newest one.
+    async fn reread_unsettled_keys(&self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
+        let deadline = Instant::now() + FINAL_READS;
+        let mut pause = Duration::ZERO;
+        let mut last_round = None;
+        while !self.cancel.is_cancelled() && Instant::now() < deadline {
+            let (keys, acknowledged): (Vec<Key>, Vec<Duration>) = drive.unsettled_keys().into_iter().unzip();
+            let Some(newest) = acknowledged.into_iter().max() else { break };
+            let overdue = recorder.instant(Time::default().after(newest + MAX_LAG));
+            if last_round.is_some_and(|began| began >= overdue) {
+                break;
+            }
+            self.pause(pause.min(overdue.saturating_duration_since(Instant::now()))).await;
+            pause = FIRST_REREAD_PAUSE.max(pause * 2);
+            last_round = Some(Instant::now());
+            drive.read_at_every_node(&keys, TRIES_PER_NODE, deadline, &self.cancel).await?;
         }
         Ok(())
     }

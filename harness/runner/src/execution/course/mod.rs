@@ -9,10 +9,14 @@
 //! clients continue until all is served       with a deadline: only a later write shows that the system works
 //! wait until the nodes agree                 with a deadline: replicas need a moment
 //! read every key once more                   some workloads: kill all nodes, start them, read again
+//! read again where a write is missing        at every node, for a few seconds: a replica may lag
 //! evaluate the invariants of an application
 //! clean up ─ stop all nodes ─ check the history
 //! ```
+//!
+//! A violation under `--fail-fast` ends the main phase early: see [`early_stop`]. An interruption skips to the cleanup.
 
+mod early_stop;
 mod final_reads;
 mod observer;
 
@@ -21,7 +25,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker::{Verdict, proof};
+use checker::{Verdict, Witness, proof};
 use engine::Fact;
 use nemesis::Time;
 use serde_json::{Value, json};
@@ -77,6 +81,8 @@ pub(crate) struct Run {
     cancel: CancellationToken,
     /// Ends the run early if it finds a violation.
     online: OnlineCheck,
+    /// True if that has happened.
+    has_stopped_early: bool,
     ending: Ending,
     invariants: Evaluation,
     cleanup: Cleanup,
@@ -101,6 +107,7 @@ impl Run {
             progress,
             cancel,
             online,
+            has_stopped_early: false,
             ending,
             invariants: Evaluation::default(),
             cleanup,
@@ -141,6 +148,12 @@ impl Run {
         }
         self.ending.sent =
             explain_contradiction(&mut checked.checks, self.system.protocol(), &self.settings.plan);
+
+        // The cleanup and the check can't be cut short, but an interrupted run is never valid.
+        if self.cancel.is_cancelled() && !self.ending.interrupted {
+            self.ending.interrupted = true;
+            self.ending.doubts.push("interrupted after the final reads".to_owned());
+        }
         Ok(Outcome { recorder, ending: self.ending, checked })
     }
 
@@ -340,7 +353,7 @@ impl Run {
         observer: &Observer,
     ) -> Result<Cluster, Error> {
         let (faults_sender, active_faults) = watch::channel(Vec::new());
-        let _ticker = self.ticker(recorder, &observer.leader, active_faults);
+        let _ticker = self.ticker(recorder, &observer.leader, active_faults.clone());
         if self.settings.plan.fail_fast {
             ops.check_online(&mut self.online);
         }
@@ -399,6 +412,18 @@ impl Run {
         let lasted = recorder.time().since(Time::default());
         self.ending.lasted = lasted;
 
+        // The online check may still find something later, but then it has not ended the run.
+        let violation = self.online.found().cloned();
+        let has_active_fault = !active_faults.borrow().is_empty();
+        if let Some(key) = violation.as_ref().and_then(|witness| witness.key.clone())
+            && has_active_fault
+            && drive.can_read_keys()
+            && driven.is_ok()
+            && failed.is_none()
+        {
+            driven = self.read_before_heal(&mut drive, key).await.and(driven);
+        }
+
         // Heal all faults, and get the cluster back.
         stop.cancel();
         self.progress.phase(Phase::Healing);
@@ -408,24 +433,31 @@ impl Run {
         };
         let (mut cluster, played) = ended.expect("the nemesis does not panic");
         self.ending.played = played?;
-        let driven = driven?;
+        driven?;
         match drive.remark_on_pauses() {
             Some(Remark::Doubt(doubt)) => self.ending.doubts.push(doubt),
-            Some(Remark::Note(note)) => self.ending.notes.push(note),
+            Some(Remark::Note(note)) => self.ending.coverage_notes.push(note),
             _ => {}
         }
 
-        // Only a run that was not ended early has final reads.
-        if let Some(sentence) = self.online.found() {
+        if let Some(Witness { sentence, .. }) = violation {
             self.ending.notes.push(format!("ended early, after {lasted:.1?}: {sentence}"));
-            return Ok(cluster);
+            self.has_stopped_early = true;
         }
-        if driven == End::Cancelled || self.cancel.is_cancelled() {
-            self.interrupt(format!("interrupted after {lasted:.1?}"));
-            return Ok(cluster);
+        if self.cancel.is_cancelled() {
+            self.interrupt_clients(format!("interrupted after {lasted:.1?}"), recorder)?;
+        } else {
+            self.finish(&mut cluster, &mut drive, recorder, outlive_all_nodes).await?;
         }
-        self.finish(&mut cluster, &mut drive, recorder, outlive_all_nodes).await?;
         Ok(cluster)
+    }
+
+    /// Ends the run before its final reads are complete. The history says so, since its last reads then prove no loss.
+    fn interrupt_clients(&mut self, doubt: String, recorder: &Recorder) -> Result<(), Error> {
+        self.interrupt(doubt);
+        self.ending.agreed_from = None;
+        recorder.nemesis(proof::INTERRUPTED, Value::Null)?;
+        Ok(())
     }
 
     fn interrupt(&mut self, doubt: String) {

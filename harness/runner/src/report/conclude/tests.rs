@@ -49,6 +49,7 @@ fn good_run() -> Facts {
         redeliveries: None,
         history: Box::new(history::Pairing::<history::Plain, _>::default().finish()),
         fates: None,
+        isolation_anomaly: None,
     };
     let plan = Plan { nemesis: Kinds::of([Kind::Kill]), ..Plan::default() };
     Facts { plan, ending, checked, printed: "", patterns: None }
