@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use checker::draw::html;
 use checker::draw::html::RunSummary;
 use checker::proof::unproven;
-use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Fates, TimeUse, Verdict, Witness};
+use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, TimeUse, Verdict, Witness};
 use frontend::exit::Refusal;
 use frontend::flags::quote;
 use history::{
@@ -125,7 +125,7 @@ pub(super) fn at_once<O: Operation>(
     let started = Instant::now();
     // A line without a time may be much later than the line before it. Then no duration is certain.
     let ignores_times = times == TimeUse::Optional && remarks.lacks_some_times;
-    let assessment = if ignores_times {
+    let mut assessment = if ignores_times {
         checker.assess(&guesses::with_times(&history, |_| 0), budget)
     } else {
         checker.assess(&history, budget)
@@ -141,14 +141,16 @@ pub(super) fn at_once<O: Operation>(
             checker.assess(other, budget)
         })?;
     }
-    let Assessment { verdict, remarks: mut of_checker, fates, .. } = assessment;
+    let mut of_checker = std::mem::take(&mut assessment.remarks);
     if remarks.impossible_answer.is_some() {
         // They describe the history without that answer.
         of_checker.clear();
+        assessment.isolation_anomaly = None;
     }
     of_checker.extend(run.and_then(RunRecord::note_on_service));
-    let verdict = with_impossible_answer(verdict, &remarks);
-    let unread_modifier = guesses::unread_modifier(checker.name(), args, &verdict, &remarks);
+    assessment.verdict = with_impossible_answer(assessment.verdict, &remarks);
+    let verdict = &assessment.verdict;
+    let unread_modifier = guesses::unread_modifier(checker.name(), args, verdict, &remarks);
 
     let doubt = if ignores_times { Some("some of its lines have no time") } else { remarks.doubt };
     let mut notes = with_idle_flags(args, remarks);
@@ -160,7 +162,7 @@ pub(super) fn at_once<O: Operation>(
         }
     }
     notes.extend(of_checker.iter().cloned());
-    if let Verdict::Invalid { witness } = &verdict
+    if let Verdict::Invalid { witness } = verdict
         && args.initial.is_none()
         && checker.name().ends_with("register")
     {
@@ -170,16 +172,15 @@ pub(super) fn at_once<O: Operation>(
     if valid && unchecked.is_none() {
         notes.extend(unanswered_writes_note(&history));
     }
-    let diagnosis = match &verdict {
-        Verdict::Invalid { witness } => {
-            Some(Diagnosis::of(&history.untyped(), witness, fates.as_ref(), run.map(RunRecord::leadership)))
-        }
-        Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
+    let diagnosis = if matches!(verdict, Verdict::Invalid { .. }) {
+        Diagnosis::from_assessment(&history.untyped(), &assessment, run.map(RunRecord::leadership))
+    } else {
+        None
     };
     let found = Findings {
         diagnosis,
         unproven: if valid { unproven(&history).or(unchecked) } else { unread_modifier },
-        verdict,
+        verdict: verdict.clone(),
         ops: history.attempts.len(),
         lines,
         torn: history.torn.is_some(),
@@ -188,7 +189,7 @@ pub(super) fn at_once<O: Operation>(
         notes,
     };
     if let Some(page) = &args.html {
-        write_page(page, &path, &history.untyped(), &found, of_checker, fates.as_ref(), run)?;
+        write_page(page, &path, &history.untyped(), &found, of_checker, &assessment, run)?;
     }
     // The program ends after its only history. Freeing millions of ops one by one would only delay that.
     if args.together || args.files.len() == 1 {
@@ -260,7 +261,7 @@ fn write_page(
     history: &History<Untyped<'_>, ()>,
     found: &Findings,
     remarks: Vec<String>,
-    fates: Option<&Fates>,
+    assessment: &Assessment,
     run: Option<&RunRecord>,
 ) -> Result<(), Refusal> {
     let (verdict, reason) = report::summary(found, run);
@@ -269,8 +270,7 @@ fn write_page(
     let summary = RunSummary { verdict: verdict.to_string(), reason, remarks, ..said };
     let details = run.map(|run| run.details(found.diagnosis.as_ref()));
     let title = path.display().to_string();
-    let text =
-        html::run_page_with_details(&title, history, &found.verdict, &summary, fates, details.as_ref());
+    let text = html::report(&title, history, assessment, &summary, details.as_ref());
     let text = text + overwrite::PAGE;
     std::fs::write(page, text)
         .map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", page.display())))

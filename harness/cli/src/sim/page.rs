@@ -1,11 +1,12 @@
 //! The page of a failed run: that of every history, and below it the cause and the trace.
 
-use checker::Why;
 use checker::draw::html::{self, Commands, RunSummary};
+use checker::{Assessment, Budget, Checker as _, IsolationAnomaly, Why};
 use engine::Verdict;
 use frontend::page::escape_lines;
-use history::{Plain, ReadError, Reader};
+use history::{Plain, ReadError, Reader, Txn};
 use sim::{RecordedRun, RunOutcome};
+use transactions::{Check, Isolation};
 
 use super::describe;
 
@@ -19,9 +20,19 @@ pub(super) struct Context<'a> {
     pub(super) repeat: &'a str,
 }
 
+/// The cycle behind an invalid verdict on transactions. A run keeps only the witness, so the check is repeated.
+fn isolation_anomaly(lines: &[u8], verdict: &checker::Verdict) -> Option<IsolationAnomaly> {
+    if !matches!(verdict, checker::Verdict::Invalid { .. }) {
+        return None;
+    }
+    let history = Reader::<_, Txn>::new(lines).read_all().ok()?;
+    let assessment = Check::new(Isolation::StrictSerializable).assess(&history, &Budget::default());
+    if assessment.verdict == *verdict { assessment.isolation_anomaly } else { None }
+}
+
 pub(super) fn page(recorded: &RecordedRun, context: &Context<'_>) -> Result<String, ReadError> {
-    let RecordedRun { result, history } = recorded;
-    let history = Reader::<_, Plain>::new(history.as_slice()).read_all()?;
+    let RecordedRun { result, history: lines } = recorded;
+    let history = Reader::<_, Plain>::new(lines.as_slice()).read_all()?;
     // After any other failure, the history may not have been checked.
     let of_history = match &result.outcome {
         RunOutcome::Invalid(witness) => checker::Verdict::Invalid { witness: witness.clone() },
@@ -33,7 +44,9 @@ pub(super) fn page(recorded: &RecordedRun, context: &Context<'_>) -> Result<Stri
         commands: Commands { repeat: context.repeat.to_owned(), ..Commands::default() },
         ..RunSummary::default()
     };
-    let mut page = html::run_page(&context.title, &history.untyped(), &of_history, &summary);
+    let mut assessment = Assessment::new(of_history, Vec::new());
+    assessment.isolation_anomaly = isolation_anomaly(lines, &assessment.verdict);
+    let mut page = html::report(&context.title, &history.untyped(), &assessment, &summary, None);
 
     let trace = describe::trace(result.trace.as_deref().unwrap_or_default(), context.trace_file);
     let heading = if context.is_minimized { "What the failure needs" } else { "Faults" };

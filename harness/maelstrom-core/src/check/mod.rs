@@ -15,7 +15,7 @@ mod typed;
 
 use std::collections::BTreeMap;
 
-use checker::{Budget, Fates};
+use checker::{Budget, Fates, IsolationAnomaly, Witness};
 use history::Outcome;
 use serde::Serialize;
 
@@ -100,6 +100,8 @@ pub struct Results {
     pub set: Option<SetFigures>,
     /// What became of the acknowledged writes, if a checker can tell.
     pub fates: Option<Fates>,
+    /// The anomalies of transactions that the checks have found, each with its witness.
+    pub isolation_anomalies: Vec<(Witness, IsolationAnomaly)>,
     /// The history as the stricter rules read it, if that is another one and they decide.
     pub strict_history: Option<PlainHistory>,
 }
@@ -185,6 +187,7 @@ impl Results {
             by_f: BTreeMap::new(),
             set: None,
             fates: None,
+            isolation_anomalies: Vec::new(),
             strict_history: None,
         }
     }

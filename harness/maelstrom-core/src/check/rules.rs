@@ -71,6 +71,13 @@ pub(super) fn apply(
 /// Adds one check by Maelstrom's rules to the results, and returns the verdict of its stricter twin.
 fn conclude(lenient: Checked, strict: Option<Checked>, results: &mut Results) -> Verdict {
     results.is_suspicious |= lenient.is_suspicious() || strict.as_ref().is_some_and(Checked::is_suspicious);
+    for Checked { assessment, .. } in [&lenient].into_iter().chain(&strict) {
+        if let (checker::Verdict::Invalid { witness }, Some(anomaly)) =
+            (&assessment.verdict, &assessment.isolation_anomaly)
+        {
+            results.isolation_anomalies.push(((**witness).clone(), anomaly.clone()));
+        }
+    }
     results.workload = results.workload.clone().and(lenient.verdict);
     results.remarks.extend(lenient.assessment.remarks);
     results.fates = lenient.assessment.fates;

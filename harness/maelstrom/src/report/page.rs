@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use checker::Witness;
 use checker::draw::html::{self, Commands, Program, RunFault, RunSummary};
+use checker::{Assessment, Witness};
 use history::printable;
 use maelstrom_core::{Ending, Entry, PlainHistory, Record, Results};
 use serde_json::{Value, json};
@@ -53,8 +53,12 @@ pub(super) fn page(
         None => checker::Verdict::Valid { linearization: None },
     };
     let title = format!("{}, seed {}", report.maelstrom_workload, report.seed);
-    let page =
-        html::run_page_with_fates(&title, &history.untyped(), &verdict, &summary, results.fates.as_ref());
+    let mut assessment = Assessment::new(verdict, Vec::new());
+    assessment.fates.clone_from(&results.fates);
+    let shown =
+        results.isolation_anomalies.iter().find(|(witness, _)| report.witness.as_deref() == Some(witness));
+    assessment.isolation_anomaly = shown.map(|(_, anomaly)| anomaly.clone());
+    let page = html::report(&title, &history.untyped(), &assessment, &summary, None);
 
     // A valid run may still have something to show.
     let witness = report

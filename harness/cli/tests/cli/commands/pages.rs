@@ -72,7 +72,6 @@ fn write_skew_is_a_graph_with_the_anomalies_and_the_level() {
     assert_eq!(json!(names), json!(["T1", "T2", null]));
 }
 
-/// The page reads the dependencies from the checker's sentence, so it must know each of its phrases.
 #[test]
 fn graph_has_every_kind_of_dependency() {
     let writes = [
@@ -97,6 +96,20 @@ fn graph_has_every_kind_of_dependency() {
     let (_, scene) =
         page_with_graph(&Path::new(CORPUS).join("transactions/aborted-read.jsonl"), "serializable");
     assert_eq!(scene["cycle"], Value::Null);
+}
+
+#[test]
+fn graph_does_not_depend_on_the_characters_of_a_key() {
+    for key in ["(1, 7)", "a: b; and \"c\"", "T2 (index 1)", "a\nb"] {
+        let write_skew = [
+            (0, json!([["r", key, []], ["append", "y", 1]])),
+            (1, json!([["r", "y", []], ["append", key, 2]])),
+        ];
+        let graph = graph_of(&write_skew, "serializable");
+        assert_eq!(graph["kind"], "G2-item");
+        let first = format!("T1 read {key} before T2 appended 2");
+        assert_eq!(arrows(&graph), [first.as_str(), "T2 read y before T1 appended 1"]);
+    }
 }
 
 #[test]
