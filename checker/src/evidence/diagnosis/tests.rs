@@ -140,6 +140,21 @@ fn losing_side_of_a_split_brain_does_not_prove_that_a_write_survived() {
 }
 
 #[test]
+fn final_reads_show_which_of_two_concurrent_writes_was_missed() {
+    let stale_node = |last_value: u64| {
+        let mut script = Script::default();
+        script.op([0, 2], "ok", "write", &json!(1)).op([1, 3], "ok", "write", &json!(2));
+        script.node("n1").op([4, 5], "ok", "read", &json!(1));
+        script.node("n2").op([6, 7], "ok", "read", &json!(2));
+        script.recover(8).node("n3").op([9, 10], "ok", "read", &json!(last_value));
+        let found = diagnosis(&register::register(), &script.history(), &Leadership::default());
+        assert_eq!(found.anomalies, ["stale read"]);
+        found.node
+    };
+    assert_eq!([stale_node(1), stale_node(2)], [Some(NodeId(2)), Some(NodeId(1))]);
+}
+
+#[test]
 fn counter_is_judged_by_its_sums() {
     let cases = [
         ("add 1, add 2, read 1, recover, read 3", "stale read"),

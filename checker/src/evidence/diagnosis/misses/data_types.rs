@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
-use super::{KeyHistory, Miss, Read, Sight, Write};
+use super::{KeyHistory, Miss, Read, Reads, Sight, Write};
 use crate::evidence::draw::impact::element;
 
 /// The reads of one key with their results, in the order of their invocations.
@@ -33,7 +33,7 @@ impl Proof {
 }
 
 /// When a register got the value that a read returned.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Written {
     Initially,
     /// The latest write of that value began at the first line, and all of them had taken effect by the second.
@@ -60,6 +60,14 @@ impl Written {
             _ => false,
         }
     }
+}
+
+/// The write whose value a register holds at the end.
+#[derive(Clone, Copy)]
+struct LastWrite<'a> {
+    write: &'a Write,
+    proof: Proof,
+    value: Written,
 }
 
 impl KeyHistory<'_> {
@@ -89,6 +97,8 @@ impl KeyHistory<'_> {
         let written: Vec<Written> =
             sources.into_iter().map(|(writers, is_null)| self.written(writers, is_null, &proofs)).collect();
 
+        let last_write = self.last_write(&reads, &written, &proofs);
+
         // It is enough to compare each read with the newest write that was proven before the read began.
         let mut proven = in_order_of_proof(&proofs).into_iter().peekable();
         let mut newest: Option<(usize, Proof)> = None;
@@ -99,17 +109,42 @@ impl KeyHistory<'_> {
             }
             let Some((write, proof)) = newest else { continue };
             let write = &self.writes[write];
-            if !written[position].precedes(write) {
-                continue;
+            if written[position].precedes(write) {
+                let sight = |other: usize| match written[other] {
+                    shown if shown.precedes(write) => Sight::Misses,
+                    shown if shown.is_between(written[position], read.invoked) => Sight::Shows,
+                    _ => Sight::Unclear,
+                };
+                misses.push(self.miss(&reads, position, write, proof.op, &sight));
+            } else if let Some(LastWrite { write, proof, value }) = last_write
+                && proof.line < read.invoked
+                && ![value, Written::Unknown].contains(&written[position])
+            {
+                // The read returned the value of a concurrent write, which the final reads show to be the older one.
+                let sight =
+                    |other: usize| if written[other] == value { Sight::Shows } else { Sight::Unclear };
+                misses.push(self.miss(&reads, position, write, proof.op, &sight));
             }
-            let sight = |other: usize| match written[other] {
-                shown if shown.precedes(write) => Sight::Misses,
-                shown if shown.is_between(written[position], read.invoked) => Sight::Shows,
-                _ => Sight::Unclear,
-            };
-            misses.push(self.miss(&reads, position, write, proof.op, &sight));
         }
         misses
+    }
+
+    /// The write that all final reads show, unless a later write is lost.
+    fn last_write(
+        &self,
+        reads: &Reads,
+        written: &[Written],
+        proofs: &[Option<Proof>],
+    ) -> Option<LastWrite<'_>> {
+        let value = written[*reads.finals.first()?];
+        let Written::Between(invoked, line) = value else { return None };
+        let mut proven = self.writes.iter().zip(proofs).filter_map(|(write, proof)| Some((write, (*proof)?)));
+        let is_agreed = reads.finals.iter().all(|&read| written[read] == value);
+        if !is_agreed || proven.clone().any(|(write, _)| value.precedes(write)) {
+            return None;
+        }
+        let (write, proof) = proven.find(|(write, proof)| write.invoked == invoked && proof.line == line)?;
+        Some(LastWrite { write, proof, value })
     }
 
     /// When the value of these `writers` was written.
