@@ -107,7 +107,7 @@ fn graph_does_not_depend_on_the_characters_of_a_key() {
         ];
         let graph = graph_of(&write_skew, "serializable");
         assert_eq!(graph["kind"], "G2-item");
-        let first = format!("T1 read {key} before T2 appended 2");
+        let first = format!("T1 read {} before T2 appended 2", key.replace('\n', r"\u000a"));
         assert_eq!(arrows(&graph), [first.as_str(), "T2 read y before T1 appended 1"]);
     }
 }
