@@ -33,6 +33,9 @@ pub struct Diagnosis {
     /// Pairs of an anomaly and the name that earlier releases gave it.
     #[serde(skip)]
     former_names: Vec<(String, String)>,
+    /// Pairs of an anomaly and what happened, unless the sentence of the witness says it all.
+    #[serde(skip)]
+    details: Vec<(String, String)>,
     /// The node that gave the answer that cannot be explained.
     node: Option<NodeId>,
     /// The leader at that time, if it is known.
@@ -109,7 +112,9 @@ impl Diagnosis {
         let anomalies =
             Evidence { history, witness, ops: &ops, culprit, fates, isolation, clock }.anomalies();
         let mut diagnosis = Diagnosis::default();
-        anomalies.iter().for_each(|anomaly| diagnosis.add_anomaly(anomaly));
+        for anomaly in &anomalies {
+            diagnosis.add_anomaly(anomaly);
+        }
 
         // The leader and the faults are those of the main anomaly, which may lie outside the witness.
         let anomaly = anomalies.first();
@@ -146,6 +151,7 @@ impl Diagnosis {
         self.anomaly.get_or_insert_with(|| name.clone());
         self.anomalies.push(name.clone());
         self.former_names.extend(former_name.clone().map(|former| (name.clone(), former)));
+        self.details.extend(detail.clone().map(|detail| (name.clone(), detail)));
         let sentence = detail.as_ref().map_or_else(|| name.clone(), |detail| format!("{name}: {detail}"));
         self.sentences.push(("anomaly", sentence));
     }
@@ -197,6 +203,11 @@ impl Diagnosis {
     /// example, a stale read of a list used to be `G-single-realtime`. This never returns `stale read`.
     pub fn former_name(&self, anomaly: &str) -> Option<&str> {
         self.former_names.iter().find(|(name, _)| name == anomaly).map(|(_, former)| former.as_str())
+    }
+
+    /// Describes one of the [anomalies](Diagnosis::anomalies). Returns `None` if the sentence of the witness does that.
+    pub fn detail(&self, anomaly: &str) -> Option<&str> {
+        self.details.iter().find(|(name, _)| name == anomaly).map(|(_, detail)| detail.as_str())
     }
 
     pub(super) fn has(&self, anomaly: &str) -> bool {

@@ -19,7 +19,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
 use crate::evidence::draw::impact::{
-    Change, Place, changes, contents_read, final_reads_start, places_read, succeeded,
+    Change, MAX_UNNAMED_FINAL_READS, Place, changes, contents_read, final_reads_start, places_read, succeeded,
 };
 use crate::evidence::proof::windows;
 
@@ -197,7 +197,11 @@ impl KeyHistory<'_> {
             |position: &usize| self.final_start.is_some_and(|start| all[*position].invoked > start);
         let mut nodes = FxHashSet::default();
         let latest_first = (0..all.len()).rev().take_while(is_final);
-        let finals = latest_first.filter(|&position| nodes.insert(all[position].node)).collect();
+        let counts = |&(age, position): &(usize, usize)| match all[position].node {
+            Some(node) => nodes.insert(node),
+            None => age < MAX_UNNAMED_FINAL_READS,
+        };
+        let finals = latest_first.enumerate().filter(counts).map(|(_, position)| position).collect();
         Reads { all, finals }
     }
 

@@ -4,7 +4,7 @@ use history::{Asked, Attempt, History, Key, NodeId, Operation};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
-use super::succeeded;
+use super::{MAX_UNNAMED_FINAL_READS, succeeded};
 
 /// What is written or read: the key of an op, and within a transaction the key of a step.
 pub(crate) type Place = (Option<Key>, Option<Value>);
@@ -80,7 +80,10 @@ impl LastRead {
     }
 
     fn has_final_read_at(&self, node: Option<NodeId>) -> bool {
-        self.finals.iter().any(|(known, _)| *known == node)
+        match node {
+            Some(_) => self.finals.iter().any(|(known, _)| *known == node),
+            None => self.finals.len() >= MAX_UNNAMED_FINAL_READS,
+        }
     }
 }
 

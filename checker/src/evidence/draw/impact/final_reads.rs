@@ -6,7 +6,7 @@
 //! An imported history has no such line, and one that merely stops after a read must not count as proof. It has final
 //! reads only if it ends by reading every key that was written, and one of these holds:
 //!
-//! - The last action of the nemesis ended a fault. If the history names several nodes, at least two of them were read.
+//! - The nemesis has ended every fault that it started. If the history names several nodes, at least two of them were read.
 //! - The history names several nodes, and every key was read at each of them.
 
 use history::{History, NemesisOp, Operation};
@@ -19,8 +19,9 @@ use crate::evidence::proof::{INTERRUPTED, INVARIANTS, ROLES};
 /// The nemesis line with which a run records whether the healed cluster has recovered.
 const AWAIT_HEALTH: &str = "await-health";
 
-/// The prefixes of nemesis ops that end a fault, in our histories and in Jepsen's.
-const FAULT_ENDINGS: [&str; 4] = ["heal", "stop", "resume", "restart"];
+/// If a history doesn't name its nodes, each final read may come from another one. So the last ones all count, up to this
+/// many for each key.
+pub(crate) const MAX_UNNAMED_FINAL_READS: usize = 64;
 
 /// The line after which every read is a final read. `None` if the history has no such phase.
 pub(crate) fn final_reads_start<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
@@ -32,13 +33,38 @@ pub(crate) fn final_reads_start<O: Operation>(history: &History<O, O::Ret>) -> O
     let has_final_reads = match last_action {
         Some(line) if line.f == INTERRUPTED => false,
         Some(line) if line.f == AWAIT_HEALTH => line.value["healthy"] == true,
-        _ => ends_with_final_reads(history, start, last_action.is_some_and(ends_fault)),
+        _ => ends_with_final_reads(history, start, is_healed(&history.nemesis)),
     };
     has_final_reads.then_some(start)
 }
 
-fn ends_fault(line: &NemesisOp) -> bool {
-    FAULT_ENDINGS.iter().any(|prefix| line.f.starts_with(prefix))
+/// True if there were faults, and all have ended. It knows the names in our histories and the usual ones in Jepsen's.
+fn is_healed(nemesis: &[NemesisOp]) -> bool {
+    let mut active: FxHashSet<&str> = FxHashSet::default();
+    let mut has_healed = false;
+    // Jepsen's `start` begins a fault, unless it is there to start the nodes that were killed.
+    let has_kills = nemesis.iter().any(|line| line.f == "kill");
+    let actions = nemesis.iter().map(|line| line.f.as_str());
+    for action in
+        actions.filter(|action| ![ROLES, INVARIANTS].contains(action) && !action.starts_with("await"))
+    {
+        match action {
+            "heal" | "stop" => active.clear(),
+            "resume" => drop(active.remove("pause")),
+            "start" if has_kills => drop(active.remove("kill")),
+            "restart" | "restart-all" => drop(active.remove("kill")),
+            _ => {
+                let Some(fault) = ["heal-", "stop-"].iter().find_map(|prefix| action.strip_prefix(prefix))
+                else {
+                    active.insert(action.strip_prefix("start-").unwrap_or(action));
+                    continue;
+                };
+                active.remove(fault);
+            }
+        }
+        has_healed = true;
+    }
+    has_healed && active.is_empty()
 }
 
 /// True if the reads after the line `start` of an imported history are thorough enough to be its final reads.

@@ -12,7 +12,7 @@ mod outage;
 use history::{Attempt, Moment, Operation};
 
 pub(crate) use accesses::{Change, Place, changes, contents_read, element, key_of, places_read};
-pub(crate) use final_reads::final_reads_start;
+pub(crate) use final_reads::{MAX_UNNAMED_FINAL_READS, final_reads_start};
 pub(super) use holds::{Hold, Holds};
 pub(crate) use loss::{Loss, unsettled_keys};
 pub(crate) use outage::Outage;
