@@ -25,7 +25,7 @@ pub struct Finding {
     /// The signatures that earlier releases gave this finding. `--ignore` still accepts them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_signatures: Vec<String>,
-    /// When the problem showed, in milliseconds on the clock of the history.
+    /// When the problem was noticed, in milliseconds on the clock of the history.
     #[serde(default)]
     pub at_millis: Option<u64>,
     /// The nodes involved.
@@ -37,6 +37,9 @@ pub struct Finding {
     /// The faults that may have caused the problem, such as `kill n1`.
     #[serde(default)]
     pub faults: Vec<String>,
+    /// True if only a missed deadline shows the problem, so that an overloaded machine could explain it.
+    #[serde(default)]
+    pub is_timeout: bool,
 }
 
 /// The sort of a [`Finding`].
@@ -73,6 +76,7 @@ impl Finding {
             nodes: Vec::new(),
             ops: Vec::new(),
             faults: Vec::new(),
+            is_timeout: kind == Kind::Liveness,
         }
     }
 

@@ -25,6 +25,7 @@ use nemesis_net::process::is_in_virtual_time;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::cleanup::Cleanup;
+use crate::cluster::places::Capabilities;
 use crate::cluster::places::traced::{Inspection, RUN_FOLDER, Request};
 use crate::cluster::start::log;
 use crate::error::Error;
@@ -81,13 +82,15 @@ async fn start(
     let name = system.name().to_owned();
     let create_folder =
         |started| Folder::create_for(&settings.plan, &name, workload, &settings.fault_names(), started);
-    let folder = if settings.overrides.is_virtual {
-        begin_in_machine(&settings.plan)?
-    } else {
-        create_folder(SystemTime::now())?
-    };
+    let is_in_machine = Capabilities::of(&settings.overrides).has_own_machine();
+    let folder =
+        if is_in_machine { begin_in_machine(&settings.plan)? } else { create_folder(SystemTime::now())? };
     let cleanup = Cleanup::new(folder.clone(), registry::client);
-    if !settings.overrides.is_virtual {
+    // The machine's caller saves the case, because nothing in the machine may depend on how the case was written.
+    if !is_in_machine {
+        if let Some(case) = &settings.overrides.case_file {
+            folder.write("case.json", case)?;
+        }
         progress.begun(settings.plan.seed, folder.path());
     }
     let run = Run::new(system, settings.clone(), folder.clone(), cleanup.clone(), progress, cancel);
@@ -95,7 +98,7 @@ async fn start(
         let follower = follow_output(&settings, &folder)?;
         let outcome = Box::pin(run.carry_out()).await;
         let output = follower.finish();
-        let (outcome, folder) = if settings.overrides.is_virtual {
+        let (outcome, folder) = if is_in_machine {
             leave_machine(outcome, &folder, create_folder)?
         } else {
             (outcome?, folder.clone())
@@ -145,6 +148,10 @@ fn leave_machine(
     let Inspection { started, obstacle, .. } = Request::Inspect.send().map_err(machine_failed)?;
     let lasting = create_folder(started)?.filled_from(folder)?;
     let explain = |error: Error| {
+        // Unless the tracer lacks something that the node needed, a crash is the same finding as in real time.
+        if obstacle.is_none() && error.is_crash_at_startup() {
+            return error.moved(folder.path(), lasting.path());
+        }
         let [old, new] = [folder, &lasting].map(|folder| folder.path().display().to_string());
         let is_of_system = obstacle.is_some() || !matches!(error, Error::Plan(_));
         let explained = Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new)));

@@ -54,6 +54,7 @@ pub use report::again;
 pub use settings::plan;
 
 pub use cluster::leaders::LeaderChange;
+pub use cluster::places::Capabilities;
 pub use cluster::places::traced::VIRTUAL_FAULTS;
 pub use error::Error;
 pub use execute::{run, run_with};

@@ -71,6 +71,12 @@ impl Machine {
     ///
     /// The process must have a single thread. It exits, with all that it has started, when its standard input ends.
     pub fn run(&self, arguments: &[String]) -> io::Result<Option<String>> {
+        self.run_with_input(arguments, &[])
+    }
+
+    /// Like [`Machine::run`], but the program's standard input begins with these bytes. Unlike arguments, they can be of any
+    /// length, and other users can't read them.
+    pub fn run_with_input(&self, arguments: &[String], input: &[u8]) -> io::Result<Option<String>> {
         let nodes = (1..=MOST_NODES).map(NodeId).map(|node| (address(node), node.to_string()));
         let mut cluster = Cluster::new(nodes.chain([(address(NodeId::CLIENTS), "clients".to_owned())]));
         cluster.delay = self.link_delay;
@@ -87,6 +93,7 @@ impl Machine {
             process::exit(1);
         });
         let mut run = Process::start_cluster(&program, self.seed, &cluster)?;
+        run.write(input);
 
         let mut unfinished = Vec::new();
         while let Some(time) = run.next_wakeup() {

@@ -122,7 +122,7 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
         let saved = save::save(trials, &test.out, trial, finding.as_ref())?;
         match finding {
             Some(finding) => {
-                series.update_finding(&finding.signature(), |example| saved.describe_in(example))
+                series.update_finding(&finding.signature(), |example| saved.describe_in(example));
             }
             None => series.update_example(seed, |example| saved.describe_in(example)),
         }

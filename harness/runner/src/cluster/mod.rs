@@ -7,6 +7,7 @@ pub(crate) mod claims;
 pub(crate) mod cleanup;
 pub(crate) mod clocks;
 pub(crate) mod disks;
+pub(crate) mod failures;
 pub(crate) mod foreign_data;
 pub(crate) mod inquiries;
 pub(crate) mod interface;
@@ -45,8 +46,10 @@ use crate::cluster::clocks::foreign_clock::ForeignClock;
 use crate::cluster::clocks::{Clocks, Folders};
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
+use crate::cluster::failures::{Incarnation, NodeFailure};
 use crate::cluster::foreign_data::ForeignData;
 use crate::cluster::interface::invariant::Invariant;
+use crate::cluster::interface::protocol::Probe;
 use crate::cluster::interface::system::System;
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::own_faults::OwnFault;
@@ -90,8 +93,8 @@ pub struct Cluster {
     /// What the network and the disks had to report when the cluster was stopped.
     pub(crate) closing_notes: Vec<String>,
     probes: Probes,
-    /// Reports on nodes that had ended by themselves before a fault killed or stopped them.
-    unexpected_exits: Vec<String>,
+    /// The nodes that had exited unexpectedly before a fault killed, stopped or restarted them.
+    unexpected_exits: Vec<NodeFailure>,
     /// The node slots whose member was removed or replaced.
     pub(crate) slots: NodeSlots,
     disks: Disks,
@@ -125,6 +128,7 @@ struct Member {
     is_supervised: bool,
     /// None before the start, and while a fault keeps the node down.
     process: Option<Process>,
+    incarnation: Incarnation,
 }
 
 impl Member {
@@ -142,6 +146,7 @@ impl Member {
         place: &dyn Place,
         disks: &mut MountedDisks,
     ) -> Result<u32, LaunchError> {
+        self.incarnation = Incarnation::begin(&self.launch);
         let mut launch = self.launch.clone();
         if self.is_supervised {
             launch = supervision::supervised(launch, &self.endpoints);
@@ -190,10 +195,7 @@ impl Cluster {
     /// A report on every node that ended by itself, including those that were started again when a fault was
     /// healed.
     pub fn unexpected_exits(&mut self) -> Vec<String> {
-        let mut all = self.unexpected_exits.clone();
-        let ended = self.ended().into_iter().filter(|(node, status)| !self.may_end(*node, *status));
-        all.extend(ended.map(|(node, status)| self.exit_report(node, &describe(status))));
-        all
+        self.exit_failures().into_iter().map(|failure| failure.finding.sentence).collect()
     }
 
     /// Other reasons why a history without a contradiction proves nothing, such as a member that could not
@@ -231,10 +233,6 @@ impl Cluster {
     fn may_end(&self, node: NodeId, status: ExitStatus) -> bool {
         let has_sick_disk = self.mounted.get(node).is_some_and(NodeDisk::explains_exit);
         self.slots.is_doubtful(node) || self.halted_by_disk(node, status) || has_sick_disk
-    }
-
-    fn exit_report(&self, node: NodeId, status: &str) -> String {
-        format!("{node} ended by itself ({status}); {}", self.last_words(node))
     }
 
     /// A fatal line of a node's output, or its last line.
@@ -389,20 +387,23 @@ impl Cluster {
         Ok(states)
     }
 
-    /// Whether a node answers in its protocol, or passes the check `ready` of its file.
-    async fn answers(&self, node: NodeId) -> bool {
-        let probe = self.probes.of(node);
-        probe.status().await.is_some() || self.system.is_user_defined() && probe.serves().await
-    }
-
-    /// Waits until these nodes answer or end. They need not serve clients: they may have no quorum.
-    fn await_answer(&mut self, nodes: &Nodes) {
+    /// Waits until these nodes answer or end. They need not serve clients: they may have no quorum. Returns those that
+    /// could be asked and have not responded.
+    fn await_answer(&mut self, nodes: &Nodes) -> Nodes {
         let is_cut = |node| self.cut_from_clients.iter().any(|link| link.from == node || link.to == node);
         let reachable: Nodes = nodes.iter().copied().filter(|node| !is_cut(*node)).collect();
+        let mut silent = reachable.clone();
         let runtime = self.runtime.clone();
         let answer = async {
             for node in reachable {
-                while !self.answers(node).await && !self.has_ended(node).unwrap_or(true) {
+                loop {
+                    if responds(self.probes.of(node), self.system.is_user_defined()).await {
+                        silent.remove(&node);
+                        break;
+                    }
+                    if self.has_ended(node).unwrap_or(true) {
+                        break;
+                    }
                     tokio::time::sleep(POLL).await;
                 }
             }
@@ -411,7 +412,13 @@ impl Cluster {
         if late.is_err() {
             tracing::warn!(?nodes, "restarted, but not all of these nodes respond");
         }
+        silent
     }
+}
+
+/// True if a node responds in its protocol, or passes the check `ready` of the user's system file.
+async fn responds(probe: &dyn Probe, is_user_defined: bool) -> bool {
+    probe.status().await.is_some() || is_user_defined && probe.serves().await
 }
 
 fn unknown(node: NodeId) -> io::Error {

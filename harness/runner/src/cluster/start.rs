@@ -25,8 +25,10 @@ use crate::cluster::clocks::foreign_clock::{ForeignClock, patch_scope};
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::MountedDisks;
 use crate::cluster::disks::needs_mounts;
+use crate::cluster::failures::Incarnation;
 use crate::cluster::interface::system::{Commands, Stage, System};
 use crate::cluster::node_slots::NodeSlots;
+use crate::cluster::places::Capabilities;
 use crate::cluster::probe::Probes;
 use crate::cluster::programs::{Programs, exit_status};
 use crate::cluster::upgrade::Upgrade;
@@ -70,7 +72,8 @@ impl Member {
         let joining = system.joining(launch.clone());
         let url = system.peer_url(node, map);
         let is_supervised = settings.layout.supervised.contains(&node);
-        Ok(Member { launch, joining, url, endpoints, clock, is_supervised, process: None })
+        let incarnation = Incarnation::begin(&launch);
+        Ok(Member { launch, joining, url, endpoints, clock, is_supervised, process: None, incarnation })
     }
 }
 
@@ -90,8 +93,8 @@ impl Cluster {
         folder: &Folder,
     ) -> Result<Cluster, Error> {
         let (cluster, stages) = Cluster::open(system, settings, folder).await?;
-        // A run in virtual time is logged before it begins, since it must not depend on whether there is a log.
-        if settings.overrides.is_virtual {
+        // A run in its own machine is logged before it begins, since it must not depend on whether there is a log.
+        if Capabilities::of(&settings.overrides).has_own_machine() {
             return cluster.come_up(stages, folder).await;
         }
         let kind = cluster.run_kind();

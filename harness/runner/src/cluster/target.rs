@@ -53,8 +53,8 @@ impl Target for Cluster {
         for (node, mut process, earlier) in killing {
             let ending = process.wait(earlier)?;
             let (pid, status, killed) = (process.pid(), describe(ending.status), ending.killed());
-            if !killed && !self.may_end(node, ending.status) {
-                self.unexpected_exits.push(self.exit_report(node, &status));
+            if !killed {
+                self.note_exit(node, ending.status);
             }
             if let Some(bytes) = self.member(node)?.endpoints.unsynced() {
                 *self.lost.entry(node).or_default() += bytes;
@@ -82,8 +82,8 @@ impl Target for Cluster {
             let ending = ending?;
             let (pid, status, killed) = (process.pid(), describe(ending.status), ending.stopped());
             self.upgrade(node);
-            if ending.earlier && !self.may_end(node, ending.status) {
-                self.unexpected_exits.push(self.exit_report(node, &status));
+            if ending.earlier {
+                self.note_exit(node, ending.status);
             }
             deaths.push(ProcessExit { node, pid, status, killed });
         }
@@ -97,19 +97,21 @@ impl Target for Cluster {
             if self.has_ended(*node)? {
                 let status =
                     self.ended().into_iter().find(|(ended, _)| ended == node).map(|(_, status)| status);
-                if let Some(status) = status.filter(|status| !self.may_end(*node, *status)) {
-                    self.unexpected_exits.push(self.exit_report(*node, &describe(status)));
+                if let Some(status) = status {
+                    self.note_exit(*node, status);
                 }
                 births.push(ProcessStart { node: *node, pid: self.spawn(*node)? });
             }
         }
-        if self.system.loses_data() && self.cut_from_clients.is_empty() {
+        let silent: Nodes = if self.system.loses_data() && self.cut_from_clients.is_empty() {
             let runtime = self.runtime.clone();
-            runtime.block_on(self.await_health(RESTART));
+            runtime.block_on(self.await_health(RESTART)).into_iter().collect()
         } else {
             let able = occupied.into_iter().filter(|node| self.has_usable_disk(*node)).collect();
-            self.await_answer(&able);
-        }
+            self.await_answer(&able)
+        };
+        let restarted: Nodes = births.iter().map(|birth| birth.node).collect();
+        self.note_unresponsive(&(&silent & &restarted));
         Ok(births)
     }
 

@@ -135,7 +135,7 @@ impl Cluster {
     }
 
     /// Why the upgrade is not complete.
-    pub(super) fn missed_upgrades(&self) -> Option<String> {
+    pub(crate) fn missed_upgrades(&self) -> Option<String> {
         for (node, switch) in &self.upgrade.done {
             if let Some(why) = switch.objection() {
                 return Some(format!("{node} was not upgraded: {why}"));

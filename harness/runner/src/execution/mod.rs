@@ -3,6 +3,7 @@
 
 pub(crate) mod course;
 mod coverage;
+pub(crate) mod doubt;
 pub mod drive;
 mod effects;
 mod failover;
@@ -22,6 +23,7 @@ pub mod recorder;
 mod run_record;
 mod schedule;
 mod script;
+mod violations;
 
 pub use invariants::model::{ModelError, model_of};
 pub use schedule::{time_for_all, time_for_faults};

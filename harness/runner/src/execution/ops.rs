@@ -102,6 +102,8 @@ pub(crate) struct Checked {
     pub(crate) found_online: Option<String>,
     /// Why the history could not have shown a violation, if so.
     pub(crate) unproven: Option<String>,
+    /// Why a checker could not check some of the results, if so.
+    pub(crate) caveat: Option<String>,
     /// The result of each invariant of the system file.
     pub(crate) invariants: Vec<Finding>,
     /// How many messages came again, if the workload has any.
@@ -110,8 +112,18 @@ pub(crate) struct Checked {
     pub(crate) history: Box<dyn AnyHistory>,
     /// What became of the writes, if only a checker can tell.
     pub(crate) fates: Option<Fates>,
-    /// The anomaly of the first invalid check, if the history consists of transactions.
-    pub(crate) isolation_anomaly: Option<IsolationAnomaly>,
+    /// The anomaly of isolation that each of the `checks` has found, if any.
+    pub(crate) isolation_anomalies: Vec<Option<IsolationAnomaly>>,
+}
+
+impl Checked {
+    /// Returns what the check with this index has found.
+    pub(crate) fn assessment(&self, index: usize) -> Assessment {
+        let mut assessment = Assessment::new(self.checks[index].verdict.clone(), Vec::new());
+        assessment.fates.clone_from(&self.fates);
+        assessment.isolation_anomaly = self.isolation_anomalies.get(index).cloned().flatten();
+        assessment
+    }
 }
 
 /// A history of any workload.
@@ -386,7 +398,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let OpsOf { workload, history, .. } = *self;
         let (history, found_online) = (history.finish(), online.conclude());
         let unproven = proof::unproven(&history.untyped());
-        let mut unproven = unproven.map(|why| match history.attempts.first().map(|first| &first.outcome) {
+        let unproven = unproven.map(|why| match history.attempts.first().map(|first| &first.outcome) {
             Some(Outcome::Fail(first) | Outcome::Info(first))
                 if history.attempts.iter().all(|attempt| attempt.ret().is_none()) =>
             {
@@ -397,12 +409,13 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let began = Instant::now();
         let mut is_excused = may_lose_from.is_some();
         let mut all_fates = None;
+        let mut first_caveat = None;
         let mut checks = Vec::new();
         let mut anomalies = Vec::new();
         for checker in checkers {
             let Assessment { mut verdict, remarks, caveat, fates, mut isolation_anomaly, .. } =
                 checker.assess(&history, &Budget::default());
-            unproven = unproven.or(caveat.map(|caveat| caveat.to_string()));
+            first_caveat = first_caveat.or(caveat.map(|caveat| caveat.to_string()));
             all_fates = all_fates.or(fates);
             if let (Verdict::Invalid { .. }, Some(from)) = (&verdict, may_lose_from) {
                 let before = checker.assess(&history.before(from), &Budget::default());
@@ -412,9 +425,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                     is_excused = false;
                 }
             }
-            if matches!(verdict, Verdict::Invalid { .. }) {
-                anomalies.push(isolation_anomaly);
-            }
+            anomalies.push(isolation_anomaly);
             checks.push(Check { name: checker.name(), verdict, remarks });
         }
 
@@ -429,7 +440,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             anomalies.insert(0, Some(anomaly));
         }
         let took = began.elapsed();
-        let invariants = recorded_findings(&history.nemesis);
+        let invariants = history.nemesis.iter().flat_map(Finding::recorded_in).collect();
         let redeliveries = workload.redeliveries(&history);
         let history = Box::new(history);
         Checked {
@@ -438,22 +449,14 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             took,
             found_online,
             unproven,
+            caveat: first_caveat,
             invariants,
             redeliveries,
             history,
             fates: all_fates,
-            isolation_anomaly: anomalies.into_iter().next().flatten(),
+            isolation_anomalies: anomalies,
         }
     }
-}
-
-/// The results of invariants that the run has recorded among these lines.
-fn recorded_findings(lines: &[history::NemesisOp]) -> Vec<Finding> {
-    let lines = lines.iter().filter(|line| line.f == proof::INVARIANTS);
-    // The checker reports a line that cannot be read.
-    lines
-        .flat_map(|line| serde_json::from_value::<Vec<Finding>>(line.value.clone()).unwrap_or_default())
-        .collect()
 }
 
 /// What the history has in place of an invalid response.

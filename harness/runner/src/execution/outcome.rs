@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::doubt::Doubt;
 use super::findings::{Failings, Program, Sent};
 use super::ops::Checked;
 use super::play::Played;
 use super::recorder::Recorder;
+use crate::cluster::failures::NodeFailure;
 use crate::cluster::leaders::{LeaderChange, Observations};
 
 /// A run that has ended, and whose history has been checked.
@@ -35,13 +37,15 @@ pub(crate) struct Ending {
     /// What the run has tried.
     pub(crate) coverage: engine::Coverage,
     /// Reasons why a history without a contradiction would prove nothing.
-    pub(crate) doubts: Vec<String>,
+    pub(crate) doubts: Vec<Doubt>,
     /// The doubt that says what the system no longer served at the end.
     pub(crate) outage: Option<String>,
     /// The nodes at which several reads or ops were tried and none succeeded.
     pub(crate) nodes_without_service: nemesis::Nodes,
-    /// What is wrong even if the history has no contradiction.
-    pub(crate) finding: Option<String>,
+    /// The nodes that crashed or failed to restart.
+    pub(crate) node_failures: Vec<NodeFailure>,
+    /// A node that doesn't start after a power failure. Unlike other failures of nodes, it always makes the run invalid.
+    pub(crate) failed_recovery: Option<NodeFailure>,
     /// Facts that matter only if the run is not valid.
     pub(crate) explanations: Vec<String>,
     /// A line for each node that was upgraded.

@@ -25,6 +25,8 @@ use crate::error::Error;
 use crate::execution::coverage::op_log::{Answer, LoggedOp, OpLog, Phase, Reason};
 use crate::execution::coverage::symptoms::symptom;
 use crate::execution::latency::Latencies;
+pub use crate::execution::violations::Violation;
+use crate::execution::violations::Violations;
 
 /// Numbers of ops by outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
@@ -61,27 +63,8 @@ impl Tally {
     }
 }
 
-/// A response with data that is no value of the workload, which a correct system cannot return whatever else
-/// the history contains. Checkers never see it, because the workload's types cannot express it; the history has
-/// an `info` in its place.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Violation {
-    /// The violation in one sentence.
-    pub sentence: String,
-    /// The index of the history line that ends the op.
-    pub index: u64,
-    /// The client process.
-    pub process: Process,
-    /// The node that responded.
-    pub node: Option<history::NodeId>,
-    /// The key or object of the op.
-    pub key: Option<Key>,
-}
-
 /// How many different reasons are counted: some contain a number that differs each time.
 const MOST_REASONS: usize = 100;
-/// How many violations are kept for the report. The history has them all.
-const MOST_VIOLATIONS: usize = 20;
 
 /// The state of the clients at one time, with the share of some nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,7 +101,7 @@ struct Inner {
     open: BTreeMap<Process, Open>,
     /// How many ops ended as `info`, by node.
     lost: BTreeMap<NodeId, u64>,
-    violations: Vec<Violation>,
+    violations: Violations,
     /// How many faults are active.
     faults: usize,
     /// When the latest heal began.
@@ -171,7 +154,7 @@ impl Recorder {
             tally: Tally::default(),
             open: BTreeMap::new(),
             lost: BTreeMap::new(),
-            violations: Vec::new(),
+            violations: Violations::default(),
             faults: 0,
             last_heal: Time::default(),
             log: OpLog::default(),
@@ -334,20 +317,20 @@ impl Recorder {
         inner.count(&open, &seen);
         inner.log(&open, &seen, meaning);
         inner.keep(|| Line::Client(seen.clone()));
-        if let Some(what) = invalid.filter(|_| inner.violations.len() < MOST_VIOLATIONS) {
-            let (Open { index, f, node, .. }, key, process) = (open, seen.key.clone(), seen.process);
-            let of_key = key.as_ref().map_or_else(String::new, |key| format!(" of {key}"));
-            let number = process.0;
-            let sentence =
-                format!("{node} answered the {f}{of_key} by process {number} (index {index}) with {what}");
-            inner.violations.push(Violation { sentence, index: seen.index, process, node: seen.node, key });
+        if let Some(response) = invalid {
+            inner.violations.add(&response, open.index, &open.f, open.node, &seen);
         }
         Ok(seen)
     }
 
     /// The first invalid responses.
     pub fn violations(&self) -> Vec<Violation> {
-        self.lock().violations.clone()
+        self.lock().violations.first().to_vec()
+    }
+
+    /// Returns a finding for each kind of invalid response.
+    pub(crate) fn findings(&self) -> Vec<engine::Finding> {
+        self.lock().violations.findings().to_vec()
     }
 
     /// Records a request or a result of the nemesis, and returns its time.
@@ -486,6 +469,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::execution::violations::MAX_KEPT;
 
     fn op(f: &str) -> Asked {
         Asked { f: f.to_owned(), value: Value::Null }
@@ -543,25 +527,22 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("history.jsonl");
         let recorder = Recorder::new(File::create(&path).unwrap());
-        for process in 0..2 * MOST_VIOLATIONS as u64 {
+        for process in 0..2 * MAX_KEPT as u64 {
             recorder.invoke(Process(process), NodeId(2), Some(Key::new("k0")), op("read")).unwrap();
             let response = InvalidResponse("a value that no client wrote: `x`".to_owned());
             let outcome = Outcome::Info(format!("invalid response: {response}"));
             recorder.complete(Process(process), outcome, Some(response)).unwrap();
         }
         let violations = recorder.violations();
-        assert_eq!(violations.len(), MOST_VIOLATIONS);
+        assert_eq!(violations.len(), MAX_KEPT);
         assert_eq!(
             violations[1].sentence,
             "n2 answered the read of k0 by process 1 (index 2) with a value that no client wrote: `x`"
         );
         assert_eq!(violations[1].index, 3);
         let lines = fs::read_to_string(&path).unwrap();
-        assert_eq!(
-            lines.matches("invalid response: a value that no client wrote").count(),
-            2 * MOST_VIOLATIONS
-        );
-        assert_eq!(recorder.counts().info, 2 * MOST_VIOLATIONS as u64);
+        assert_eq!(lines.matches("invalid response: a value that no client wrote").count(), 2 * MAX_KEPT);
+        assert_eq!(recorder.counts().info, 2 * MAX_KEPT as u64);
     }
 
     #[test]

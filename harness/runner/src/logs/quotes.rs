@@ -95,9 +95,22 @@ fn last_fatal(lines: &[&str]) -> Option<(usize, String)> {
     Some((place, shortened(&whole, MAX_QUOTE)))
 }
 
+/// Returns the length of a file, or 0 if it doesn't exist.
+pub(crate) fn file_length(path: &Path) -> u64 {
+    path.metadata().map_or(0, |file| file.len())
+}
+
+/// Returns the end of what was written to a file after it had this length.
+pub(crate) fn output_since(path: &Path, offset: u64) -> String {
+    let length = file_length(path);
+    // A script that opens `/dev/stderr` again empties the file.
+    let offset = if length < offset { 0 } else { offset };
+    read(path, offset.max(length.saturating_sub(END)), END)
+}
+
 /// The end of a file, and whether that is all of it. A file that cannot be read is empty.
 fn end_of(path: &Path) -> (String, bool) {
-    let from = path.metadata().map_or(0, |file| file.len().saturating_sub(END));
+    let from = file_length(path).saturating_sub(END);
     (read(path, from, END), from == 0)
 }
 

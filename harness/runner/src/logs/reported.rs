@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
+use engine::{Finding, Kind};
 use nemesis::NodeId;
 use serde::{Deserialize, Serialize};
 use system_file::OutputPatterns;
@@ -111,6 +113,19 @@ impl ReportedLine {
     /// The pattern of the system file that it matches. None if it is reported for its level.
     pub fn pattern(&self) -> Option<&str> {
         self.pattern.as_deref()
+    }
+
+    /// Returns the finding for a line that matches one of the system file's `findings`.
+    pub(crate) fn finding(&self) -> Finding {
+        let signature = format!("log: {}", self.pattern().unwrap_or_default());
+        let mut finding = Finding::new(Kind::Invariant, signature, self.to_string());
+        finding.nodes.push(self.node.to_string());
+        finding
+    }
+
+    /// Returns the time of the line. A line from before the first operation counts as time 0.
+    pub(crate) fn time(&self) -> Duration {
+        Duration::try_from_secs_f64(self.seconds).unwrap_or_default()
     }
 }
 

@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 pub use engine::words::{program, quote};
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 use system_file::Timeouts;
 use workload::registry::Choice;
@@ -32,33 +33,48 @@ pub struct Commands {
 impl Commands {
     /// The commands for a run of this plan with this folder.
     pub fn of(plan: &Plan, folder: &Path) -> Commands {
-        Commands::new(plan, !plan.faults().is_empty(), &flags(plan), folder)
+        Commands::new(command_line_with_seed(plan), !plan.faults().is_empty(), &flags(plan), folder)
     }
 
     /// The same for a run with these settings. `requested` is its plan before the system has added to it.
     pub(crate) fn of_run(requested: &Plan, settings: &Settings, folder: &Path) -> Commands {
-        let flags = flags_with(requested, &settings.overrides, &settings.layout);
+        let flags = match &settings.overrides.flags_without_faults {
+            Some(words) => {
+                let words = words.iter().map(|word| quote(word)).join(" ");
+                format!("{words} --time-limit {}", requested.time_limit.as_secs_f64())
+            }
+            None => flags_with(requested, &settings.overrides, &settings.layout),
+        };
         // No flag can give a list of ops.
         let can_repeat_faults = settings.has_faults() && settings.overrides.script.is_none();
-        Commands::new(requested, can_repeat_faults, &flags, folder)
+        let repeat = match &settings.overrides.repeat_flags {
+            Some(words) => format!("{} run {}", program(), words.iter().map(|word| quote(word)).join(" ")),
+            None => command_line_with_seed(requested),
+        };
+        Commands::new(repeat, can_repeat_faults, &flags, folder)
     }
 
     /// `flags` repeat the run except for its faults.
-    fn new(plan: &Plan, has_faults: bool, flags: &str, folder: &Path) -> Commands {
+    fn new(repeat: String, has_faults: bool, flags: &str, folder: &Path) -> Commands {
         let program = program();
         let path = quote(&folder.to_string_lossy());
         let schedule = quote(&folder.join("schedule.toml").to_string_lossy());
-        let mut repeat = vec![program.to_owned()];
-        repeat.extend(plan.argv.iter().skip(1).map(|word| quote(word)));
-        if !plan.argv.iter().any(|word| word == "--seed" || word.starts_with("--seed=")) {
-            repeat.extend(["--seed".to_owned(), plan.seed.to_string()]);
-        }
         Commands {
             check: format!("{program} check {path}"),
             same_faults: has_faults.then(|| format!("{program} run --schedule {schedule} {flags}")),
-            repeat: repeat.join(" "),
+            repeat,
         }
     }
+}
+
+/// Returns the command line of a program that calls this library, with the seed added if the user didn't give one.
+fn command_line_with_seed(plan: &Plan) -> String {
+    let mut words = vec![program().to_owned()];
+    words.extend(plan.argv.iter().skip(1).map(|word| quote(word)));
+    if !plan.argv.iter().any(|word| word == "--seed" || word.starts_with("--seed=")) {
+        words.extend(["--seed".to_owned(), plan.seed.to_string()]);
+    }
+    words.join(" ")
 }
 
 /// The flags that repeat a plan, except those that choose its faults.
@@ -151,6 +167,9 @@ fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     }
     if overrides.is_virtual {
         more.push_str(" --virtual-time");
+    }
+    if overrides.fails_on_crash {
+        more.push_str(" --fail-on-crash");
     }
     let Timeouts { start, setup, op, failover, .. } = overrides.timeouts;
     for (name, limit) in [("start", start), ("setup", setup), ("op", op), ("failover", failover)] {

@@ -3,22 +3,20 @@
 use std::collections::BTreeMap;
 
 use checker::draw::html::{self, RunSummary};
-use checker::{Assessment, Diagnosis, Fates, IsolationAnomaly, Leadership, Verdict, Writes};
-use engine::Verdict::{Invalid, Unknown};
+use checker::{Assessment, Leadership, Verdict, Writes};
+use engine::Verdict::Invalid;
 use history::{History, Operation};
 use nemesis::{NodeId, Time};
-use system_file::OutputPatterns;
 
 use crate::error::Error;
 use crate::execution::findings::Check;
-use crate::execution::outcome::{Ending, Outcome};
-use crate::execution::play::{Played, untested, without_effect};
-use crate::execution::recorder::Tally;
+use crate::execution::outcome::Outcome;
+use crate::execution::play::Played;
 use crate::folder::{Folder, KeptData};
-use crate::logs::{Growth, LogReport};
+use crate::logs::Growth;
 use crate::report::again::Commands;
 use crate::report::details::{page_details, write_logs};
-use crate::report::verdict::combined_verdict;
+use crate::report::judgment::{Facts, Judgment};
 use crate::report::{Figures, Report, Results, note_on_service};
 use crate::settings::Settings;
 use crate::settings::layout::{Layout, LeaderSource};
@@ -33,80 +31,55 @@ pub(crate) fn conclude(
 ) -> Result<Results, Error> {
     let Outcome { recorder, ending, checked } = outcome;
     let Settings { plan, layout, .. } = settings;
-    let Ending { played, finding, own_failure, mut doubts, mut explanations, .. } = ending;
+    let (history, fates) = (checked.history.untyped(), checked.fates.as_ref());
+    let logs =
+        write_logs(folder, output, recorder.instant(Time::default()), &history, &ending.played, layout)?;
+    let leadership = observed(&ending.leadership, layout);
+    let tally = recorder.tally();
+
+    let facts = Facts {
+        settings,
+        ending: &ending,
+        checked: &checked,
+        recorder: &recorder,
+        tally: &tally,
+        logs: &logs,
+        leadership: &leadership,
+    };
+    let Judgment { verdict, reason, findings, doubts, untested, unused_doubts, checker_gave_up, diagnosis } =
+        facts.judge(&history);
+    // The HTML report draws the first contradiction, if there is one.
+    let wrong = checked.checks.iter().position(|check| matches!(check.verdict, Verdict::Invalid { .. }));
+    let shown = if checked.checks.is_empty() {
+        Assessment::new(Verdict::Valid { linearization: None }, Vec::new())
+    } else {
+        checked.assessment(wrong.unwrap_or_default())
+    };
+
+    let played = ending.played;
     let mut report = Report {
+        verdict: verdict.word(),
+        reason,
         program: ending.program,
+        violations: recorder.violations(),
         sent: ending.sent,
         seed: plan.seed,
         folder: folder.path().to_owned(),
         failings: ending.failings,
+        untested,
         notes: ending.notes,
         leaders: ending.leaders,
         commands,
         ..Report::default()
     };
-
-    let (history, fates) = (checked.history.untyped(), checked.fates.as_ref());
-    let logs = write_logs(folder, output, recorder.instant(Time::default()), &history, &played, layout)?;
-
-    // Collect the reasons why a history without a contradiction would prove nothing.
-    let tally = recorder.tally();
-    doubts.extend(report.failings.ended.iter().chain(&report.failings.stuck).cloned());
-    // If the run ended early, faults may be missing or not over.
-    if checked.found_online.is_none() && !ending.interrupted {
-        if settings.has_faults() {
-            doubts.extend(without_effect(&played));
-        }
-        let (built_in, own) = settings.faults();
-        report.untested = [played.own.untested(&own), untested(built_in.as_slice(), &played)].concat();
-        doubts.extend(played.failovers.missing.iter().cloned());
-    }
     let mut coverage_notes = ending.coverage_notes;
     coverage_notes.extend(note_on_leader(&report, layout, &played));
-    doubts.extend(never_acknowledged(&tally));
-    doubts.extend(unsearched_for_findings(&logs, layout));
-    if plan.strict {
-        doubts.extend(report.untested.iter().map(|fault| format!("requested but not tested: {fault}")));
-    }
-    report.violations = recorder.violations();
-    if !checked.checks.iter().any(|check| matches!(check.verdict, Verdict::Invalid { .. })) {
-        // Then one of the two checks is wrong, or ran out of time or memory.
-        let found = checked.found_online;
-        doubts.extend(found.map(|sentence| format!("the check during the run found: {sentence}")));
-        // A violation that was found needs no proof that one could be found.
-        doubts.extend(checked.unproven.filter(|_| report.violations.is_empty()));
-    }
-
-    // Decide the verdict. An excuse, or a failure of our own disk or tracer, takes a finding back.
-    let of_nodes = finding.as_deref().or(report.failings.disagreement.as_deref());
-    let (mut verdict, mut reason) = combined_verdict(&checked.checks, &report.violations, of_nodes, &doubts);
-    explanations.extend(finding.filter(|finding| reason.as_ref() != Some(finding)));
-    let is_excused = checked.is_excused && verdict == Invalid && report.violations.is_empty();
-    if let Some((excuse, _)) = played.excuse.as_ref().filter(|_| is_excused) {
-        verdict = Unknown;
-        reason = Some(format!("{excuse}; otherwise invalid: {}", reason.unwrap_or_default()));
-    }
-    // No excuse for lost data covers what a node has logged.
-    if let Some(logged) = logs.findings().first().filter(|_| verdict != Invalid) {
-        (verdict, reason) = (Invalid, Some(logged.to_string()));
-    }
-    let has_other_cause = !doubts.is_empty() || is_excused || own_failure.is_some();
-    let checker_gave_up = verdict == Unknown && !has_other_cause && is_undecided(&checked.checks);
-    if let Some(why) = own_failure {
-        (verdict, reason) = (Unknown, Some(why));
-    }
-    report.verdict = verdict.word();
-    report.reason = reason;
 
     // Explain a run that is not valid.
-    if report.is_valid() {
-        explanations.clear();
-    }
+    let mut explanations = if report.is_valid() { Vec::new() } else { ending.explanations };
     explanations.extend(ending.upgrades);
     report.notes.extend(explanations.iter().cloned());
-    if verdict == Invalid {
-        report.notes.append(&mut doubts); // they did not decide, but may help to explain
-    }
+    report.notes.extend(unused_doubts);
 
     // Add the figures and the faults.
     report.data = keep_data(folder, plan.keep.keeps(report.is_valid()))?;
@@ -122,7 +95,9 @@ pub(crate) fn conclude(
         own_faults: played.own.reports,
         left: ending.left,
         coverage: ending.coverage,
-        leadership: observed(&ending.leadership, layout),
+        diagnosis,
+        leadership,
+        doubts,
         logs,
         checker_gave_up,
         outage: ending.outage,
@@ -131,44 +106,45 @@ pub(crate) fn conclude(
         ..Results::new(report, layout, writes, checked.invariants)
     };
     results.report.checks = checked.checks;
+    for (finding, check) in findings {
+        results.checks_of_findings.extend(check.map(|check| (finding.signature.clone(), check)));
+        // The HTML report shows the reason and the checks anyway.
+        let is_reason =
+            results.report.reason.as_ref().is_some_and(|reason| reason.contains(&finding.sentence));
+        if check.is_none() && !is_reason {
+            explanations.push(format!("{}: {}", finding.signature, finding.sentence));
+        }
+        results.findings.push(finding);
+    }
     let note = note_on_service(&results.nodes_without_service);
     coverage_notes.extend(note.clone());
     results.report.notes.extend(coverage_notes.iter().cloned());
     results.coverage_notes = coverage_notes;
     explanations.extend(note);
-    explain(&mut results, &history, fates, checked.isolation_anomaly, explanations, settings, folder)?;
+    write_page(&results, &history, &shown, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks)?;
     folder.write_json("results.json", &results)?;
     Ok(results)
 }
 
-/// Diagnoses the first contradiction, if there is one, and writes the page.
-fn explain<O: Operation>(
-    results: &mut Results,
+/// Writes the HTML report.
+fn write_page<O: Operation>(
+    results: &Results,
     history: &History<O, O::Ret>,
-    fates: Option<&Fates>,
-    isolation_anomaly: Option<IsolationAnomaly>,
+    shown: &Assessment,
     explanations: Vec<String>,
     settings: &Settings,
     folder: &Folder,
 ) -> Result<(), Error> {
     let checks = &results.report.checks;
-    let wrong = checks.iter().find(|check| matches!(check.verdict, Verdict::Invalid { .. }));
-    let unchecked = Verdict::Valid { linearization: None };
-    let shown = wrong.or(checks.first()).map_or(&unchecked, |check| &check.verdict);
-    let mut assessment = Assessment::new(shown.clone(), Vec::new());
-    assessment.fates = fates.cloned();
-    assessment.isolation_anomaly = isolation_anomaly;
-    results.diagnosis = Diagnosis::from_assessment(history, &assessment, Some(&results.leadership));
-
     let Settings { plan, workload, .. } = settings;
     let title =
         format!("{}, {workload}, faults: {}, seed {}", plan.system, settings.fault_names(), plan.seed);
     let remarks = checks.iter().flat_map(|check| check.remarks.iter().cloned()).chain(explanations).collect();
     let summary = RunSummary { remarks, ..results.report.summary(results.fault_lines()) };
-    let Results { coverage, leadership, logs, diagnosis, .. } = &*results;
+    let Results { coverage, leadership, logs, diagnosis, .. } = results;
     let details = page_details(folder.path(), coverage, leadership, logs, diagnosis.as_ref());
-    let page = html::report(&title, history, &assessment, &summary, Some(&details));
+    let page = html::report(&title, history, shown, &summary, Some(&details));
     folder.write("report.html", page)
 }
 
@@ -181,16 +157,6 @@ fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadershi
         (time.since(Time::default()), leader.map(|node| history::NodeId(node.0)))
     };
     leadership.iter().map(convert).collect()
-}
-
-/// A doubt for each node that may have printed a finding in output that was too long to be searched.
-fn unsearched_for_findings(logs: &LogReport, layout: &Layout) -> Vec<String> {
-    let has_findings = |node| layout.output_patterns.get(&node).is_some_and(OutputPatterns::has_findings);
-    logs.unsearched().filter(|(node, _)| has_findings(*node)).map(|(_, doubt)| doubt).collect()
-}
-
-fn is_undecided(checks: &[Check]) -> bool {
-    checks.iter().any(|check| matches!(check.verdict, Verdict::Unknown { .. }))
 }
 
 /// Deletes the data of the nodes unless it is to be kept, and returns what is left.
@@ -221,13 +187,6 @@ fn note_on_leader(report: &Report, layout: &Layout, played: &Played) -> Option<S
             "not tested: a failover, since no other node took over during `{fault}`; --failover-timeout waits for one"
         )
     })
-}
-
-/// Names a kind of op that clients invoked often and that never succeeded.
-fn never_acknowledged(tally: &Tally) -> Option<String> {
-    const OFTEN: u64 = 10;
-    let never = tally.by_f.iter().find(|(_, counts)| counts.ok == 0 && counts.fail + counts.info >= OFTEN);
-    never.map(|(f, counts)| format!("of {} ops `{f}`, none was acknowledged", counts.fail + counts.info))
 }
 
 /// Moves certificates into a file of their own: they are as long as the history.

@@ -4,8 +4,10 @@ pub mod again;
 mod conclude;
 mod details;
 pub mod figures;
+mod findings;
+mod judgment;
 mod results;
-mod verdict;
+mod startup;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

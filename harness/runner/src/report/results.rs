@@ -1,17 +1,18 @@
 //! A report, with the results that it has no field for.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use checker::{Diagnosis, Leadership, Writes};
-use engine::Coverage;
+use engine::{Coverage, Finding};
 use itertools::Itertools as _;
 use nemesis::{Nodes, Time};
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
-use serde_json::json;
-use workload::application::Finding;
+use serde_json::{Value, json};
+use workload::application;
 
-use super::{OwnFaultReport, Report};
+use super::{Check, OwnFaultReport, Report};
 use crate::logs::LogReport;
 use crate::settings::layout::{Layout, LeaderSource};
 
@@ -28,7 +29,7 @@ pub struct Results {
     /// The longest time without a successful write, and how many acknowledged writes were lost.
     pub writes: Writes,
     /// The result of each invariant of the system file.
-    pub invariants: Vec<Finding>,
+    pub invariants: Vec<application::Finding>,
     /// The faults of the system file that were injected and healed. In JSON, they are among the `faults`.
     pub own_faults: Vec<OwnFaultReport>,
     /// What the run could not heal or remove, with the command that tries again.
@@ -49,12 +50,24 @@ pub struct Results {
     pub nodes_without_service: Nodes,
     /// Why a disk or a link of the harness has not done its job. Then the system is not to blame for what it suffered.
     pub harness_failure: Option<String>,
+    /// All bugs that the run has found, the most serious first. A crash, a failed restart and a cluster that doesn't
+    /// recover are listed even if they leave the verdict *unknown*.
+    pub findings: Vec<Finding>,
+    /// The other reasons why the run can't be *valid*.
+    pub doubts: Vec<Finding>,
+    /// The index of the check whose witness shows a finding, by the finding's signature.
+    pub(super) checks_of_findings: BTreeMap<String, usize>,
     /// The notes of the report that say what the run has not tested. In JSON, they are only among the `notes`.
     pub coverage_notes: Vec<String>,
 }
 
 impl Results {
-    pub(crate) fn new(report: Report, layout: &Layout, writes: Writes, invariants: Vec<Finding>) -> Results {
+    pub(crate) fn new(
+        report: Report,
+        layout: &Layout,
+        writes: Writes,
+        invariants: Vec<application::Finding>,
+    ) -> Results {
         let roles = layout.roles.as_slice().iter().map(|role| (role.name().to_owned(), role.nodes().clone()));
         Results {
             report,
@@ -72,8 +85,16 @@ impl Results {
             outage: None,
             nodes_without_service: Nodes::new(),
             harness_failure: None,
+            findings: Vec::new(),
+            doubts: Vec::new(),
+            checks_of_findings: BTreeMap::new(),
             coverage_notes: Vec::new(),
         }
+    }
+
+    /// Returns the check whose witness shows this finding, if there is one.
+    pub fn check_of(&self, finding: &Finding) -> Option<&Check> {
+        self.report.checks.get(*self.checks_of_findings.get(&finding.signature)?)
     }
 
     /// A line for each fault of either sort, in the order of their beginnings.
@@ -108,6 +129,9 @@ impl Serialize for Results {
             outage,
             nodes_without_service,
             harness_failure,
+            findings,
+            doubts,
+            checks_of_findings: _,
             coverage_notes: _,
         } = self;
         let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
@@ -131,6 +155,18 @@ impl Serialize for Results {
         all["outage"] = json!(outage);
         all["nodes_without_service"] = json!(nodes_without_service);
         all["harness_failure"] = json!(harness_failure);
+        all["findings"] = findings.iter().map(finding_object).collect();
+        all["doubts"] = doubts.iter().map(doubt_object).collect();
         all.serialize(serializer)
     }
+}
+
+fn finding_object(finding: &Finding) -> Value {
+    let Finding { signature, kind, sentence, at_millis, nodes, ops, faults, .. } = finding;
+    let at = at_millis.map(|millis| Duration::from_millis(millis).as_secs_f64());
+    json!({ "name": signature, "kind": kind, "sentence": sentence, "at_s": at, "nodes": nodes, "ops": ops, "faults": faults })
+}
+
+fn doubt_object(Finding { signature, kind, sentence, .. }: &Finding) -> Value {
+    json!({ "name": signature, "kind": kind, "sentence": sentence })
 }

@@ -49,6 +49,14 @@ pub struct Overrides {
     pub is_virtual: bool,
     /// The only ops that clients invoke, in place of those that the workload draws.
     pub script: Option<Vec<ScriptedOp>>,
+    /// Whether a crash, a failed restart or a cluster that doesn't recover makes the run *invalid* instead of *unknown*.
+    pub fails_on_crash: bool,
+    /// The content of `case.json`, which the run saves in its directory before it starts any node.
+    pub case_file: Option<String>,
+    /// The flags that repeat the run. By default, they are those of the plan's command line, plus the seed.
+    pub repeat_flags: Option<Vec<String>>,
+    /// The same flags without the faults and the time limit. By default, they are derived from the plan.
+    pub flags_without_faults: Option<Vec<String>>,
 }
 
 /// An op at a fixed time, with the fields of the line of a history that invokes it.

@@ -9,6 +9,7 @@ use nemesis::{Kind, Schedule};
 
 use crate::cluster::addresses::Links;
 use crate::cluster::interface::system::System;
+use crate::cluster::places::Capabilities;
 use crate::cluster::places::traced::VIRTUAL_FAULTS;
 use crate::error::Error;
 use crate::paths::{find_program_of, is_program};
@@ -46,7 +47,7 @@ fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
 
 /// Why no network fits the plan.
 pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
-    if overrides.is_virtual {
+    if Capabilities::of(overrides).has_own_network() {
         return virtual_conflict(plan, system, overrides);
     }
     let flag = match plan.network {
@@ -100,7 +101,7 @@ impl Plan {
     /// The same, with what the user changes about roles.
     pub fn enter_network_with(&mut self, overrides: &Overrides) -> Result<Option<String>, Error> {
         let system = self.check_with(overrides)?;
-        if overrides.is_virtual {
+        if Capabilities::of(overrides).has_own_network() {
             // Nodes have the same addresses there.
             self.network = Some(NetworkKind::Private);
             return refuses_missing_program(self).map(|()| None);

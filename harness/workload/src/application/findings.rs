@@ -53,6 +53,11 @@ impl Finding {
         Finding { name: name.to_owned(), verdict, reason, ops: Vec::new(), arguments: Vec::new() }
     }
 
+    /// Returns the results that a line of a history records. A damaged line has none, and the checker reports it.
+    pub fn recorded_in(line: &NemesisOp) -> Vec<Finding> {
+        findings_on(line).unwrap_or_default()
+    }
+
     /// Whether it names this op. `line` is its own index in the history.
     fn names(&self, attempt: &Attempt<Call, Value>, line: u64) -> bool {
         let lines = [Some(attempt.invoked), attempt.completed];

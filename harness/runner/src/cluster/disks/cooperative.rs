@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use machine::disk::{Control, Counts};
 use nemesis::{DiskCounts, NodeId, Nodes, Pace, Trouble};
-use nemesis_net::process::describe;
 
 use super::mounted::NodeDisk;
 use crate::cluster::{Cluster, POLL, RESTART};
@@ -107,7 +106,7 @@ impl Cluster {
             if let Some(status) = process.ended()? {
                 self.member(node)?.process = None;
                 if !self.halted_by_disk(node, status) {
-                    self.unexpected_exits.push(self.exit_report(node, &describe(status)));
+                    self.unexpected_exits.push(self.exit_failure(node, status));
                 }
                 break;
             }

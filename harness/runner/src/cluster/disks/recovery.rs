@@ -16,6 +16,7 @@ use nemesis_net::process::describe;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::mounted::NodeDisk;
+use crate::cluster::failures::NodeFailure;
 use crate::cluster::{Cluster, excerpt};
 
 /// The interval of checks whether a node serves again. A check may start a program.
@@ -33,7 +34,7 @@ pub(super) struct Recovery {
 
 /// A node that does not start after a power failure.
 pub(crate) struct FailedRecovery {
-    pub(crate) sentence: String,
+    pub(crate) failure: NodeFailure,
     /// The end of its output.
     pub(crate) output: Vec<String>,
 }
@@ -129,7 +130,9 @@ impl Cluster {
             describe(status),
             self.last_words(node)
         );
-        Some(FailedRecovery { sentence, output: self.end_of_output(node) })
+        let mut failure = self.identified_failure(node, status, true, sentence);
+        failure.finding.former_signatures.push("nodes differ".to_owned());
+        Some(FailedRecovery { failure, output: self.end_of_output(node) })
     }
 
     /// The end of the output of each of these nodes that has not served since a power failure.

@@ -1,6 +1,7 @@
 //! The interface for a place where nodes run: behind [`proxies`] on loopback, in a [`private`] network, on hosts
 //! where they are [`running`] already, or [`traced`] in virtual time.
 
+mod capabilities;
 mod private;
 mod proxies;
 mod running;
@@ -16,6 +17,7 @@ use futures_util::future::BoxFuture;
 use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever};
 use nemesis_net::{Launch, LaunchError, Process};
 
+pub use self::capabilities::Capabilities;
 use crate::cluster::addresses::ClusterMap;
 use crate::cluster::interface::system::System;
 use crate::error::Error;
@@ -140,7 +142,7 @@ pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap
 }
 
 fn choose(run: Opening<'_>) -> &'static PlaceEntry {
-    if run.settings.overrides.is_virtual {
+    if traced::is_selected(&run.settings.overrides) {
         return &traced::ENTRY;
     }
     // The system decides on this place, and no flag does.

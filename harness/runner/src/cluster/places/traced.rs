@@ -18,9 +18,10 @@ use private_net::address;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Opening, Place, PlaceEntry};
+use super::{Capabilities, Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::error::Error;
+use crate::settings::overrides::Overrides;
 
 /// The faults that a cluster in virtual time can have.
 pub const VIRTUAL_FAULTS: &[Kind] = &[Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart];
@@ -35,6 +36,21 @@ pub(super) const ENTRY: PlaceEntry = PlaceEntry {
     description: "each node has its own IP address, and a seed repeats exactly",
     open: |run, map| Box::pin(async move { Traced::open(run, map) }),
 };
+
+pub(super) const CAPABILITIES: Capabilities = Capabilities {
+    faults: Some(VIRTUAL_FAULTS),
+    // Without a limit, clients would keep the tracer busy, and hardly any virtual time would pass.
+    default_rate: Some(50.0),
+    repeats_exactly: true,
+    has_own_clock: true,
+    has_own_machine: true,
+    has_own_network: true,
+};
+
+/// True if the user has chosen this place.
+pub(super) fn is_selected(overrides: &Overrides) -> bool {
+    overrides.is_virtual
+}
 
 /// What a run asks its machine. The answer is a line of the standard input.
 #[derive(Serialize, Deserialize)]

@@ -13,6 +13,7 @@ use crate::cluster::disks::FailedRecovery;
 use crate::cluster::interface::protocol::NoAgreement;
 use crate::error::Error;
 use crate::execution::coverage::service::Requirement;
+use crate::execution::doubt::Reason;
 use crate::execution::drive::{Drive, End};
 use crate::execution::progress::Phase;
 use crate::execution::recorder::Recorder;
@@ -46,8 +47,8 @@ impl Run {
         // The main phase leaves ops open if a violation has ended it.
         drive.drain(&self.cancel).await?;
         self.recover(cluster, recorder).await?;
-        if let Some(FailedRecovery { sentence, output }) = cluster.failed_recovery() {
-            self.ending.finding = Some(sentence);
+        if let Some(FailedRecovery { failure, output }) = cluster.failed_recovery() {
+            self.ending.failed_recovery = Some(failure);
             self.ending.explanations.extend(output);
             return Ok(());
         }
@@ -59,22 +60,19 @@ impl Run {
                 .interrupt_clients("interrupted while the cluster was recovering".to_owned(), recorder);
         }
         self.progress.phase(Phase::FinalReads);
-        self.read_all(drive).await?;
+        self.read_all(drive, recorder).await?;
         if outlive_all_nodes && cluster.can_restart_all() && !self.cancel.is_cancelled() {
             restart_all(cluster, recorder)?;
             self.recover(cluster, recorder).await?;
             self.await_agreement(cluster).await;
-            self.read_all(drive).await?;
+            self.read_all(drive, recorder).await?;
         }
         self.reread_unsettled_keys(drive, recorder).await?;
         if self.cancel.is_cancelled() {
             return self.interrupt_clients("interrupted during the final reads".to_owned(), recorder);
         }
 
-        // After an early stop the verdict is certain, and the final reads were only needed to name the anomaly.
-        if self.has_stopped_early {
-            return Ok(());
-        }
+        // Even after an early stop, these can show further bugs, which `--ignore` must not hide behind the first one.
         if self.ending.failings.disagreement.is_none() {
             let nodes = cluster.addresses();
             let compared = self.cancel.run_until_cancelled(self.system.protocol().disagreement(&nodes)).await;
@@ -91,7 +89,9 @@ impl Run {
         recorder: &Recorder,
     ) -> Result<(), Error> {
         let failing = self.cancel.run_until_cancelled(cluster.await_stable_nodes()).await;
-        self.ending.doubts.extend(failing.unwrap_or_default());
+        self.ending
+            .doubts
+            .extend(failing.into_iter().flatten().map(|why| Reason::NodeKeepsFailing.because(why)));
 
         let avoids_writes = self.has_stopped_early && drive.can_read_keys();
         if !avoids_writes {
@@ -163,9 +163,12 @@ impl Run {
             return Ok(());
         }
         // The first gap is the most general one.
-        let gap = gaps.into_iter().find(|gap| gap.is_decisive);
-        self.ending.outage = gap.as_ref().filter(|gap| gap.has_errors).map(|gap| gap.sentence.clone());
-        self.ending.doubts.extend(gap.map(|gap| gap.sentence));
+        let Some(gap) = gaps.into_iter().find(|gap| gap.is_decisive) else { return Ok(()) };
+        if gap.has_errors {
+            self.ending.outage = Some(gap.sentence.clone());
+        }
+        let reason = if gap.has_errors { Reason::NoRecovery } else { Reason::TooFewOps };
+        self.ending.doubts.push(reason.because(gap.sentence));
         Ok(())
     }
 
@@ -181,7 +184,9 @@ impl Run {
                     itertools::join([first].into_iter().chain(sources), " and ")
                 )
             });
-            self.ending.doubts.push(format!("the op `{f}` was never invoked{why}"));
+            self.ending
+                .doubts
+                .push(Reason::TooFewOps.because(format!("the op `{f}` was never invoked{why}")));
         }
         if self.ending.misses_final_reads {
             return Ok(());
@@ -223,7 +228,11 @@ impl Run {
             let sentence =
                 format!("{nodes} did not resume serving clients after the faults were healed{why}");
             self.ending.outage = Some(sentence.clone());
+            self.ending.doubts.push(Reason::NoRecovery.because(&sentence));
             self.ending.failings.stuck.push(sentence);
+        }
+        for node in missing {
+            self.ending.node_failures.extend(cluster.hanging_restart(node));
         }
         Ok(())
     }
@@ -245,7 +254,8 @@ impl Run {
         let seconds = limit.as_secs();
         while let Some(Err(why)) = self.cancel.run_until_cancelled(cluster.agrees()).await {
             if Instant::now() >= deadline {
-                self.ending.doubts.push(format!("the command `agree` still fails after {seconds} s ({why})"));
+                let sentence = format!("the command `agree` still fails after {seconds} s ({why})");
+                self.ending.doubts.push(Reason::NoAgreement.because(sentence));
                 return false;
             }
             tokio::time::sleep(ASK_EVERY).await;
@@ -266,7 +276,8 @@ impl Run {
                     return false;
                 }
                 NoAgreement::Unreadable(node, why) => {
-                    self.ending.doubts.push(format!("{node} could not be compared with the others: {why}"));
+                    let sentence = format!("{node} could not be compared with the others: {why}");
+                    self.ending.doubts.push(Reason::NoAgreement.because(sentence));
                     return false;
                 }
             }
@@ -275,7 +286,7 @@ impl Run {
     }
 
     /// The final reads.
-    async fn read_all(&mut self, drive: &mut Drive<'_>) -> Result<(), Error> {
+    async fn read_all(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
         // A cancelled phase leaves ops open, so no other phase can follow it.
         if self.cancel.is_cancelled() {
             return Ok(());
@@ -283,16 +294,14 @@ impl Run {
         drive.conclude();
         let end = drive.run(Instant::now() + FINAL_READS, &self.cancel).await?;
         self.ending.misses_final_reads |= end != End::Done || drive.given_up() > 0;
-        match end {
-            End::Done => match drive.given_up() {
-                0 => {}
-                some => self.ending.doubts.push(format!("{some} of the final reads were never answered")),
-            },
-            End::OutOfTime => {
-                self.ending.doubts.push(format!("the final reads did not finish within {FINAL_READS:?}"));
-            }
-            End::Cancelled => {}
-        }
+        let missing = match (end, drive.given_up()) {
+            (End::Done, 0) | (End::Cancelled, _) => return Ok(()),
+            (End::Done, some) => format!("{some} of the final reads were never answered"),
+            (End::OutOfTime, _) => format!("the final reads did not finish within {FINAL_READS:?}"),
+        };
+        let error = recorder
+            .with_log(|log| log.latest_error().map(|error| format!("; the last error: {error:.200}")));
+        self.ending.doubts.push(Reason::FinalReadsMissing.because(missing + &error.unwrap_or_default()));
         Ok(())
     }
 

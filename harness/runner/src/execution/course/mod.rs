@@ -45,10 +45,11 @@ use crate::cluster::interface::protocol::Protocol;
 use crate::cluster::interface::system::System;
 use crate::cluster::leaders::successions;
 use crate::cluster::outside::left_by_other_runs;
-use crate::cluster::places::traced::VIRTUAL_FAULTS;
+use crate::cluster::places::Capabilities;
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::coverage;
+use crate::execution::doubt::{Doubt, Reason};
 use crate::execution::drive::{Drive, End};
 use crate::execution::failover::{Failovers, Waiting};
 use crate::execution::findings::{Check, Program, Sent};
@@ -136,7 +137,7 @@ impl Run {
         if let Some(cluster) = cluster {
             Box::pin(self.carry_out_on(cluster, &mut *ops, &recorder, &mut record)).await?;
         } else {
-            self.interrupt("interrupted before the cluster had started".to_owned());
+            self.interrupt(Reason::Interrupted.because("interrupted before the cluster had started"));
         }
 
         // Check the history.
@@ -152,7 +153,7 @@ impl Run {
         // The cleanup and the check can't be cut short, but an interrupted run is never valid.
         if self.cancel.is_cancelled() && !self.ending.interrupted {
             self.ending.interrupted = true;
-            self.ending.doubts.push("interrupted after the final reads".to_owned());
+            self.ending.doubts.push(Reason::Interrupted.because("interrupted after the final reads"));
         }
         Ok(Outcome { recorder, ending: self.ending, checked })
     }
@@ -291,11 +292,14 @@ impl Run {
         self.ending.leadership = observer.leaders.observations();
         drop(observer);
         self.count_what_was_tried(&cluster, recorder);
-        self.ending.doubts.extend(recorder.doubt());
+        self.ending.doubts.extend(recorder.doubt().map(|why| Reason::ClientCheckFailed.because(why)));
 
         // Collect what the cluster has noticed, while its nodes can still be asked.
-        self.ending.failings.ended.extend(cluster.unexpected_exits());
+        let exits = cluster.exit_failures();
+        self.ending.failings.ended.extend(exits.iter().map(|exit| exit.finding.sentence.clone()));
+        self.ending.node_failures.extend(exits);
         self.ending.failings.stuck.extend(cluster.doubts());
+        self.ending.doubts.extend(doubts_of(&cluster));
         self.ending.notes.extend(cluster.losses());
         self.ending.notes.extend(cluster.supervised_restarts());
         self.ending.upgrades = cluster.upgrades(&record.versions).await;
@@ -328,13 +332,12 @@ impl Run {
 
         let layout = &self.settings.layout;
         let mut supported = self.system.allowed_faults();
-        if self.settings.overrides.is_virtual {
-            supported.retain(|kind| VIRTUAL_FAULTS.contains(kind));
-        }
+        supported.retain(|kind| Capabilities::of(&self.settings.overrides).supports(*kind));
         *coverage = recorder.with_log(|log| coverage::tried(layout, &supported, played, &successions, log));
         // The user may have chosen fewer clients than nodes.
         if self.settings.plan.concurrency() >= layout.clients.len() {
-            doubts.extend(recorder.with_log(|log| coverage::silence(layout, played, &successions, log)));
+            let silence = recorder.with_log(|log| coverage::silence(layout, played, &successions, log));
+            doubts.extend(silence.map(|why| Reason::TooFewOps.because(why)));
         }
         if let Some(checks) = self.invariants.checks() {
             coverage.add(Fact::INVARIANT_CHECK, checks);
@@ -435,7 +438,7 @@ impl Run {
         self.ending.played = played?;
         driven?;
         match drive.remark_on_pauses() {
-            Some(Remark::Doubt(doubt)) => self.ending.doubts.push(doubt),
+            Some(Remark::Doubt(doubt)) => self.ending.doubts.push(Reason::FaultUntested.because(doubt)),
             Some(Remark::Note(note)) => self.ending.coverage_notes.push(note),
             _ => {}
         }
@@ -454,13 +457,13 @@ impl Run {
 
     /// Ends the run before its final reads are complete. The history says so, since its last reads then prove no loss.
     fn interrupt_clients(&mut self, doubt: String, recorder: &Recorder) -> Result<(), Error> {
-        self.interrupt(doubt);
+        self.interrupt(Reason::Interrupted.because(doubt));
         self.ending.agreed_from = None;
         recorder.nemesis(proof::INTERRUPTED, Value::Null)?;
         Ok(())
     }
 
-    fn interrupt(&mut self, doubt: String) {
+    fn interrupt(&mut self, doubt: Doubt) {
         self.ending.interrupted = true;
         self.ending.doubts.push(doubt);
     }
@@ -473,10 +476,10 @@ impl Run {
         let limit = self.settings.layout.timeouts.for_client();
         let is_silent = counts.ok + counts.fail == 0 && recorder.time().since(Time::default()) >= limit;
         if is_silent {
-            self.interrupt(format!(
+            self.interrupt(Reason::ClientSilent.because(format!(
                 "no client program answered its first op within {limit:?}: it starts slowly or the system is not ready \
                  (see `timeouts.client` and `ready`), or it does not flush each line that it prints"
-            ));
+            )));
         }
         Ok(!is_silent)
     }
@@ -515,6 +518,15 @@ impl Run {
             }
         }))
     }
+}
+
+/// Returns [`Cluster::doubts`] with their reasons.
+fn doubts_of(cluster: &Cluster) -> Vec<Doubt> {
+    let of_members = cluster.slots.doubts().iter().map(|why| Reason::MembershipStuck.because(why));
+    let of_harness = cluster.breakdown().into_iter().chain(cluster.mounted.overflows());
+    let of_harness = of_harness.map(|why| Reason::HarnessFailed.because(why));
+    let of_upgrades = cluster.missed_upgrades().map(|why| Reason::FaultUntested.because(why));
+    of_members.chain(of_harness).chain(of_upgrades).collect()
 }
 
 /// Adds the protocol's caveat to each check that has found a contradiction. Returns what clients sent for the ops of the

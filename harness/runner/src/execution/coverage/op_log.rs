@@ -166,4 +166,10 @@ impl OpLog {
     pub(super) fn last_error(&self, number: usize) -> &str {
         &self.names[number].last_error
     }
+
+    /// Returns the error of the latest op that had one.
+    pub(crate) fn latest_error(&self) -> Option<&str> {
+        let op = self.all().iter().rfind(|op| op.is_error())?;
+        Some(self.last_error(op.name))
+    }
 }

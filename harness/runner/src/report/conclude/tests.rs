@@ -1,23 +1,30 @@
 //! The rules by which a history without a contradiction is still not valid. No node runs here.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use checker::{Why, Witness};
+use engine::Finding;
 use nemesis::{Fault, Kind, Kinds, Time};
-use system_file::{Files, ParseContext};
+use system_file::{Files, OutputPatterns, ParseContext};
+use workload::application::{self, Ruling};
 
 use super::*;
+use crate::cluster::failures::NodeFailure;
+use crate::execution::doubt::Reason;
 use crate::execution::findings::{FaultReport, Standing};
 use crate::execution::ops::Checked;
-use crate::execution::recorder::{Counts, Recorder};
+use crate::execution::outcome::Ending;
+use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::logs::Follower;
-use crate::report::verdict::tests::invalid;
+use crate::report::judgment::never_acknowledged;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
 /// All that is known at the end of a run.
-struct Facts {
+struct Scenario {
     plan: Plan,
+    overrides: Overrides,
     ending: Ending,
     checked: Checked,
     /// What n1 has printed, and the key `output` of its system file.
@@ -26,7 +33,7 @@ struct Facts {
 }
 
 /// A run in which a kill took effect, and nothing went wrong.
-fn good_run() -> Facts {
+fn good_run() -> Scenario {
     let mut ending = Ending::default();
     ending.played.faults.push(FaultReport {
         fault: Fault::Kill { nodes: nemesis::cluster(1) },
@@ -45,21 +52,22 @@ fn good_run() -> Facts {
         took: Duration::ZERO,
         found_online: None,
         unproven: None,
+        caveat: None,
         invariants: Vec::new(),
         redeliveries: None,
         history: Box::new(history::Pairing::<history::Plain, _>::default().finish()),
         fates: None,
-        isolation_anomaly: None,
+        isolation_anomalies: Vec::new(),
     };
     let plan = Plan { nemesis: Kinds::of([Kind::Kill]), ..Plan::default() };
-    Facts { plan, ending, checked, printed: "", patterns: None }
+    Scenario { plan, overrides: Overrides::default(), ending, checked, printed: "", patterns: None }
 }
 
-/// The report of a good run after this change.
-fn report_after(change: impl FnOnce(&mut Facts)) -> Report {
-    let mut facts = good_run();
-    change(&mut facts);
-    let Facts { plan, ending, checked, printed, patterns } = facts;
+/// The results of a good run after this change.
+fn results_after(change: impl FnOnce(&mut Scenario)) -> Results {
+    let mut scenario = good_run();
+    change(&mut scenario);
+    let Scenario { plan, overrides, ending, checked, printed, patterns } = scenario;
 
     let out = tempfile::tempdir().unwrap();
     let folder = Folder::named(out.path(), "group", "run").unwrap();
@@ -70,10 +78,8 @@ fn report_after(change: impl FnOnce(&mut Facts)) -> Report {
     let recorder = Arc::new(Recorder::new(folder.create_file("history.jsonl").unwrap()));
     let mut layout = plan.layout(&*plan.check().unwrap()).unwrap();
     layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
-    let settings = Settings::new(plan, Overrides::default(), layout);
-    conclude(Outcome { recorder, ending, checked }, &output, &settings, &folder, Commands::default())
-        .unwrap()
-        .report
+    let settings = Settings::new(plan, overrides, layout);
+    conclude(Outcome { recorder, ending, checked }, &output, &settings, &folder, Commands::default()).unwrap()
 }
 
 fn parse_patterns(key: &str) -> OutputPatterns {
@@ -83,14 +89,33 @@ fn parse_patterns(key: &str) -> OutputPatterns {
 }
 
 #[track_caller]
-fn assert_verdict(verdict: &str, words: &str, change: impl FnOnce(&mut Facts)) {
-    let report = report_after(change);
+fn assert_verdict(verdict: &str, words: &str, change: impl FnOnce(&mut Scenario)) {
+    let report = results_after(change).report;
     let reason = report.reason.unwrap_or_default();
     assert!(report.verdict == verdict && reason.contains(words), "{}: {reason}", report.verdict);
 }
 
-fn contradict(facts: &mut Facts) {
-    facts.checked.checks[0].verdict = invalid("a read was stale");
+fn contradict(scenario: &mut Scenario) {
+    let by = checker::By { engine: "zones".into(), since: "every value is written once".into() };
+    let witness = Witness::of_rule::<history::Plain>(by, "a read was stale".to_owned(), &[]);
+    scenario.checked.checks[0].verdict = Verdict::Invalid { witness: Box::new(witness) };
+}
+
+fn node_failure(kind: engine::Kind, signature: &str) -> NodeFailure {
+    NodeFailure {
+        finding: Finding::new(kind, signature, "the failure"),
+        started: Instant::now(),
+        noticed: Instant::now(),
+    }
+}
+
+fn crash(scenario: &mut Scenario) {
+    scenario.ending.node_failures.push(node_failure(engine::Kind::Crash, "crash: SIGSEGV in apply"));
+    scenario.ending.failings.ended.push("the failure".to_owned());
+}
+
+fn signatures(findings: &[Finding]) -> Vec<&str> {
+    findings.iter().map(|finding| finding.signature.as_str()).collect()
 }
 
 #[test]
@@ -99,14 +124,77 @@ fn run_with_an_effective_fault_is_valid() {
 }
 
 #[test]
-fn each_doubt_makes_a_run_unknown() {
+fn each_doubt_makes_a_run_unknown_and_says_whether_it_is_suspicious() {
+    use engine::Kind::{Inconclusive, Undecided};
+    let kind_of = |change: &dyn Fn(&mut Scenario)| {
+        let results = results_after(change);
+        assert_eq!(results.report.verdict, "unknown");
+        let [doubt] = &results.doubts[..] else { panic!("{:?}", results.doubts) };
+        assert_eq!(results.report.reason.as_ref(), Some(&doubt.sentence));
+        doubt.kind
+    };
     let doubt = || "the doubt".to_owned();
-    assert_verdict("unknown", "the doubt", |run| run.ending.doubts.push(doubt()));
-    assert_verdict("unknown", "the doubt", |run| run.ending.failings.ended.push(doubt()));
-    assert_verdict("unknown", "the doubt", |run| run.ending.failings.stuck.push(doubt()));
-    assert_verdict("unknown", "the doubt", |run| run.ending.played.failovers.missing.push(doubt()));
-    assert_verdict("unknown", "the doubt", |run| run.checked.unproven = Some(doubt()));
-    assert_verdict("unknown", "the doubt", |run| run.checked.found_online = Some(doubt()));
+    assert_eq!(kind_of(&|run| run.checked.unproven = Some(doubt())), Inconclusive);
+    assert_eq!(kind_of(&|run| run.ending.played.faults[0].took_effect = false), Inconclusive);
+    assert_eq!(kind_of(&|run| run.ending.doubts.push(Reason::NoAgreement.because(doubt()))), Undecided);
+    assert_eq!(kind_of(&|run| run.ending.played.failovers.missing.push(doubt())), Undecided);
+    assert_eq!(kind_of(&|run| run.checked.caveat = Some(doubt())), Undecided);
+    assert_eq!(kind_of(&|run| run.checked.found_online = Some(doubt())), Undecided);
+    assert_eq!(
+        kind_of(&|run| run.checked.checks[0].verdict = Verdict::Unknown { why: Why::OutOfTime }),
+        Undecided
+    );
+}
+
+#[test]
+fn crash_is_a_finding_but_fails_the_run_only_on_request() {
+    for (fails_on_crash, verdict) in [(false, "unknown"), (true, "invalid")] {
+        let results = results_after(|run| {
+            crash(run);
+            run.ending.outage = Some("n1 did not resume".to_owned());
+            run.overrides.fails_on_crash = fails_on_crash;
+        });
+        assert_eq!(results.report.verdict, verdict);
+        assert_eq!(
+            signatures(&results.findings),
+            ["crash: SIGSEGV in apply"],
+            "the crash explains the outage"
+        );
+    }
+}
+
+#[test]
+fn crash_explains_only_the_doubts_that_follow_from_it() {
+    let results = results_after(|run| {
+        crash(run);
+        run.ending.doubts =
+            vec![Reason::FinalReadsMissing.because("n1 is down"), Reason::ClientCheckFailed.because("-1")];
+    });
+    assert_eq!(signatures(&results.doubts), ["a check in the client failed"]);
+}
+
+#[test]
+fn run_reports_all_findings_and_each_invariant_separately() {
+    let names = ["plain", "a, b: \"c\"\nd"];
+    let results = results_after(|run| {
+        contradict(run);
+        run.checked.checks.push(Check { name: application::NAME, ..run.checked.checks[0].clone() });
+        let result = |name, ruling| application::Finding::new(name, ruling, "why".to_owned());
+        run.checked.invariants = vec![
+            result(names[0], Ruling::Invalid),
+            result("holds", Ruling::Valid),
+            result(names[1], Ruling::Invalid),
+        ];
+        (run.printed, run.patterns) = ("page 7 is torn\n", Some("output.findings = ['torn']"));
+        crash(run);
+        crash(run);
+    });
+    let [first, second] = names.map(|name| format!("invariant: {name}"));
+    assert_eq!(
+        signatures(&results.findings),
+        ["history: register", &first, &second, "log: torn", "crash: SIGSEGV in apply"]
+    );
+    assert!(results.findings[2].matches("history: application"), "the name of earlier releases");
 }
 
 #[test]
@@ -118,7 +206,7 @@ fn run_without_an_effective_fault_is_unknown() {
 #[test]
 fn untested_kind_of_fault_decides_only_if_strict() {
     let both = Kinds::of([Kind::Kill, Kind::Pause]);
-    let report = report_after(|run| run.plan.nemesis = both.clone());
+    let report = results_after(|run| run.plan.nemesis = both.clone()).report;
     assert_eq!((report.verdict, report.untested[0].fault), ("valid", "pause"));
     assert_verdict("unknown", "requested but not tested: pause", |run| {
         run.plan.nemesis = both;
@@ -128,14 +216,16 @@ fn untested_kind_of_fault_decides_only_if_strict() {
 
 #[test]
 fn findings_about_nodes_make_a_run_invalid() {
-    let finding = || Some("the finding".to_owned());
-    assert_verdict("invalid", "the finding", |run| run.ending.finding = finding());
-    assert_verdict("invalid", "the finding", |run| run.ending.failings.disagreement = finding());
+    let failure = node_failure(engine::Kind::Restart, "failed restart");
+    assert_verdict("invalid", "the failure", |run| run.ending.failed_recovery = Some(failure));
+    assert_verdict("invalid", "they differ", |run| {
+        run.ending.failings.disagreement = Some("they differ".to_owned());
+    });
 }
 
 #[test]
 fn logged_line_decides_only_if_it_is_a_finding() {
-    let log = |run: &mut Facts, patterns| {
+    let log = |run: &mut Scenario, patterns| {
         (run.printed, run.patterns) = ("ready\nFATAL: page 7 is torn\n", patterns);
     };
     let finding = Some("output.findings = ['torn']");
@@ -152,7 +242,7 @@ fn logged_line_decides_only_if_it_is_a_finding() {
 
 #[test]
 fn loss_is_excused_only_after_the_excuse() {
-    let with_excuse = |run: &mut Facts, is_excused| {
+    let with_excuse = |run: &mut Scenario, is_excused| {
         contradict(run);
         run.ending.played.excuse = Some(("all copies were killed".to_owned(), 5));
         run.checked.is_excused = is_excused;

@@ -1,0 +1,200 @@
+//! Findings about nodes that exit unexpectedly, or that don't start again after a fault.
+//!
+//! A process that dies from a fatal signal or a panic has *crashed*, wherever in its life that happens. Any other exit is
+//! a crash too, unless it comes before a restarted node has responded. Then the node has *failed to restart*, as has a
+//! node that keeps running and never responds. Both findings are named after the stack trace, if there is one, so that
+//! different bugs get different names.
+
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use engine::{Crash, Finding, Kind};
+use itertools::Itertools as _;
+use nemesis::{NodeId, Nodes};
+use nemesis_net::process::describe;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Cluster, responds};
+use crate::logs::quotes::{file_length, output_since};
+
+/// The interval of checks whether a slow node responds. A check may start a program.
+const POLL: Duration = Duration::from_millis(250);
+/// How many words of a node's last line were in the signature of a crash in earlier releases.
+const FORMER_SIGNATURE_WORDS: usize = 10;
+
+/// A finding about one process of a node.
+#[derive(Clone, Debug)]
+pub(crate) struct NodeFailure {
+    pub(crate) finding: Finding,
+    /// When the process started.
+    pub(crate) started: Instant,
+    /// When the harness noticed the failure. The process may have exited earlier.
+    pub(crate) noticed: Instant,
+}
+
+/// The current process of a node.
+#[derive(Debug)]
+pub(super) struct Incarnation {
+    started: Instant,
+    /// Where its part of stderr and of stdout begins. Earlier processes of the node wrote to the same files.
+    output_offsets: [u64; 2],
+    /// Set if it was restarted, and had not responded when the harness stopped waiting.
+    slow_restart: Option<SlowRestart>,
+}
+
+/// Keeps asking a restarted process in the background, until it responds.
+#[derive(Debug)]
+struct SlowRestart {
+    has_responded: Arc<AtomicBool>,
+    _watch: AbortOnDropHandle<()>,
+}
+
+impl Incarnation {
+    /// Call this just before the process starts.
+    pub(super) fn begin(launch: &nemesis_net::Launch) -> Incarnation {
+        let output_offsets = [file_length(&launch.stderr), file_length(&launch.stdout)];
+        Incarnation { started: Instant::now(), output_offsets, slow_restart: None }
+    }
+
+    /// True if the process was restarted, and has not responded since.
+    fn is_restarting(&self) -> bool {
+        self.slow_restart.as_ref().is_some_and(|restart| !restart.has_responded.load(Ordering::Relaxed))
+    }
+}
+
+impl Cluster {
+    /// Returns the failure of every node that exited unexpectedly, including those that were restarted since.
+    pub(crate) fn exit_failures(&mut self) -> Vec<NodeFailure> {
+        let mut all = self.unexpected_exits.clone();
+        let ended = self.ended().into_iter().filter(|(node, status)| !self.may_end(*node, *status));
+        all.extend(ended.map(|(node, status)| self.exit_failure(node, status)));
+        all
+    }
+
+    /// Records that the node's process has exited, unless a fault explains that. Call it before the node restarts.
+    pub(super) fn note_exit(&mut self, node: NodeId, status: ExitStatus) {
+        if !self.may_end(node, status) {
+            self.unexpected_exits.push(self.exit_failure(node, status));
+        }
+    }
+
+    /// Records that these nodes were just restarted and have not responded.
+    pub(super) fn note_unresponsive(&mut self, nodes: &Nodes) {
+        let ended: Nodes = self.ended().into_iter().map(|(node, _)| node).collect();
+        for &node in nodes {
+            let has_responded = Arc::new(AtomicBool::new(false));
+            let flag = Arc::clone(&has_responded);
+            let probes = self.probes.clone();
+            let is_user_defined = self.system.is_user_defined();
+            let is_running = !ended.contains(&node);
+            let watch = self.runtime.spawn(async move {
+                if !is_running {
+                    return;
+                }
+                while !responds(probes.of(node), is_user_defined).await {
+                    tokio::time::sleep(POLL).await;
+                }
+                flag.store(true, Ordering::Relaxed);
+            });
+            if let Some(member) = self.members.get_mut(&node) {
+                member.incarnation.slow_restart =
+                    Some(SlowRestart { has_responded, _watch: AbortOnDropHandle::new(watch) });
+            }
+        }
+    }
+
+    /// Returns the failure of a node that is running, but has never responded since its last restart.
+    pub(crate) fn hanging_restart(&mut self, node: NodeId) -> Option<NodeFailure> {
+        let is_running = !self.has_ended(node).unwrap_or(true);
+        if !is_running || !self.members[&node].incarnation.is_restarting() {
+            return None;
+        }
+        let sentence =
+            format!("{node} is running, but doesn't respond after a restart; {}", self.last_words(node));
+        let mut finding = Finding::new(Kind::Restart, "failed restart: the node doesn't respond", sentence);
+        finding.former_signatures.push("the cluster did not recover".to_owned());
+        finding.is_timeout = true;
+        Some(self.failure_of(node, finding))
+    }
+
+    pub(super) fn exit_failure(&self, node: NodeId, status: ExitStatus) -> NodeFailure {
+        let is_restart = self.members[&node].incarnation.is_restarting();
+        let how = format!("({}); {}", describe(status), self.last_words(node));
+        let when = if is_restart { " while restarting" } else { "" };
+        let sentence = format!("{node} ended by itself{when} {how}");
+        let mut failure = self.identified_failure(node, status, is_restart, sentence);
+        failure.finding.former_signatures.push(former_signature(&how));
+        failure
+    }
+
+    /// Names the exit of a node's current process after its output.
+    pub(super) fn identified_failure(
+        &self,
+        node: NodeId,
+        status: ExitStatus,
+        is_restart: bool,
+        sentence: String,
+    ) -> NodeFailure {
+        let member = &self.members[&node];
+        let [stderr_offset, stdout_offset] = member.incarnation.output_offsets;
+        let stderr = output_since(&member.launch.stderr, stderr_offset);
+        let stdout = output_since(&member.launch.stdout, stdout_offset);
+        let crash = Crash::identify(&[&stderr, &stdout], status);
+        self.failure_of(node, finding_of(&crash, is_restart, sentence))
+    }
+
+    fn failure_of(&self, node: NodeId, mut finding: Finding) -> NodeFailure {
+        // A stack trace can quote arguments, and so can the line that names a crash without one.
+        for text in [&mut finding.signature, &mut finding.evidence] {
+            *text = self.layout.secrets.concealed(text);
+        }
+        finding.nodes.push(node.to_string());
+        NodeFailure { finding, started: self.members[&node].incarnation.started, noticed: Instant::now() }
+    }
+}
+
+/// Returns the finding for an exit. `is_restart` is true if the node was restarted and had not responded yet.
+pub(crate) fn finding_of(crash: &Crash, is_restart: bool, sentence: String) -> Finding {
+    let (kind, label) = if is_restart && !crash.is_signal_or_panic() {
+        (Kind::Restart, "failed restart")
+    } else {
+        (Kind::Crash, "crash")
+    };
+    let mut finding = Finding::new(kind, format!("{label}: {}", crash.signature()), sentence);
+    crash.trace().clone_into(&mut finding.evidence);
+    finding
+}
+
+/// Returns the signature that earlier releases gave an exit with this status and last line.
+fn former_signature(how: &str) -> String {
+    let is_stable = |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/');
+    let words = ["ended", "by", "itself"].into_iter().chain(how.split_whitespace().filter(is_stable));
+    format!("a node ended: {:.120}", words.tail(FORMER_SIGNATURE_WORDS).join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt as _;
+
+    use super::*;
+
+    #[test]
+    fn only_an_error_exit_during_a_restart_is_a_failed_restart() {
+        let error_exit = Crash::identify(&["cannot open the log\n"], ExitStatus::from_raw(3 << 8));
+        let segfault = Crash::identify(&[""], ExitStatus::from_raw(11));
+        let kind = |crash, is_restart| finding_of(crash, is_restart, String::new()).kind;
+        assert_eq!(kind(&error_exit, true), Kind::Restart);
+        assert_eq!(kind(&error_exit, false), Kind::Crash);
+        assert_eq!(kind(&segfault, true), Kind::Crash);
+    }
+
+    #[test]
+    fn former_signature_is_that_of_earlier_releases() {
+        assert_eq!(
+            former_signature("(signal 11); last line of its output: 12:01 in /src/log.c"),
+            "a node ended: ended by itself (signal last line of its output: in"
+        );
+    }
+}

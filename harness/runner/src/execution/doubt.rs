@@ -1,0 +1,98 @@
+//! The reasons why a run without a contradiction is *unknown*.
+//!
+//! There are two kinds, and a series treats them differently. A run that *tested nothing* says nothing about the system, so
+//! a series tolerates a few. A *suspicious* run saw something that a correct system shouldn't do, but couldn't prove a
+//! violation. One such run keeps its series from being *valid*.
+
+use engine::{Finding, Kind};
+
+/// One reason why a run is *unknown*.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Doubt {
+    pub(crate) reason: Reason,
+    pub(crate) sentence: String,
+}
+
+/// The cause of a [`Doubt`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Reason {
+    Interrupted,
+    /// A requested fault was not injected, or had no effect.
+    FaultUntested,
+    /// The clients didn't execute the operations that could show a violation.
+    TooFewOps,
+    /// The faults erased all copies of the data, so no result after that counts.
+    LossAllowed,
+    NoFailover,
+    MembershipStuck,
+    NodeKeepsFailing,
+    NoRecovery,
+    OpNeverSucceeded,
+    NoAgreement,
+    FinalReadsMissing,
+    ClientSilent,
+    ClientCheckFailed,
+    InvariantUndecided,
+    OutputUnsearched,
+    /// A checker could not check some of the results.
+    ResultsUnchecked,
+    CheckUndecided,
+    /// The check during the run found a violation that the final check didn't confirm.
+    ChecksDisagree,
+    HarnessFailed,
+}
+
+impl Reason {
+    /// Returns a doubt with this reason.
+    pub(crate) fn because(self, sentence: impl Into<String>) -> Doubt {
+        Doubt { reason: self, sentence: sentence.into() }
+    }
+
+    /// True if a node that is down at the end of a run is enough to cause this doubt.
+    pub(crate) fn follows_from_outage(self) -> bool {
+        matches!(
+            self,
+            Reason::NoFailover
+                | Reason::MembershipStuck
+                | Reason::NoRecovery
+                | Reason::OpNeverSucceeded
+                | Reason::NoAgreement
+                | Reason::FinalReadsMissing
+                | Reason::InvariantUndecided
+                | Reason::ResultsUnchecked
+        )
+    }
+
+    /// Returns the kind and the signature with which a series counts the run.
+    fn classify(self) -> (Kind, &'static str) {
+        use Kind::{Inconclusive, Undecided};
+        match self {
+            Reason::Interrupted => (Inconclusive, "interrupted"),
+            Reason::FaultUntested => (Inconclusive, "a requested fault was not tested"),
+            Reason::TooFewOps => (Inconclusive, "the run proves too little"),
+            Reason::LossAllowed => (Inconclusive, "the faults erased all copies of the data"),
+            Reason::NoFailover => (Undecided, "no failover happened"),
+            Reason::MembershipStuck => (Undecided, "a membership change did not finish"),
+            Reason::NodeKeepsFailing => (Undecided, "a supervised node keeps failing"),
+            Reason::NoRecovery => (Undecided, "the cluster did not recover"),
+            Reason::OpNeverSucceeded => (Undecided, "an operation never succeeded"),
+            Reason::NoAgreement => (Undecided, "the nodes were not shown to agree"),
+            Reason::FinalReadsMissing => (Undecided, "the final reads failed"),
+            Reason::ClientSilent => (Undecided, "the client program did not respond"),
+            Reason::ClientCheckFailed => (Undecided, "a check in the client failed"),
+            Reason::InvariantUndecided => (Undecided, "an invariant is undecided"),
+            Reason::OutputUnsearched => (Undecided, "output of a node was not searched"),
+            Reason::ResultsUnchecked => (Undecided, "some results were not checked"),
+            Reason::CheckUndecided => (Undecided, "the check did not decide"),
+            Reason::ChecksDisagree => (Undecided, "the final check did not confirm a violation"),
+            Reason::HarnessFailed => (Undecided, "the harness has failed"),
+        }
+    }
+}
+
+impl From<Doubt> for Finding {
+    fn from(doubt: Doubt) -> Finding {
+        let (kind, signature) = doubt.reason.classify();
+        Finding::new(kind, signature, doubt.sentence)
+    }
+}

@@ -1,0 +1,112 @@
+//! Responses that are wrong by themselves, whatever else the history contains.
+
+use engine::{Finding, Kind};
+use history::{Key, Process};
+use itertools::Itertools as _;
+use nemesis::NodeId;
+use serde::Serialize;
+use workload::store::InvalidResponse;
+
+use super::recorder::PlainLine;
+
+/// How many violations and how many findings are kept for the report. The history has them all.
+pub(super) const MAX_KEPT: usize = 20;
+/// How many words of a description tell one kind of invalid response from another.
+const SIGNATURE_WORDS: usize = 12;
+
+/// A response with data that is no value of the workload, which a correct system cannot return whatever else
+/// the history contains. Checkers never see it, because the workload's types cannot express it; the history has
+/// an `info` in its place.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Violation {
+    /// The violation in one sentence.
+    pub sentence: String,
+    /// The index of the history line that ends the op.
+    pub index: u64,
+    /// The client process.
+    pub process: Process,
+    /// The node that responded.
+    pub node: Option<history::NodeId>,
+    /// The key or object of the op.
+    pub key: Option<Key>,
+}
+
+/// The invalid responses of a run.
+#[derive(Default)]
+pub(super) struct Violations {
+    first: Vec<Violation>,
+    /// One for each signature. One wrong value is usually read many times, and must not hide another bug.
+    findings: Vec<Finding>,
+}
+
+impl Violations {
+    /// Records the response of `node` to the op `f`, which was invoked at the index `invoked` and ends with `line`.
+    pub(super) fn add(
+        &mut self,
+        response: &InvalidResponse,
+        invoked: u64,
+        f: &str,
+        node: NodeId,
+        line: &PlainLine,
+    ) {
+        let of_key = line.key.as_ref().map_or_else(String::new, |key| format!(" of {key}"));
+        let process = line.process.0;
+        let sentence =
+            format!("{node} answered the {f}{of_key} by process {process} (index {invoked}) with {response}");
+
+        let signature = signature(response);
+        let is_new = self.findings.iter().all(|known| known.signature != signature);
+        if is_new && self.findings.len() < MAX_KEPT {
+            let mut finding = Finding::new(Kind::History, signature, &sentence);
+            finding.at_millis = Some(line.time / 1_000_000);
+            finding.nodes.push(node.to_string());
+            finding.ops.push(invoked);
+            self.findings.push(finding);
+        }
+        if self.first.len() < MAX_KEPT {
+            let key = line.key.clone();
+            self.first.push(Violation {
+                sentence,
+                index: line.index,
+                process: line.process,
+                node: line.node,
+                key,
+            });
+        }
+    }
+
+    pub(super) fn first(&self) -> &[Violation] {
+        &self.first
+    }
+
+    pub(super) fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+}
+
+/// Names a response by the plain words of its description. Quoted text, data structures and words with digits are data,
+/// which differs between runs.
+fn signature(InvalidResponse(description): &InvalidResponse) -> String {
+    let prose = description.split(['`', '"', '{', '[']).next().unwrap_or_default();
+    let words =
+        prose.split_whitespace().filter(|word| !word.contains(|letter: char| letter.is_ascii_digit()));
+    let name = format!("invalid response: {:.100}", words.take(SIGNATURE_WORDS).join(" "));
+    name.trim_end_matches([':', ',', ' ']).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signature_ignores_data() {
+        let of = |description: &str| signature(&InvalidResponse(description.to_owned()));
+        assert_eq!(
+            of("a value that no client wrote: `a, b`"),
+            "invalid response: a value that no client wrote"
+        );
+        assert_eq!(of("account 3 is negative"), of("account 17 is negative"));
+        assert_ne!(of("account 3 is negative"), of("account 3 is missing"));
+        assert_eq!(of(r#"{"rows":[1]}"#), "invalid response");
+    }
+}

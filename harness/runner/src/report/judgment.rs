@@ -1,0 +1,286 @@
+//! Decides the verdict of a run from its findings and doubts.
+//!
+//! A violation makes a run *invalid*, whatever else went wrong. Without one, any doubt makes it *unknown*. A node that
+//! crashes or hangs contradicts no history, so it is a finding that only counts as a doubt, unless the user asks for more.
+
+use std::time::Duration;
+
+use checker::{Diagnosis, Leadership, Verdict, Why};
+use engine::Verdict::{Invalid, Unknown, Valid};
+use engine::{Finding, Kind};
+use history::{History, Operation};
+use itertools::Itertools as _;
+use nemesis::Time;
+use system_file::OutputPatterns;
+use workload::application::{self, Ruling};
+
+use super::findings::{CheckFinding, Timeline};
+use crate::execution::doubt::{Doubt, Reason};
+use crate::execution::findings::{Check, Untested};
+use crate::execution::ops::Checked;
+use crate::execution::outcome::Ending;
+use crate::execution::play::{untested, without_effect};
+use crate::execution::recorder::{Recorder, Tally};
+use crate::logs::LogReport;
+use crate::settings::Settings;
+use crate::settings::layout::Layout;
+
+/// Everything that a run has observed.
+pub(super) struct Facts<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) ending: &'a Ending,
+    pub(super) checked: &'a Checked,
+    pub(super) recorder: &'a Recorder,
+    pub(super) tally: &'a Tally,
+    pub(super) logs: &'a LogReport,
+    pub(super) leadership: &'a Leadership,
+}
+
+/// The verdict of a run, and its reasons.
+pub(super) struct Judgment {
+    pub(super) verdict: engine::Verdict,
+    pub(super) reason: Option<String>,
+    /// One for each signature, the most serious first.
+    pub(super) findings: Vec<CheckFinding>,
+    pub(super) doubts: Vec<Finding>,
+    pub(super) untested: Vec<Untested>,
+    /// The doubts about an invalid run. They didn't decide the verdict, but may help to explain it.
+    pub(super) unused_doubts: Vec<String>,
+    pub(super) checker_gave_up: bool,
+    /// The diagnosis of the first contradiction.
+    pub(super) diagnosis: Option<Diagnosis>,
+}
+
+impl Facts<'_> {
+    pub(super) fn judge<O: Operation>(&self, history: &History<O, O::Ret>) -> Judgment {
+        let Facts { ending, checked, .. } = *self;
+        let timeline = Timeline { played: &ending.played, origin: self.recorder.instant(Time::default()) };
+        let (mut contradictions, diagnosis) = self.contradictions(history, &timeline);
+        let untested = self.untested();
+        let mut doubts = self.doubts(&untested, !contradictions.is_empty());
+
+        // A system that keeps its data in memory may lose it when all copies are killed. That exempts only the history:
+        // an invalid response, or a line in a log, is still a violation.
+        if let Some((exemption, _)) = &ending.played.excuse
+            && let Some(first) = contradictions.first()
+            && checked.is_excused
+        {
+            let sentence = format!("{exemption}; otherwise invalid: {}", self.reason_for(first));
+            doubts.insert(0, Reason::LossAllowed.because(sentence));
+            contradictions.clear();
+        }
+        let of_responses = self.recorder.findings().into_iter().map(|finding| {
+            let time = Duration::from_millis(finding.at_millis.unwrap_or_default());
+            (timeline.placed_at(finding, time), None)
+        });
+        let mut findings = of_responses.chain(contradictions).collect_vec();
+        findings.extend(self.violations_of_nodes(&timeline).into_iter().map(|finding| (finding, None)));
+
+        // The checker's limits are only worth naming if nothing else is in doubt.
+        let undecided = undecided(&checked.checks);
+        let has_only_given_up =
+            doubts.is_empty() && ending.failings.ended.is_empty() && !checked.checks.is_empty();
+        let checker_gave_up = undecided.is_some() && has_only_given_up && findings.is_empty();
+        doubts.extend(undecided);
+
+        // If our own disk or tracer has failed, nothing that the nodes did is their fault.
+        if let Some(why) = &ending.own_failure {
+            let doubts = vec![Reason::HarnessFailed.because(why).into()];
+            let reason = Some(why.clone());
+            let (findings, unused_doubts) = Default::default();
+            return Judgment {
+                verdict: Unknown,
+                reason,
+                findings,
+                doubts,
+                untested,
+                unused_doubts,
+                checker_gave_up: false,
+                diagnosis,
+            };
+        }
+
+        let failures = self.failures_of_nodes(&timeline);
+        let decisive = match findings.first() {
+            Some(violation) => Some(self.reason_for(violation)),
+            None if self.settings.overrides.fails_on_crash => {
+                failures.first().map(|failure| failure.sentence.clone())
+            }
+            None => None,
+        };
+        let mut sentences = ending.failings.ended.clone();
+        sentences.extend(doubts.iter().map(|doubt| doubt.sentence.clone()));
+        let (verdict, reason) = match decisive {
+            Some(sentence) => (Invalid, Some(sentence)),
+            None if sentences.is_empty() => (Valid, None),
+            None => (Unknown, Some(sentences.iter().join("; "))),
+        };
+        sentences.retain(|sentence| verdict == Invalid && Some(sentence) != reason.as_ref());
+
+        // A node that is down explains why reads fail, or why the nodes can't be compared. The other doubts must stay,
+        // so that ignoring the crash doesn't hide them.
+        if !failures.is_empty() || ending.failed_recovery.is_some() {
+            doubts.retain(|doubt| !doubt.reason.follows_from_outage());
+        }
+        findings.extend(failures.into_iter().map(|finding| (finding, None)));
+        Judgment {
+            verdict,
+            reason,
+            findings: findings.into_iter().unique_by(|(finding, _)| finding.signature.clone()).collect(),
+            doubts: doubts.into_iter().map(Finding::from).collect(),
+            untested,
+            unused_doubts: sentences,
+            checker_gave_up,
+            diagnosis,
+        }
+    }
+
+    /// Returns the sentence that proves a violation. For a contradiction, that is the one of its witness.
+    fn reason_for(&self, (finding, check): &CheckFinding) -> String {
+        match check.map(|index| &self.checked.checks[index].verdict) {
+            Some(Verdict::Invalid { witness }) => witness.sentence.clone(),
+            _ => finding.sentence.clone(),
+        }
+    }
+
+    /// Returns the findings of the checkers, and the diagnosis of the first one.
+    fn contradictions<O: Operation>(
+        &self,
+        history: &History<O, O::Ret>,
+        timeline: &Timeline<'_>,
+    ) -> (Vec<CheckFinding>, Option<Diagnosis>) {
+        let Checked { checks, invariants, .. } = self.checked;
+        let mut findings = Vec::new();
+        let mut first_diagnosis = None;
+        for (index, check) in checks.iter().enumerate() {
+            let Verdict::Invalid { witness } = &check.verdict else { continue };
+            let diagnosis =
+                Diagnosis::from_assessment(history, &self.checked.assessment(index), Some(self.leadership));
+            let diagnosis = diagnosis.expect("the check is invalid");
+            if check.name == application::NAME {
+                findings.extend(timeline.of_invariants(invariants, index, history));
+            } else {
+                let of_check = timeline.of_contradiction(check, witness, &diagnosis);
+                findings.extend(of_check.into_iter().map(|finding| (finding, Some(index))));
+            }
+            first_diagnosis.get_or_insert(diagnosis);
+        }
+        (findings, first_diagnosis)
+    }
+
+    /// Returns the findings outside the history that always make a run invalid.
+    fn violations_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
+        let Ending { failed_recovery, failings, .. } = self.ending;
+        let failed_recovery = failed_recovery.clone().map(|failure| timeline.of_node(failure));
+        let disagreement = failings.disagreement.as_ref().map(|sentence| {
+            timeline.placed_at(Finding::new(Kind::Invariant, "nodes differ", sentence), self.end())
+        });
+        failed_recovery.into_iter().chain(disagreement).chain(timeline.of_logs(self.logs)).collect()
+    }
+
+    /// Returns the crashes, the failed restarts, or else the outage.
+    fn failures_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
+        let Ending { node_failures, failed_recovery, outage, harness_failure, .. } = self.ending;
+        // The system is not to blame if one of our links or disks has broken down.
+        if harness_failure.is_some() {
+            return Vec::new();
+        }
+        // A node that is down explains an outage.
+        if !node_failures.is_empty() || failed_recovery.is_some() {
+            return node_failures.iter().map(|failure| timeline.of_node(failure.clone())).collect();
+        }
+        let outage = outage
+            .iter()
+            .map(|sentence| Finding::new(Kind::Liveness, "the cluster did not recover", sentence));
+        outage.map(|finding| timeline.placed_at(finding, self.end())).collect()
+    }
+
+    fn end(&self) -> Duration {
+        self.recorder.time().since(Time::default())
+    }
+
+    /// True if the faults ran to their end. In a run that ended early, some may be missing or cut short.
+    fn has_all_faults(&self) -> bool {
+        self.checked.found_online.is_none() && !self.ending.interrupted
+    }
+
+    fn untested(&self) -> Vec<Untested> {
+        if !self.has_all_faults() {
+            return Vec::new();
+        }
+        let played = &self.ending.played;
+        let (built_in, own) = self.settings.faults();
+        [played.own.untested(&own), untested(built_in.as_slice(), played)].concat()
+    }
+
+    /// Returns the reasons why a history without a contradiction would prove nothing.
+    fn doubts(&self, untested: &[Untested], has_contradiction: bool) -> Vec<Doubt> {
+        let Facts { settings, ending, checked, .. } = *self;
+        let mut doubts = ending.doubts.clone();
+        let mut add = |reason: Reason, sentences: &mut dyn Iterator<Item = String>| {
+            doubts.extend(sentences.map(|sentence| reason.because(sentence)));
+        };
+        if self.has_all_faults() {
+            if settings.has_faults() {
+                add(Reason::FaultUntested, &mut without_effect(&ending.played).into_iter());
+            }
+            add(Reason::NoFailover, &mut ending.played.failovers.missing.iter().cloned());
+        }
+        add(Reason::OpNeverSucceeded, &mut never_acknowledged(self.tally).into_iter());
+        add(Reason::OutputUnsearched, &mut unsearched_for_findings(self.logs, &settings.layout).into_iter());
+        if settings.plan.strict {
+            add(
+                Reason::FaultUntested,
+                &mut untested.iter().map(|fault| format!("requested but not tested: {fault}")),
+            );
+        }
+        if has_contradiction {
+            return doubts;
+        }
+
+        // One of the two checks is wrong, or ran out of time or memory.
+        let found = checked.found_online.iter();
+        add(
+            Reason::ChecksDisagree,
+            &mut found.map(|sentence| format!("the check during the run found: {sentence}")),
+        );
+        // A violation that was found needs no proof that one could be found.
+        if self.recorder.violations().is_empty() {
+            add(Reason::TooFewOps, &mut checked.unproven.iter().cloned());
+            let has_undecided_invariant = checked.invariants.iter().any(|one| one.verdict == Ruling::Unknown);
+            let reason =
+                if has_undecided_invariant { Reason::InvariantUndecided } else { Reason::ResultsUnchecked };
+            // A checker can't say much about a history without operations, and that is no reason for suspicion.
+            if checked.unproven.is_none() || has_undecided_invariant {
+                add(reason, &mut checked.caveat.iter().cloned());
+            }
+        }
+        doubts
+    }
+}
+
+/// Returns a doubt if no checker ran, or if one gave up.
+fn undecided(checks: &[Check]) -> Option<Doubt> {
+    if checks.is_empty() {
+        return Some(Reason::TooFewOps.because("this workload has no checker yet"));
+    }
+    let why = checks.iter().find_map(|check| match check.verdict {
+        Verdict::Unknown { why: Why::OutOfTime } => Some("the checker ran out of time"),
+        Verdict::Unknown { why: Why::OutOfMemory } => Some("the checker ran out of memory"),
+        Verdict::Valid { .. } | Verdict::Invalid { .. } => None,
+    })?;
+    Some(Reason::CheckUndecided.because(why))
+}
+
+/// A doubt for each node that may have printed a finding in output that was too long to be searched.
+fn unsearched_for_findings(logs: &LogReport, layout: &Layout) -> Vec<String> {
+    let has_findings = |node| layout.output_patterns.get(&node).is_some_and(OutputPatterns::has_findings);
+    logs.unsearched().filter(|(node, _)| has_findings(*node)).map(|(_, doubt)| doubt).collect()
+}
+
+/// Names a kind of op that clients invoked often and that never succeeded.
+pub(super) fn never_acknowledged(tally: &Tally) -> Option<String> {
+    const OFTEN: u64 = 10;
+    let never = tally.by_f.iter().find(|(_, counts)| counts.ok == 0 && counts.fail + counts.info >= OFTEN);
+    never.map(|(f, counts)| format!("of {} ops `{f}`, none was acknowledged", counts.fail + counts.info))
+}

@@ -1,0 +1,78 @@
+//! Tells a crash during the first startup from a setting that the server has rejected.
+
+use std::path::Path;
+
+use engine::{Crash, Finding, Kind};
+use nemesis::NodeId;
+
+use crate::cluster::failures::finding_of;
+use crate::error::Error;
+use crate::logs::quotes::output_since;
+use crate::settings::layout::Layout;
+
+impl Error {
+    /// Returns the finding, if this error is a bug of the system that showed during its first startup.
+    ///
+    /// A node that dies from a fatal signal or a panic has crashed. Any other error exit is how a server
+    /// [rejects a setting](Error::is_rejected_setting).
+    ///
+    /// The finding has none of the secrets that the `layout` of the run knows.
+    pub fn finding(&self, layout: &Layout) -> Option<Finding> {
+        if let Some((node, crash)) = self.startup_exit() {
+            let mut finding = finding_of(&crash, false, format!("{node} crashed during the first startup"));
+            finding.former_signatures.push("a node ended during the start".to_owned());
+            finding.nodes.push(node.to_string());
+            for text in [&mut finding.signature, &mut finding.evidence] {
+                *text = layout.secrets.concealed(text);
+            }
+            return crash.is_signal_or_panic().then_some(finding);
+        }
+        // The built-in systems start without any help, so it is their fault if they don't.
+        let is_stuck = matches!(self, Error::NotReady { .. });
+        is_stuck.then(|| Finding::new(Kind::Liveness, "the cluster did not start", self.to_string()))
+    }
+
+    /// True if a node exited during the first startup, and did not crash.
+    pub fn is_rejected_setting(&self) -> bool {
+        self.startup_exit().is_some_and(|(_, exit)| !exit.is_signal_or_panic())
+    }
+
+    /// Returns the directory of the run, if a node exited during the first startup.
+    pub fn run_folder(&self) -> Option<&Path> {
+        match self {
+            Error::OwnSystem(error) => error.run_folder(),
+            // The file is `RUN/nodes/NODE/stderr`.
+            Error::Start { stderr, .. } => stderr.ancestors().nth(3),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_crash_at_startup(&self) -> bool {
+        self.startup_exit().is_some_and(|(_, exit)| exit.is_signal_or_panic())
+    }
+
+    fn startup_exit(&self) -> Option<(NodeId, Crash)> {
+        match self {
+            Error::OwnSystem(error) => error.startup_exit(),
+            // The error names one of the node's two output files, and the trace may be in either.
+            Error::Start { node, status, stderr, .. } => {
+                let [stderr, stdout] =
+                    ["stderr", "stdout"].map(|name| output_since(&stderr.with_file_name(name), 0));
+                Some((*node, Crash::identify(&[&stderr, &stdout], *status)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the same error after the run's directory has moved.
+    pub(crate) fn moved(self, from: &Path, to: &Path) -> Error {
+        match self {
+            Error::OwnSystem(error) => Error::OwnSystem(Box::new(error.moved(from, to))),
+            Error::Start { node, status, stderr, output } => {
+                let stderr = stderr.strip_prefix(from).map_or_else(|_| stderr.clone(), |rest| to.join(rest));
+                Error::Start { node, status, stderr, output }
+            }
+            other => other,
+        }
+    }
+}
