@@ -13,7 +13,8 @@ fn root() -> PathBuf {
 
 /// The manual pages, the README, the page for contributors and the list of Raft tests, with their text.
 fn pages() -> Vec<(PathBuf, String)> {
-    let others = ["README.md", ".github/CONTRIBUTING.md", "systems/raft/tests/README.md"];
+    let others =
+        ["README.md", ".github/CONTRIBUTING.md", "harness/README.md", "systems/raft/tests/README.md"];
     let mut pages = Vec::from(others.map(|page| root().join(page)));
     pages.extend(docs::pages(&root()).unwrap());
     pages.into_iter().map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()

@@ -1,113 +1,23 @@
-//! The command line: all subcommands. Flags are in the modules of this one, in [`crate::common`] if `run` and
-//! `sim` share them, and otherwise beside their commands.
+//! The arguments of the larger commands. Nothing here runs anything. A small command has its arguments next to its code.
 
-mod help;
+mod common;
+pub(crate) mod help;
 mod histories;
+mod layers;
 mod registered;
 mod run;
-mod searches;
-
-use std::ffi::OsString;
-
-#[cfg(feature = "full")]
-use bench::BenchArgs;
-use clap::error::{ContextKind, ContextValue};
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-#[cfg(feature = "full")]
-use crash::CrashArgs;
-use frontend::series::MergeArgs;
-#[cfg(feature = "full")]
-use maelstrom::{ChallengeArgs, CourseArgs, MaelstromArgs};
-#[cfg(feature = "full")]
-use suite::SuiteArgs;
+mod run_flags;
+mod search;
+mod simulation;
+mod values;
 
 #[cfg(feature = "full")]
-use crate::completions::CompletionsArgs;
-use crate::heal::HealArgs;
-use crate::init::InitArgs;
-use crate::list::ListArgs;
-use crate::script::ScriptArgs;
-use crate::search::{SearchArgs, reduce::ReduceArgs};
-use crate::toxiproxy::ToxiproxyArgs;
-
+pub(crate) use common::Common;
+pub(crate) use common::{left_out_of_all, parse_schedule};
 pub(crate) use histories::{CheckArgs, ConvertArgs, Target};
-pub(crate) use run::{DiskArg, RunArgs};
-pub(crate) use searches::{ModelArgs, SimArgs};
-
-/// Test distributed systems under faults, and check what their clients observed.
-///
-/// Starts a cluster, runs clients against it, injects faults, and checks that the responses satisfy a
-/// consistency model such as linearizability.
-#[derive(Parser, Debug)]
-#[command(name = "harness", version, max_term_width = 100)]
-#[command(
-    after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
-Example:   harness run --workload register --nemesis partition"
-)]
-pub(crate) struct Harness {
-    #[command(subcommand)]
-    pub(crate) command: Command,
-}
-
-impl Harness {
-    /// The whole command line, with its help and the other spellings of flags.
-    pub(crate) fn organized() -> clap::Command {
-        let command = Harness::command();
-        #[cfg(not(feature = "full"))]
-        let command = command.subcommands(
-            crate::partial_build::COMMANDS.map(|(name, about)| clap::Command::new(name).about(about)),
-        );
-        help::organize(command)
-    }
-
-    /// Parses the arguments, of which the first is the program's name.
-    pub(crate) fn parse_from_words(arguments: Vec<OsString>) -> Result<Harness, clap::Error> {
-        let command = Harness::organized();
-        let names: Vec<String> = command.get_subcommands().map(|one| one.get_name().to_owned()).collect();
-        let matches = command.try_get_matches_from(arguments).map_err(|error| with_suggestion(error, &names));
-        Harness::from_arg_matches(&matches?)
-    }
-}
-
-/// Suggests a command for a misspelt one. clap knows no swapped letters, as in `rnu`.
-fn with_suggestion(mut error: clap::Error, names: &[String]) -> clap::Error {
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    if error.get(ContextKind::SuggestedSubcommand).is_none()
-        && let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidSubcommand)
-        && let Some(near) = history::meant_by(unknown, &names)
-    {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![near.to_owned()]));
-    }
-    error
-}
-
-#[derive(Subcommand, Debug)]
-pub(crate) enum Command {
-    Run(Box<RunArgs>),
-    Search(Box<SearchArgs>),
-    Reduce(ReduceArgs),
-    Heal(HealArgs),
-    Init(InitArgs),
-    Check(CheckArgs),
-    #[cfg(feature = "full")]
-    Crash(CrashArgs),
-    #[cfg(feature = "full")]
-    Maelstrom(MaelstromArgs),
-    #[cfg(feature = "full")]
-    Challenge(ChallengeArgs),
-    #[cfg(feature = "full")]
-    Course(CourseArgs),
-    Sim(SimArgs),
-    Merge(MergeArgs),
-    Script(ScriptArgs),
-    Model(ModelArgs),
-    #[cfg(feature = "full")]
-    Suite(SuiteArgs),
-    Convert(ConvertArgs),
-    #[cfg(feature = "full")]
-    Bench(BenchArgs),
-    List(ListArgs),
-    Toxiproxy(ToxiproxyArgs),
-    #[cfg(feature = "full")]
-    Completions(CompletionsArgs),
-}
+pub(crate) use layers::words_of_object;
+pub(crate) use run::RunArgs;
+pub(crate) use run_flags::{RunFlags, role_and_program};
+pub(crate) use search::{ReduceArgs, SearchArgs};
+pub(crate) use simulation::{ModelArgs, SimArgs};
+pub(crate) use values::{DiskArg, KeepArg, NodeCount, Setting};

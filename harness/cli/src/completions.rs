@@ -5,8 +5,6 @@ use clap_complete::Shell;
 use frontend::exit::{Exit, Refusal};
 use frontend::render;
 
-use crate::args::Harness;
-
 /// Print a shell completion script.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments.
@@ -17,10 +15,10 @@ pub(crate) struct CompletionsArgs {
     shell: Shell,
 }
 
-/// Prints the script.
-pub(crate) fn completions(args: &CompletionsArgs) -> Result<Exit, Refusal> {
+/// Prints the script for this command line.
+pub(crate) fn completions(args: &CompletionsArgs, mut harness: clap::Command) -> Result<Exit, Refusal> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Harness::organized(), "harness", &mut script);
+    clap_complete::generate(args.shell, &mut harness, "harness", &mut script);
     render::verbatim(&String::from_utf8_lossy(&script))?;
     Ok(Exit::Valid)
 }

@@ -13,8 +13,9 @@ mod abort;
 #[cfg(feature = "full")]
 mod allocator;
 mod args;
+mod case;
 mod check;
-mod common;
+mod command_line;
 #[cfg(feature = "full")]
 mod completions;
 mod convert;
@@ -29,6 +30,7 @@ mod name_service;
 #[cfg_attr(feature = "full", expect(dead_code, reason = "only a partial build needs all of it"))]
 mod partial_build;
 mod passwords;
+mod plan;
 mod quick_build;
 mod run;
 mod script;
@@ -43,7 +45,7 @@ use std::process::ExitCode;
 
 use frontend::exit::{self, Exit};
 
-use args::{Command, Harness};
+use command_line::{Command, Harness};
 
 fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -86,10 +88,8 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
     if let Err(refusal) = passwords::move_secret_settings(&words) {
         return refusal.tell_all(json);
     }
-    if let [name, flags @ ..] = &words[..]
-        && name == search::process::NAME
-    {
-        return search::process::run_case(flags);
+    if words.first().is_some_and(|name| name == search::process::NAME) {
+        return search::process::run_case();
     }
     #[cfg(not(feature = "full"))]
     if let Some(command) = partial_build::command(&words) {
@@ -101,10 +101,12 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Ok(Harness { command }) => command,
         Err(error) => return exit::of_clap(&error, json),
     };
-    quick_build::hint_if_slow(&command);
+    if let Some(threshold) = command.slow_after() {
+        quick_build::hint_if_slow(threshold);
+    }
     let result = match command {
-        Command::Run(args) => run::run(*args, words, password),
-        Command::Search(args) => search::search(&args, &words, password),
+        Command::Run(args) => run::run(&args, words, password),
+        Command::Search(args) => search::search(&args, password),
         Command::Reduce(args) => search::reduce::reduce(&args, password),
         Command::Heal(args) => heal::heal(&args),
         Command::Check(args) => check::check(&args),
@@ -137,7 +139,7 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Command::List(args) => list::list(&args),
         Command::Toxiproxy(args) => toxiproxy::toxiproxy(&args),
         #[cfg(feature = "full")]
-        Command::Completions(args) => completions::completions(&args),
+        Command::Completions(args) => completions::completions(&args, Harness::organized()),
     };
     result.unwrap_or_else(|refusal| refusal.tell_all(json))
 }

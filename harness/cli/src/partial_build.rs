@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn missing_commands_are_described_alike() {
         use clap::CommandFactory as _;
-        let whole = crate::args::Harness::command();
+        let whole = crate::command_line::Harness::command();
         for (name, about) in COMMANDS {
             let command = whole.find_subcommand(name).expect("the whole program has it");
             assert_eq!(command.get_about().map(ToString::to_string).as_deref(), Some(about));

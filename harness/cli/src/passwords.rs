@@ -10,7 +10,7 @@ use frontend::exit::Refusal;
 use runner::Password;
 use runner::system::FROM_ENVIRONMENT;
 
-use crate::run::case::CaseFile;
+use crate::case::{Case, variable_for};
 
 /// These commands pass words on to the user's programs, which need them unchanged.
 const PASSING_ON: [&str; 4] = ["crash", "maelstrom", "challenge", "course"];
@@ -57,8 +57,8 @@ pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
         })
     };
     let case =
-        values_of("--replay").find_map(|(_, path)| CaseFile::read(Path::new(path)).ok()).unwrap_or_default();
-    let of_case = case.flags.iter().filter_map(|flag| flag.strip_prefix("--system="));
+        values_of("--replay").find_map(|(_, path)| Case::read(Path::new(path)).ok()).unwrap_or_default();
+    let of_case = case.chosen.common.system.as_deref();
     let mut names = values_of("--system").map(|(_, name)| name).chain(of_case);
     let file = names.find(|name| runner::system::is_file(name));
     let Some(system) = file.and_then(|file| runner::system::find(file).ok()) else { return Ok(()) };
@@ -68,7 +68,7 @@ pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
     for (position, setting) in values_of("--set") {
         let Some((name, value)) = setting.split_once('=') else { continue };
         if system.is_secret_setting(name) && !value.starts_with(FROM_ENVIRONMENT) {
-            let variable = format!("SECRET_{}", name.to_ascii_uppercase().replace(['-', ':'], "_"));
+            let variable = variable_for(name);
             let start = words[position].strip_suffix(value).expect("the value ends the word");
             hidden[position] = format!("{start}{FROM_ENVIRONMENT}{variable}");
             variables.push((variable, value));

@@ -9,8 +9,6 @@ use std::time::{Duration, Instant};
 
 use nix::time::{ClockId, clock_gettime};
 
-use crate::args::Command;
-
 /// True in Cargo's `dev` profile, which enables debug assertions for this crate.
 pub(crate) const IS_QUICK_BUILD: bool = cfg!(debug_assertions);
 
@@ -19,7 +17,7 @@ const POLL: Duration = Duration::from_millis(200);
 
 /// The point at which a command counts as slow.
 #[derive(Clone, Copy)]
-enum Threshold {
+pub(crate) enum Threshold {
     /// For a command that does its work in this process. Waiting for input, as `check --online` does, doesn't count.
     CpuTime(Duration),
     /// For a command that does its work in child processes.
@@ -27,15 +25,6 @@ enum Threshold {
 }
 
 impl Threshold {
-    fn of(command: &Command) -> Option<Threshold> {
-        match command {
-            Command::Check(_) => Some(Threshold::CpuTime(Duration::from_secs(2))),
-            Command::Sim(_) | Command::Model(_) => Some(Threshold::CpuTime(Duration::from_secs(20))),
-            Command::Search(_) => Some(Threshold::Elapsed(Duration::from_secs(15))),
-            _ => None,
-        }
-    }
-
     fn is_reached(self, started: Instant) -> bool {
         match self {
             Threshold::CpuTime(limit) => clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID)
@@ -45,12 +34,11 @@ impl Threshold {
     }
 }
 
-/// In the quick build, prints one line on standard error as soon as this command turns out to be slow.
-pub(crate) fn hint_if_slow(command: &Command) {
+/// In the quick build, prints one line on standard error as soon as the command turns out to be slow.
+pub(crate) fn hint_if_slow(threshold: Threshold) {
     if !IS_QUICK_BUILD {
         return;
     }
-    let Some(threshold) = Threshold::of(command) else { return };
     let started = Instant::now();
     // The hint is optional, so the command continues even if the thread can't start.
     let _ = thread::Builder::new().spawn(move || {

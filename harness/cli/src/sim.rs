@@ -29,7 +29,7 @@ const TITLE: &str = "harness sim";
 
 /// Runs what the arguments ask for, and prints the results.
 pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
-    let output = &args.common.output;
+    let output = &args.destination.output;
     threads::use_threads(args.threads)?;
     output.reports.check()?;
     let mut cases = Vec::new();

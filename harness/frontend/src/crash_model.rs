@@ -2,20 +2,23 @@
 
 use clap::{Args, ValueEnum};
 use faulty_disk::model::{NameModel, Rules, Sector};
+use serde::{Deserialize, Serialize};
 
 /// The flags of the crash model.
-#[derive(Args, Clone, Copy, Debug)]
+#[derive(Args, Clone, Copy, Default, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
 pub struct CrashModelArgs {
-    /// When new, renamed and removed files become durable
-    #[arg(long, value_name = "MODEL", value_enum, default_value_t = Names::Journal)]
-    crash_model: Names,
+    /// When new, renamed and removed files become durable [default: journal]
+    #[arg(long, value_name = "MODEL", value_enum)]
+    crash_model: Option<Names>,
 
-    /// The unit that the disk writes atomically, in bytes
-    #[arg(long, value_name = "BYTES", value_enum, default_value_t = Bytes::Page)]
-    sector: Bytes,
+    /// The unit that the disk writes atomically, in bytes [default: 4096]
+    #[arg(long, value_name = "BYTES", value_enum)]
+    sector: Option<Bytes>,
 }
 
-#[derive(ValueEnum, Clone, Copy, Debug)]
+#[derive(ValueEnum, Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 enum Names {
     /// As with ext4 and XFS: they survive in order, and a sync commits them up to the last one that concerns its file
     Journal,
@@ -23,23 +26,32 @@ enum Names {
     Posix,
 }
 
-#[derive(ValueEnum, Clone, Copy, Debug)]
+#[derive(ValueEnum, Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 enum Bytes {
     #[value(name = "512")]
+    #[serde(rename = "512")]
     Small,
     #[value(name = "4096")]
+    #[serde(rename = "4096")]
     Page,
 }
 
 impl CrashModelArgs {
+    /// Returns these flags with `--sector` set.
+    #[must_use]
+    pub fn with_sector(self, sector: Sector) -> CrashModelArgs {
+        let bytes = if sector == Sector::Small { Bytes::Small } else { Bytes::Page };
+        CrashModelArgs { sector: Some(bytes), ..self }
+    }
+
     /// The model that these flags choose.
     pub fn rules(&self) -> Rules {
         let mut rules = Rules::default();
-        rules.names = match self.crash_model {
+        rules.names = match self.crash_model.unwrap_or(Names::Journal) {
             Names::Journal => NameModel::Journal,
             Names::Posix => NameModel::Posix,
         };
-        rules.sector = match self.sector {
+        rules.sector = match self.sector.unwrap_or(Bytes::Page) {
             Bytes::Small => Sector::Small,
             Bytes::Page => Sector::Page,
         };

@@ -55,6 +55,7 @@ class RunFlags(_CheckerFlags, _DiskFlags, total=False):
     disk: Literal["real", "lossy", "faulty"] | None
     disk_size: int | None
     fail_fast: bool
+    fail_on_crash: bool
     failover_timeout: Time
     fencing: bool
     interval: Time | Sequence[float | timedelta]

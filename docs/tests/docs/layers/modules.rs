@@ -1,4 +1,4 @@
-//! A module of `runner` imports from lower layers only, so there is no circle among them.
+//! A module of `runner` or of the program imports from lower layers only, so there is no circle among them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,7 +7,24 @@ use std::path::Path;
 use super::imports::{Graph, Import, graph};
 use super::{names_in, rows_below};
 
-const TABLE_HEADER: &str = "| Layer | Module | Used only by | Contents |";
+/// A crate whose modules have layers.
+struct Layered {
+    /// The header of its table in `architecture.md`.
+    header: &'static str,
+    source: &'static str,
+    root: &'static str,
+}
+
+const RUNNER: Layered = Layered {
+    header: "| Layer | Module | Used only by | Contents |",
+    source: "../harness/runner/src",
+    root: "lib.rs",
+};
+const PROGRAM: Layered = Layered {
+    header: "| Layer | Module of the program | Used only by | Contents |",
+    source: "../harness/cli/src",
+    root: "main.rs",
+};
 
 /// A module's row in the table of layers.
 struct Row {
@@ -17,9 +34,9 @@ struct Row {
 }
 
 /// The rows of the table, by module name.
-fn table() -> BTreeMap<&'static str, Row> {
+fn table(layered: &Layered) -> BTreeMap<&'static str, Row> {
     let mut rows = BTreeMap::new();
-    for [layer, modules, users, _contents] in rows_below(TABLE_HEADER) {
+    for [layer, modules, users, _contents] in rows_below(layered.header) {
         for name in names_in(modules) {
             let row = Row { layer: layer.parse().unwrap(), users: names_in(users) };
             assert!(rows.insert(name, row).is_none(), "architecture.md lists the module {name} twice");
@@ -28,14 +45,14 @@ fn table() -> BTreeMap<&'static str, Row> {
     rows
 }
 
-fn runner() -> Graph {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../harness/runner/src");
-    graph(&|file| fs::read_to_string(source.join(file)).ok())
+fn graph_of(layered: &Layered) -> Graph {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(layered.source);
+    graph(&|file| fs::read_to_string(source.join(if file == "lib.rs" { layered.root } else { file })).ok())
 }
 
 /// What is wrong with these imports, as sentences.
-fn violations(graph: &Graph) -> Vec<String> {
-    let table = table();
+fn violations(layered: &Layered, graph: &Graph) -> Vec<String> {
+    let table = table(layered);
     let mut violations = Vec::new();
     for Import { file, from, to } in &graph.imports {
         let (Some(own), Some(theirs)) = (table.get(from.as_str()), table.get(to.as_str())) else {
@@ -54,15 +71,19 @@ fn violations(graph: &Graph) -> Vec<String> {
 
 #[test]
 fn modules_import_lower_layers_only() {
-    let graph = runner();
-    assert!(!graph.imports.is_empty(), "the source of runner was not understood");
-    assert_eq!(violations(&graph), Vec::<String>::new());
+    for layered in [RUNNER, PROGRAM] {
+        let graph = graph_of(&layered);
+        assert!(!graph.imports.is_empty(), "{} was not understood", layered.source);
+        assert_eq!(violations(&layered, &graph), Vec::<String>::new());
+    }
 }
 
 #[test]
 fn table_lists_every_module() {
-    let listed: BTreeSet<String> = table().into_keys().map(str::to_owned).collect();
-    assert_eq!(listed, runner().modules);
+    for layered in [RUNNER, PROGRAM] {
+        let listed: BTreeSet<String> = table(&layered).into_keys().map(str::to_owned).collect();
+        assert_eq!(listed, graph_of(&layered).modules);
+    }
 }
 
 #[test]
@@ -80,7 +101,7 @@ fn wrong_imports_are_found() {
             "cluster/start.rs" | "systems.rs" => Some(String::new()),
             _ => None,
         };
-        !violations(&graph(&read)).is_empty()
+        !violations(&RUNNER, &graph(&read)).is_empty()
     };
 
     for code in [

@@ -27,7 +27,7 @@ const HEADINGS: &[(&str, &str)] = &[
         WORKLOAD,
         "workload model model-program concurrency rate time-limit reads isolation consistency-models expect initial \
          availability strict stay-open topology key-count max-txn-length max-writes-per-key max-messages max-memory \
-         online fail-fast",
+         online fail-fast fail-on-crash",
     ),
     ("Input", "format semantics time-unit together"),
     ("Faults", "nemesis schedule chain interval nemesis-interval upgrade-to"),
@@ -65,7 +65,7 @@ const SPELLINGS: &[&[&str]] = &[
 ];
 
 /// Applies the tables to the whole command line.
-pub(super) fn organize(harness: Command) -> Command {
+pub(crate) fn organize(harness: Command) -> Command {
     let template =
         format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{}{{after-help}}", overview(&harness));
     harness.help_template(template).mut_subcommands(|command| organize_command(command, "harness"))
@@ -86,8 +86,7 @@ fn overview(harness: &Command) -> String {
 
 fn organize_command(command: Command, parent: &str) -> Command {
     let path = format!("{parent} {}", command.get_name());
-    let taken: Vec<String> = command.get_arguments().filter_map(Arg::get_long).map(str::to_owned).collect();
-    let mut command = command.mut_args(|arg| with_spellings(arg, &taken));
+    let mut command = with_all_spellings(command);
 
     // A few flags need no structure.
     if let Some((_, first_flags)) = FIRST_FLAGS.iter().find(|(name, _)| *name == command.get_name()) {
@@ -129,6 +128,12 @@ fn heading_of(command: &str, arg: &Arg) -> Option<&'static str> {
     HEADINGS.iter().find(|(_, flags)| names(flags, flag)).map(|(heading, _)| *heading)
 }
 
+/// Adds the other spellings of all flags of a command.
+pub(super) fn with_all_spellings(command: Command) -> Command {
+    let taken: Vec<String> = command.get_arguments().filter_map(Arg::get_long).map(str::to_owned).collect();
+    command.mut_args(|arg| with_spellings(arg, &taken))
+}
+
 /// Adds the other spellings of a flag that this command does not use otherwise.
 fn with_spellings(mut arg: Arg, taken: &[String]) -> Arg {
     let spellings = SPELLINGS.iter().find(|all| arg.get_long().is_some_and(|flag| all.contains(&flag)));
@@ -149,7 +154,7 @@ fn names(flags: &str, flag: &str) -> bool {
 #[cfg(all(test, feature = "full"))]
 mod tests {
     use super::*;
-    use crate::args::Harness;
+    use crate::command_line::Harness;
 
     fn all_commands() -> Vec<Command> {
         let mut harness = Harness::organized().term_width(80);

@@ -43,7 +43,7 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "LEVEL")]
     pub(crate) isolation: Option<Level>,
 
-    #[arg(long, value_name = "GUARANTEE", value_parser = Expected::parse, value_delimiter = ',',
+    #[arg(long, value_name = "GUARANTEE", value_delimiter = ',',
         help = Expected::help("Check this guarantee"))]
     pub(crate) expect: Vec<Expected>,
 

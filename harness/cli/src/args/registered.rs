@@ -1,17 +1,26 @@
 //! Flags and choices that come from the registry, so that a new workload or place changes nothing here.
 
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum as _};
 use frontend::flags::in_seconds;
 use itertools::Itertools as _;
-use runner::{NetworkKind, registry};
+use runner::registry;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::{Value, json};
 use terminal::source::{Model, workloads_without_model};
 use transactions::Isolation;
 use workload::registry::{Flag, Form, flags};
 
+use super::values::Network;
+
 /// The flags of workloads that were given. `IS_RUN` includes those that only change what clients do, and leaves out
 /// those that describe the clients of others.
-#[derive(Debug)]
+#[derive(Clone, Default, PartialEq, Debug)]
 pub(crate) struct WorkloadFlags<const IS_RUN: bool>(pub(crate) Vec<Flag>);
 
 impl<const IS_RUN: bool> Args for WorkloadFlags<IS_RUN> {
@@ -52,6 +61,39 @@ impl<const IS_RUN: bool> FromArgMatches for WorkloadFlags<IS_RUN> {
     }
 }
 
+impl Serialize for WorkloadFlags<true> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|flag| match flag.form() {
+            Form::Seconds { value, .. } => (flag.name(), json!(value)),
+            _ => (flag.name(), json!(true)),
+        }))
+    }
+}
+
+impl<'de> Deserialize<'de> for WorkloadFlags<true> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut values = BTreeMap::<String, Value>::deserialize(deserializer)?;
+        let mut given = Vec::new();
+        for flag in flags_of(true).filter(|flag| flag.form() != Form::Guarantee) {
+            let wrong = |why: &str| D::Error::custom(format_args!("`{}`: {why}", flag.name()));
+            match (flag.form(), values.remove(flag.name())) {
+                (_, None) | (Form::Switch, Some(Value::Bool(false))) => {}
+                (Form::Switch, Some(Value::Bool(true))) => given.push(flag),
+                (Form::Seconds { max, .. }, Some(value)) => {
+                    given.push(
+                        flag.with_seconds(whole_seconds(&value.to_string(), max).map_err(|why| wrong(&why))?),
+                    );
+                }
+                _ => return Err(wrong("expected true or false")),
+            }
+        }
+        match values.keys().next() {
+            Some(name) => Err(D::Error::custom(format_args!("unknown flag `{name}`"))),
+            None => Ok(WorkloadFlags(given)),
+        }
+    }
+}
+
 /// Parses a duration, which workloads and the records of runs have in whole seconds.
 fn whole_seconds(text: &str, max: u32) -> Result<u32, String> {
     let seconds = in_seconds(text)?;
@@ -72,14 +114,16 @@ fn flags_of(is_run: bool) -> impl Iterator<Item = Flag> {
 }
 
 /// A value of `--expect`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Expected {
     Level(Isolation),
     Guarantee(Flag),
 }
 
-impl Expected {
-    pub(crate) fn parse(text: &str) -> Result<Expected, String> {
+impl FromStr for Expected {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Expected, String> {
         if let Some(flag) = guarantees().find(|flag| flag.name() == text) {
             return Ok(Expected::Guarantee(flag));
         }
@@ -88,7 +132,18 @@ impl Expected {
             .map(Expected::Level)
             .map_err(|why| format!("{why}; or one of these guarantees: {others}"))
     }
+}
 
+impl fmt::Display for Expected {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Expected::Level(level) => level.fmt(f),
+            Expected::Guarantee(flag) => f.write_str(flag.name()),
+        }
+    }
+}
+
+impl Expected {
     pub(crate) fn level(self) -> Option<Isolation> {
         if let Expected::Level(level) = self { Some(level) } else { None }
     }
@@ -109,10 +164,10 @@ fn guarantees() -> impl Iterator<Item = Flag> {
 }
 
 /// Parses the value of `--network`.
-pub(super) fn network() -> impl TypedValueParser<Value = NetworkKind> {
+pub(super) fn network() -> impl TypedValueParser<Value = Network> {
     let choices =
         registry::places().iter().map(|place| PossibleValue::new(place.name()).help(place.description()));
-    PossibleValuesParser::new(choices).try_map(|name| name.parse::<NetworkKind>())
+    PossibleValuesParser::new(choices).try_map(|name| name.parse::<Network>())
 }
 
 /// The values of `--model`.

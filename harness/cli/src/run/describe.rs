@@ -12,8 +12,8 @@ use runner::{Disk, Plan, Reads, Report, Results};
 use transactions::Isolation;
 use workload::registry::Form;
 
-use super::Settings;
-use crate::common::left_out_of_all;
+use crate::args::left_out_of_all;
+use crate::plan::Settings;
 
 /// How many ops with their requests, and requests of one op, are printed.
 const MAX_REQUESTS: usize = 32;
@@ -60,7 +60,7 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     let disk = if plan.disk == Disk::Lossy { ", lossy disks" } else { "" };
     let reads = if plan.reads == Reads::Local { ", local reads" } else { "" };
     let network = if plan.is_private() { " in a private network" } else { "" };
-    let network = if settings.overrides.is_virtual { " in virtual time" } else { network };
+    let network = if settings.place.has_own_clock() { " in virtual time" } else { network };
     let first_ends = plan.rhythm.calm + plan.rhythm.on;
     let are_drawn = settings.overrides.requested_faults(plan).are_drawn();
     let too_short = if are_drawn && plan.time_limit < first_ends {
@@ -115,6 +115,8 @@ pub(super) fn results(results: &Results) -> String {
     last_lines.retain(|line| report.reason.as_ref() != Some(line));
     last_lines.extend(diagnosis.iter().flat_map(Diagnosis::lines));
     last_lines.extend(coverage.lines());
+    // The lines above explain each finding. Its name is what `search --ignore` and `reduce --finding` take.
+    last_lines.extend(results.findings.iter().map(|finding| format!("finding: {}", finding.signature)));
     report_with(report, &results.fault_lines(), *leader, writes, coverage_notes, &last_lines)
 }
 

@@ -1,27 +1,28 @@
-//! What a command needs of a run that has ended. It is plain data, since the run may have been in another process.
+//! The result of a run, as the commands need it. It is plain data, since the run may have been in another process.
 
 use std::fmt::Display;
+use std::path::Path;
 use std::time::Duration;
 
 use engine::{Finding, Folder, Kind, Outcome, Verdict};
 use frontend::exit::{Exit, Refusal};
+use frontend::flags::quote;
 use frontend::formats::TestCase;
-use itertools::Itertools as _;
+use frontend::render::{self, Lines};
 use runner::{Error, Plan, Results};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Runs, describe, series, trial};
-
-/// How many words of a node's last line tell one crash from another.
-const SIGNATURE_WORDS: usize = 10;
+use super::{Executor, describe, series, trial};
 
 /// A run that has a verdict.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Finished {
     pub(crate) outcome: Outcome,
-    /// What a search takes from it.
-    pub(crate) findings: Vec<Finding>,
+    /// True if the run has found a bug, even one that leaves the verdict unknown.
+    pub(super) has_found_bug: bool,
+    /// Why the run is not valid.
+    pub(super) reason: String,
     /// Its report: for `--json`, as a text, and as a part of a series.
     pub(super) object: Value,
     pub(super) text: String,
@@ -29,32 +30,35 @@ pub(crate) struct Finished {
     /// Whether `--check` is passed. The text is then the report of that.
     pub(super) can_be_tested: bool,
     /// What it has left behind.
-    left: Option<String>,
+    pub(super) left: Option<String>,
     pub(super) took: Duration,
 }
 
-/// Why the harness could not carry out a run.
+/// Why the harness could not execute a run.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Failure {
     pub(crate) why: String,
     pub(crate) is_users: bool,
     /// Whether the system did not work, rather than the command.
     pub(super) is_of_system: bool,
-    /// What a search takes from it.
-    pub(crate) finding: Option<Box<Finding>>,
+    /// True if a node exited with an error at its first startup, as it does when it rejects a setting.
+    pub(crate) is_rejected_setting: bool,
 }
 
 impl Finished {
-    pub(super) fn of(runs: &Runs, plan: &Plan, results: &Results) -> Finished {
-        let (text, can_be_tested) = if runs.is_trial {
-            let (text, exit) = trial::report(plan, &runs.settings.workload, results);
+    pub(super) fn from_results(executor: &Executor, plan: &Plan, results: &Results) -> Finished {
+        let (text, can_be_tested) = if executor.job.is_trial {
+            let (text, exit) = trial::report(plan, &executor.settings.workload, results);
             (text, exit == Exit::Valid)
         } else {
             (describe::results(results), false)
         };
+        let mut outcome = series::outcome(&executor.settings, plan, results);
+        outcome.set_findings(findings(results));
         Finished {
-            outcome: series::outcome(runs, plan, results),
-            findings: findings(results),
+            outcome,
+            has_found_bug: !results.findings.is_empty(),
+            reason: results.report.reason.clone().unwrap_or_default(),
             object: json!(results),
             text,
             line: describe::summary_line(&results.report),
@@ -64,16 +68,57 @@ impl Finished {
         }
     }
 
+    /// Returns the result of a run that ended with this finding before there was a history to check.
+    pub(super) fn without_history(seed: u64, finding: Finding) -> Finished {
+        let verdict = finding.verdict();
+        let Finding { signature, kind, sentence, nodes, .. } = &finding;
+        let entry = json!({ "name": signature, "kind": kind, "sentence": sentence, "nodes": nodes });
+        let mut object =
+            json!({ "verdict": verdict, "reason": sentence, "seed": seed, "findings": [], "doubts": [] });
+        let mut text = Lines::default();
+        if verdict == Verdict::Invalid {
+            object["findings"] = json!([entry]);
+            finding.evidence.lines().for_each(|line| text.add(line));
+            text.add(format_args!("finding: {signature}"));
+        } else {
+            object["doubts"] = json!([entry]);
+        }
+        text.add(format_args!("reason: {sentence}"));
+        text.add(format_args!("verdict: {verdict}"));
+        let mut line = Lines::default();
+        line.add(format_args!("seed {seed}: {verdict}"));
+        line.add(format_args!("  reason: {sentence}"));
+
+        let mut finished =
+            Finished { object, text: text.to_string(), line: line.to_string(), ..Finished::default() };
+        finished.reason.clone_from(sentence);
+        finished.outcome.seed = seed;
+        finished.outcome.set_findings([finding]);
+        finished
+    }
+
+    /// Writes the results of a run [without a history](Finished::without_history) into its directory.
+    pub(super) fn save_in(&mut self, folder: &Path) -> Result<(), Failure> {
+        self.object["folder"] = json!(folder.to_string_lossy());
+        self.outcome.folder = Some(folder.to_owned());
+        self.text.insert_str(
+            0,
+            &format!("output of the nodes: {}\n", quote(&folder.join("nodes").to_string_lossy())),
+        );
+        let written =
+            Folder::open(folder).and_then(|folder| folder.write_json(Folder::RESULTS, &self.object));
+        written.map_err(|error| Failure::new(error, false))
+    }
+
     pub(crate) fn verdict(&self) -> Verdict {
         self.outcome.finding.as_ref().map_or(Verdict::Valid, Finding::verdict)
     }
 
-    pub(super) fn case(&self) -> TestCase {
-        let Outcome { seed, finding, folder, .. } = &self.outcome;
-        let reason = finding.as_ref().map_or("", |finding| &finding.sentence);
-        let mut case = TestCase::new(&format!("seed {seed}"), self.verdict(), reason);
+    pub(super) fn test_case(&self) -> TestCase {
+        let Outcome { seed, folder, .. } = &self.outcome;
+        let mut case = TestCase::new(&format!("seed {seed}"), self.verdict(), &self.reason);
         case.took = self.took;
-        case.page = folder.as_ref().map(|folder| folder.join(Folder::PAGE));
+        case.page = folder.as_ref().map(|folder| folder.join(Folder::PAGE)).filter(|page| page.exists());
         case
     }
 
@@ -83,86 +128,39 @@ impl Finished {
     }
 }
 
+/// Returns the findings and doubts of a run as its series counts them, with their evidence as text.
+fn findings(results: &Results) -> Vec<Finding> {
+    let is_invalid = results.report.typed_verdict() == Verdict::Invalid;
+    let mut findings = results.findings.clone();
+    for finding in &mut findings {
+        if let Some(check) = results.check_of(finding) {
+            finding.evidence = render::evidence(&check.verdict);
+        }
+        // Without `--fail-on-crash`, a crash makes a run only suspicious.
+        if !is_invalid {
+            finding.kind = Kind::Undecided;
+        }
+    }
+    findings.extend(results.doubts.iter().cloned());
+    // A series would count a run without any as valid.
+    assert_eq!(findings.is_empty(), results.report.is_valid(), "{:?}", results.report.reason);
+    findings
+}
+
 impl Failure {
     pub(crate) fn new(why: impl Display, is_users: bool) -> Failure {
-        Failure { why: why.to_string(), is_users, is_of_system: false, finding: None }
+        Failure { why: why.to_string(), is_users, is_of_system: false, is_rejected_setting: false }
     }
 
-    pub(super) fn of(error: &Error) -> Failure {
-        let is_of_system = matches!(error, Error::OwnSystem(_));
+    pub(super) fn from_error(error: &Error) -> Failure {
         Failure {
-            is_of_system,
-            finding: finding_at_start(error).map(Box::new),
+            is_of_system: matches!(error, Error::OwnSystem(_)),
+            is_rejected_setting: error.is_rejected_setting(),
             ..Failure::new(error, error.is_users())
         }
     }
 
     pub(crate) fn refusal(&self) -> Refusal {
         if self.is_users { Refusal::wrong(&self.why) } else { Refusal::broken(&self.why) }
-    }
-}
-
-/// All that a run has found, the most serious first. A single run calls a node that ends or hangs a doubt, since it
-/// contradicts no history. A search looks for that, too.
-fn findings(results: &Results) -> Vec<Finding> {
-    let Some(mut first) = series::finding(results) else { return Vec::new() };
-    if let Some(why) = results.harness_failure.as_ref().filter(|_| first.verdict() != Verdict::Invalid) {
-        return vec![Finding::new(Kind::Undecided, "the harness has failed", why)];
-    }
-    let report = &results.report;
-    let crashes =
-        report.failings.ended.iter().map(|exit| Finding::new(Kind::Crash, crash_signature(exit), exit));
-    let mut of_nodes = crashes.collect_vec();
-    // A node that has ended explains an outage.
-    let outage = results.outage.as_ref().filter(|_| of_nodes.is_empty());
-    of_nodes
-        .extend(outage.map(|sentence| Finding::new(Kind::Liveness, "the cluster did not recover", sentence)));
-
-    if first.verdict() == Verdict::Invalid {
-        return [vec![first], of_nodes].concat();
-    }
-    if !of_nodes.is_empty() {
-        return of_nodes;
-    }
-    let is_undecided = report.checks.iter().any(|check| Verdict::from(&check.verdict) == Verdict::Unknown);
-    first.kind = if is_undecided { Kind::Undecided } else { Kind::Inconclusive };
-    vec![first]
-}
-
-/// The servers of this program start without any help, so it is their fault if they do not.
-fn finding_at_start(error: &Error) -> Option<Finding> {
-    let (kind, signature) = match error {
-        _ if error.is_users() => return None,
-        Error::Start { .. } => (Kind::Crash, "a node ended during the start"),
-        Error::NotReady { .. } => (Kind::Liveness, "the cluster did not start"),
-        _ => return None,
-    };
-    Some(Finding::new(kind, signature, error.to_string()))
-}
-
-/// The last words of the report of an exit, without those that differ between runs.
-fn crash_signature(report: &str) -> String {
-    let words = report.split_whitespace().filter(|word| is_stable(word)).tail(SIGNATURE_WORDS).join(" ");
-    format!("a node ended: {words:.120}")
-}
-
-/// Whether a word of a node's output is the same in every run, unlike a number, an address or a path.
-pub(crate) fn is_stable(word: &str) -> bool {
-    !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/')
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn crashes_are_grouped_without_their_numbers() {
-        let signature = |node, what| {
-            crash_signature(&format!(
-                "n{node} ended by itself (exit 1); last line of its output: 12:0{node} {what}"
-            ))
-        };
-        assert_eq!(signature(1, "entry 17 is missing"), signature(2, "entry 9 is missing"));
-        assert_ne!(signature(1, "entry 17 is missing"), signature(1, "entry 17 is corrupt"));
     }
 }

@@ -5,28 +5,39 @@ use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 
-use engine::{Finding, Kind, Outcome, Rule, Verdict};
+use engine::{Outcome, Rule, Verdict};
+use frontend::Output;
 use frontend::exit::{Exit, Refusal};
+use frontend::flags::quote;
 use frontend::render::{self, Lines};
 use frontend::series::{Definition, Engine, Part, Series, Summary};
-use runner::{Overrides, Plan, Report, Results};
+use itertools::Itertools as _;
+use runner::{Overrides, Plan, Results};
 use serde_json::json;
 
-use super::{Finished, Runs, Settings, case_of_error, describe};
+use super::{Executor, Finished, describe, test_case_of_error};
+use crate::args::RunFlags;
+use crate::plan::Settings;
 
 struct Processes<'a> {
-    runs: &'a Runs,
+    executor: &'a Executor,
     plan: &'a Plan,
 }
 
 /// Makes one run for each seed. An error ends the series, since it would most likely repeat.
-pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part>) -> Result<Exit, Refusal> {
-    let Runs { output, settings, cancel, .. } = runs;
-    let mut series = Series::open(&plan.out, definition(plan, settings, seeds.clone()), part)?;
+pub(super) fn run(
+    executor: &Executor,
+    plan: &Plan,
+    seeds: Range<u64>,
+    part: Option<Part>,
+    output: &Output,
+) -> Result<Exit, Refusal> {
+    let Executor { settings, cancel, .. } = executor;
+    let mut series = Series::open(&plan.out, definition(executor, plan, seeds.clone()), part)?;
     output.print(&(describe::announce_many(plan, settings, &seeds) + &series.announcement()))?;
 
     let mut finished = Vec::new();
-    let ended = series.run(&Processes { runs, plan }, &mut |_, run| {
+    let ended = series.run(&Processes { executor, plan }, &mut |_, run| {
         output.print(&run.line)?;
         let left = run.check_cleanup();
         if part.is_none() {
@@ -41,12 +52,12 @@ pub(super) fn run(runs: &Runs, plan: &Plan, seeds: Range<u64>, part: Option<Part
     // The runs before an error are reported.
     let error = ended.err();
     let summary = series.saved_summary();
-    let mut cases: Vec<_> = finished.iter().map(Finished::case).collect();
+    let mut cases: Vec<_> = finished.iter().map(Finished::test_case).collect();
     if let Some(error) = &error {
         // The error is that of the next seed, unless the last run has left something behind.
         let has_left = finished.last().filter(|run| run.check_cleanup().is_err());
         let seed = has_left.map_or(series.unfinished().start, |run| run.outcome.seed);
-        cases.push(case_of_error(seed, error));
+        cases.push(test_case_of_error(seed, error));
     } else if !summary.doubts().is_empty() {
         cases.push(summary.case_of_series());
     }
@@ -78,27 +89,26 @@ impl Engine for Processes<'_> {
     const IS_PARALLEL: bool = false;
 
     fn run(&self, seed: u64, out: &Path) -> Result<Finished, Refusal> {
-        self.runs.run(&Plan { out: out.to_owned(), ..with_seed(self.plan, seed) })
+        self.executor.execute_with_progress(&Plan { seed, out: out.to_owned(), ..self.plan.clone() })
     }
 
     fn outcome(&self, _: u64, finished: &Finished) -> Option<Outcome> {
         // An interrupted run counts only if it has found something.
-        let counts = !self.runs.cancel.is_cancelled() || finished.verdict() == Verdict::Invalid;
+        let counts = !self.executor.cancel.is_cancelled() || finished.verdict() == Verdict::Invalid;
         counts.then(|| finished.outcome.clone())
     }
 }
 
-/// What a run adds to its series.
-pub(super) fn outcome(runs: &Runs, plan: &Plan, results: &Results) -> Outcome {
+/// Returns what a run adds to its series, except for its findings.
+pub(super) fn outcome(settings: &Settings, plan: &Plan, results: &Results) -> Outcome {
     let report = &results.report;
     let ops = report.figures.ops;
 
     let mut outcome = Outcome::default();
     outcome.seed = report.seed;
-    outcome.finding = finding(results);
     outcome.ops = ops.ok + ops.fail + ops.info;
     outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
-    outcome.requested_faults = requested_faults(&runs.settings, plan);
+    outcome.requested_faults = requested_faults(settings, plan);
     outcome.coverage = results.coverage.clone();
     outcome.situations.insert("leader change".to_owned(), report.figures.leader_changes);
     let note = runner::report::note_on_service(&results.nodes_without_service);
@@ -116,90 +126,27 @@ pub(crate) fn requested_faults(settings: &Settings, plan: &Plan) -> BTreeSet<Str
     built_in.chain(requested.own().into_iter().map(str::to_owned)).collect()
 }
 
-pub(super) fn finding(results: &Results) -> Option<Finding> {
-    let report = &results.report;
-    let (kind, signature) = match report.typed_verdict() {
-        Verdict::Valid => return None,
-        Verdict::Invalid => classify_failure(results),
-        Verdict::Unknown => classify_doubt(report),
-    };
-    let mut finding = Finding::new(kind, signature, report.reason.clone().unwrap_or_default());
-    finding.evidence = report.checks.iter().map(|check| render::evidence(&check.verdict)).collect();
-    Some(finding)
-}
-
-fn classify_failure(results: &Results) -> (Kind, String) {
-    let report = &results.report;
-    if !report.violations.is_empty() {
-        return (Kind::History, "invalid response".to_owned());
-    }
-    for check in &report.checks {
-        if Verdict::from(&check.verdict) == Verdict::Invalid {
-            let anomaly = results.diagnosis.as_ref().and_then(checker::Diagnosis::anomaly);
-            let name = anomaly.unwrap_or(check.name);
-            return (Kind::History, format!("history: {name}"));
-        }
-    }
-    if let Some(logged) = results.logs.findings().first() {
-        return (Kind::Invariant, format!("log: {}", logged.pattern().unwrap_or_default()));
-    }
-    (Kind::Invariant, "nodes differ".to_owned())
-}
-
-fn classify_doubt(report: &Report) -> (Kind, String) {
-    let has_passed_checks = report.checks.iter().all(|check| Verdict::from(&check.verdict) == Verdict::Valid);
-    let (kind, signature) = if !report.failings.ended.is_empty() {
-        (Kind::Undecided, "a node ended by itself")
-    } else if !report.failings.stuck.is_empty() {
-        (Kind::Undecided, "the cluster did not recover")
-    } else if !has_passed_checks {
-        (Kind::Undecided, "the check did not decide")
-    } else if !report.untested.is_empty() {
-        (Kind::Inconclusive, "a requested fault was not tested")
-    } else {
-        (Kind::Inconclusive, "the run proves too little")
-    };
-    (kind, signature.to_owned())
-}
-
-/// The plan for one seed of a series, with a command line that repeats this run.
-pub(super) fn with_seed(plan: &Plan, seed: u64) -> Plan {
-    let mut argv = Vec::new();
-    let mut words = plan.argv.iter();
-    while let Some(word) = words.next() {
-        if word == "--seeds" || word == "--part" {
-            words.next();
-        } else if !word.starts_with("--seeds=") && !word.starts_with("--part=") {
-            argv.push(word.clone());
-        }
-    }
-    Plan { seed, argv, ..plan.clone() }
-}
-
-/// Paths may differ between machines, so files count by their content.
-fn definition(plan: &Plan, settings: &Settings, seeds: Range<u64>) -> Definition {
-    let system = runner::system::find(&plan.system)
-        .map_or_else(|_| plan.system.clone(), |found| found.name().to_owned());
-    let same = Plan { system, bin: None, toxiproxy: None, seed: 0, out: Plan::default().out, ..plan.clone() };
-    let mut overrides = settings.overrides.clone();
-    overrides.role_programs.clear();
-    let flags = runner::again::flags_with(&same, &overrides, &settings.layout).replacen(" --seed 0", "", 1);
-    let faults = match (&plan.schedule, overrides.requested_faults(plan).chain()) {
-        (Some(_), _) => "--schedule …".to_owned(),
-        (None, Some(length)) => format!("--nemesis {} --chain {length}", overrides.faults_of(plan)),
-        (None, None) => format!(
-            "--nemesis {} --interval {},{}",
-            overrides.faults_of(plan),
-            plan.rhythm.on.as_secs_f64(),
-            plan.rhythm.off.as_secs_f64()
-        ),
-    };
-    let files = checksum_of_files(plan, &settings.overrides);
+/// Returns what the parts of a series must have in common.
+fn definition(executor: &Executor, plan: &Plan, seeds: Range<u64>) -> Definition {
+    let command = portable_command("run", plan, executor.job.case.flags());
+    let files = checksum_of_files(plan, &executor.settings.overrides);
 
     // Real runs are few, and each is reported by itself. So none may prove nothing.
     let mut rule = Rule::default();
     rule.requires_every_run = true;
-    Definition::new(format!("run {flags} {faults}"), files, seeds, rule)
+    Definition::new(command, files, seeds, rule)
+}
+
+/// Returns a command with these flags, but without a seed and without paths. Paths may differ between machines, so files
+/// count by their [content](checksum_of_files).
+pub(crate) fn portable_command(command: &str, plan: &Plan, mut flags: RunFlags) -> String {
+    let system = runner::system::find(&plan.system);
+    flags.common.system = Some(system.map_or_else(|_| plan.system.clone(), |found| found.name().to_owned()));
+    flags.bin.clear();
+    flags.toxiproxy = None;
+    flags.seed = None;
+    let schedule = flags.common.schedule.take().map_or("", |_| " --schedule …");
+    format!("{command} {}{schedule}", flags.words().iter().map(|word| quote(word)).join(" "))
 }
 
 /// A checksum of the system file, the programs and the schedule.

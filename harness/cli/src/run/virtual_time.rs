@@ -4,30 +4,30 @@
 //! harness run ─ starts ─▶ harness-machine ─ traces ─▶ harness-traced ─ starts ─▶ nodes and client programs
 //! ```
 //!
-//! Both are this program, with that word and the [`Orders`] as arguments. The traced one prints how its run has ended.
+//! Both are this program, with that word as their argument, and read their [`Orders`] from standard input. The traced one
+//! prints how its run has ended.
 
-use std::io::{self, Read as _, Seek as _};
+use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::{self, Path, PathBuf};
+use std::path::{self, Path};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use engine::{Finding, Folder, Kind, Verdict};
+use engine::{Finding, Folder, Kind};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{program, quote};
 use frontend::render::{self, Lines};
 use itertools::{EitherOrBoth, Itertools as _};
+use runner::Plan;
 use runner::virtual_time::{FILES, Machine, start_afresh};
-use runner::{Keep, Plan};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use terminal::live::Screen;
 
-use super::Runs;
-use super::case::{CaseFile, parse};
-use super::finished::{Failure, Finished};
+use super::{Executor, Failure, Finished, Job, executor};
+use crate::args::KeepArg;
+use crate::case::{self, Case, run_command};
 
 const MACHINE: &str = "harness-machine";
 const TRACED: &str = "harness-traced";
@@ -43,48 +43,55 @@ const OF_THE_SHELL: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_L
 #[derive(Clone, Serialize, Deserialize)]
 struct Orders {
     machine: Machine,
-    argv: Vec<String>,
-    seed: u64,
-    out: PathBuf,
-    keeps_data: bool,
+    job: Job,
 }
 
 /// How a run has ended. The error says why the tracer could not carry it.
 type Ended = Result<Finished, String>;
 
 /// Makes a run. One that fails is made a second time.
-pub(super) fn carry_out(runs: &Runs, plan: &Plan) -> Result<Finished, Failure> {
+pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Failure> {
     refuse_hidden_paths(plan)?;
-    let orders = Orders {
-        machine: Machine::new(plan, &runs.settings.overrides),
-        argv: plan.argv.clone(),
-        seed: plan.seed,
-        out: plan.out.clone(),
-        keeps_data: plan.keep != Keep::Never,
-    };
-    let mut finished = match start_machine(runs, &orders, Stdio::inherit())? {
+    let case = executor.case_of(plan);
+    let job =
+        Job { case: case.clone(), out: plan.out.clone(), argv: plan.argv.clone(), ..executor.job.clone() };
+    let orders = Orders { machine: Machine::new(plan, &executor.settings.overrides), job };
+    let save = |case: &Case, folder: &Folder| case.save(folder).map_err(|error| broken(error.why()));
+    let mut finished = match start_machine(executor, &orders, Stdio::inherit())? {
         Ok(finished) => finished,
         Err(mut why) => {
             if let Ok(rescued) = Folder::open(orders.machine.rescue_folder())
                 && rescued.path().is_dir()
             {
-                save_case(runs, plan, &rescued, None)?;
+                save(&case, &rescued)?;
                 why = format!("{why}; its files so far are in {}", rescued.path().display());
             }
-            return Ok(without_verdict(plan.seed, &why));
+            let doubt = Finding::new(
+                Kind::Undecided,
+                "no verdict in virtual time",
+                format!("no verdict in virtual time: {why}"),
+            );
+            return Ok(Finished::without_history(plan.seed, doubt));
         }
     };
-    let folder =
-        Folder::open(finished.outcome.folder.as_deref().expect("a run has a folder")).map_err(broken)?;
+    let Some(folder) = finished.outcome.folder.as_deref() else { return Ok(finished) };
+    let folder = Folder::open(folder).map_err(broken)?;
+    // A node that crashes at startup leaves no history to compare.
+    if !folder.file(COMPARED[0]).exists() {
+        save(&case, &folder)?;
+        return Ok(finished);
+    }
     finished.outcome.checksum = checksum(folder.path()).map_err(broken)?;
 
-    let has_failed = finished.findings.iter().any(|finding| finding.verdict() == Verdict::Invalid);
     let mut repetition = None;
-    if runs.is_trial || has_failed && runs.repeats_failures {
-        repetition = Some(repeat(runs, &orders, &folder)?).filter(|_| !runs.cancel.is_cancelled());
+    if executor.job.is_trial || finished.has_found_bug && executor.job.repeats_failures {
+        let repeated = repeat(executor, &orders, &folder)?;
+        if !executor.cancel.is_cancelled() {
+            repetition = Some(repeated);
+        }
     }
-    save_case(runs, plan, &folder, Some(finished.outcome.checksum))?;
-    describe(&mut finished, runs, &folder, repetition.as_ref())?;
+    save(&Case { checksum: Some(format!("{:08x}", finished.outcome.checksum)), ..case }, &folder)?;
+    describe(&mut finished, executor, &folder, repetition.as_ref())?;
     Ok(finished)
 }
 
@@ -104,10 +111,10 @@ fn broken(why: impl std::fmt::Display) -> Failure {
     Failure::new(format_args!("virtual time: {why}"), false)
 }
 
-fn start_machine(runs: &Runs, orders: &Orders, progress: Stdio) -> Result<Ended, Failure> {
+fn start_machine(executor: &Executor, orders: &Orders, progress: Stdio) -> Result<Ended, Failure> {
     let mut output = tempfile::tempfile().map_err(broken)?;
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("harness").args([MACHINE, &json!(orders).to_string()]);
+    command.arg0("harness").arg(MACHINE);
     for (name, _) in env::vars_os().filter(|(name, _)| is_of_the_shell(&name.to_string_lossy())) {
         command.env_remove(name);
     }
@@ -117,10 +124,15 @@ fn start_machine(runs: &Runs, orders: &Orders, progress: Stdio) -> Result<Ended,
         .stdout(output.try_clone().map_err(broken)?)
         .stderr(progress)
         .process_group(0);
+    let orders = serde_json::to_string(orders).map_err(broken)?;
     let mut machine = command.spawn().map_err(broken)?;
     let mut input = machine.stdin.take();
+    if let Some(input) = &mut input {
+        // If the machine has ended already, its output says why.
+        let _ = writeln!(input, "{orders}");
+    }
     while machine.try_wait().map_err(broken)?.is_none() {
-        input.take_if(|_| runs.cancel.is_cancelled());
+        input.take_if(|_| executor.cancel.is_cancelled());
         thread::sleep(POLL);
     }
 
@@ -128,7 +140,7 @@ fn start_machine(runs: &Runs, orders: &Orders, progress: Stdio) -> Result<Ended,
     output.rewind().and_then(|()| output.read_to_string(&mut text)).map_err(broken)?;
     match serde_json::from_str::<Result<Ended, Failure>>(&text) {
         Ok(ended) => ended,
-        Err(_) if runs.cancel.is_cancelled() => Ok(Err("it was interrupted".to_owned())),
+        Err(_) if executor.cancel.is_cancelled() => Ok(Err("it was interrupted".to_owned())),
         Err(_) => Err(broken("the run has ended without a result")),
     }
 }
@@ -136,20 +148,6 @@ fn start_machine(runs: &Runs, orders: &Orders, progress: Stdio) -> Result<Ended,
 fn is_of_the_shell(variable: &str) -> bool {
     let is_prefix = |name: &str| name.len() > 1 && name.ends_with('_');
     OF_THE_SHELL.split(' ').any(|name| name == variable || is_prefix(name) && variable.starts_with(name))
-}
-
-/// The result of a run that did not get as far as a check.
-fn without_verdict(seed: u64, why: &str) -> Finished {
-    let reason = format!("no verdict in virtual time: {why}");
-    let finding = Finding::new(Kind::Undecided, "no verdict in virtual time", &reason);
-    let mut finished = Finished::default();
-    finished.outcome.seed = seed;
-    finished.outcome.finding = Some(finding.clone());
-    finished.findings.push(finding);
-    finished.object = json!({ "verdict": Verdict::Unknown, "reason": reason, "seed": seed });
-    finished.line = format!("seed {seed}: unknown\n  reason: {reason}\n");
-    finished.text = format!("reason: {reason}\nverdict: unknown\n");
-    finished
 }
 
 fn checksum(folder: &Path) -> io::Result<u32> {
@@ -160,12 +158,13 @@ fn checksum(folder: &Path) -> io::Result<u32> {
 type Repetition = Result<(), String>;
 
 /// Makes the run of this folder again. The second one is kept there only if it differs.
-fn repeat(runs: &Runs, orders: &Orders, folder: &Folder) -> Result<Repetition, Failure> {
+fn repeat(executor: &Executor, orders: &Orders, folder: &Folder) -> Result<Repetition, Failure> {
     let out = folder.file("second-run");
     let machine = orders.machine.rescuing_to(out.clone());
-    let again = Orders { out: out.clone(), keeps_data: false, machine, ..orders.clone() };
-    let second = match start_machine(runs, &again, Stdio::null())? {
-        Ok(second) => second.outcome.folder.expect("a run has a folder"),
+    let again = Orders { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..orders.job.clone() } };
+    let second = match start_machine(executor, &again, Stdio::null())? {
+        Ok(Finished { outcome: engine::Outcome { folder: Some(folder), .. }, .. }) => folder,
+        Ok(second) => return Ok(Err(second.reason)),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),
     };
     for name in COMPARED {
@@ -189,45 +188,31 @@ fn repeat(runs: &Runs, orders: &Orders, folder: &Folder) -> Result<Repetition, F
     Ok(Ok(()))
 }
 
-fn save_case(runs: &Runs, plan: &Plan, folder: &Folder, checksum: Option<u32>) -> Result<(), Failure> {
-    let CaseFile { format, flags, schedule, ops, .. } = &runs.settings.case;
-    // The default rate is another in real time.
-    let is_other = |flag: &&String| !flag.starts_with("--seed=") && !flag.starts_with("--rate=");
-    let own = [format!("--rate={}", plan.rate), format!("--seed={}", plan.seed)];
-    let flags = flags.iter().filter(is_other).cloned().chain(own).collect();
-    let checksum = checksum.map(|checksum| format!("{checksum:08x}"));
-    let case = CaseFile { format: *format, flags, schedule: schedule.clone(), ops: ops.clone(), checksum };
-    folder.write_json(CaseFile::NAME, &case).map_err(broken)
-}
-
 /// Adds the checksum and the repetition to each form of the report.
 fn describe(
     finished: &mut Finished,
-    runs: &Runs,
+    executor: &Executor,
     folder: &Folder,
     repetition: Option<&Repetition>,
 ) -> Result<(), Failure> {
     let checksum = format!("{:08x}", finished.outcome.checksum);
-    let recorded = runs.settings.case.checksum.as_ref();
+    let recorded = executor.job.case.checksum.as_ref();
     let sentence = repetition.map(|repetition| match repetition {
         Ok(()) => "a second run repeated it exactly".to_owned(),
         Err(difference) => format!("a second run was different: {difference}"),
     });
     let summary = [format!("checksum {checksum}")].into_iter().chain(sentence.clone()).join("; ");
-    let case = quote(&folder.file(CaseFile::NAME).to_string_lossy());
-    let replay = format!("{} run --virtual-time --replay {case}", program());
+    let replay = run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
 
     let mut lines = Lines::default();
     lines.add(format_args!("virtual time: {summary}"));
-    if runs.is_trial {
+    if executor.job.is_trial {
         let notes = finished.object["notes"].as_array().into_iter().flatten();
         notes.filter_map(|note| note.as_str()).for_each(|note| lines.add(format_args!("note: {note}")));
         finished.can_be_tested &= repetition == Some(&Ok(()));
         finished.text += &lines.to_string();
     } else {
-        if runs.settings.case.ops.is_some()
-            && finished.findings.iter().all(|one| one.verdict() != Verdict::Invalid)
-        {
+        if executor.job.case.ops.is_some() && !finished.has_found_bug {
             lines.add(format_args!(
                 "note: this case has only a few ops, so it proves no fix; for that, search again"
             ));
@@ -242,8 +227,10 @@ fn describe(
     }
     let first_line = finished.line.find('\n').unwrap_or_default();
     finished.line.insert_str(first_line, &format!("; {summary}"));
-    for finding in finished.findings.iter_mut().chain(&mut finished.outcome.finding) {
-        finding.sentence.extend(sentence.iter().map(|sentence| format!("; {sentence}")));
+    let engine::Outcome { finding, other_findings, .. } = &mut finished.outcome;
+    let sentences = finding.iter_mut().chain(other_findings).map(|finding| &mut finding.sentence);
+    for text in sentences.chain([&mut finished.reason]).filter(|text| !text.is_empty()) {
+        text.extend(sentence.iter().map(|sentence| format!("; {sentence}")));
     }
 
     finished.object["virtual_time"] = json!({
@@ -258,34 +245,40 @@ fn describe(
 
 /// The side of the machine, or of the traced run, if these arguments ask for one.
 pub(crate) fn helper(words: &[String]) -> Option<Exit> {
-    let [_, role, text] = words else { return None };
-    let orders = || serde_json::from_str::<Orders>(text).map_err(broken);
-    let ended = match role.as_str() {
-        MACHINE => match orders()
-            .and_then(|orders| orders.machine.run(&[TRACED.to_owned(), text.clone()]).map_err(broken))
-        {
+    let ended = match words {
+        [_, role] if role == MACHINE => match run_machine() {
             // The traced run has printed its result.
             Ok(None) => return Some(Exit::Valid),
             Ok(Some(why)) => Ok(Err(why)),
             Err(failure) => Err(failure),
         },
-        TRACED => orders().and_then(run_traced),
+        [_, role] if role == TRACED => read_orders().and_then(|(orders, _)| run_traced(orders.job)),
         _ => return None,
     };
     Some(render::json(&ended).map_or_else(Refusal::tell, |()| Exit::Valid))
 }
 
-fn run_traced(Orders { argv, seed, out, keeps_data, .. }: Orders) -> Result<Ended, Failure> {
-    let prepared = parse(&argv[2..]).and_then(|(args, _)| Runs::prepare(args, argv, None));
-    let (runs, plan) = prepared.map_err(|error| Failure::new(error.why(), error.is_wrong()))?;
-    let keep = if keeps_data { plan.keep } else { Keep::Never };
-    let plan = Plan { seed, out, keep, ..plan };
-    let Runs { runtime, cancel, output, settings, is_trial, repeats_failures } = runs;
+/// Returns the orders of this process, and the line that they came in.
+fn read_orders() -> Result<(Orders, String), Failure> {
+    let mut line = String::new();
+    io::stdin().read_line(&mut line).map_err(broken)?;
+    Ok((serde_json::from_str(&line).map_err(broken)?, line))
+}
+
+fn run_machine() -> Result<Option<String>, Failure> {
+    let (orders, line) = read_orders()?;
+    orders.machine.run_with_input(&[TRACED.to_owned()], line.as_bytes()).map_err(broken)
+}
+
+fn run_traced(job: Job) -> Result<Ended, Failure> {
+    let prepared = Executor::prepare(job, None);
+    let (executor, plan) = prepared.map_err(|error| Failure::new(error.why(), error.is_wrong()))?;
+    let Executor { runtime, cancel, settings, job } = executor;
     drop(runtime);
     let ended = start_afresh(|| {
-        let runtime = super::runtime().map_err(broken)?;
-        let runs = Runs { runtime, cancel, output, settings, is_trial, repeats_failures };
-        runs.carry_out_here(&plan, Arc::new(Screen::new(plan.time_limit)))
+        let runtime = executor::runtime().map_err(broken)?;
+        let executor = Executor { runtime, cancel, settings, job };
+        executor.execute_here(&plan, Arc::new(Screen::new(plan.time_limit)))
     });
     match ended.map_err(broken)? {
         // The tracer may be the reason why a system does not start.

@@ -7,17 +7,19 @@ use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use engine::{Finding, Folder, Kind};
+use faulty_disk::model::Sector;
 use frontend::exit::Refusal;
 use frontend::flags::quote;
 use history::printable;
 use itertools::Itertools as _;
 use nemesis::{AnyStep, End, Start};
-use runner::{Disk, Plan};
-use serde_json::Value;
-use workload::registry::Choice;
+use runner::{Disk, Overrides, Plan};
+
+use super::recorded::RecordedRun;
+use crate::plan::Settings;
 
 pub(super) const FILE: &str = "README.md";
 /// The files of the failed run that are copied.
@@ -33,17 +35,15 @@ const MIN_SECRET_LENGTH: usize = 6;
 /// A reduced case, and one run in which it has failed.
 pub(super) struct BugReport<'a> {
     pub(super) plan: &'a Plan,
-    pub(super) workload: &'a Choice,
+    pub(super) settings: &'a Settings,
     pub(super) flags: &'a [String],
     pub(super) steps: &'a [String],
-    /// Otherwise, the case has a list of ops.
-    pub(super) draws_ops: bool,
     pub(super) finding: &'a Finding,
     /// Such as `4 of 5 runs`.
     pub(super) frequency: &'a str,
     /// The folder of that run, and its `results.json`.
     pub(super) run: &'a Path,
-    pub(super) results: &'a Value,
+    pub(super) results: &'a RecordedRun,
 }
 
 /// Texts that must not leave this machine, the longest first, each with its replacement.
@@ -76,8 +76,10 @@ impl BugReport<'_> {
         };
         let Finding { signature, sentence, evidence, .. } = self.finding;
         section("Expected", vec![self.expectation()]);
-        let seen = if evidence.is_empty() { sentence } else { evidence };
-        section("Seen", vec![signature.clone(), seen.clone()]);
+        // The evidence for a contradiction begins with its sentence, but a stack trace doesn't.
+        let is_trace = matches!(self.finding.kind, Kind::Crash | Kind::Restart);
+        let sentence = if evidence.is_empty() || is_trace { sentence.as_str() } else { "" };
+        section("Seen", vec![signature.clone(), sentence.to_owned(), evidence.clone()]);
         section("Versions", self.versions());
         section("Configuration", self.configuration());
         section("Steps", self.numbered_steps());
@@ -94,18 +96,21 @@ impl BugReport<'_> {
         match self.finding.kind {
             Kind::Crash => "No node ends by itself.".to_owned(),
             Kind::Liveness => "The cluster serves again after all faults are healed.".to_owned(),
-            Kind::Invariant => "The nodes keep their data, agree on it, and log no violation.".to_owned(),
+            Kind::Restart => "A node starts again after a fault.".to_owned(),
+            Kind::Invariant => {
+                "All invariants hold, the nodes agree on their data, and none logs a violation.".to_owned()
+            }
             _ => {
                 let level = self.plan.expect.map(|level| format!(" ({level})")).unwrap_or_default();
-                format!("{}{level}", self.workload.entry().description())
+                format!("{}{level}", self.settings.workload.entry().description())
             }
         }
     }
 
     fn versions(&self) -> Vec<String> {
-        let program = &self.results["program"];
-        let system = program["system"].as_str().unwrap_or(&self.plan.system);
-        let version = program["version"].as_str().unwrap_or("(its version is not known)");
+        let program = &self.results.program;
+        let system = program.system.as_deref().unwrap_or(&self.plan.system);
+        let version = program.version.as_deref().unwrap_or("(its version is not known)");
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         vec![
             format!("{system} {version}"),
@@ -121,7 +126,7 @@ impl BugReport<'_> {
         if *disk == Disk::Lossy {
             lines.push("a killed node loses all writes that it has not synced".to_owned());
         }
-        if self.flags.windows(2).any(|words| words == ["--sector", "512"]) {
+        if self.settings.overrides.disks.rules.sector == Sector::Small {
             lines.push("a power failure can tear a write at any multiple of 512 bytes".to_owned());
         }
         if !link_delay.is_zero() {
@@ -137,8 +142,8 @@ impl BugReport<'_> {
             "full speed".to_owned()
         };
         let clients = self.plan.concurrency();
-        let load = if self.draws_ops {
-            format!("run the workload {} with {clients} clients at {rate}", self.workload)
+        let load = if self.settings.overrides.script.is_none() {
+            format!("run the workload {} with {clients} clients at {rate}", self.settings.workload)
         } else {
             format!("connect {clients} clients, which make only the ops of case.json")
         };
@@ -151,9 +156,7 @@ impl BugReport<'_> {
     /// The last lines of `nodes.log` up to the contradiction, or else up to the last heal.
     fn logs(&self, redactions: &Redactions) -> Vec<String> {
         let Ok(file) = File::open(self.run.join("nodes.log")) else { return Vec::new() };
-        let contradiction = self.results["diagnosis"]["to_s"].as_f64();
-        let end =
-            contradiction.or(self.results["figures"]["seconds"].as_f64()).unwrap_or(f64::MAX) + LOG_MARGIN;
+        let end = self.results.failure_time() + LOG_MARGIN;
         let mut lines = VecDeque::new();
         for line in BufReader::new(file).lines().map_while(Result::ok) {
             let seconds = line.split_whitespace().next().and_then(|time| time.parse::<f64>().ok());
@@ -183,12 +186,13 @@ impl BugReport<'_> {
             add_folder(&folder, "…/");
         }
         // The reader has the system file and the programs in folders of their own.
-        let values = self
-            .flags
-            .iter()
-            .map(|word| word.split_once("=/").map_or(word.clone(), |(_, path)| format!("/{path}")));
-        for path in values.filter(|value| value.starts_with('/') && Path::new(value).is_file()) {
-            add_folder(Path::new(&path).parent().unwrap_or(report), "./");
+        let Overrides { role_programs, upgrade_to, .. } = &self.settings.overrides;
+        let programs =
+            self.plan.bin.iter().chain(role_programs.values()).chain(upgrade_to).map(PathBuf::as_path);
+        let named_files = self.plan.settings.values().chain([&self.plan.system]).map(Path::new);
+        for path in programs.chain(named_files).filter(|path| path.is_file()) {
+            let path = std::path::absolute(path).unwrap_or_default();
+            add_folder(path.parent().unwrap_or(report), "./");
         }
 
         for (name, value) in &self.plan.settings {

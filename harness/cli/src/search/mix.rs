@@ -1,4 +1,4 @@
-//! Draws the cases of a search.
+//! Generates the cases of a search.
 //!
 //! Each case has a few kinds of fault instead of all, since some bugs need the same fault five times in a row, and other
 //! faults hide them (Groce et al., "Swarm Testing", 2012). Load, latency and the system's own settings vary as well: on
@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::Rule;
+use faulty_disk::model::Sector;
 use frontend::exit::Refusal;
 use frontend::flags::{count, quote};
 use frontend::series::Definition;
@@ -21,34 +22,21 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use runner::system::System;
-use runner::{Keep, Plan, Variation};
+use runner::{Plan, Variation};
 use workload::registry;
 
-use crate::run::case::{given_flags, parse};
-use crate::run::series::{checksum_of_files, requested_faults};
-use crate::run::settings::{Settings, of_flags};
+use crate::args::{NodeCount, RunArgs, RunFlags};
+use crate::case::Case;
+use crate::plan::{Settings, resolve};
+use crate::run::series::{checksum_of_files, portable_command, requested_faults};
 
-/// The flags that a search does not pass on to its runs.
-const OWN_FLAGS: [&str; 11] = [
-    "for",
-    "threads",
-    "ignore",
-    "no-shrink",
-    "reduce-for",
-    "seed",
-    "seeds",
-    "part",
-    "fail-fast",
-    "out",
-    "json",
-];
 /// How often a case is drawn again if the system refuses its combination.
 const MAX_DRAWS: usize = 50;
 
 /// What the cases of a search are drawn from.
 pub(super) struct Mix {
     /// The user's flags, except `--nemesis` and `--chain`.
-    fixed: Vec<String>,
+    fixed: Case,
     /// The run that these flags alone would make.
     plan: Plan,
     settings: Settings,
@@ -57,20 +45,21 @@ pub(super) struct Mix {
     faults: Vec<String>,
     /// The value of `--nemesis`, if it was given.
     named_faults: Option<String>,
-    /// The flag `--chain`, if it was given.
-    chain: Option<String>,
+    /// The value of `--chain`, if it was given.
+    chain: Option<u32>,
     workloads: Vec<&'static str>,
 }
 
 impl Mix {
-    /// The mix for this command line of `harness search`. Refuses flags that no run would accept.
-    pub(super) fn new(argv: &[String]) -> Result<Mix, Refusal> {
-        let mut fixed = given_flags(argv, &OWN_FLAGS)?;
-        let chain = fixed.extract_if(.., |flag| name_of(flag) == "chain").last();
-        let (plan, settings) = planned(&fixed)?;
+    /// Returns the mix for the flags of `harness search`. Rejects flags that no run would accept.
+    pub(super) fn new(mut fixed: Case) -> Result<Mix, Refusal> {
+        // For a search, these flags mean something else than for its runs.
+        fixed.chosen.seed = None;
+        fixed.chosen.fail_fast = false;
+        let chain = fixed.chosen.chain.take();
+        let (plan, settings) = resolve(&fixed)?;
         let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
-        let named = fixed.iter().find_map(|flag| flag.strip_prefix("--nemesis=")).map(str::to_owned);
-        fixed.retain(|flag| !flag.starts_with("--nemesis="));
+        let named = fixed.chosen.common.nemesis.take();
 
         let mut mix = Mix {
             fixed,
@@ -99,7 +88,7 @@ impl Mix {
         let fair = self.system.allowed_faults().into_iter().filter(|kind| kind.is_fair());
         let own = self.settings.layout.roles().own_faults().map(str::to_owned);
         let all = fair.map(|kind| kind.to_string()).chain(own);
-        all.filter(|name| self.accepts(&format!("--nemesis={name}"))).collect()
+        all.filter(|name| self.accepts(|flags| flags.common.nemesis = Some(name.clone()))).collect()
     }
 
     /// The other workloads that the system serves. A client program may know only its usual one.
@@ -110,7 +99,7 @@ impl Mix {
             return Vec::new();
         }
         let others = registry::entries().iter().map(registry::Entry::name).filter(|name| *name != usual);
-        others.filter(|name| self.accepts(&format!("--workload={name}"))).collect()
+        others.filter(|name| self.accepts(|flags| flags.common.workload = Some((*name).to_owned()))).collect()
     }
 
     /// Refuses a value of the system file that no case could have, since it would never be tested.
@@ -118,27 +107,33 @@ impl Mix {
         for variation in self.system.variations().iter().filter(|variation| self.may_vary(variation)) {
             for (name, values) in variation.settings().filter(|(name, _)| !name.contains(':')) {
                 for value in values {
-                    let alone = [format!("--system={}", self.plan.system), flag(name, value)];
-                    let only_of_system = [&alone[..], &self.fixed_with("bin")].concat();
-                    planned(&only_of_system).map_err(|error| {
+                    let wrong = |error: Refusal| {
                         Refusal::wrong(format_args!("{}: `vary`: {}", self.plan.system, error.why()))
-                    })?;
+                    };
+                    let mut alone =
+                        Case { generated: varied(name, value).map_err(wrong)?, ..Case::default() };
+                    alone.chosen.common.system = Some(self.plan.system.clone());
+                    alone.chosen.bin.clone_from(&self.fixed.chosen.bin);
+                    resolve(&alone).map_err(wrong)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn accepts(&self, flag: &str) -> bool {
-        planned(&[&self.fixed[..], &[flag.to_owned()]].concat()).is_ok()
+    /// True if a run with the user's flags would accept this generated one.
+    fn accepts(&self, generate: impl FnOnce(&mut RunFlags)) -> bool {
+        let mut case = self.fixed.clone();
+        generate(&mut case.generated);
+        resolve(&case).is_ok()
     }
 
-    fn fixed_with(&self, name: &str) -> Vec<String> {
-        self.fixed.iter().filter(|flag| name_of(flag) == name).cloned().collect()
+    fn is_fixed(&self, flag: &str) -> bool {
+        self.fixed.chosen.has(flag)
     }
 
-    fn is_fixed(&self, name: &str) -> bool {
-        !self.fixed_with(name).is_empty()
+    pub(super) fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     /// Whether the user has left all settings of a variation open, for all nodes.
@@ -160,55 +155,51 @@ impl Mix {
         if is_listed { requested_faults(&self.settings, &self.plan) } else { BTreeSet::new() }
     }
 
-    pub(super) fn keeps_all_runs(&self) -> bool {
-        self.plan.keep == Keep::Always
-    }
-
-    /// The flags of the run with this seed.
-    pub(super) fn case(&self, seed: u64) -> Result<Vec<String>, Refusal> {
+    /// Returns the case of the run with this seed.
+    pub(super) fn case(&self, seed: u64) -> Result<Case, Refusal> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         // The run draws its faults from the first stream.
         rng.set_stream(u64::MAX);
         let mut draws = 0;
         loop {
-            let mut flags = self.draw(&mut rng);
-            flags.extend([format!("--seed={seed}"), "--fail-fast".to_owned()]);
+            let mut case = self.fixed.clone();
+            case.generated =
+                RunFlags { seed: Some(seed), fail_fast: true, fail_on_crash: true, ..self.draw(&mut rng)? };
             draws += 1;
-            match planned(&flags) {
-                Ok(_) => return Ok(flags),
+            match resolve(&case) {
+                Ok(_) => return Ok(case),
                 Err(error) if draws == MAX_DRAWS => return Err(error),
                 Err(_) => {}
             }
         }
     }
 
-    fn draw(&self, rng: &mut impl Rng) -> Vec<String> {
+    fn draw(&self, rng: &mut impl Rng) -> Result<RunFlags, Refusal> {
         // Most cases are far from the defaults, where rare paths are common.
         let varied_percent = pick(rng, &[20, 80, 80, 80]);
-        let mut drawn = Vec::new();
+        let mut of_system = RunFlags::default();
         for variation in self.system.variations().iter().filter(|variation| self.may_vary(variation)) {
-            if rng.random_ratio(varied_percent, 100) {
-                drawn.extend(
-                    variation.settings().filter_map(|(name, values)| Some(flag(name, values.choose(rng)?))),
-                );
+            if !rng.random_ratio(varied_percent, 100) {
+                continue;
+            }
+            for (name, values) in variation.settings() {
+                let Some(value) = values.choose(rng) else { continue };
+                of_system = varied(name, value)?.over(&of_system);
             }
         }
-        let mut open = self.draw_faults(rng);
-        open.extend(self.draw_workload(rng));
-        if !self.has_running_nodes() {
-            open.extend(self.draw_load(rng));
-            open.extend(self.draw_nodes(rng));
-        }
-        open.push("--keep=never".to_owned());
 
-        // The user's flags and the system's variations come first.
-        let mut flags = [self.fixed.clone(), drawn].concat();
-        open.retain(|new| !flags.iter().any(|flag| name_of(flag) == name_of(new)));
-        flags.append(&mut open);
-        flags
+        let mut flags = RunFlags::default();
+        self.draw_faults(rng, &mut flags);
+        self.draw_workload(rng, &mut flags);
+        if !self.has_running_nodes() {
+            self.draw_load(rng, &mut flags);
+            self.draw_nodes(rng, &mut flags);
+        }
+        // The system's variations and the user's flags come first.
+        Ok(of_system.over(&flags).without(&self.fixed.chosen))
     }
 
-    fn draw_faults(&self, rng: &mut impl Rng) -> Vec<String> {
+    fn draw_faults(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
         // Faults that change the leader find the most.
         let weight = |entry: &String| match entry.split(':').next().unwrap_or_default().parse() {
             Ok(Kind::Partition | Kind::Kill) => 6.0,
@@ -229,53 +220,60 @@ impl Mix {
         }
 
         if entries.is_empty() {
-            let has_length = self.is_fixed("schedule");
-            return if has_length { Vec::new() } else { vec!["--time-limit=20".to_owned()] };
+            // A schedule has a length of its own.
+            if !self.is_fixed("schedule") {
+                flags.common.time_limit = Some(20.0);
+            }
+            return;
         }
-        let mut flags = vec![format!("--nemesis={}", entries.join(","))];
+        flags.common.nemesis = Some(entries.join(","));
         // Few small records cross the end of a page, so pages that stay whole hardly ever tear one.
         if entries.iter().any(|entry| entry.split(':').next() == Some("power")) {
-            flags.push(format!("--sector={}", pick(rng, &[512, 512, 4096])));
+            flags.crash_model =
+                flags.crash_model.with_sector(pick(rng, &[Sector::Small, Sector::Small, Sector::Page]));
         }
         if !self.is_fixed("interval") {
-            flags
-                .push(self.chain.clone().unwrap_or_else(|| format!("--chain={}", pick(rng, &[4, 8, 8, 16]))));
+            flags.chain = Some(self.chain.unwrap_or_else(|| pick(rng, &[4, 8, 8, 16])));
         }
-        flags
     }
 
     /// The usual workload needs no flags.
-    fn draw_workload(&self, rng: &mut impl Rng) -> Vec<String> {
+    fn draw_workload(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
         // In these, no later write hides a lost one.
         let weight = |name: &&str| if ["set", "list-append"].contains(name) { 4 } else { 1 };
-        let other = self.workloads.choose_weighted(rng, weight).ok();
-        match other.filter(|_| rng.random_ratio(3, 4)).copied() {
-            None => Vec::new(),
-            // Without fencing, a slow client outlasts its lock in every system.
-            Some("lock") => vec![flag("workload", "lock"), "--fencing".to_owned()],
-            Some(name) => vec![flag("workload", name)],
+        let Ok(name) = self.workloads.choose_weighted(rng, weight) else { return };
+        if !rng.random_ratio(3, 4) {
+            return;
+        }
+        flags.common.workload = Some((*name).to_owned());
+        // Without fencing, a slow client outlasts its lock in every system.
+        if *name == "lock" {
+            flags
+                .workload_flags
+                .0
+                .extend(registry::flags().into_iter().find(|flag| flag.name() == "fencing"));
         }
     }
 
     /// With two more nodes, two faults leave a majority. Fewer than three nodes may not be a cluster at all.
-    fn draw_nodes(&self, rng: &mut impl Rng) -> Option<String> {
+    fn draw_nodes(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
         let variations = self.system.variations();
         let is_varied = variations.iter().flat_map(Variation::settings).any(|(name, _)| name == "nodes");
-        let is_larger = self.plan.nodes >= 3 && !is_varied && rng.random_ratio(1, 4);
-        is_larger.then(|| format!("--nodes={}", self.plan.nodes + 2))
+        if self.plan.nodes >= 3 && !is_varied && rng.random_ratio(1, 4) {
+            flags.common.node_counts.push(NodeCount { role: None, count: self.plan.nodes + 2 });
+        }
     }
 
-    fn draw_load(&self, rng: &mut impl Rng) -> Vec<String> {
+    fn draw_load(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
         let defaults = self.settings.layout.defaults();
-        let mut flags = Vec::new();
 
         // A system that names a rate may not take much more.
         let usual_rate = self.plan.rate;
         let rate = if defaults.contains_key("rate") {
             pick(rng, &[usual_rate, 3.0 * usual_rate])
-        } else if self.settings.overrides.is_virtual {
-            // Each op costs many traced calls.
-            pick(rng, &[50.0, 50.0, 100.0, 200.0])
+        } else if let Some(slow) = self.settings.place.default_rate() {
+            // Each op is expensive in this place.
+            pick(rng, &[slow, slow, 2.0 * slow, 4.0 * slow])
         } else if self.system.protocol().isolates() {
             // Anomalies need transactions that overlap.
             pick(rng, &[300.0, 0.0, 0.0])
@@ -283,21 +281,18 @@ impl Mix {
             // Ops use most of the CPU time, so lower rates allow more concurrent runs.
             pick(rng, &[100.0, 100.0, 100.0, 100.0, 200.0, 200.0, 200.0, 400.0, 1000.0, 0.0])
         };
-        flags.push(format!("--rate={rate}"));
+        flags.common.rate = Some(rate);
 
         // With many clients, several are cut off together with a leader. Programs and transactions cost too much for that.
         let is_costly = self.system.protocol().starts_programs() || self.system.usual_clients().is_some();
-        if is_costly || defaults.contains_key("concurrency") {
-            flags.extend(
-                rng.random_ratio(1, 2).then(|| format!("--concurrency={}", 2 * self.plan.concurrency())),
-            );
-        } else {
-            flags.push(format!("--concurrency={}", pick(rng, &["2n", "4n", "10n"])));
+        if !is_costly && !defaults.contains_key("concurrency") {
+            flags.common.concurrency = Some(pick(rng, &["2n", "4n", "10n"]).to_owned());
+        } else if rng.random_ratio(1, 2) {
+            flags.common.concurrency = Some((2 * self.plan.concurrency()).to_string());
         }
         if self.settings.layout.roles().nodes().len() > 1 && !defaults.contains_key("link-delay") {
-            flags.push(format!("--link-delay={}", pick(rng, &[0, 0, 5, 15])));
+            flags.link_delay = Some(pick(rng, &[0, 0, 5, 15]));
         }
-        flags
     }
 
     /// What the parts of this search must have in common.
@@ -308,18 +303,13 @@ impl Mix {
         ignored: &[String],
         rule: Rule,
     ) -> Definition {
-        // Paths may differ between machines, so files count by their content.
-        let flags = self.fixed.iter().filter(|flag| !["system", "bin", "schedule"].contains(&name_of(flag)));
-        let ignored = ignored.iter().map(|text| format!("--ignore={text}"));
-        let flags: String = flags
-            .chain(&self.chain)
-            .cloned()
-            .chain(ignored)
-            .map(|flag| format!(" {}", quote(&flag)))
-            .join("");
-        let faults = if self.faults.is_empty() { "none".to_owned() } else { self.faults.join(",") };
-        let (system, seconds) = (quote(self.system.name()), budget.as_secs_f64());
-        let command = format!("search --system {system} --nemesis {}{flags} --for {seconds}", quote(&faults));
+        let mut flags = self.fixed.flags();
+        flags.common.nemesis =
+            Some(if self.faults.is_empty() { "none".to_owned() } else { self.faults.join(",") });
+        flags.chain = self.chain;
+        let ignored = ignored.iter().map(|pattern| format!(" --ignore {}", quote(pattern))).join("");
+        let command = portable_command("search", &self.plan, flags);
+        let command = format!("{command}{ignored} --for {}", budget.as_secs_f64());
         Definition::new(command, checksum_of_files(&self.plan, &self.settings.overrides), seeds, rule)
     }
 }
@@ -340,25 +330,11 @@ impl fmt::Display for Mix {
     }
 }
 
-/// The plan of a run with these flags, unless it would be refused.
-pub(super) fn planned(flags: &[String]) -> Result<(Plan, Settings), Refusal> {
-    let (args, argv) = parse(flags)?;
-    of_flags(args, argv)
-}
-
-/// The flag that gives a setting this value.
-fn flag(name: &str, value: &str) -> String {
-    if Variation::FLAGS.contains(&name) {
-        format!("--{name}={value}")
-    } else {
-        format!("--set={name}={value}")
-    }
-}
-
-/// The name in `--name=value`.
-fn name_of(flag: &str) -> &str {
-    let flag = flag.trim_start_matches('-');
-    flag.split_once('=').map_or(flag, |(name, _)| name)
+/// Returns the flag for an entry of the system file's `vary`.
+fn varied(name: &str, value: &str) -> Result<RunFlags, Refusal> {
+    let is_flag = Variation::FLAGS.contains(&name);
+    let word = if is_flag { format!("--{name}={value}") } else { format!("--set={name}={value}") };
+    Ok(RunArgs::parse(&[word])?.flags)
 }
 
 fn pick<T: Copy>(rng: &mut impl Rng, choices: &[T]) -> T {
@@ -369,50 +345,53 @@ fn pick<T: Copy>(rng: &mut impl Rng, choices: &[T]) -> T {
 mod tests {
     use super::*;
 
-    /// The values that a flag has in some cases of a search.
-    fn drawn(flags: &str) -> impl Fn(&str) -> BTreeSet<String> + use<> {
-        let argv = format!("harness search {flags}").split_whitespace().map(str::to_owned).collect_vec();
-        let mix = Mix::new(&argv).unwrap();
-        let cases = (0..40).map(|seed| mix.case(seed).unwrap()).collect_vec();
+    /// Returns some cases of a search with these flags.
+    fn cases(flags: &str) -> Vec<Case> {
+        let words = flags.split_whitespace().map(str::to_owned).collect_vec();
+        let mix = Mix::new(Case::from_args(&RunArgs::parse(&words).unwrap()).unwrap()).unwrap();
+        let cases = (0..60).map(|seed| mix.case(seed).unwrap()).collect_vec();
         assert_eq!(cases[7], mix.case(7).unwrap(), "a seed decides its case");
-        move |prefix| {
-            cases.iter().flatten().filter_map(|flag| flag.strip_prefix(prefix)).map(str::to_owned).collect()
-        }
+        cases
+    }
+
+    /// Returns the values that a flag has in these cases.
+    fn values(cases: &[Case], flag: &str) -> Vec<String> {
+        let uses = cases.iter().flat_map(|case| case.words().into_iter().tuple_windows());
+        uses.filter(|(name, _)| name == flag).map(|(_, value)| value).sorted().dedup().collect()
     }
 
     #[test]
     fn cases_vary_what_no_flag_fixes() {
-        let values = drawn("--for 1m --chain 3");
-        assert_eq!(values("--chain="), ["3".to_owned()].into());
-        assert_eq!(values("--nodes="), ["5".to_owned()].into());
-        for prefix in ["--workload=", "--nemesis=", "--rate=", "--link-delay=", "--set=snapshot-count="] {
-            assert!(values(prefix).len() > 1, "{prefix}");
+        let cases = cases("--chain 3");
+        assert_eq!(values(&cases, "--chain"), ["3"]);
+        assert_eq!(values(&cases, "--nodes"), ["5"]);
+        for flag in ["--workload", "--nemesis", "--rate", "--link-delay", "--set"] {
+            assert!(values(&cases, flag).len() > 1, "{flag}");
         }
-        assert_eq!(values("--for").len(), 0);
     }
 
     #[test]
-    fn drawn_locks_are_fenced() {
-        let mix = Mix::new(&["harness".to_owned(), "search".to_owned()]).unwrap();
-        let workloads =
-            (0..100).map(|seed| mix.draw_workload(&mut ChaCha8Rng::seed_from_u64(seed)).join(" "));
+    fn generated_locks_are_fenced() {
+        let mix = Mix::new(Case::default()).unwrap();
+        let workloads = (0..100).map(|seed| {
+            let mut flags = RunFlags::default();
+            mix.draw_workload(&mut ChaCha8Rng::seed_from_u64(seed), &mut flags);
+            flags.words().join(" ")
+        });
         let locks: BTreeSet<String> = workloads.filter(|flags| flags.contains("lock")).collect();
-        assert_eq!(locks, ["--workload=lock --fencing".to_owned()].into());
+        assert_eq!(locks, ["--workload lock --fencing".to_owned()].into());
     }
 
     #[test]
-    fn flags_fix_what_they_name() {
-        let values =
-            drawn("-w set --clients 7 --nodes 3 --nemesis kill,pause --set n1:snapshot-count=9 --strict");
-        for (prefix, only) in
-            [("--workload=", "set"), ("--concurrency=", "7"), ("--nodes=", "3"), ("--strict", "")]
-        {
-            assert_eq!(values(prefix), [only.to_owned()].into(), "{prefix}");
+    fn flags_of_the_user_stay_apart_from_the_generated_ones() {
+        let cases =
+            cases("-w set --clients 7 --nodes 3 --nemesis kill,pause --set n1:snapshot-count=9 --strict");
+        for case in &cases {
+            let chosen = "--workload set --nodes 3 --concurrency 7 --strict --set n1:snapshot-count=9";
+            assert_eq!(case.chosen.words().join(" "), chosen);
+            assert!(["workload", "nodes", "concurrency"].iter().all(|flag| !case.generated.has(flag)));
+            assert!(case.generated.settings.iter().all(|setting| !setting.name.starts_with("snapshot-")));
         }
-        assert_eq!(values("--set=snapshot-").len(), 0);
-        let lists = values("--nemesis=");
-        let kinds: BTreeSet<&str> = lists.iter().flat_map(|list| list.split(',')).collect();
-        assert_eq!(kinds, ["kill", "pause"].into());
-        assert!(lists.contains("kill"), "a case takes only some of the named faults");
+        assert_eq!(values(&cases, "--nemesis"), ["kill", "kill,pause", "pause", "pause,kill"]);
     }
 }

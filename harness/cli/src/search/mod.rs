@@ -1,43 +1,48 @@
 //! `harness search` and `harness reduce`: many short runs of real processes, and the smallest run that shows a finding.
 //!
-//! A case is a command line of `harness run`, which a [`Mix`] draws from a seed. Each runs in a [process] of its
-//! own, as soon as the machine [has room](admission). A finding is then [reduced](reduce), and gets a [report](bug_report).
+//! A [`Mix`] generates a case from each seed. Each case runs in a [process] of its own, as soon as the machine
+//! [has room](admission). A finding is then [reduced](reduce), and gets a [report](bug_report).
 
 mod admission;
 mod bug_report;
+mod candidate;
 mod mix;
 mod novelty;
 mod ops;
+mod output;
+mod passes;
 pub(crate) mod process;
+mod recorded;
 pub(crate) mod reduce;
 mod reduction;
+mod tries;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use clap::Args;
-use engine::{Example, Finding, Folder, Group, Kind, Outcome, Rule, Verdict, stamp};
+use engine::{Example, Finding, Folder, Kind, Outcome, Rule, Verdict, stamp};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, count, in_seconds, quote, seconds, writable_folder};
-use frontend::render::{self, Lines};
-use frontend::series::{Engine, Series, Summary};
+use frontend::flags::{LONGEST, seconds, writable_folder};
+use frontend::series::{Engine, Series, seeds};
 use frontend::signals::is_interrupted;
 use frontend::{Board, threads};
 use runner::Password;
-use serde_json::{Value, json};
 
 use self::admission::Admission;
 use self::mix::Mix;
 use self::novelty::{Novelty, line_kinds};
-use self::process::{Ended, Launcher};
-use self::reduction::Reduction;
-use crate::args::RunArgs;
-use crate::common::seeds;
-use crate::run::finished::Failure;
+use self::output::Reductions;
+use self::process::{Ended, Launcher, discount};
+use self::reduce::Original;
+use self::tries::Target;
+use crate::args::{KeepArg, RunArgs, SearchArgs};
+use crate::case::{Case, run_command};
+use crate::plan::Settings;
+use crate::run::{Failure, Job};
 
 /// How many seeds a search has without `--seeds`. Its budget ends first.
 const SEEDS: u64 = 1_000_000_000;
@@ -49,116 +54,74 @@ const RUNS_PER_CORE: usize = 4;
 const MAX_EARLY_ERRORS: u64 = 3;
 /// How many runs of a finding are tried until one fails again.
 const MAX_REDUCED_RUNS: usize = 3;
+/// How many inconclusive runs keep their directory. A few are enough to see why they tested nothing.
+const MAX_KEPT_INCONCLUSIVE_RUNS: u64 = 5;
 
-/// Look hard for bugs in many short runs, and reduce each finding.
-///
-/// Each run draws its workload, faults, load and settings. A flag of `harness run` fixes what it names; of the faults in
-/// --nemesis, each run takes a few.
-#[derive(Args, Debug)]
-#[command(
-    after_help = "Exit code: 0 valid, 1 a finding, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
-Example:   harness search --system etcd --for 10m",
-    mut_arg("fail_fast", |arg| arg.help("Stop at the first finding")),
-    mut_arg("check", |arg| arg.hide(true)),
-    mut_arg("nemesis", |arg| arg.hide_default_value(true).help(
-        "Comma-separated faults to draw from [see: harness list faults] [default: all that the system supports]"
-    )),
-    mut_arg("workload", |arg| arg.help("What the clients do [see: harness list workloads] [default: drawn for each run]")),
-    mut_arg("seed", |arg| arg.help("The seed of the first run [default: chosen at random and printed]")),
-    mut_arg("seeds", |arg| arg.help("Make only the runs with the seeds from A (inclusive) to B (exclusive)")),
-    mut_arg("time_limit", |arg| arg.help("The longest time with faults in one run [default: 30, or two failovers]"))
-)]
-pub(crate) struct SearchArgs {
-    #[command(flatten)]
-    run: RunArgs,
-
-    /// How long to start new runs; with --part, in each part
-    #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = in_seconds)]
-    budget: f64,
-
-    /// The most runs at a time; fewer start if the machine is busy [default: 4 for each core]
-    #[arg(long, value_name = "N")]
-    threads: Option<usize>,
-
-    /// Set aside the findings whose name contains this text, to get to others; repeatable
-    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    ignore: Vec<String>,
-
-    /// Report findings without reducing them
-    #[arg(long)]
-    no_shrink: bool,
-
-    /// How long to reduce each finding
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = in_seconds, conflicts_with = "no_shrink")]
-    reduce_for: f64,
-}
-
-/// The drawn cases of a search, as an engine.
+/// The generated cases of a search, as an engine.
 struct Search<'a> {
     mix: &'a Mix,
     launcher: &'a Launcher,
     admission: Admission,
     deadline: Instant,
     fails_fast: bool,
+    /// The values of `--ignore`.
+    ignored: &'a [String],
+    /// The value of `--keep`.
+    keep: KeepArg,
+    inconclusive_runs: AtomicU64,
     /// Ends the runs in progress.
     is_over: AtomicBool,
 }
 
 /// Runs `harness search`.
-pub(crate) fn search(
-    args: &SearchArgs,
-    argv: &[String],
-    password: Option<Password>,
-) -> Result<Exit, Refusal> {
-    let RunArgs { common, part, .. } = &args.run;
+pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Exit, Refusal> {
+    let RunArgs { destination, part, flags, .. } = &args.run;
     if args.run.check || args.run.replay.is_some() {
         return Err(Refusal::wrong("--check and --replay belong to `harness run`"));
     }
-    let output = &common.output;
+    let output = &destination.output;
     output.reports.check()?;
-    writable_folder("--out", &common.out)?;
+    writable_folder("--out", &destination.out)?;
     let budget = seconds("--for", args.budget, LONGEST)?;
     let reduce_for = seconds("--reduce-for", args.reduce_for, LONGEST)?;
-    let mix = Mix::new(argv)?;
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    // A run in virtual time never waits.
-    let usual_threads = if args.run.virtual_time { cores } else { cores * RUNS_PER_CORE }.min(threads::MOST);
-    threads::use_threads(Some(if mix.has_running_nodes() {
-        1
-    } else {
-        args.threads.unwrap_or(usual_threads)
-    }))?;
+    let mut case = Case::from_args(&args.run)?;
+    let launcher = Launcher::new(case.take_password(password));
+    let mix = Mix::new(case)?;
+    use_threads(args.threads, mix.settings())?;
 
     // Parts must agree on their seeds. Any other search should try new ones each time.
     let given = args.run.seeds.as_deref().map(seeds).transpose()?;
     let part = part.part(given.as_ref().unwrap_or(&(0..SEEDS)))?;
-    let first =
-        args.run.seed.unwrap_or_else(|| if part.is_some() { 0 } else { rand::random::<u32>().into() });
+    let first = flags.seed.unwrap_or_else(|| if part.is_some() { 0 } else { rand::random::<u32>().into() });
     let seeds = given.unwrap_or(first..first.saturating_add(SEEDS));
     let definition = mix.definition(seeds.clone(), budget, &args.ignore, rule_for(&mix)).within(budget);
     let out = match part {
-        Some(_) => common.out.clone(),
-        None => Folder::create(&common.out.join("searches"), &stamp(SystemTime::now()))?.path().to_owned(),
+        Some(_) => destination.out.clone(),
+        None => {
+            Folder::create(&destination.out.join("searches"), &stamp(SystemTime::now()))?.path().to_owned()
+        }
     };
     let mut series = Series::open(&out, definition, part)?;
     output.print(&(announcement(&mix, budget, &seeds) + &series.announcement()))?;
 
     // Search, and then reduce what was found.
-    let launcher = Launcher::new(password, &args.ignore);
-    let fails_fast = args.run.fail_fast && !series.is_part();
+    let fails_fast = flags.fail_fast && !series.is_part();
     let search = Search {
         mix: &mix,
         launcher: &launcher,
         admission: Admission::new(series.unfinished().start),
         deadline: Instant::now() + series.time_left().unwrap_or(budget),
         fails_fast,
+        ignored: &args.ignore,
+        keep: args.run.keep.unwrap_or(KeepArg::Never),
+        inconclusive_runs: 0.into(),
         is_over: AtomicBool::new(false),
     };
     let mut novelty = Novelty::default();
-    let mut reductions = Vec::new();
+    let mut reductions = Reductions::new();
     let mut ended = search.fill(&mut series, &mut novelty);
     if ended.is_ok() && !args.no_shrink {
-        ended = reduce_findings(&mut series, &launcher, reduce_for, &mut reductions);
+        ended = search.reduce_findings(&mut series, reduce_for, &mut reductions);
     }
     if series.is_part() {
         return series.conclude_part(ended, output);
@@ -172,10 +135,25 @@ pub(crate) fn search(
         }
         ended => ended.err(),
     };
-    let printed = print(&summary, &reductions, &novelty, error.as_ref(), output.json);
+    let printed = if output.json {
+        output::print_json(&summary, &reductions, error.as_ref())
+    } else {
+        output::print_text(&summary, &reductions, &novelty)
+    };
     let exit =
         output.report(&summary.title(), summary.cases(), printed.map(|()| summary.verdict().into()))?;
     Ok(error.map_or(exit, |error| error.tell().worse(exit)))
+}
+
+/// Sets how many runs may be active concurrently. `given` is the value of `--threads`.
+fn use_threads(given: Option<usize>, settings: &Settings) -> Result<(), Refusal> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    // A run with its own clock never waits.
+    let usual = if settings.place.has_own_clock() { cores } else { cores * RUNS_PER_CORE };
+    // Runs on an external cluster would disturb each other.
+    let count =
+        if settings.layout.has_running_nodes() { 1 } else { given.unwrap_or(usual.min(threads::MOST)) };
+    threads::use_threads(Some(count))
 }
 
 fn rule_for(mix: &Mix) -> Rule {
@@ -196,19 +174,18 @@ impl Search<'_> {
     /// Makes the runs of a series.
     fn fill(&self, series: &mut Series, novelty: &mut Novelty) -> Result<(), Refusal> {
         let board = Board::new();
-        let mut signatures = Vec::new();
+        let mut signatures = BTreeSet::new();
         let mut errors = Vec::new();
         let has_earlier_results = series.totals().conclusive > 0;
         series.run(self, &mut |seed, (ended, line_kinds)| {
             match ended {
                 Ended::Outcome(outcome) => {
                     novelty.add(&outcome.coverage, line_kinds);
-                    let finding = outcome.finding.filter(|finding| finding.verdict() == Verdict::Invalid);
-                    if let Some(Finding { signature, .. }) =
-                        finding.filter(|new| !signatures.contains(&new.signature))
+                    for finding in outcome.findings().filter(|finding| finding.verdict() == Verdict::Invalid)
                     {
-                        board.line(&format!("found with seed {seed}: {signature}"));
-                        signatures.push(signature);
+                        if signatures.insert(finding.signature.clone()) {
+                            board.line(&format!("found with seed {seed}: {}", finding.signature));
+                        }
                     }
                 }
                 // One of its faults may still be active.
@@ -237,6 +214,68 @@ impl Search<'_> {
     fn must_stop(&self) -> bool {
         is_interrupted() || self.is_over.load(Ordering::Relaxed)
     }
+
+    /// True if the directory of a run is worth its space.
+    fn is_worth_keeping(&self, outcome: &Outcome) -> bool {
+        match &outcome.finding {
+            _ if self.keep == KeepArg::Always => true,
+            None => false,
+            Some(finding) if finding.kind != Kind::Inconclusive => true,
+            Some(finding) if self.is_ignored(finding) => false,
+            Some(_) => self.inconclusive_runs.fetch_add(1, Ordering::Relaxed) < MAX_KEPT_INCONCLUSIVE_RUNS,
+        }
+    }
+
+    fn is_ignored(&self, finding: &Finding) -> bool {
+        self.ignored.iter().any(|pattern| finding.matches(pattern))
+    }
+
+    /// Reduces one run of each finding, and adds the results to `reductions`. An interrupted reduction is not saved, so
+    /// that a part does it again.
+    fn reduce_findings(
+        &self,
+        series: &mut Series,
+        budget: Duration,
+        reductions: &mut Reductions,
+    ) -> Result<(), Refusal> {
+        let groups = series.totals().failures.clone();
+        for (number, (signature, group)) in (1..).zip(groups) {
+            let Example { seed, folder, minimized, .. } = group.smallest;
+            let Some(folder) = folder else { continue };
+            if minimized || is_interrupted() {
+                continue;
+            }
+            let run = if series.is_part() { series.out().join(folder) } else { folder };
+            let report = series.out().join(format!("finding-{number}"));
+            let reduce = |seed, folder: &Path| {
+                let original = Original {
+                    case: self.mix.case(seed)?,
+                    folder,
+                    target: Target::Signature(signature.clone()),
+                };
+                reduce::reduce_run(original, &report, self.launcher, budget)
+            };
+            let mut reduction = reduce(seed, &run)?;
+
+            // That run may have needed luck that another one did not.
+            let others = group.seeds.iter().filter(|other| **other != seed).filter_map(|other| {
+                Some((*other, folder_of(series.out(), *other).join("latest").canonicalize().ok()?))
+            });
+            for (other, folder) in others.take(MAX_REDUCED_RUNS - 1) {
+                if reduction.has_failed_again() || is_interrupted() {
+                    break;
+                }
+                reduction = reduce(other, &folder)?;
+            }
+            if !is_interrupted() {
+                let folder = series.recorded_path(&reduction.folder);
+                series.update_finding(&signature, |example| reduction.update(example, folder));
+                series.update(|_| {})?;
+            }
+            reductions.insert(signature, reduction);
+        }
+        Ok(())
+    }
 }
 
 impl Engine for Search<'_> {
@@ -248,18 +287,20 @@ impl Engine for Search<'_> {
         let Some(_ticket) = self.admission.admit(seed, &is_too_late) else {
             return Ok((Ended::NotStarted, BTreeSet::new()));
         };
-        let flags = self.mix.case(seed)?;
         let folder = folder_of(out, seed);
-        let mut ended = self.launcher.run(&flags, &folder, &|| self.must_stop())?;
+        let job = Job::new(self.mix.case(seed)?, folder.clone(), self.keep);
+        let mut ended = self.launcher.run(job, &|| self.must_stop())?;
 
-        // Only the folder of a finding is worth its space.
-        let mut is_kept = self.mix.keeps_all_runs();
+        let mut is_kept = self.keep == KeepArg::Always;
         let mut kinds = BTreeSet::new();
         match &mut ended {
             Ended::Outcome(outcome) => {
                 kinds = outcome.folder.as_deref().map(line_kinds).unwrap_or_default();
-                is_kept |= outcome.finding.as_ref().is_some_and(|finding| finding.kind != Kind::Inconclusive);
-                outcome.folder = outcome.folder.take().filter(|_| is_kept);
+                discount(outcome, "ignored", |finding| self.is_ignored(finding));
+                is_kept = self.is_worth_keeping(outcome);
+                if !is_kept {
+                    outcome.folder = None;
+                }
                 let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
                 self.is_over.fetch_or(is_invalid && self.fails_fast, Ordering::Relaxed);
             }
@@ -276,20 +317,31 @@ impl Engine for Search<'_> {
 
     fn outcome(&self, seed: u64, (ended, _): &Self::Run) -> Option<Outcome> {
         let mut outcome = Outcome::default();
-        outcome.seed = seed;
-        outcome.finding = Some(match ended {
-            Ended::Outcome(outcome) => return Some(with_listed_faults(outcome, self.mix)),
+        match ended {
+            Ended::Outcome(finished) => outcome = with_listed_faults(finished, self.mix),
             Ended::NotStarted => return None,
             // Results count in the order of the seeds, so this run must not hide the finding of a later one.
-            Ended::Interrupted => Finding::new(Kind::Inconclusive, "interrupted", "the run was interrupted"),
-            Ended::Failure(Failure { why, is_users: true, .. }) => {
+            Ended::Interrupted => {
+                outcome.set_findings([Finding::new(
+                    Kind::Inconclusive,
+                    "interrupted",
+                    "the run was interrupted",
+                )]);
+            }
+            Ended::Failure(Failure { why, is_users, is_rejected_setting, .. })
+                if *is_users || *is_rejected_setting =>
+            {
                 outcome.notes.insert("error".to_owned(), format!("no result: {why}"));
-                Finding::new(Kind::Inconclusive, "no result", why)
+                outcome.set_findings([Finding::new(Kind::Inconclusive, "no result", why)]);
             }
             Ended::Failure(Failure { why, .. }) => {
-                Finding::new(Kind::Undecided, "the harness has failed", why)
+                outcome.set_findings([Finding::new(Kind::Undecided, "the harness has failed", why)]);
             }
-        });
+        }
+        outcome.seed = seed;
+        if outcome.finding.is_some() && !matches!(ended, Ended::Interrupted) {
+            outcome.repeat = self.mix.case(seed).map(|case| run_command(&case.words())).unwrap_or_default();
+        }
         Some(outcome)
     }
 }
@@ -306,107 +358,6 @@ fn folder_of(out: &Path, seed: u64) -> PathBuf {
     out.join(format!("seed-{seed}"))
 }
 
-/// Reduces one run of each finding, and adds the results to `reductions`. What is interrupted is not saved, so that a part does it again.
-fn reduce_findings(
-    series: &mut Series,
-    launcher: &Launcher,
-    budget: Duration,
-    reductions: &mut Vec<Reduction>,
-) -> Result<(), Refusal> {
-    let groups = series.totals().failures.clone();
-    for (number, (signature, group)) in (1..).zip(groups) {
-        let Example { seed, folder, minimized, .. } = group.smallest;
-        let Some(folder) = folder.filter(|_| !minimized && !is_interrupted()) else { continue };
-        let run = if series.is_part() { series.out().join(folder) } else { folder };
-        let report = series.out().join(format!("finding-{number}"));
-        let reduce = |run: &Path| reduce::reduce_run(run, Some(signature.clone()), &report, launcher, budget);
-        let mut reduction = reduce(&run)?;
-
-        // That run may have needed luck that another one did not.
-        let others = group.seeds.iter().filter(|other| **other != seed);
-        let others =
-            others.filter_map(|other| folder_of(series.out(), *other).join("latest").canonicalize().ok());
-        for other in others.take(MAX_REDUCED_RUNS - 1) {
-            if reduction.has_failed_again() || is_interrupted() {
-                break;
-            }
-            reduction = reduce(&other)?;
-            reduction.seed = seed;
-        }
-        if !is_interrupted() {
-            let folder = series.recorded_path(&reduction.folder);
-            series.update_example(seed, |example| reduction.update(example, folder));
-            series.update(|_| {})?;
-        }
-        reductions.push(reduction);
-    }
-    Ok(())
-}
-
-fn print(
-    summary: &Summary,
-    reductions: &[Reduction],
-    novelty: &Novelty,
-    error: Option<&Refusal>,
-    json: bool,
-) -> Result<(), Refusal> {
-    let totals = summary.totals();
-    let reduction_of =
-        |group: &Group| reductions.iter().find(|reduction| reduction.seed == group.smallest.seed);
-    if json {
-        let finding = |(signature, group): (&String, &Group)| {
-            let Example { seed, kind, sentence, evidence, repeat, folder, .. } = &group.smallest;
-            json!({
-                "name": signature,
-                "kind": kind,
-                "sentence": sentence,
-                "evidence": evidence,
-                "runs": group.seeds.len(),
-                "seed": seed,
-                "repeat": repeat,
-                "folder": folder.as_deref().map(Path::to_string_lossy),
-                "reduction": reduction_of(group).map(Reduction::object),
-            })
-        };
-        return render::json(&json!({
-            "verdict": summary.verdict(),
-            "findings": totals.failures.iter().map(finding).collect::<Vec<Value>>(),
-            "coverage": totals.coverage,
-            "error": error.map(Refusal::why),
-            "series": summary.object(),
-        }));
-    }
-
-    let mut out = Lines::default();
-    for (number, (signature, group)) in (1..).zip(&totals.failures) {
-        let Example { sentence, repeat, folder, .. } = &group.smallest;
-        let runs = format!("in {} of {}", group.seeds.len(), count(totals.runs, "run"));
-        let reduction = reduction_of(group);
-        let reduced = reduction.map(|reduction| format!("; {}", reduction.summary())).unwrap_or_default();
-        out.add(format_args!("finding {number}: {signature}, {runs}{reduced}"));
-        out.add(format_args!("  {sentence}"));
-        if let Some(reduction) = reduction {
-            reduction.add_lines(&mut out);
-        } else {
-            let page = folder.as_ref().map(|folder: &PathBuf| folder.join(Folder::PAGE));
-            if let Some(page) = page {
-                out.add_whole(format_args!("  page: {}", quote(&page.to_string_lossy())));
-            }
-            out.add_whole(format_args!("  repeat: {repeat}"));
-        }
-    }
-    for line in summary.notes().into_iter().chain(summary.reasons_for_unknown()) {
-        out.add(line);
-    }
-    out.add(summary.counts());
-    if novelty.last_new_run > 0 {
-        out.add(novelty);
-    }
-    // Other series leave this out after a failure. A search may have more to find.
-    totals.coverage.lines().iter().for_each(|line| out.add_whole(line));
-    render::text(&format!("{out}{}verdict: {}\n", summary.page_line(), summary.verdict()))
-}
-
 #[cfg(test)]
 mod tests {
     use engine::Totals;
@@ -416,8 +367,9 @@ mod tests {
     #[test]
     fn listed_fault_must_take_effect() {
         let verdict = |faults: &str| {
-            let argv = ["harness", "search", "--nemesis", faults].map(str::to_owned);
-            let mix = Mix::new(&argv).unwrap();
+            let mut case = Case::default();
+            case.chosen.common.nemesis = Some(faults.to_owned());
+            let mix = Mix::new(case).unwrap();
             let rule = rule_for(&mix);
             let mut totals = Totals::default();
             for _ in 0..MIN_VALID_RUNS {

@@ -13,8 +13,6 @@ use engine::Coverage;
 use frontend::flags::count;
 use itertools::Itertools as _;
 
-use crate::run::finished::is_stable;
-
 /// How many words tell one kind of line from another.
 const KIND_WORDS: usize = 12;
 /// Lines with random words would each be a kind of their own.
@@ -77,6 +75,11 @@ fn kind_of(line: &str) -> Option<String> {
     let words = line.split(|letter: char| !letter.is_alphanumeric() && !"/_-".contains(letter));
     let mut stable = words.filter(|word| !word.is_empty() && is_stable(word)).take(KIND_WORDS);
     is_output.then(|| stable.join(" "))
+}
+
+/// True if a word of a node's output is the same in every run, unlike a number, an address or a path.
+fn is_stable(word: &str) -> bool {
+    !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/')
 }
 
 #[cfg(test)]

@@ -3,35 +3,43 @@
 use std::path::Path;
 
 use runner::ScriptedOp;
-use serde_json::Value;
+use serde::Deserialize;
+
+use super::recorded::RecordedRun;
 
 /// The workloads in which any part of the ops makes sense by itself. In the others, an op relies on earlier ones.
 pub(super) const REDUCIBLE: [&str; 6] =
     ["cas-register", "counter", "list-append", "register", "set", "unique-ids"];
 
+/// A client's line of a history.
+#[derive(Deserialize)]
+struct Line {
+    index: u64,
+    #[serde(rename = "type")]
+    kind: String,
+    #[serde(flatten)]
+    op: ScriptedOp,
+}
+
 /// Lists of ops that may show the failure of the run in this folder, the shortest first: those of its evidence, those of
 /// the same key, and all up to the failure.
-pub(super) fn suspects(run: &Path, results: &Value) -> Vec<Vec<ScriptedOp>> {
-    let checks = results["checks"].as_array().into_iter().flatten();
-    let witness =
-        checks.map(|check| &check["witness"]).find(|witness| witness.is_object()).unwrap_or(&Value::Null);
-    let shown: Vec<&Value> =
-        witness["ops"].as_array().into_iter().flatten().map(|op| &op["invoked"]).collect();
-    let end = witness["prefix_ends"].as_u64().unwrap_or(u64::MAX);
-
+pub(super) fn suspects(run: &Path, results: &RecordedRun) -> Vec<Vec<ScriptedOp>> {
+    let witness = results.witness();
+    let end = witness.map_or(u64::MAX, |witness| witness.prefix_ends);
     let text = history::read_text(&run.join("history.jsonl")).unwrap_or_default();
-    let lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let invocations: Vec<Value> =
-        lines.filter(|line| line["type"] == "invoke" && line["index"].as_u64() <= Some(end)).collect();
-    let list = |is_chosen: &dyn Fn(&Value) -> bool| -> Vec<ScriptedOp> {
-        let chosen = invocations.iter().filter(|line| is_chosen(line));
-        chosen.filter_map(|line| serde_json::from_value(line.clone()).ok()).collect()
+    // A line of the nemesis has no numbered process, and is skipped.
+    let lines = text.lines().filter_map(|line| serde_json::from_str::<Line>(line).ok());
+    let invocations: Vec<Line> = lines.filter(|line| line.kind == "invoke" && line.index <= end).collect();
+
+    let list = |is_chosen: &dyn Fn(&Line) -> bool| -> Vec<ScriptedOp> {
+        invocations.iter().filter(|line| is_chosen(line)).map(|line| line.op.clone()).collect()
     };
-    let mut lists = vec![
-        list(&|line| shown.contains(&&line["index"])),
-        list(&|line| line["key"] == witness["key"]),
-        list(&|_| true),
-    ];
+    let mut lists = Vec::new();
+    if let Some(witness) = witness {
+        lists.push(list(&|line| witness.ops.iter().any(|op| op.invoked == line.index)));
+        lists.push(list(&|line| line.op.key == witness.key));
+    }
+    lists.push(list(&|_| true));
     lists.retain(|ops| !ops.is_empty());
     lists.dedup();
     lists

@@ -10,6 +10,7 @@ use frontend::signals::is_interrupted;
 use serde_json::{Value, json};
 
 use super::bug_report;
+use super::recorded::RecordedRun;
 
 const MAX_LISTED_OPS: usize = 20;
 /// A run counts as shorter below this share of another's time, since two runs of one case differ a little.
@@ -17,7 +18,6 @@ const SHORTER: f64 = 0.9;
 
 /// The result of reducing a run.
 pub(super) struct Reduction {
-    pub(super) seed: u64,
     /// The folder with the report.
     pub(super) folder: PathBuf,
     /// How many of the final tries have failed, unless they were interrupted.
@@ -30,6 +30,8 @@ pub(super) struct Reduction {
     /// The only ops of the reduced run, if it has a list of them.
     pub(super) ops: Option<Vec<String>>,
     pub(super) repeat: String,
+    /// True if the time budget ended before all smaller cases were tried.
+    pub(super) ran_out_of_time: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -44,9 +46,8 @@ pub(super) fn count_of<Op>(ops: Option<&[Op]>) -> String {
 }
 
 impl Size {
-    pub(super) fn of(results: &Value) -> Size {
-        let faults = results["faults"].as_array().map_or(0, Vec::len) as u64;
-        Size { faults, seconds: results["figures"]["seconds"].as_f64().unwrap_or_default() }
+    pub(super) fn from_run(run: &RecordedRun) -> Size {
+        Size { faults: run.faults.len() as u64, seconds: run.figures.seconds }
     }
 }
 
@@ -73,7 +74,13 @@ impl Reduction {
         } else {
             format!("no smaller case found than {after}")
         };
-        let end = if is_interrupted() { "; the reduction was interrupted" } else { "" };
+        let end = if is_interrupted() {
+            "; the reduction was interrupted"
+        } else if self.ran_out_of_time {
+            "; time ran out before all smaller cases were tried"
+        } else {
+            ""
+        };
         format!("{result}, which fails in {}{end}", self.frequency())
     }
 
@@ -116,6 +123,7 @@ impl Reduction {
             "failed_runs": self.failures,
             "report": self.has_failed_again().then(|| report.to_string_lossy()),
             "repeat": self.repeat,
+            "ran_out_of_time": self.ran_out_of_time,
         })
     }
 
@@ -140,9 +148,8 @@ mod tests {
 
     #[test]
     fn only_a_smaller_case_is_called_reduced() {
-        let summary = |faults, seconds| {
+        let summary = |faults, seconds, ran_out_of_time| {
             let reduction = Reduction {
-                seed: 0,
                 folder: PathBuf::new(),
                 failures: Some(4),
                 tries: 5,
@@ -151,14 +158,16 @@ mod tests {
                 steps: (0..faults).map(|_| "kill n1".to_owned()).collect(),
                 ops: None,
                 repeat: String::new(),
+                ran_out_of_time,
             };
             reduction.summary()
         };
         assert_eq!(
-            summary(2, 9.8),
+            summary(2, 9.8, false),
             "no smaller case found than 2 faults and 9.8 s, which fails in 4 of 5 runs"
         );
-        assert!(summary(1, 10.0).starts_with("reduced from 2 faults and 10.0 s to 1 fault"));
-        assert!(summary(2, 5.0).starts_with("reduced"));
+        assert!(summary(1, 10.0, false).starts_with("reduced from 2 faults and 10.0 s to 1 fault"));
+        assert!(summary(2, 5.0, false).starts_with("reduced"));
+        assert!(summary(2, 9.8, true).ends_with("; time ran out before all smaller cases were tried"));
     }
 }

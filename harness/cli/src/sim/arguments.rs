@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use frontend::exit::Refusal;
 use frontend::flags::{count, of, quote, writable_folder};
+use frontend::series::seeds;
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
 use sim::{AnyPlan, Plan, SweepResult, System};
 use suite::simulated::{command_of, only};
 
-use crate::args::SimArgs;
-use crate::common::{Common, left_out_of_all, seeds};
+use crate::args::{Common, SimArgs, left_out_of_all};
 
 /// The most nodes of a simulated cluster.
 const MOST_NODES: u16 = 9;
@@ -58,7 +58,7 @@ impl Arguments {
         }
         let (kinds, left_out) = match &schedule {
             Some(schedule) => (schedule.kinds(), Kinds::default()),
-            None => Kinds::parse_for(&common.nemesis, &available_faults(system), nodes.into())
+            None => Kinds::parse_for(common.nemesis(), &available_faults(system), nodes.into())
                 .map_err(of("--nemesis"))?,
         };
         let seeds = seeds(&args.seeds)?;
@@ -86,14 +86,14 @@ impl Arguments {
             let known = system.workload_names().join(", ");
             Refusal::wrong(format_args!("--workload {workload}: {name} can be simulated with {known}"))
         })?;
-        writable_folder("--out", &common.out)?;
+        writable_folder("--out", &args.destination.out)?;
         Ok(Arguments {
             plan,
             seeds,
             kinds,
             left_out,
             schedule: common.schedule.clone(),
-            out: common.out.clone(),
+            out: args.destination.out.clone(),
             trace: args.trace,
             shrinks: !args.no_shrink,
             strict: common.strict,
@@ -157,9 +157,9 @@ impl Arguments {
 
 /// The system, which has to be one that can be simulated.
 fn system(common: &Common) -> Result<System, Refusal> {
-    System::named(&common.system).ok_or_else(|| {
+    System::named(common.system()).ok_or_else(|| {
         let known = System::ALL.map(System::name).join(", ");
-        Refusal::wrong(format_args!("--system {}: only {known} can be simulated", common.system))
+        Refusal::wrong(format_args!("--system {}: only {known} can be simulated", common.system()))
     })
 }
 

@@ -180,6 +180,7 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
         assert!(!fs::read_to_string(&file).unwrap_or_default().contains("hush"), "{}", file.display());
     }
     assert!(fs::read_to_string(folder.path().join("latest/nodes.log")).unwrap().contains("id=secret-"));
+    assert_eq!(super::record(&folder, "case.json")["chosen"]["set"][0], "password=env:SECRET_PASSWORD");
 }
 
 /// The worker ends after each step of its work, and the last step comes only when the invariant has been asked.

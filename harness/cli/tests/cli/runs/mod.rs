@@ -29,6 +29,7 @@ mod detections;
 mod disks;
 mod etcd;
 mod file_system;
+mod findings;
 mod footprint;
 mod links;
 pub(crate) mod machine;

@@ -337,6 +337,12 @@ fn redis_keeps_its_other_keys() {
     let killed = fs::canonicalize(server.folder.path().join("latest")).unwrap();
     let next = Run::of(&mut server.command(&format!("--system {with_password} --time-limit 0.1")));
     assert!(next.stderr.contains(&format!("heal {}\n", killed.display())), "{next}");
+    let next = server.keeping_the_password(next);
+    assert_eq!(
+        super::record(&server.folder, "case.json")["password_variable"],
+        "SECRET_URL_PASSWORD",
+        "{next}"
+    );
     let refused = heal(&killed, "wrong");
     assert!(
         refused.code == Some(255) && refused.stderr.contains("left to heal or remove: the keys"),

@@ -8,7 +8,7 @@ use frontend::Output;
 use frontend::flags::in_seconds;
 use frontend::series::PartArgs;
 
-use crate::common::Common;
+use super::common::{Common, Destination};
 
 /// Simulate clusters deterministically, one run per seed, and check each run.
 ///
@@ -20,13 +20,16 @@ use crate::common::Common;
 Example:   harness sim --workload cas-register --nemesis all --seeds 0..1000"
 )]
 #[command(
-    mut_arg("system", |arg| arg.help("System to simulate: raft, event-store or cache")),
+    mut_arg("system", |arg| arg.help("System to simulate: raft, event-store or cache [default: raft]")),
     mut_arg("node_counts", |arg| arg.value_name("N").help("Number of nodes [default: 3]")),
-    mut_arg("nemesis", |arg| arg.help("Comma-separated faults to inject, or `all` [see: harness list faults]"))
+    mut_arg("nemesis", |arg| arg.help("Comma-separated faults to inject, or `all` [see: harness list faults] [default: none]"))
 )]
 pub(crate) struct SimArgs {
     #[command(flatten)]
     pub(crate) common: Common,
+
+    #[command(flatten)]
+    pub(crate) destination: Destination,
 
     /// Seeds to run: from A (inclusive) to B (exclusive), or a single seed
     #[arg(
@@ -65,7 +68,7 @@ pub(crate) struct SimArgs {
 impl SimArgs {
     /// Refuses what is certainly wrong, before the rest of the program is built.
     pub(crate) fn check(&self) -> Result<(), frontend::exit::Refusal> {
-        crate::common::seeds(&self.seeds)?;
+        frontend::series::seeds(&self.seeds)?;
         self.common.workload()?;
         self.common.schedule()?;
         self.common.bugs().map(drop)

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::num::ParseIntError;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,17 +10,20 @@ use frontend::Output;
 use frontend::bugs;
 use frontend::exit::Refusal;
 use frontend::flags::{count, in_seconds, seconds, unknown};
-pub(crate) use frontend::series::seeds;
 use nemesis::{AnySchedule, AnyStep, Kinds, Roles, Schedule, Time};
+use serde::{Deserialize, Serialize};
 use workload::registry::{self, Entry};
 
-/// The flags that `run` and `sim` share.
-#[derive(Args, Debug)]
+use super::values::NodeCount;
+
+/// The flags that decide both a real and a simulated run.
+#[derive(Args, Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
 pub(crate) struct Common {
     /// System to test, by name [see: harness list systems]; or the path of a system file, such as
-    /// ./system.toml; or the URL of a system that already runs, such as `postgres://USER@HOST/DATABASE`
-    #[arg(long, value_name = "SYSTEM", default_value = "raft")]
-    pub(crate) system: String,
+    /// ./system.toml; or the URL of a system that already runs, such as `postgres://USER@HOST/DATABASE` [default: raft]
+    #[arg(long, value_name = "SYSTEM")]
+    pub(crate) system: Option<String>,
 
     /// What the clients do, and which guarantee is checked [see: harness list workloads] [default: register;
     /// event-store: events]
@@ -30,17 +32,19 @@ pub(crate) struct Common {
 
     /// Comma-separated faults to inject; `all` selects every fault that the system should tolerate and this
     /// command supports [see: harness list faults]. A fault can name a target, as in kill:etcd.majority or
-    /// 'partition:app->db'
-    #[arg(long, value_name = "FAULTS", default_value = "none")]
-    pub(crate) nemesis: String,
+    /// 'partition:app->db' [default: none]
+    #[arg(long, value_name = "FAULTS")]
+    pub(crate) nemesis: Option<String>,
 
     /// Number of nodes. ROLE=N selects another role than the one that clients use; repeatable [default:
     /// what the system says, mostly 3]
-    #[arg(long = "nodes", value_name = "[ROLE=]N", value_parser = node_count)]
-    pub(crate) node_counts: Vec<(Option<String>, u16)>,
+    #[arg(long = "nodes", value_name = "[ROLE=]N")]
+    #[serde(rename = "nodes")]
+    pub(crate) node_counts: Vec<NodeCount>,
 
     /// The number of nodes without `--nodes`, if the system decides.
     #[arg(skip)]
+    #[serde(skip)]
     pub(crate) usual_nodes: Option<u16>,
 
     /// Number of concurrent clients, or a multiple of the number of nodes, such as 2n [default: 2n; SQL databases: 12]
@@ -56,7 +60,7 @@ pub(crate) struct Common {
     /// more [default: 30; `run` extends it if needed to inject each requested kind of fault once; with
     /// --schedule, until the last fault is healed]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
-    time_limit: Option<f64>,
+    pub(crate) time_limit: Option<f64>,
 
     /// Inject the faults in this schedule file instead of random ones. Every run saves its own schedule as
     /// schedule.toml
@@ -67,13 +71,17 @@ pub(crate) struct Common {
     #[arg(long, value_name = "NAME")]
     bug: Vec<String>,
 
-    /// Output folder; each run (in the simulator, each failing run) gets its own subfolder
-    #[arg(long, value_name = "DIR", default_value = "histories/runs")]
-    pub(crate) out: PathBuf,
-
     /// Report the verdict unknown if a requested kind of fault had no effect
     #[arg(long)]
     pub(crate) strict: bool,
+}
+
+/// The flags that say where the results go.
+#[derive(Args, Debug)]
+pub(crate) struct Destination {
+    /// Output folder; each run (in the simulator, each failing run) gets its own subfolder
+    #[arg(long, value_name = "DIR", default_value = "histories/runs")]
+    pub(crate) out: PathBuf,
 
     #[command(flatten)]
     pub(crate) output: Output,
@@ -85,6 +93,14 @@ const MAX_NODES: u16 = 15;
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 impl Common {
+    pub(crate) fn system(&self) -> &str {
+        self.system.as_deref().unwrap_or("raft")
+    }
+
+    pub(crate) fn nemesis(&self) -> &str {
+        self.nemesis.as_deref().unwrap_or("none")
+    }
+
     /// The chosen workload, or else the default one of the system.
     pub(crate) fn registered_workload(&self) -> Result<&'static Entry, Refusal> {
         if let Some(name) = &self.workload {
@@ -92,7 +108,7 @@ impl Common {
             return registry::find(name).ok_or_else(|| unknown("--workload", "workload", name, &known));
         }
         // An unknown system is reported elsewhere.
-        let system = runner::system::find(&self.system).ok();
+        let system = runner::system::find(self.system()).ok();
         let first = system.and_then(|system| system.protocol().workloads().first().copied());
         Ok(first.unwrap_or(workload::Name::Register).entry())
     }
@@ -125,12 +141,12 @@ impl Common {
 
     /// The number that `--nodes` gives without a role.
     pub(crate) fn chosen_nodes(&self) -> Option<u16> {
-        self.node_counts.iter().rfind(|(role, _)| role.is_none()).map(|(_, count)| *count)
+        self.node_counts.iter().rfind(|nodes| nodes.role.is_none()).map(|nodes| nodes.count)
     }
 
     /// The numbers that `--nodes` gives for roles.
     pub(crate) fn role_nodes(&self) -> BTreeMap<String, u16> {
-        self.node_counts.iter().filter_map(|(role, count)| Some((role.clone()?, *count))).collect()
+        self.node_counts.iter().filter_map(|nodes| Some((nodes.role.clone()?, nodes.count))).collect()
     }
 
     /// The number of clients, from 1 to `most`: `6`, or `2n` for twice the number of nodes.
@@ -160,7 +176,9 @@ impl Common {
             )));
         }
         let roles = Roles::single(nemesis::cluster(self.node_count()));
-        let Some(schedule) = self.schedule_for(&roles)? else { return Ok(None) };
+        let Some(path) = &self.schedule else { return Ok(None) };
+        let text = history::read_text(path).map_err(|error| wrong_schedule(Some(path), &error))?;
+        let schedule = parse_schedule(&text, Some(path), &roles)?;
         if schedule.steps.iter().any(|step| step.moment.is_some()) {
             return Err(Refusal::wrong("--schedule: the field `on` needs real processes; use `harness run`"));
         }
@@ -170,10 +188,6 @@ impl Common {
             ));
         }
         Ok(Some(schedule.built_in()))
-    }
-
-    pub(crate) fn schedule_for(&self, roles: &Roles) -> Result<Option<AnySchedule>, Refusal> {
-        self.schedule.as_deref().map(|path| read_schedule(path, roles)).transpose()
     }
 
     /// The time limit, at most `most`; by default, until the last fault of the schedule is healed.
@@ -206,7 +220,7 @@ impl Common {
 
     /// The names of the bugs to enable.
     pub(crate) fn bugs(&self) -> Result<Vec<String>, Refusal> {
-        bugs::named("--bug", &self.system, &self.bug)
+        bugs::named("--bug", self.system(), &self.bug)
     }
 }
 
@@ -218,20 +232,19 @@ pub(crate) fn left_out_of_all(kinds: &Kinds, nodes: u16) -> String {
     format!("not injected, since they need more than {}: {kinds}\n", count(nodes.into(), "node"))
 }
 
-/// Parses `3` or `etcd=3`.
-fn node_count(text: &str) -> Result<(Option<String>, u16), ParseIntError> {
-    match text.split_once('=') {
-        Some((role, count)) => Ok((Some(role.to_owned()), count.parse()?)),
-        None => Ok((None, text.parse()?)),
+fn wrong_schedule(path: Option<&Path>, why: &dyn Display) -> Refusal {
+    match path {
+        Some(path) => Refusal::wrong(format_args!("--schedule {}: {why}", path.display())),
+        None => Refusal::wrong(format_args!("the schedule of the case: {why}")),
     }
 }
 
-fn read_schedule(path: &Path, roles: &Roles) -> Result<AnySchedule, Refusal> {
-    let wrong = |why: &dyn Display| Refusal::wrong(format_args!("--schedule {}: {why}", path.display()));
-    let text = history::read_text(path).map_err(|error| wrong(&error))?;
+/// Parses a schedule that comes from the file at `path`, or else from a case.
+pub(crate) fn parse_schedule(text: &str, path: Option<&Path>, roles: &Roles) -> Result<AnySchedule, Refusal> {
+    let wrong = |why: &dyn Display| wrong_schedule(path, why);
     let nodes = roles.nodes().len();
-    AnySchedule::parse(&text, roles).map_err(|error| {
-        let fits_larger_cluster = Schedule::parse(&text, &nemesis::cluster(MAX_NODES)).is_ok();
+    AnySchedule::parse(text, roles).map_err(|error| {
+        let fits_larger_cluster = Schedule::parse(text, &nemesis::cluster(MAX_NODES)).is_ok();
         if fits_larger_cluster && roles.as_slice().len() == 1 {
             wrong(&format_args!("{error}; the cluster is too small with --nodes {nodes}"))
         } else {

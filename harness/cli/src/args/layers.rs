@@ -1,0 +1,103 @@
+//! Combines and renders [`RunFlags`]. This code works on their JSON form, so it needs no change for a new flag.
+
+use serde::Deserialize as _;
+use serde_json::{Map, Value};
+
+use super::RunFlags;
+
+/// If an upper layer has the first flag, it cancels the others in the layers below, which would contradict it.
+const CANCELS: [(&str, &[&str]); 5] = [
+    ("nemesis", &["schedule"]),
+    ("schedule", &["nemesis", "chain"]),
+    ("chain", &["interval"]),
+    ("interval", &["chain", "failover-timeout"]),
+    ("failover-timeout", &["interval"]),
+];
+
+impl RunFlags {
+    /// Returns a JSON object with only the flags that are given, each under its name.
+    pub(crate) fn to_object(&self) -> Value {
+        Value::Object(self.to_map())
+    }
+
+    fn to_map(&self) -> Map<String, Value> {
+        let Ok(Value::Object(mut flags)) = serde_json::to_value(self) else {
+            unreachable!("`check_limits` rejects flags that aren't JSON")
+        };
+        let is_absent =
+            |value: &Value| value.is_null() || *value == false || value.as_array().is_some_and(Vec::is_empty);
+        flags.retain(|_, value| !is_absent(value));
+        flags
+    }
+
+    /// Returns these flags, plus those of `lower` that they leave open.
+    ///
+    /// A repeatable flag is replaced by name: `--set a=1` over `--set a=2 --set b=3` gives `--set b=3 --set a=1`.
+    pub(crate) fn over(&self, lower: &RunFlags) -> RunFlags {
+        let upper = self.to_map();
+        let mut merged = lower.to_map();
+        for (_, cancelled) in CANCELS.iter().filter(|(flag, _)| upper.contains_key(*flag)) {
+            merged.retain(|flag, _| !cancelled.contains(&flag.as_str()));
+        }
+        for (flag, value) in upper {
+            match (merged.get_mut(&flag), value) {
+                (Some(Value::Array(items)), Value::Array(new_items)) => {
+                    items.retain(|item| new_items.iter().all(|new| name_of(new) != name_of(item)));
+                    items.extend(new_items);
+                }
+                (_, value) => drop(merged.insert(flag, value)),
+            }
+        }
+        RunFlags::deserialize(Value::Object(merged)).expect("each value comes from valid flags")
+    }
+
+    /// Returns these flags without those that `other` has. Each setting counts as a flag of its own, and stays.
+    pub(crate) fn without(&self, other: &RunFlags) -> RunFlags {
+        let given = other.to_map();
+        let mut flags = self.to_map();
+        flags.retain(|flag, _| flag == "set" || !given.contains_key(flag));
+        RunFlags::deserialize(Value::Object(flags)).expect("each value comes from valid flags")
+    }
+
+    /// True if the flag with this name is given.
+    pub(crate) fn has(&self, flag: &str) -> bool {
+        self.to_map().contains_key(flag)
+    }
+
+    /// Returns these flags as arguments of a command.
+    pub(crate) fn words(&self) -> Vec<String> {
+        let mut words = Vec::new();
+        for (flag, value) in words_of_object(&self.to_object()) {
+            match value {
+                // As a word of its own, such a value would be taken for a flag.
+                Some(value) if value.starts_with('-') => words.push(format!("--{flag}={value}")),
+                value => words.extend([format!("--{flag}")].into_iter().chain(value)),
+            }
+        }
+        words
+    }
+}
+
+/// Returns the part of a value before its `=`, such as the role in `etcd=3`.
+fn name_of(item: &Value) -> Option<&str> {
+    Some(item.as_str()?.split_once('=')?.0)
+}
+
+/// Returns the name and the value of each use of a flag in the JSON form of [`RunFlags`]. A switch has no value.
+pub(crate) fn words_of_object(object: &Value) -> Vec<(&str, Option<String>)> {
+    let mut uses = Vec::new();
+    for (flag, value) in object.as_object().into_iter().flatten() {
+        let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+        for item in items {
+            let text = match item {
+                Value::Bool(_) => None,
+                Value::String(text) => Some(text.clone()),
+                // JSON would write 30 seconds as `30.0`.
+                Value::Number(number) if number.is_f64() => number.as_f64().map(|number| number.to_string()),
+                other => Some(other.to_string()),
+            };
+            uses.push((flag.as_str(), text));
+        }
+    }
+    uses
+}

@@ -1,0 +1,220 @@
+//! The flags that decide a run. A new one is declared here and nowhere else: its field is both the argument of `run` and
+//! `search`, and the key in `case.json`.
+//!
+//! A flag that is not given must be `None`, false or empty, so that a lower layer can supply it. The defaults are in `plan`.
+
+use std::ops::RangeInclusive;
+use std::path::{self, Path, PathBuf};
+
+use clap::Args;
+use frontend::crash_model::CrashModelArgs;
+use frontend::exit::Refusal;
+use frontend::flags::{LONGEST, in_seconds, seconds};
+use serde::{Deserialize, Serialize};
+
+use super::common::Common;
+use super::registered::{Expected, WorkloadFlags, network};
+use super::values::{DiskArg, Level, Network, ReadsArg, Setting};
+
+const CHAIN_LENGTHS: RangeInclusive<u64> = 1..=10_000;
+const DELAYS_MS: RangeInclusive<u64> = 0..=10_000;
+const DISK_SIZES_MIB: RangeInclusive<u64> = 1..=1 << 20;
+
+// The flags that decide a run. clap would use a doc comment as the description of the command.
+#[derive(Args, Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "they are switches of a command line")]
+pub(crate) struct RunFlags {
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub(crate) common: Common,
+
+    /// Duration of each fault, and of the fault-free period after it, in seconds; one number sets both. With this flag, faults do
+    /// not wait for a failover [default: 5,5]
+    #[arg(long, value_name = "ON[,OFF]")]
+    pub(crate) interval: Option<String>,
+
+    /// Inject N faults that follow the system instead of the clock: until another node has taken a write, at the new leader
+    /// at once, during a recovery. The run ends after the last one
+    #[arg(long, value_name = "N", conflicts_with_all = ["interval", "schedule", "check"],
+        value_parser = clap::builder::RangedU64ValueParser::<u32>::new().range(CHAIN_LENGTHS))]
+    pub(crate) chain: Option<u32>,
+
+    /// What happens to unsynced writes when a node is killed [default: real]
+    #[arg(long, value_name = "DISK", value_enum)]
+    pub(crate) disk: Option<DiskArg>,
+
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub(crate) crash_model: CrashModelArgs,
+
+    /// How long each sync takes on a faulty disk, in milliseconds [default: 1]
+    #[arg(long, value_name = "MS", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u64).range(DELAYS_MS))]
+    pub(crate) sync_delay: Option<u64>,
+
+    /// How much data the faulty disk of each node can hold, in MiB; it is kept in memory [default: 2048]
+    #[arg(long, value_name = "MIB", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u64).range(DISK_SIZES_MIB))]
+    pub(crate) disk_size: Option<u64>,
+
+    /// Read consistency that clients request [default: linearizable]
+    #[arg(long, value_name = "READS", value_enum)]
+    pub(crate) reads: Option<ReadsArg>,
+
+    /// Isolation level to request from a SQL database and to check: read-committed, repeatable-read,
+    /// snapshot-isolation, serializable or strict-serializable [default: serializable; other systems:
+    /// strict-serializable]
+    #[arg(long, value_name = "LEVEL")]
+    pub(crate) isolation: Option<Level>,
+
+    #[arg(long, value_name = "GUARANTEE", value_delimiter = ',',
+        help = Expected::help("Check this isolation level instead of the one requested with --isolation, or another guarantee"))]
+    pub(crate) expect: Vec<Expected>,
+
+    /// On SQL databases, keep some transactions open while up to this many others commit; 0 disables
+    /// long-running transactions [default: 3000]
+    #[arg(long, value_name = "COMMITS")]
+    pub(crate) stay_open: Option<u32>,
+
+    // It takes all keys that no other field knows, so it must be the last flattened field.
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub(crate) workload_flags: WorkloadFlags<true>,
+
+    /// Latency to add between nodes, in milliseconds in each direction. Keep it well below a third of the
+    /// election timeout, or no leader will be elected [default: 0]
+    #[arg(long, value_name = "MS", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u64).range(DELAYS_MS))]
+    pub(crate) link_delay: Option<u64>,
+
+    /// How the nodes are connected [default: private if the system or the faults need it]
+    #[arg(long, value_name = "NETWORK", value_parser = network())]
+    pub(crate) network: Option<Network>,
+
+    /// Run nodes and clients under a tracer, so that a seed repeats exactly; the default rate is then 50
+    #[arg(long)]
+    pub(crate) virtual_time: bool,
+
+    /// Capture all packets for Wireshark in traffic.pcapng in the run folder, with the faults as comments
+    #[arg(long)]
+    pub(crate) capture: bool,
+
+    /// Inject network faults through a Toxiproxy server on this machine, such as `http://127.0.0.1:8474`
+    /// [default: harness injects them itself]
+    #[arg(long, value_name = "URL")]
+    pub(crate) toxiproxy: Option<String>,
+
+    /// Set an option of the system, such as sync=on [see: harness list options], or pass a flag to its nodes, such as
+    /// election-timeout=300. A prefix selects a role or a node, as in n1:sync-delay=80; repeatable
+    #[arg(long = "set", value_name = "FLAG=VALUE")]
+    #[serde(rename = "set")]
+    pub(crate) settings: Vec<Setting>,
+
+    /// Server executable to run on each node [default: built in for raft, cache and event-store; otherwise
+    /// found on the PATH]. ROLE=PATH selects another role than the one that clients use; repeatable
+    #[arg(long, value_name = "[ROLE=]PATH")]
+    pub(crate) bin: Vec<PathBuf>,
+
+    /// Executable for the fault `upgrade`, which restarts the nodes that clients use one after the other. Without
+    /// --schedule, it implies that fault
+    #[arg(long, value_name = "PATH", conflicts_with = "check")]
+    pub(crate) upgrade_to: Option<PathBuf>,
+
+    /// How long the nodes may take to start, and to recover after the last fault [default: 30, or what the
+    /// system says]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    pub(crate) start_timeout: Option<f64>,
+
+    /// How long each `prepare` or `setup` command of a system file may take [default: as --start-timeout]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    pub(crate) setup_timeout: Option<f64>,
+
+    /// How long a client waits for the outcome of an op [default: 1, or what the system says]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    pub(crate) op_timeout: Option<f64>,
+
+    /// Keep the first fault of each kind at the leader for up to this long, until another node leads and
+    /// takes writes; otherwise the verdict is unknown. With --schedule, it only extends the wait after the last fault
+    /// [default: what the system says]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds,
+        conflicts_with = "interval")]
+    pub(crate) failover_timeout: Option<f64>,
+
+    /// Check the history during the run, and stop at the first violation
+    #[arg(long)]
+    pub(crate) fail_fast: bool,
+
+    /// Report the verdict invalid instead of unknown if a node crashes or fails to restart, or the cluster doesn't recover
+    #[arg(long)]
+    pub(crate) fail_on_crash: bool,
+
+    /// Random seed for ops and faults; the timing varies, except with --virtual-time [default: chosen at random
+    /// and printed]
+    #[arg(long, value_name = "N", conflicts_with = "part", value_parser = seed, allow_negative_numbers = true)]
+    pub(crate) seed: Option<u64>,
+}
+
+impl RunFlags {
+    /// Rejects values that are out of range. clap checks most of them too, but a case file can have any value.
+    pub(crate) fn check_limits(&self) -> Result<(), Refusal> {
+        for (flag, value, range) in [
+            ("--chain", self.chain.map(u64::from), CHAIN_LENGTHS),
+            ("--sync-delay", self.sync_delay, DELAYS_MS),
+            ("--link-delay", self.link_delay, DELAYS_MS),
+            ("--disk-size", self.disk_size, DISK_SIZES_MIB),
+        ] {
+            if let Some(value) = value.filter(|value| !range.contains(value)) {
+                let (min, max) = range.into_inner();
+                return Err(Refusal::wrong(format_args!("{flag} {value}: must be between {min} and {max}")));
+            }
+        }
+
+        // JSON can't represent an infinite number, or a path that is not UTF-8.
+        self.common.rate(0.0)?;
+        for (flag, value) in [
+            ("--time-limit", self.common.time_limit),
+            ("--start-timeout", self.start_timeout),
+            ("--setup-timeout", self.setup_timeout),
+            ("--op-timeout", self.op_timeout),
+            ("--failover-timeout", self.failover_timeout),
+        ] {
+            value.map(|value| seconds(flag, value, LONGEST)).transpose()?;
+        }
+        serde_json::to_value(self).map(drop).map_err(Refusal::wrong)
+    }
+
+    /// Makes the paths valid in any working directory. A name that is no file here is looked up elsewhere, and stays.
+    pub(crate) fn make_paths_absolute(&mut self) {
+        let absolute = |file: &Path| {
+            let absolute = if file.is_file() { path::absolute(file).ok() } else { None };
+            absolute.filter(|path| path.to_str().is_some()).unwrap_or_else(|| file.to_owned())
+        };
+        if let Some(system) = self.common.system.as_mut().filter(|system| runner::system::is_file(system)) {
+            *system = absolute(Path::new(system)).to_string_lossy().into_owned();
+        }
+        for file in self.upgrade_to.iter_mut().chain(&mut self.common.schedule) {
+            *file = absolute(file);
+        }
+        for bin in &mut self.bin {
+            *bin = match role_and_program(bin) {
+                (Some(role), program) => format!("{role}={}", absolute(program).display()).into(),
+                (None, program) => absolute(program),
+            };
+        }
+    }
+}
+
+/// Splits a value of `--bin`.
+pub(crate) fn role_and_program(bin: &Path) -> (Option<&str>, &Path) {
+    match bin.to_str().and_then(|text| text.split_once('=')) {
+        // The name of a file can contain `=`, too.
+        Some((role, program)) if !role.contains('/') && !bin.exists() => (Some(role), Path::new(program)),
+        _ => (None, bin),
+    }
+}
+
+/// Parses a seed.
+fn seed(text: &str) -> Result<u64, String> {
+    text.trim().parse().map_err(|_| format!("expected a whole number from 0 to {}", u64::MAX))
+}

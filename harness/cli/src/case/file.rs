@@ -1,0 +1,141 @@
+//! Reads and writes `case.json`.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use engine::Folder;
+use frontend::exit::Refusal;
+use runner::ScriptedOp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Case, released};
+use crate::args::{RunFlags, words_of_object};
+
+/// The name of the file in a run directory.
+pub(crate) const FILE: &str = "case.json";
+/// The version of the format. Version 1 had only `flags`.
+const FORMAT: u64 = 2;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CaseFile {
+    format: u64,
+    #[serde(default)]
+    chosen: Option<Value>,
+    #[serde(default)]
+    generated: Option<Value>,
+    /// The generated and then the chosen flags as words, for programs that were written for version 1.
+    #[serde(default)]
+    flags: Option<Vec<String>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    password_variable: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    schedule: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ops: Option<Vec<ScriptedOp>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    checksum: Option<String>,
+}
+
+impl CaseFile {
+    fn rendered_flags(&self) -> Vec<String> {
+        let layers = [&self.generated, &self.chosen].into_iter().flatten();
+        layers.flat_map(words_of_object).map(|(name, value)| join(name, value)).collect()
+    }
+}
+
+fn join(name: &str, value: Option<String>) -> String {
+    value.map_or_else(|| format!("--{name}"), |value| format!("--{name}={value}"))
+}
+
+impl Case {
+    /// Returns the content of this case's file. It holds no secret, and its paths are valid in any working directory.
+    pub(crate) fn to_json(&self) -> String {
+        let mut case = self.with_absolute_paths().without_secrets();
+        // The file has the schedule itself.
+        case.chosen.common.schedule = None;
+        case.generated.common.schedule = None;
+
+        let mut file = CaseFile {
+            format: FORMAT,
+            chosen: Some(case.chosen.to_object()),
+            generated: Some(case.generated.to_object()),
+            flags: None,
+            password_variable: case.password_variable,
+            schedule: case.schedule,
+            ops: case.ops,
+            checksum: case.checksum,
+        };
+        file.flags = Some(file.rendered_flags());
+        serde_json::to_string_pretty(&file).expect("a case is JSON") + "\n"
+    }
+
+    /// Writes this case into a directory.
+    pub(crate) fn save(&self, folder: &Folder) -> Result<(), Refusal> {
+        Ok(folder.write(FILE, self.to_json())?)
+    }
+
+    /// Reads a case from a file or a run directory. Its secrets are still [unresolved](Case::resolve_secrets).
+    pub(crate) fn read(path: &Path) -> Result<Case, Refusal> {
+        if path.is_dir() && !path.join(FILE).exists() && path.join(Folder::RESULTS).exists() {
+            return released::case_of_old_run(path);
+        }
+        let path = if path.is_dir() { path.join(FILE) } else { path.to_owned() };
+        let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
+        let text = history::read_text(&path).map_err(|error| wrong(&error))?;
+        let mut case = Case::from_json(&text).map_err(|error| wrong(&error.why()))?;
+        find_moved_system_file(&mut case.chosen, &path);
+        case.file = Some(path);
+        Ok(case)
+    }
+
+    pub(super) fn from_json(text: &str) -> Result<Case, Refusal> {
+        // A newer format may have keys that this version doesn't know, so its number is read first.
+        let fields: Value = serde_json::from_str(text).unwrap_or_default();
+        if let Some(format) = fields["format"].as_u64().filter(|format| *format > FORMAT) {
+            return Err(Refusal::wrong(format_args!(
+                "this case has format {format}, and needs a newer release"
+            )));
+        }
+        let not_a_case = |error| Refusal::wrong(format_args!("this is not a case of `harness run`: {error}"));
+        let file: CaseFile = serde_json::from_str(text).map_err(not_a_case)?;
+
+        let mut case = Case::default();
+        if file.format < FORMAT {
+            case.chosen = released::parse_flags(file.flags.as_deref().unwrap_or_default())?;
+        } else {
+            let layer = |object: &Option<Value>| object.as_ref().map(RunFlags::deserialize).transpose();
+            case.chosen = layer(&file.chosen).map_err(not_a_case)?.unwrap_or_default();
+            case.generated = layer(&file.generated).map_err(not_a_case)?.unwrap_or_default();
+            // Someone has edited the file, and would not notice if the change had no effect.
+            if file.flags.as_ref().is_some_and(|flags| !is_permutation(flags, &file.rendered_flags())) {
+                return Err(Refusal::wrong(
+                    "`flags` differs from `chosen` and `generated`; make your change there, and delete `flags`",
+                ));
+            }
+        }
+        case.chosen.check_limits()?;
+        case.generated.check_limits()?;
+        let CaseFile { password_variable, schedule, ops, checksum, .. } = file;
+        Ok(Case { schedule, ops, checksum, password_variable, ..case })
+    }
+}
+
+/// A tool that reformats JSON may sort its keys, and so change the order of the rendered flags.
+fn is_permutation(one: &[String], other: &[String]) -> bool {
+    itertools::sorted(one).eq(itertools::sorted(other))
+}
+
+/// The reader of a bug report has the system file next to the case, not where the case says.
+fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
+    let system = Path::new(flags.common.system());
+    if !runner::system::is_file(flags.common.system()) || system.exists() {
+        return;
+    }
+    let Some(name) = system.file_name() else { return };
+    let adjacent = case_file.with_file_name(name);
+    if adjacent.is_file() {
+        flags.common.system = Some(adjacent.to_string_lossy().into_owned());
+    }
+}

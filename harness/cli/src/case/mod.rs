@@ -1,0 +1,141 @@
+//! A case: one serializable value that fully describes a run.
+//!
+//! A case has two layers of flags. The user *chose* one, and the harness *generated* the other: the seed, and whatever a
+//! search sampled or the reducer changed. Keeping them apart lets the reducer drop a sampled setting without touching the
+//! user's. The defaults of the system file form a third layer below these two, and are not part of the case.
+//!
+//! Every run saves its case as `case.json`. Child processes, `search`, `reduce` and `--replay` pass the value around, and
+//! the commands that we print are rendered from it.
+
+mod file;
+mod released;
+mod secrets;
+
+use std::path::{Path, PathBuf};
+
+use frontend::exit::Refusal;
+use frontend::flags::{program, quote};
+use itertools::Itertools as _;
+use runner::ScriptedOp;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::file::FILE;
+pub(crate) use self::secrets::variable_for;
+use crate::args::{RunArgs, RunFlags};
+
+/// Everything that decides a run.
+#[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Case {
+    /// The flags that the user gave.
+    pub(crate) chosen: RunFlags,
+    /// The flags that the harness added. They apply only where the user left a choice open.
+    pub(crate) generated: RunFlags,
+    /// The faults, in the format of `--schedule`.
+    pub(crate) schedule: Option<String>,
+    /// The only operations to execute, instead of those that the workload generates.
+    pub(crate) ops: Option<Vec<ScriptedOp>>,
+    /// The checksum of the run that saved the case, if that run repeats exactly.
+    pub(crate) checksum: Option<String>,
+    /// The environment variable that can supply the password of the system's URL, if the URL had one.
+    pub(crate) password_variable: Option<String>,
+    /// The file that the case was read from or saved to.
+    pub(crate) file: Option<PathBuf>,
+}
+
+impl Case {
+    /// Returns the case of a command line, with `--replay` and `--schedule` read.
+    pub(crate) fn from_args(args: &RunArgs) -> Result<Case, Refusal> {
+        args.flags.check_limits()?;
+        let mut case = match &args.replay {
+            Some(path) => Case::read(path)?,
+            None => Case::default(),
+        };
+        case.choose(&args.flags)?;
+        case.resolve_secrets()?;
+        Ok(case)
+    }
+
+    /// Lets these flags of the user replace those of the case.
+    fn choose(&mut self, flags: &RunFlags) -> Result<(), Refusal> {
+        // Any case can be replayed in real time, so only the command line can ask for virtual time.
+        self.chosen.virtual_time = false;
+        self.generated.virtual_time = false;
+        self.chosen = flags.over(&self.chosen);
+        if flags.common.nemesis.is_some() {
+            self.schedule = None;
+        }
+        if let Some(path) = &flags.common.schedule {
+            let text = history::read_text(path);
+            let wrong = |error| Refusal::wrong(format_args!("--schedule {}: {error}", path.display()));
+            self.schedule = Some(text.map_err(wrong)?);
+        }
+        Ok(())
+    }
+
+    /// Returns the flags of both layers.
+    pub(crate) fn flags(&self) -> RunFlags {
+        self.chosen.over(&self.generated)
+    }
+
+    /// Returns this case with another seed.
+    pub(crate) fn with_seed(&self, seed: u64) -> Case {
+        let mut case = self.clone();
+        case.chosen.seed = None;
+        case.generated.seed = Some(seed);
+        case
+    }
+
+    /// Removes all faults, and the time limit that they needed.
+    pub(crate) fn clear_faults(&mut self) {
+        self.schedule = None;
+        for flags in [&mut self.chosen, &mut self.generated] {
+            flags.common.nemesis = None;
+            flags.common.schedule = None;
+            flags.common.time_limit = None;
+            flags.interval = None;
+            flags.chain = None;
+        }
+    }
+
+    /// Returns this case with paths that are valid in any working directory.
+    pub(crate) fn with_absolute_paths(&self) -> Case {
+        let mut case = self.clone();
+        case.chosen.make_paths_absolute();
+        case.generated.make_paths_absolute();
+        case.file = case.file.map(|file| std::path::absolute(&file).unwrap_or(file));
+        case
+    }
+
+    /// Returns the arguments of `harness run` that repeat this case.
+    pub(crate) fn words(&self) -> Vec<String> {
+        let flags = self.flags();
+        // No flag can give a list of operations, or a schedule that has no file of its own.
+        let needs_file = self.ops.is_some() || self.schedule.is_some() && flags.common.schedule.is_none();
+        match &self.file {
+            Some(file) if needs_file => [replay_flag(file), flags.words()].concat(),
+            _ => flags.words(),
+        }
+    }
+
+    /// Returns the shortest arguments of `harness run` that repeat this case, once it was saved to `file`.
+    pub(crate) fn replay_words(&self, file: &Path) -> Vec<String> {
+        let unsaved = RunFlags {
+            virtual_time: self.flags().virtual_time,
+            settings: self.unsaved_settings(),
+            ..RunFlags::default()
+        };
+        [unsaved.words(), replay_flag(file)].concat()
+    }
+}
+
+fn replay_flag(file: &Path) -> Vec<String> {
+    vec!["--replay".to_owned(), file.to_string_lossy().into_owned()]
+}
+
+/// Returns the shell command that calls `harness run` with these arguments.
+pub(crate) fn run_command(words: &[String]) -> String {
+    format!("{} run {}", program(), words.iter().map(|word| quote(word)).join(" "))
+}
+
+#[cfg(test)]
+mod tests;

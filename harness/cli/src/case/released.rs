@@ -1,0 +1,53 @@
+//! Loads the cases and run directories of earlier releases, which recorded command lines instead of data.
+//!
+//! This is the only code that parses a command that the harness printed. Those releases didn't record which flags the user
+//! chose, so all of them count as chosen.
+
+use std::path::Path;
+
+use engine::Folder;
+use frontend::exit::Refusal;
+use runner::Commands;
+use serde::Deserialize;
+
+use super::Case;
+use crate::args::{RunArgs, RunFlags};
+
+const SCHEDULE: &str = "schedule.toml";
+
+#[derive(Deserialize)]
+struct OldResults {
+    commands: Commands,
+}
+
+/// Parses the `flags` of a `case.json` in format 1.
+pub(super) fn parse_flags(words: &[String]) -> Result<RunFlags, Refusal> {
+    Ok(RunArgs::parse(words)?.flags)
+}
+
+/// Returns the case of a run directory that has no `case.json`.
+pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
+    let not_a_run =
+        || Refusal::wrong(format_args!("{}: this is not a directory of `harness run`", run.display()));
+    let text = history::read_text(&run.join(Folder::RESULTS)).map_err(|_| not_a_run())?;
+    let OldResults { commands } = serde_json::from_str(&text).map_err(|_| not_a_run())?;
+
+    // Unlike the user's own command, the one with the same faults has absolute paths.
+    let command = commands.same_faults.as_ref().unwrap_or(&commands.repeat);
+    let words = shlex::split(command).ok_or_else(not_a_run)?;
+    let position = words.iter().take(3).position(|word| word == "run").ok_or_else(not_a_run)?;
+    let mut case = Case { chosen: parse_flags(&words[position + 1..])?, ..Case::default() };
+
+    if commands.same_faults.is_some() {
+        // The directory may have moved since the command was printed.
+        let path = run.join(SCHEDULE);
+        let schedule = history::read_text(&path);
+        case.schedule =
+            Some(schedule.map_err(|error| Refusal::wrong(format_args!("{}: {error}", path.display())))?);
+        case.chosen.common.schedule = Some(path);
+        // That command spells out these two even if they were defaults, which would keep the reducer from lowering them.
+        case.generated.common.concurrency = case.chosen.common.concurrency.take();
+        case.generated.common.node_counts = std::mem::take(&mut case.chosen.common.node_counts);
+    }
+    Ok(case)
+}

@@ -1,0 +1,107 @@
+//! Keeps secrets out of `case.json`. The file has the name of an environment variable instead.
+//!
+//! | Secret | In the file |
+//! |---|---|
+//! | the password in the URL of `--system` | `password_variable` |
+//! | an option that the system file declares secret | `name=env:SECRET_NAME`, already on the command line (see `passwords`) |
+//! | any other `--set` that looks like a secret | `name=env:SECRET_NAME` |
+//! | `{env.X}` in a system file | nothing, because the case only names the system file |
+
+use std::collections::BTreeMap;
+use std::env;
+
+use frontend::exit::Refusal;
+use runner::Password;
+use runner::system::FROM_ENVIRONMENT;
+use serde::Deserialize;
+
+use super::Case;
+use crate::args::Setting;
+
+const PASSWORD_VARIABLE: &str = "SECRET_URL_PASSWORD";
+/// A setting is a secret if its name ends in one of these, without its punctuation. `token-ttl` and `max-keys` are not.
+const SECRET_ENDINGS: [&str; 9] =
+    ["auth", "credential", "credentials", "key", "pass", "passphrase", "passwd", "pwd", "token"];
+/// It is also a secret if its name contains one of these, as `secret_key_base` does.
+const SECRET_WORDS: [&str; 2] = ["password", "secret"];
+const SWITCHES: [&str; 7] = ["", "on", "off", "yes", "no", "true", "false"];
+
+/// The part of a run's `run.json` that has its settings.
+#[derive(Deserialize)]
+struct RunRecord {
+    settings: BTreeMap<String, String>,
+}
+
+/// Returns the environment variable that supplies the secret setting with this name.
+pub(crate) fn variable_for(setting: &str) -> String {
+    let name = setting.to_ascii_uppercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+    format!("SECRET_{name}")
+}
+
+fn looks_secret(Setting { name, value }: &Setting) -> bool {
+    let letters = name.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "");
+    let has_secret_name = SECRET_ENDINGS.iter().any(|ending| letters.ends_with(ending))
+        || SECRET_WORDS.iter().any(|word| letters.contains(word));
+    let is_plain_value = !SWITCHES.contains(&value.as_str()) && !value.starts_with(FROM_ENVIRONMENT);
+    has_secret_name && is_plain_value || has_url_with_password(value)
+}
+
+/// True if the value has the form `scheme://user:password@host`, or a parameter `password=`.
+fn has_url_with_password(value: &str) -> bool {
+    let login = value.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
+    login.is_some_and(|(login, _)| login.contains(':')) || value.to_lowercase().contains("password=")
+}
+
+impl Case {
+    /// Returns the settings whose values the saved case leaves out.
+    pub(super) fn unsaved_settings(&self) -> Vec<Setting> {
+        self.chosen.settings.iter().filter(|setting| looks_secret(setting)).cloned().collect()
+    }
+
+    pub(super) fn without_secrets(mut self) -> Case {
+        for setting in self.chosen.settings.iter_mut().filter(|setting| looks_secret(setting)) {
+            setting.value = format!("{FROM_ENVIRONMENT}{}", variable_for(&setting.name));
+        }
+        self
+    }
+
+    /// Restores the settings that a saved case leaves out.
+    pub(crate) fn resolve_secrets(&mut self) -> Result<(), Refusal> {
+        let Some(file) = self.file.clone() else { return Ok(()) };
+        // The runner resolves the options that the system file declares secret, and keeps them out of all output.
+        let system = runner::system::find(self.chosen.common.system()).ok();
+        let is_declared = |name: &str| system.as_ref().is_some_and(|system| system.is_secret_setting(name));
+
+        for Setting { name, value } in &mut self.chosen.settings {
+            let variable = variable_for(name);
+            if value.strip_prefix(FROM_ENVIRONMENT) != Some(&variable) || is_declared(name) {
+                continue;
+            }
+            // A run directory, unlike a bug report, records the command line of its run.
+            let recorded = || {
+                let text = history::read_text(&file.with_file_name("run.json")).ok()?;
+                serde_json::from_str::<RunRecord>(&text).ok()?.settings.remove(name)
+            };
+            *value = env::var(&variable).ok().or_else(recorded).ok_or_else(|| {
+                Refusal::wrong(format_args!(
+                    "{}: the value of `{name}` was not saved, because it looks like a secret; set the environment \
+                     variable {variable}",
+                    file.display()
+                ))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the password for the system's URL: the one that was `given` on the command line, or else that of the
+    /// case's variable. Without either, the client looks in its usual places, such as `PGPASSWORD`.
+    pub(crate) fn take_password(&mut self, given: Option<Password>) -> Option<Password> {
+        if given.is_some() {
+            self.password_variable = Some(PASSWORD_VARIABLE.to_owned());
+            return given;
+        }
+        // A case may come from a stranger, and must not be able to send any variable it likes to the host that it names.
+        self.password_variable.as_ref()?;
+        env::var(PASSWORD_VARIABLE).ok().map(Password::from)
+    }
+}

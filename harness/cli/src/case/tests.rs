@@ -1,0 +1,161 @@
+use std::fs;
+
+use clap::ArgAction;
+use runner::Password;
+
+use super::*;
+use crate::args::Setting;
+
+/// The flags of `harness run` that don't affect a single run: they select runs, or say where the results go.
+const NOT_IN_A_CASE: [&str; 7] = ["check", "json", "keep", "out", "part", "replay", "seeds"];
+
+fn args(line: &str) -> RunArgs {
+    let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+    RunArgs::parse(&words).unwrap()
+}
+
+fn case(line: &str) -> Case {
+    Case::from_args(&args(line)).unwrap()
+}
+
+fn saved_and_loaded(case: &Case) -> Case {
+    Case::from_json(&case.to_json()).unwrap()
+}
+
+/// Returns a use of this flag that clap accepts.
+fn example(flag: &clap::Arg) -> String {
+    let name = flag.get_long().unwrap();
+    if matches!(flag.get_action(), ArgAction::SetTrue) {
+        return format!("--{name}");
+    }
+    let listed = flag.get_possible_values().into_iter().map(|value| value.get_name().to_owned());
+    let guesses = ["7", "serializable", "a=b"].map(str::to_owned);
+    let mut uses = listed.rev().chain(guesses).map(|value| format!("--{name} {value}"));
+    let is_accepted =
+        |line: &String| RunArgs::parse(&line.split(' ').map(str::to_owned).collect_vec()).is_ok();
+    uses.find(is_accepted).unwrap_or_else(|| panic!("add an example value for --{name} to this test"))
+}
+
+#[test]
+fn every_flag_of_a_run_survives_saving_and_loading() {
+    let command = RunArgs::command();
+    let is_in_case = |name: &str| {
+        // The content of a schedule has a test of its own.
+        name != "schedule"
+            && !NOT_IN_A_CASE.contains(&name)
+            && !frontend::formats::flags().any(|own| own == name)
+    };
+    let flags = command.get_arguments().filter(|flag| flag.get_long().is_some_and(is_in_case)).collect_vec();
+    assert!(flags.len() > 30, "the flags were not found");
+
+    for flag in flags {
+        let line = example(flag);
+        let case = case(&line);
+        assert_ne!(case, Case::default(), "{line} is not in the case: declare it in `RunFlags`");
+        assert_eq!(saved_and_loaded(&case), case, "{line}");
+        assert_eq!(case.words().join(" "), line, "the field must have the name of its flag");
+    }
+}
+
+#[test]
+fn schedule_is_saved_as_text_and_paths_become_absolute() {
+    let schedule = tempfile::NamedTempFile::new().unwrap();
+    fs::write(schedule.path(), "until = '3s'").unwrap();
+    // Tests run in the directory of their package.
+    let case =
+        case(&format!("--schedule {} --system Cargo.toml --bin db=Cargo.toml", schedule.path().display()));
+    let loaded = saved_and_loaded(&case);
+    let manifest = std::path::absolute("Cargo.toml").unwrap().display().to_string();
+    assert_eq!(loaded.schedule.as_deref(), Some("until = '3s'"));
+    assert_eq!(loaded.words(), ["--system", &manifest, "--bin", &format!("db={manifest}")]);
+}
+
+#[test]
+fn replay_flags_replace_only_what_they_name() {
+    let mut saved =
+        case("--nemesis kill --chain 3 --set a=1 --set b=2 --nodes 5 --nodes db=2 --virtual-time");
+    saved.generated = args("--rate 50 --set c=3 --seed 9").flags;
+    saved.choose(&args("--set b=7 --set c=8 --nodes 3 --interval 1").flags).unwrap();
+    assert_eq!(
+        saved.words().join(" "),
+        "--nemesis kill --nodes db=2 --nodes 3 --rate 50 --interval 1 --set a=1 --set b=7 --set c=8 --seed 9"
+    );
+}
+
+#[test]
+fn file_names_a_variable_instead_of_each_secret() {
+    let mut case = case(
+        "--system postgres://ann@db/shop --set db-password=hunter2 --set n1:requirepass=123456 \
+         --set encryption-key=hunter5 --set secret_key_base=hunter6 \
+         --set upstream=amqp://bob:hunter3@mq --set max-keys=100000 --set token-ttl=30 --set bypass=on",
+    );
+    case.take_password(Some(Password::from("hunter4".to_owned())));
+    let json = case.to_json();
+    assert!(!json.contains("hunter") && !json.contains("123456"), "{json}");
+    for kept in [
+        "SECRET_URL_PASSWORD",
+        "env:SECRET_DB_PASSWORD",
+        "env:SECRET_UPSTREAM",
+        "=100000",
+        "ttl=30",
+        "bypass=on",
+    ] {
+        assert!(json.contains(kept), "{kept}: {json}");
+    }
+}
+
+#[test]
+fn replay_asks_for_a_missing_secret() {
+    let directory = tempfile::tempdir().unwrap();
+    case("--set unheard-of-password=hunter2").save(&engine::Folder::open(directory.path()).unwrap()).unwrap();
+    let replay = format!("--replay {}", directory.path().display());
+
+    let error = Case::from_args(&args(&replay)).unwrap_err();
+    assert!(
+        error.why().contains("set the environment variable SECRET_UNHEARD_OF_PASSWORD"),
+        "{}",
+        error.why()
+    );
+    let given = case(&format!("{replay} --set unheard-of-password=x"));
+    assert_eq!(given.flags().settings, ["unheard-of-password=x".parse::<Setting>().unwrap()]);
+}
+
+#[test]
+fn format_of_earlier_releases_loads() {
+    let loaded = Case::from_json(
+        r#"{"format":1,"flags":["--workload=set","--fail-fast","--seed=7"],"checksum":"0a"}"#,
+    );
+    assert_eq!(
+        loaded.unwrap(),
+        Case { checksum: Some("0a".to_owned()), ..case("-w set --fail-fast --seed 7") }
+    );
+}
+
+#[test]
+fn run_directory_of_an_earlier_release_loads() {
+    let run = tempfile::tempdir().unwrap();
+    let same_faults =
+        "cargo harness run --schedule /gone/schedule.toml --nodes 5 --set 'a=b c' --out /gone --seed 4";
+    let results = serde_json::json!({ "commands": { "same_faults": same_faults, "repeat": "harness run" } });
+    fs::write(run.path().join("results.json"), results.to_string()).unwrap();
+    fs::write(run.path().join("schedule.toml"), "until = '3s'").unwrap();
+
+    let case = Case::read(run.path()).unwrap();
+    assert_eq!(case.schedule.as_deref(), Some("until = '3s'"));
+    assert_eq!(case.chosen.settings[0].value, "b c");
+    assert_eq!(case.generated.words(), ["--nodes", "5"]);
+}
+
+#[test]
+fn wrong_files_are_rejected_with_a_reason() {
+    for (text, reason) in [
+        (r#"{"format":3,"new":true}"#, "needs a newer release"),
+        (r#"{"workload":"echo"}"#, "not a case of `harness run`"),
+        (r#"{"format":2,"chosen":{"wrokload":"set"}}"#, "unknown flag `wrokload`"),
+        (r#"{"format":2,"chosen":{"chain":0}}"#, "--chain 0"),
+        (r#"{"format":2,"chosen":{"seed":1},"flags":["--seed=2"]}"#, "`flags` differs"),
+    ] {
+        let error = Case::from_json(text).unwrap_err();
+        assert!(error.why().contains(reason), "{text}: {}", error.why());
+    }
+}

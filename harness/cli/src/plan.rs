@@ -1,0 +1,324 @@
+//! Turns a case into the plan of a run: fills in the defaults of the system and our own, and checks the result.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use frontend::exit::Refusal;
+use frontend::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
+use itertools::Itertools as _;
+use nemesis::{AnySchedule, BadFaults, Faults, Kind, Kinds, Rhythm, UnknownFault};
+use runner::plan::{MOST_CLIENTS, MOST_NODES};
+use runner::system::{Layout, System, catalogue};
+use runner::{Capabilities, Disk, Overrides, Plan};
+use workload::registry::{Choice, Flag};
+
+use crate::args::{DiskArg, RunArgs, RunFlags, parse_schedule, role_and_program};
+use crate::case::Case;
+
+const SYNC_DELAY_MS: u64 = 1;
+const DISK_SIZE_MIB: u64 = 2048;
+
+/// The rest of what a case resolves to, besides its plan.
+pub(crate) struct Settings {
+    pub(crate) workload: Choice,
+    pub(crate) overrides: Overrides,
+    pub(crate) layout: Layout,
+    /// What the place of the nodes can do.
+    pub(crate) place: Capabilities,
+    /// The faults of `all` that need more nodes.
+    pub(crate) left_out: Kinds,
+}
+
+fn find_system(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Refusal> {
+    runner::system::find_with(name, overrides).map_err(|error| {
+        let names = catalogue::names();
+        let is_known = names.iter().any(|known| known == name);
+        let is_misspelt = !runner::system::is_file(name) && !name.contains("://") && !is_known;
+        let near = if is_misspelt { did_you_mean(name, &names) } else { String::new() };
+        Refusal::wrong(format_args!("--system: {error}{near}"))
+    })
+}
+
+/// Returns the plan and the settings of a case, unless no run would accept it.
+pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
+    let mut args = case.flags();
+    let (bin, mut overrides) = overrides(&args)?;
+    overrides.script.clone_from(&case.ops);
+    let place = Capabilities::of(&overrides);
+    let system = find_system(args.common.system(), &overrides)?;
+    let settings = args.settings.iter().map(|setting| (setting.name.clone(), setting.value.clone()));
+    let settings: BTreeMap<String, String> = settings.collect();
+    args.common.nodes(MOST_NODES)?;
+    let layout = system.layout(args.common.chosen_nodes(), &settings).map_err(Refusal::wrong)?;
+    if overrides.timeouts.failover.is_some() && !layout.can_show_failover() {
+        return Err(Refusal::wrong(
+            "--failover-timeout needs several nodes, and a way to see which one leads",
+        ));
+    }
+
+    let default_flags = apply_defaults(&mut args, &layout)?;
+    args.common.usual_nodes = u16::try_from(layout.client_nodes().len()).ok();
+    if let Some(clients) = system.usual_clients() {
+        args.common.default_concurrency(clients);
+    }
+    // Where clients cannot ask for a level, it is only what is checked.
+    let level = args.expect.iter().filter_map(|expected| expected.level()).at_most_one();
+    let level = level.map_err(|_| Refusal::wrong("--expect: only one isolation level can be checked"))?;
+    let isolation = args.isolation.map(|level| level.0);
+    let expect = if system.protocol().isolates() { level } else { level.or(isolation) };
+
+    let nemesis = with_upgrade(&args, case.schedule.is_some())?;
+    let common = &args.common;
+    let nodes = common.nodes(MOST_NODES)?;
+    let (drawn, left_out) = faults(&nemesis, &*system, &layout, place)?;
+    if args.chain.is_some() && drawn.is_empty() {
+        return Err(Refusal::wrong("--chain needs faults, such as --nemesis partition,kill"));
+    }
+    let drawn = drawn.in_chain(args.chain);
+    let nemesis = drawn.kinds();
+    let schedule =
+        case.schedule.as_deref().map(|text| parse_schedule(text, common.schedule.as_deref(), layout.roles()));
+    let faults = schedule.transpose()?.map_or(drawn, Faults::from);
+    let schedule = faults.schedule();
+
+    let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;
+    let time_limit = time_limit(&args, &faults, rhythm, &*system, &layout, &overrides)?;
+
+    let entry = common.registered_workload()?;
+    let guarantees = args.expect.iter().filter_map(|expected| expected.guarantee());
+    let flags = default_flags
+        .into_iter()
+        .filter(|flag| entry.takes(*flag))
+        .chain(args.workload_flags.0.iter().copied())
+        .chain(guarantees);
+    let workload = Choice::new(entry).with_flags(flags.unique_by(|flag| flag.name()));
+    overrides.workload = Some(workload.clone());
+    let usual = Plan::default();
+    let plan = Plan {
+        // Systems and clients read this name and the built-in faults here.
+        workload: workload.entry().name().parse().unwrap_or(usual.workload),
+        nemesis,
+        schedule: schedule.map(AnySchedule::built_in),
+        time_limit,
+        rhythm,
+        concurrency: Some(common.concurrency(MOST_CLIENTS)?),
+        rate: common.rate(place.default_rate().unwrap_or(usual.rate))?,
+        fail_fast: args.fail_fast,
+        seed: args.seed.unwrap_or_default(),
+        bugs: common.bugs()?,
+        disk: if args.disk == Some(DiskArg::Lossy) { Disk::Lossy } else { Disk::Real },
+        reads: args.reads.map_or(usual.reads, Into::into),
+        isolation: isolation.unwrap_or(usual.isolation),
+        expect,
+        stay_open: args.stay_open.unwrap_or(usual.stay_open),
+        nodes,
+        bin,
+        settings,
+        link_delay: args.link_delay.map_or(usual.link_delay, Duration::from_millis),
+        toxiproxy: args.toxiproxy.clone(),
+        network: args.network.map(|network| network.0),
+        capture: args.capture,
+        strict: common.strict,
+        system: common.system().to_owned(),
+        ..usual
+    };
+    overrides.faults = Some(faults);
+    plan.check_with(&overrides).map_err(Refusal::wrong)?;
+    // Every command that starts runs gets here before it has written or started anything, so it can start over.
+    #[cfg(not(feature = "full"))]
+    if let Some(server) = crate::partial_build::server(&plan) {
+        return Err(crate::partial_build::build_and_continue(server));
+    }
+    Ok((plan, Settings { workload, overrides, layout, place, left_out }))
+}
+
+/// Returns the time limit. If none is given, the run is long enough for each fault at each of its targets.
+fn time_limit(
+    args: &RunFlags,
+    faults: &Faults,
+    rhythm: Rhythm,
+    system: &dyn System,
+    layout: &Layout,
+    overrides: &Overrides,
+) -> Result<Duration, Refusal> {
+    let common = &args.common;
+    let schedule = faults.schedule();
+    let mut limit = common.time_limit_for(schedule.and_then(AnySchedule::last), LONGEST)?;
+    if common.is_limited() {
+        return Ok(limit);
+    }
+
+    // A step that waits for a moment, or for the system, may end later than its times say.
+    let has_end = schedule.is_some_and(|schedule| schedule.until.is_some());
+    if faults.moments().next().is_some() && !has_end {
+        limit = limit.max(common.time_limit(None, LONGEST)?);
+    }
+    if faults.follow_system() && !has_end {
+        let failover = overrides.timeouts.failover.or(layout.failover_timeout()).unwrap_or_default();
+        limit = limit.max(LONGEST.min(2 * failover));
+    }
+    let upgrades = if overrides.upgrade_to.is_some() { common.nodes(MOST_NODES)?.into() } else { 0 };
+    let rounds = faults.rounds().max(upgrades);
+    let for_all = runner::time_for_faults(system, faults, rhythm).saturating_mul(rounds);
+    Ok(limit.max(for_all.min(LONGEST)))
+}
+
+/// The program of the role that clients use, and what the flags say about other roles, time and disks.
+fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
+    let mut overrides = Overrides::default();
+    overrides.role_nodes = args.common.role_nodes();
+    overrides.upgrade_to.clone_from(&args.upgrade_to);
+    overrides.keeps_fault_durations = args.interval.is_some();
+    overrides.is_virtual = args.virtual_time;
+    overrides.fails_on_crash = args.fail_on_crash;
+    overrides.keeps_time_limit = args.common.is_limited();
+
+    overrides.mounts_disks = args.disk == Some(DiskArg::Faulty);
+    overrides.disks.rules = args.crash_model.rules();
+    overrides.disks.sync_delay = Duration::from_millis(args.sync_delay.unwrap_or(SYNC_DELAY_MS));
+    overrides.disks.capacity = args.disk_size.unwrap_or(DISK_SIZE_MIB) << 20;
+
+    let timeout = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
+    overrides.timeouts.start = timeout("--start-timeout", args.start_timeout)?;
+    overrides.timeouts.setup = timeout("--setup-timeout", args.setup_timeout)?;
+    overrides.timeouts.op = timeout("--op-timeout", args.op_timeout)?;
+    overrides.timeouts.failover = timeout("--failover-timeout", args.failover_timeout)?;
+
+    let mut bin = None;
+    for path in &args.bin {
+        match role_and_program(path) {
+            (Some(role), program) => {
+                overrides.role_programs.insert(role.to_owned(), program.to_owned());
+            }
+            (None, program) => bin = Some(program.to_owned()),
+        }
+    }
+    Ok((bin, overrides))
+}
+
+/// Adds the system's defaults for the flags that the case leaves open. Returns those that belong to workloads, which apply
+/// only if the workload takes them.
+fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, Refusal> {
+    let mut of_workloads = Vec::new();
+    for (name, value) in layout.defaults() {
+        // A guarantee of the system holds whatever else the user expects.
+        if name != "expect" && args.has(name) {
+            continue;
+        }
+        let system = args.common.system();
+        let wrong = |why: &str| Refusal::wrong(format_args!("{system}: `defaults`: {why}"));
+        let mut default =
+            RunArgs::parse(&[format!("--{name}={value}")]).map_err(|error| wrong(error.why()))?.flags;
+        default.check_limits().map_err(|error| wrong(error.why()))?;
+        for expected in default.expect.drain(..) {
+            of_workloads.push(expected.guarantee().ok_or_else(|| wrong("for a level, use `isolation`"))?);
+        }
+        of_workloads.append(&mut default.workload_flags.0);
+        *args = args.over(&default);
+    }
+    Ok(of_workloads)
+}
+
+/// The value of `--nemesis`, with the restarts that an upgrade consists of.
+fn with_upgrade(args: &RunFlags, has_schedule: bool) -> Result<String, Refusal> {
+    let mut names: Vec<&str> = args.common.nemesis().split(',').map(str::trim).collect();
+    if args.upgrade_to.is_none() && names.contains(&"upgrade") {
+        return Err(Refusal::wrong("--nemesis: the fault `upgrade` needs --upgrade-to PATH"));
+    }
+    if args.upgrade_to.is_none() || has_schedule || names == ["all"] {
+        return Ok(args.common.nemesis().to_owned());
+    }
+    names.retain(|name| !["none", "upgrade", "restart"].contains(name));
+    names.push("restart");
+    Ok(names.join(","))
+}
+
+/// The faults of `--nemesis`, and those of `all` that need more nodes.
+fn faults(
+    text: &str,
+    system: &dyn System,
+    layout: &Layout,
+    place: Capabilities,
+) -> Result<(Faults, Kinds), Refusal> {
+    let mut names = text.split(',').filter_map(|entry| entry.split(':').next()?.trim().parse::<Kind>().ok());
+    if let Some((kind, why)) = names.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
+        return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
+    }
+    let is_all = text.split(',').any(|name| name.trim() == "all");
+    let mut supported = if is_all { system.faults().to_vec() } else { system.allowed_faults() };
+    if is_all {
+        supported.retain(|kind| place.supports(*kind));
+    }
+    let mut faults = Faults::parse(text, layout.roles(), &supported).map_err(|error| {
+        let own = layout.roles().own_faults().join(", ");
+        let lists_names = matches!(error, BadFaults::Fault(_)) && !own.is_empty();
+        let own = if lists_names { format!("; the system file adds {own}") } else { String::new() };
+        Refusal::wrong(format_args!("--nemesis: {error}{own}"))
+    })?;
+
+    let has_client_links = faults.names_clients() || layout.has_running_nodes();
+    let hosts = layout.roles().nodes().len() + usize::from(has_client_links);
+    if is_all {
+        let left_out = faults.leave_out_for(hosts);
+        if let Some(why) =
+            system.obstacle(Kind::Kill).filter(|_| faults.is_empty() && layout.has_running_nodes())
+        {
+            return Err(Refusal::wrong(format_args!(
+                "--nemesis all: there is no fault to inject, except on the links of clients by name, since {why}"
+            )));
+        }
+        return Ok((faults, left_out));
+    }
+    // Only a simulated node stays down after a flipped bit, so that the others must form a majority.
+    match faults.kinds().as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts)
+    {
+        Some(&kind) => Err(of("--nemesis")(UnknownFault::TooFewNodes { kind, nodes: hosts })),
+        None => Ok((faults, Kinds::default())),
+    }
+}
+
+fn rhythm(text: &str) -> Result<Rhythm, Refusal> {
+    let parse =
+        |part: &str| in_seconds(part).ok().and_then(|value| seconds("--interval", value, LONGEST).ok());
+    let (on, off) = text.split_once(',').unwrap_or((text, text));
+    match parse(on).zip(parse(off)) {
+        Some((on, off)) => Ok(Rhythm { on, off, ..Rhythm::default() }),
+        None => Err(Refusal::wrong(format_args!(
+            "--interval {text}: expected the seconds with and without a fault, such as 5,5"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn planned(flags: &str) -> Plan {
+        let words = flags.split_whitespace().map(str::to_owned).collect_vec();
+        resolve(&Case::from_args(&RunArgs::parse(&words).unwrap()).unwrap()).unwrap().0
+    }
+
+    #[test]
+    fn default_time_limit_covers_every_fault() {
+        let limit = |flags: &str| planned(flags).time_limit.as_secs();
+        assert_eq!(limit(""), 30);
+        assert_eq!(limit("--nemesis partition"), 30);
+        assert_eq!(limit("--nemesis clock"), 30);
+        assert_eq!(limit("--nemesis all"), 2 + 9 * 10);
+        assert_eq!(limit("--nemesis all --interval 1,1"), 30);
+        assert_eq!(limit("--nemesis all --time-limit 10"), 10, "what was asked for");
+    }
+
+    #[test]
+    fn flag_replaces_the_default_of_the_system_in_any_spelling() {
+        let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+        let system =
+            "protocol = 'redis'\nstart = ['sh']\ndefaults = { workload = 'set', concurrency = 4, rate = 7 }";
+        std::fs::write(file.path(), system).unwrap();
+        let plan = planned(&format!("--system {} -w register --clients 9", file.path().display()));
+        assert_eq!((plan.workload, plan.concurrency()), (workload::Name::Register, 9));
+        assert_eq!(plan.rate.to_string(), "7");
+    }
+}

@@ -1,0 +1,150 @@
+//! Executes a case, once or with several seeds, in this process or in a machine with virtual time.
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use frontend::exit::Refusal;
+use frontend::signals::on_signal;
+use runner::{Overrides, Password, Plan, Progress};
+use serde::{Deserialize, Serialize};
+use terminal::live::Screen;
+use tokio::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
+
+use super::{Failure, Finished, log_warnings, refusal, trial, virtual_time};
+use crate::args::KeepArg;
+use crate::case::{Case, run_command};
+use crate::plan::{self, Settings};
+
+/// A case, and what to do with its results. A parent process sends this to its child.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Job {
+    pub(crate) case: Case,
+    /// The directory for run directories.
+    pub(crate) out: PathBuf,
+    pub(crate) keep: KeepArg,
+    /// True for `--check`.
+    pub(crate) is_trial: bool,
+    /// True if a failed run that should repeat exactly is run a second time, to see that it does.
+    pub(crate) repeats_failures: bool,
+    /// The command line that the run records.
+    pub(crate) argv: Vec<String>,
+}
+
+impl Job {
+    pub(crate) fn new(case: Case, out: PathBuf, keep: KeepArg) -> Job {
+        let argv = argv_of(&case);
+        Job { case, out, keep, is_trial: false, repeats_failures: true, argv }
+    }
+}
+
+/// Returns the command line that runs this case.
+fn argv_of(case: &Case) -> Vec<String> {
+    ["harness", "run"].map(str::to_owned).into_iter().chain(case.words()).collect()
+}
+
+/// Executes the runs of one job.
+pub(crate) struct Executor {
+    pub(super) runtime: Runtime,
+    pub(crate) cancel: CancellationToken,
+    pub(crate) settings: Settings,
+    pub(super) job: Job,
+}
+
+pub(super) fn runtime() -> io::Result<Runtime> {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()
+}
+
+impl Executor {
+    /// Prepares this process for a job, and returns the plan of its run. The process must have no other thread yet,
+    /// because it may have to enter a private network.
+    pub(crate) fn prepare(job: Job, password: Option<Password>) -> Result<(Executor, Plan), Refusal> {
+        let (plan, mut settings) = plan::resolve(&job.case)?;
+        let mut plan = Plan { out: job.out.clone(), keep: job.keep.into(), argv: job.argv.clone(), ..plan };
+        settings.overrides.password = password;
+        if let Some(note) = plan.enter_network_with(&settings.overrides).map_err(|error| refusal(&error))? {
+            let _ = writeln!(io::stderr(), "note: {note}");
+        }
+
+        let runtime = runtime().map_err(Refusal::broken)?;
+        log_warnings();
+        let cancel = CancellationToken::new();
+        let stop = cancel.clone();
+        runtime.spawn(on_signal(move || stop.cancel()));
+        if job.is_trial {
+            plan = trial::plan(plan, &mut settings.overrides);
+        }
+        Ok((Executor { runtime, cancel, settings, job }, plan))
+    }
+
+    /// Returns the case of the run with this plan, which may be one of a series.
+    pub(super) fn case_of(&self, plan: &Plan) -> Case {
+        let mut case = self.job.case.clone();
+        if case.flags().seed != Some(plan.seed) {
+            case = case.with_seed(plan.seed);
+        }
+        // A replay in another place would have another default rate.
+        if self.settings.place.default_rate().is_some() && case.flags().common.rate.is_none() {
+            case.generated.common.rate = Some(plan.rate);
+        }
+        if self.job.is_trial {
+            case.clear_faults();
+            case.generated.common.time_limit = Some(plan.time_limit.as_secs_f64());
+        }
+        Case { checksum: None, ..case }
+    }
+
+    /// Executes one run.
+    pub(crate) fn execute(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, Failure> {
+        if self.settings.place.has_own_machine() {
+            return virtual_time::execute(self, plan);
+        }
+        self.execute_here(plan, progress)
+    }
+
+    pub(super) fn execute_here(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, Failure> {
+        let run = runner::run_with(plan.clone(), self.overrides_for(plan), progress, self.cancel.clone());
+        match self.runtime.block_on(run) {
+            Ok(results) => Ok(Finished::from_results(self, plan, &results)),
+            Err(error) => match error.finding(&self.settings.layout) {
+                Some(finding) if self.settings.overrides.fails_on_crash && !self.job.is_trial => {
+                    let mut finished = Finished::without_history(plan.seed, finding);
+                    finished.outcome.repeat = run_command(&self.case_of(plan).with_absolute_paths().words());
+                    error.run_folder().map(|folder| finished.save_in(folder)).transpose()?;
+                    Ok(finished)
+                }
+                _ => Err(Failure::from_error(&error)),
+            },
+        }
+    }
+
+    fn overrides_for(&self, plan: &Plan) -> Overrides {
+        let mut overrides = self.settings.overrides.clone();
+        let mut case = self.case_of(plan).with_absolute_paths();
+        overrides.case_file = Some(case.to_json());
+
+        let mut out_flag = Vec::new();
+        if self.job.out != Plan::default().out {
+            let out = std::path::absolute(&self.job.out).unwrap_or_else(|_| self.job.out.clone());
+            out_flag = vec!["--out".to_owned(), out.to_string_lossy().into_owned()];
+        }
+        overrides.repeat_flags = Some([case.words(), out_flag.clone()].concat());
+        // The runner adds the faults as they happened, and the time that they took.
+        case.clear_faults();
+        overrides.flags_without_faults = Some([case.flags().words(), out_flag].concat());
+        overrides
+    }
+
+    /// Executes one run, and shows its progress on the screen.
+    pub(super) fn execute_with_progress(&self, plan: &Plan) -> Result<Finished, Refusal> {
+        let began = Instant::now();
+        let screen = Arc::new(Screen::new(plan.time_limit));
+        let result = self.execute(plan, screen.clone());
+        screen.end();
+        let mut finished = result.map_err(|failure| failure.refusal())?;
+        finished.took = began.elapsed();
+        Ok(finished)
+    }
+}

@@ -1,0 +1,98 @@
+//! The parts of a run's `results.json` that the reducer and the bug report need.
+//!
+//! Every field has a default, because the file may come from an earlier release.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use engine::{Folder, Kind, Verdict};
+use frontend::exit::Refusal;
+use history::Key;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+/// The results of a finished run.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct RecordedRun {
+    verdict: String,
+    pub(super) findings: Vec<RecordedFinding>,
+    pub(super) program: Program,
+    pub(super) figures: Figures,
+    pub(super) faults: Vec<IgnoredAny>,
+    checks: Vec<Check>,
+    diagnosis: Option<Diagnosis>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct RecordedFinding {
+    pub(super) name: String,
+    pub(super) kind: Kind,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Program {
+    pub(super) system: Option<String>,
+    pub(super) version: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Figures {
+    /// How long clients and faults were active.
+    pub(super) seconds: f64,
+}
+
+#[derive(Deserialize)]
+struct Check {
+    witness: Option<Witness>,
+}
+
+/// The operations that contradict each other.
+#[derive(Deserialize)]
+pub(super) struct Witness {
+    pub(super) key: Option<Key>,
+    /// The index of the last line that the contradiction needs.
+    pub(super) prefix_ends: u64,
+    pub(super) ops: Vec<WitnessOp>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct WitnessOp {
+    pub(super) invoked: u64,
+}
+
+#[derive(Deserialize)]
+struct Diagnosis {
+    to_s: Option<f64>,
+}
+
+impl RecordedRun {
+    /// Reads the results in a run directory.
+    pub(super) fn read(run: &Path) -> Result<RecordedRun, Refusal> {
+        let path = run.join(Folder::RESULTS);
+        let wrong = |why: &dyn Display| {
+            Refusal::wrong(format_args!(
+                "{}: {why}; expected the folder of a run of `harness run`",
+                path.display()
+            ))
+        };
+        let text = history::read_text(&path).map_err(|error| wrong(&error))?;
+        serde_json::from_str(&text).map_err(|error| wrong(&error))
+    }
+
+    pub(super) fn verdict(&self) -> Verdict {
+        Verdict::of_word(&self.verdict)
+    }
+
+    /// Returns the first contradiction in the history, if there is one.
+    pub(super) fn witness(&self) -> Option<&Witness> {
+        self.checks.iter().find_map(|check| check.witness.as_ref())
+    }
+
+    /// Returns the second at which the contradiction was complete, or else that of the last heal.
+    pub(super) fn failure_time(&self) -> f64 {
+        self.diagnosis.as_ref().and_then(|diagnosis| diagnosis.to_s).unwrap_or(self.figures.seconds)
+    }
+}

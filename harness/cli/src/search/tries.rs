@@ -1,0 +1,199 @@
+//! Runs the candidates of one reduction, and decides whether each still has the finding.
+//!
+//! Real runs do not repeat, so a candidate runs several times. One that fails once by luck would lead to a case that hardly
+//! ever does. So if the original case fails often, a candidate must fail twice.
+
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use engine::{Finding, Folder, Kind, Outcome, Reducible, Verdict, run_seeds};
+use frontend::exit::Refusal;
+use frontend::signals::is_interrupted;
+
+use super::candidate::Candidate;
+use super::process::{Ended, Launcher};
+use crate::args::KeepArg;
+use crate::plan::Settings;
+use crate::run::Job;
+
+/// How often a candidate runs at most, and how many of these runs must fail if the original case allows that.
+const TRIES: u64 = 4;
+const NEEDED_FAILURES: usize = 2;
+
+/// The finding that a reduction must keep.
+pub(super) enum Target {
+    Signature(String),
+    /// A run of an earlier release has only this verdict. The first finding that would give it becomes the target.
+    Verdict(Verdict),
+}
+
+/// The runs of one candidate that have the finding. In each outcome, it is the only one.
+pub(super) struct Batch {
+    pub(super) failed: Vec<Outcome>,
+}
+
+/// Runs the candidates for one finding.
+pub(super) struct Tries<'a> {
+    settings: &'a Settings,
+    launcher: &'a Launcher,
+    /// Holds the directories of all tries.
+    scratch: &'a Path,
+    threads: usize,
+    target: Target,
+    /// The signature that the target has turned out to have.
+    signature: OnceLock<String>,
+    /// How many runs of a batch must fail.
+    needed: AtomicUsize,
+    batches: AtomicU64,
+    /// Set when the original case has failed again.
+    deadline: OnceLock<Instant>,
+}
+
+impl<'a> Tries<'a> {
+    pub(super) fn new(
+        settings: &'a Settings,
+        launcher: &'a Launcher,
+        scratch: &'a Path,
+        threads: usize,
+        target: Target,
+    ) -> Tries<'a> {
+        Tries {
+            settings,
+            launcher,
+            scratch,
+            // Runs on an external cluster would disturb each other.
+            threads: if settings.layout.has_running_nodes() { 1 } else { threads },
+            target,
+            signature: OnceLock::new(),
+            needed: 1.into(),
+            batches: 0.into(),
+            deadline: OnceLock::new(),
+        }
+    }
+
+    /// Starts the time budget, after the `original` case has failed again.
+    pub(super) fn start_budget(&self, original: &Batch, budget: Duration) {
+        self.needed.store(original.failed.len().min(NEEDED_FAILURES), Ordering::Relaxed);
+        self.deadline.get_or_init(|| Instant::now() + budget);
+    }
+
+    pub(super) fn is_out_of_time(&self) -> bool {
+        self.deadline.get().is_some_and(|deadline| Instant::now() >= *deadline)
+    }
+
+    /// Runs a candidate exactly so many times, whatever the budget says.
+    pub(super) fn measure(&self, candidate: &Candidate, tries: u64) -> Result<Batch, Refusal> {
+        self.batch(candidate, tries, usize::MAX, &is_interrupted)
+    }
+
+    /// Runs a candidate up to `tries` times, until `enough` runs have failed or it `must_stop`.
+    fn batch(
+        &self,
+        candidate: &Candidate,
+        tries: u64,
+        enough: usize,
+        must_stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Batch, Refusal> {
+        let folder = Folder::create(self.scratch, &self.batches.fetch_add(1, Ordering::Relaxed).to_string())?;
+        let is_decided = AtomicBool::new(false);
+        let must_stop = || is_decided.load(Ordering::Relaxed) || must_stop();
+        let run = |number: u64| {
+            if must_stop() {
+                return Ok(Ended::NotStarted);
+            }
+            let job = Job::new(candidate.to_case(), folder.file(&number.to_string()), KeepArg::Never);
+            self.launcher.run(Job { repeats_failures: false, ..job }, &must_stop)
+        };
+
+        let mut failed = Vec::new();
+        let mut errors = Vec::new();
+        let flow = run_seeds(0..tries, self.threads, &run, &mut |_, ended| {
+            let result = match ended {
+                Ok(Ended::Outcome(outcome)) => {
+                    failed.extend(self.with_target(*outcome));
+                    Ok(())
+                }
+                // One of its faults may still be active.
+                Ok(Ended::Failure(failure)) if self.settings.layout.has_running_nodes() => {
+                    Err(failure.refusal())
+                }
+                Ok(Ended::Failure(failure)) => {
+                    errors.push(failure);
+                    Ok(())
+                }
+                Ok(Ended::Interrupted | Ended::NotStarted) => Ok(()),
+                Err(error) => Err(error),
+            };
+            if result.is_ok() && failed.len() < enough {
+                return ControlFlow::Continue(());
+            }
+            is_decided.store(true, Ordering::Relaxed);
+            ControlFlow::Break(result)
+        });
+        flow.break_value().transpose()?;
+
+        // A smaller case may be impossible, but the original one must start.
+        let is_original = self.deadline.get().is_none();
+        if is_original && errors.len() as u64 == tries {
+            return Err(errors[0].refusal());
+        }
+        Ok(Batch { failed })
+    }
+
+    /// Returns the outcome with only the target among its findings, or None if it doesn't have that finding.
+    fn with_target(&self, mut outcome: Outcome) -> Option<Outcome> {
+        let finding = outcome.findings().find(|finding| self.is_target(finding))?.clone();
+        outcome.set_findings([finding]);
+        Some(outcome)
+    }
+
+    fn is_target(&self, finding: &Finding) -> bool {
+        if finding.verdict() != Verdict::Invalid {
+            return false;
+        }
+        match &self.target {
+            Target::Signature(signature) => finding.signature == *signature,
+            Target::Verdict(verdict) => {
+                let is_violation = matches!(finding.kind, Kind::History | Kind::Invariant);
+                let fits = is_violation == (*verdict == Verdict::Invalid) || finding.kind == Kind::Restart;
+                fits && *self.signature.get_or_init(|| finding.signature.clone()) == finding.signature
+            }
+        }
+    }
+}
+
+impl Reducible for Tries<'_> {
+    type Case = Candidate;
+    type Run = Batch;
+    type Error = Refusal;
+
+    fn run(&self, candidate: &Candidate) -> Result<Batch, Refusal> {
+        let tries = if self.settings.place.repeats_exactly() { 1 } else { TRIES };
+        let is_original = self.deadline.get().is_none();
+        let enough = if is_original { NEEDED_FAILURES } else { self.needed.load(Ordering::Relaxed) };
+        // The reducer discards a result that arrives after the deadline, so there is no point in waiting for one.
+        self.batch(candidate, tries, enough, &|| self.is_stopped())
+    }
+
+    fn vary(&self, candidate: &mut Candidate, try_number: u64) {
+        if self.settings.place.repeats_exactly() && try_number > 0 {
+            let seed = candidate.base.flags().seed.unwrap_or_default();
+            candidate.base = candidate.base.with_seed(seed.wrapping_add(try_number));
+        }
+    }
+
+    fn fails_alike(&self, batch: &Batch) -> bool {
+        batch.failed.len() >= self.needed.load(Ordering::Relaxed)
+    }
+
+    fn cost(&self, _: &Batch) -> u64 {
+        TRIES
+    }
+
+    fn is_stopped(&self) -> bool {
+        is_interrupted() || self.is_out_of_time()
+    }
+}
