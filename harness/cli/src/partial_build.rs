@@ -125,6 +125,13 @@ fn cargo_command(cargo: &OsStr, subcommand: &str, build: Build, package: &OsStr)
     let mut cargo = Command::new(cargo);
     cargo.arg(subcommand).args(build.flags()).args(["--bin", "harness", "--manifest-path"]);
     cargo.arg(Path::new(package).join("Cargo.toml"));
+    // The build script of `ring` watches the variables that Cargo has set for this program. If the new Cargo saw them,
+    // `cargo test` would later compile `ring` and all that depends on it again.
+    for (name, _) in env::vars_os() {
+        if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            cargo.env_remove(name);
+        }
+    }
     cargo
 }
 
@@ -165,6 +172,15 @@ mod tests {
             assert_eq!(build(line), Build::Quick, "{line}");
         }
         assert_eq!(Build::for_command_line(&words("harness sim"), false), Build::Release);
+    }
+
+    #[test]
+    fn cargo_does_not_inherit_the_variables_of_this_package() {
+        // Cargo sets the same variables for a test as for `cargo harness`.
+        let cargo = cargo_command("cargo".as_ref(), "build", Build::Quick, "cli".as_ref());
+        for name in ["CARGO_MANIFEST_DIR", "CARGO_PKG_NAME", "CARGO_PKG_VERSION_MAJOR"] {
+            assert!(cargo.get_envs().any(|variable| variable == (name.as_ref(), None)), "{name}");
+        }
     }
 
     #[cfg(feature = "full")]
