@@ -151,7 +151,8 @@ fn names(flags: &str, flag: &str) -> bool {
     flags.contains(flag) && flags.split_whitespace().any(|name| name == flag)
 }
 
-#[cfg(all(test, feature = "full"))]
+#[cfg(feature = "full")]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::command_line::Harness;

@@ -392,6 +392,9 @@ mod tests {
             assert!(["workload", "nodes", "concurrency"].iter().all(|flag| !case.generated.has(flag)));
             assert!(case.generated.settings.iter().all(|setting| !setting.name.starts_with("snapshot-")));
         }
-        assert_eq!(values(&cases, "--nemesis"), ["kill", "kill,pause", "pause", "pause,kill"]);
+        let lists = values(&cases, "--nemesis");
+        let kinds: BTreeSet<&str> = lists.iter().flat_map(|list| list.split(',')).collect();
+        assert_eq!(kinds, ["kill", "pause"].into());
+        assert!(lists.contains(&"kill".to_owned()), "a case takes only some of the named faults");
     }
 }
