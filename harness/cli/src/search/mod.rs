@@ -340,7 +340,11 @@ impl Engine for Search<'_> {
         }
         outcome.seed = seed;
         if outcome.finding.is_some() && !matches!(ended, Ended::Interrupted) {
-            outcome.repeat = self.mix.case(seed).map(|case| run_command(&case.words())).unwrap_or_default();
+            outcome.repeat = self
+                .mix
+                .case(seed)
+                .map(|case| run_command(&case.with_absolute_paths().words()))
+                .unwrap_or_default();
         }
         Some(outcome)
     }

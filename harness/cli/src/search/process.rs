@@ -140,6 +140,7 @@ pub(super) fn discount(outcome: &mut Outcome, why: &str, is_discounted: impl Fn(
     {
         outcome.notes.insert(finding.signature.clone(), format!("{why}: {}", finding.signature));
         finding.kind = Kind::Inconclusive;
+        finding.sentence = format!("it had only findings that don't count ({why}: {})", finding.signature);
     }
     outcome.set_findings(findings);
 }

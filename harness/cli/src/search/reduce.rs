@@ -121,7 +121,7 @@ pub(super) fn reduce_run(
         before: Size::from_run(&recorded),
         after: None,
         steps: Vec::new(),
-        repeat: run_command(&case.words()),
+        repeat: run_command(&case.with_absolute_paths().words()),
         ran_out_of_time: false,
     };
 

@@ -5,6 +5,7 @@
 //! node that keeps running and never responds. Both findings are named after the stack trace, if there is one, so that
 //! different bugs get different names.
 
+use std::fs;
 use std::process::ExitStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +31,7 @@ pub(crate) struct NodeFailure {
     pub(crate) finding: Finding,
     /// When the process started.
     pub(crate) started: Instant,
-    /// When the harness noticed the failure. The process may have exited earlier.
+    /// When the process printed its trace, or else when the harness noticed the failure.
     pub(crate) noticed: Instant,
 }
 
@@ -142,7 +143,17 @@ impl Cluster {
         let stderr = output_since(&member.launch.stderr, stderr_offset);
         let stdout = output_since(&member.launch.stdout, stdout_offset);
         let crash = Crash::identify(&[&stderr, &stdout], status);
-        self.failure_of(node, finding_of(&crash, is_restart, sentence))
+        let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence));
+
+        // The harness may notice an exit only at the end of the run. A trace is the last thing that a process prints.
+        let age = |path| fs::metadata(path).ok()?.modified().ok()?.elapsed().ok();
+        let last_output = [&member.launch.stderr, &member.launch.stdout].into_iter().filter_map(age).min();
+        if let Some(printed) = last_output.and_then(|age| failure.noticed.checked_sub(age))
+            && !crash.trace().is_empty()
+        {
+            failure.noticed = printed.max(failure.started);
+        }
+        failure
     }
 
     fn failure_of(&self, node: NodeId, mut finding: Finding) -> NodeFailure {

@@ -113,7 +113,7 @@ impl Facts<'_> {
         let (verdict, reason) = match decisive {
             Some(sentence) => (Invalid, Some(sentence)),
             None if sentences.is_empty() => (Valid, None),
-            None => (Unknown, Some(sentences.iter().join("; "))),
+            None => (Unknown, Some(sentences.iter().unique().join("; "))),
         };
         sentences.retain(|sentence| verdict == Invalid && Some(sentence) != reason.as_ref());
 
