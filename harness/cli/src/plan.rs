@@ -25,7 +25,7 @@ pub(crate) struct Settings {
     pub(crate) workload: Choice,
     pub(crate) overrides: Overrides,
     pub(crate) layout: Layout,
-    /// What the place of the nodes can do.
+    /// The capabilities of the place where the nodes run.
     pub(crate) place: Capabilities,
     /// The faults of `all` that need more nodes.
     pub(crate) left_out: Kinds,

@@ -52,7 +52,7 @@ fn run_once(executor: &Executor, plan: &Plan, output: &Output) -> Result<Exit, R
     match executor.execute_with_progress(plan) {
         Ok(finished) => output.report(&title, vec![finished.test_case()], print(&finished, output)),
         Err(error) => {
-            // The error of the run matters more than that of a file.
+            // The run's own error matters more than a file error.
             let _ = output.reports.write(&title, &[test_case_of_error(plan.seed, &error)]);
             Err(error)
         }

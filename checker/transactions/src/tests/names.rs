@@ -16,7 +16,7 @@ fn serial(transactions: &[&str]) -> History<Txn, TxnRead> {
     history(&transactions.iter().map(|steps| ("ok", *steps)).collect::<Vec<_>>())
 }
 
-/// The same history, in which the cluster recovers just before the last transaction.
+/// Returns the history with the cluster recovering just before the last transaction.
 fn with_final_read(transactions: &[&str]) -> History<Txn, TxnRead> {
     let mut history = serial(transactions);
     let index = history.attempts.last().unwrap().invoked.index - 1;

@@ -55,7 +55,7 @@ impl Case {
         Ok(case)
     }
 
-    /// Lets these flags of the user replace those of the case.
+    /// Overrides the case's flags with the user's flags.
     fn choose(&mut self, flags: &RunFlags) -> Result<(), Refusal> {
         // Any case can be replayed in real time, so only the command line can ask for virtual time.
         self.chosen.virtual_time = false;

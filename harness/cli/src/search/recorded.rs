@@ -91,7 +91,7 @@ impl RecordedRun {
         self.checks.iter().find_map(|check| check.witness.as_ref())
     }
 
-    /// Returns the second at which the contradiction was complete, or else that of the last heal.
+    /// Returns the second at which the contradiction was complete, or else the second of the last heal.
     pub(super) fn failure_time(&self) -> f64 {
         self.diagnosis.as_ref().and_then(|diagnosis| diagnosis.to_s).unwrap_or(self.figures.seconds)
     }

@@ -41,7 +41,7 @@ pub(super) struct Frame {
     pub(super) is_runtime: bool,
 }
 
-/// What happens to a process after it prints a trace.
+/// The fate of a process after it prints a trace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Effect {
     /// The process always exits.

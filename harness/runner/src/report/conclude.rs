@@ -31,7 +31,8 @@ pub(crate) fn conclude(
 ) -> Result<Results, Error> {
     let Outcome { recorder, ending, checked } = outcome;
     let Settings { plan, layout, .. } = settings;
-    let (history, fates) = (checked.history.untyped(), checked.fates.as_ref());
+    let history = checked.history.untyped();
+    let fates = checked.fates.as_ref();
     let logs =
         write_logs(folder, output, recorder.instant(Time::default()), &history, &ending.played, layout)?;
     let leadership = observed(&ending.leadership, layout);

@@ -55,7 +55,7 @@ pub struct Overrides {
     pub case_file: Option<String>,
     /// The flags that repeat the run. By default, they are those of the plan's command line, plus the seed.
     pub repeat_flags: Option<Vec<String>>,
-    /// The same flags without the faults and the time limit. By default, they are derived from the plan.
+    /// The repeat flags without the faults and the time limit. By default, they are derived from the plan.
     pub flags_without_faults: Option<Vec<String>>,
 }
 

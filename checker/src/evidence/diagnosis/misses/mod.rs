@@ -37,7 +37,7 @@ pub(super) struct Miss {
     pub(super) fate: Fate,
 }
 
-/// What became of a missed write.
+/// The fate of a missed write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
     Lost,
@@ -65,7 +65,7 @@ struct Write {
     value: Value,
 }
 
-/// What a read says about a particular write.
+/// The evidence that a read gives about a particular write.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sight {
     Shows,

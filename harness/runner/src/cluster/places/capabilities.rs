@@ -1,4 +1,4 @@
-//! What a place can do. Code outside a place asks these questions, and never which place it is.
+//! The capabilities of a place. Other code queries these instead of checking which place it has.
 
 use nemesis::Kind;
 
