@@ -191,6 +191,15 @@ pub trait Checker<Op, Ret>: Send + Sync {
         Assessment::new(verdict, remarks)
     }
 
+    /// Checks a history that was merged by timestamp from the files of several clients. Lines with equal timestamps are
+    /// in their true order only if they belong to the same client.
+    ///
+    /// Returns `None` if the checker has no special support for this. Unless the verdict is *valid*, the caller also lets
+    /// ops with equal timestamps overlap, even ops of the same client, and calls [`assess`](Checker::assess).
+    fn check_by_time(&self, _history: &History<Op, Ret>, _budget: &Budget) -> Option<Verdict> {
+        None
+    }
+
     /// Whether times matter in a history with this op. If so, a verdict holds only in the right unit.
     fn time_use(&self, _op: &Op) -> TimeUse {
         TimeUse::None

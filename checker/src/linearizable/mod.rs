@@ -5,6 +5,7 @@
 //! since one violation is enough for a verdict. Those before it are checked to the end, so that the same
 //! history gives the same evidence whatever the timing of the threads (as long as the budget lasts).
 
+mod by_time;
 mod compiled;
 mod key;
 mod online;
@@ -20,7 +21,7 @@ use crate::engine::meter::Meter;
 use crate::engine::rules::{OwnSearch, Rule};
 use crate::engine::setup::Setup;
 use crate::interface::{Budget, Checker, Model, RetOf};
-use crate::span::by_key;
+use crate::span::{by_key, spans};
 use crate::verdict::{Linearization, Verdict};
 
 /// Checks whether histories are linearizable.
@@ -98,6 +99,15 @@ impl<M: Model> Checker<M::Op, RetOf<M>> for Linearizable<M> {
         checked: &mut dyn FnMut(u64),
     ) -> Verdict {
         online::watch(self, lines, budget, checked)
+    }
+
+    fn check_by_time(&self, history: &History<M::Op, RetOf<M>>, budget: &Budget) -> Option<Verdict> {
+        let meter = Meter::new(budget);
+        let verdicts = by_key(history).into_iter().map(|(_, attempts)| {
+            let spans = spans(&attempts, u64::MAX, self.setup.mutant);
+            by_time::check(&self.model, self.initial(), spans, &meter)
+        });
+        verdicts.reduce(Verdict::and)
     }
 
     fn check(&self, history: &History<M::Op, RetOf<M>>, budget: &Budget) -> Verdict {

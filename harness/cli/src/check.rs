@@ -5,6 +5,9 @@ mod guesses;
 mod online;
 mod packed;
 mod report;
+#[cfg(test)]
+mod testing;
+mod ties;
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;

@@ -281,6 +281,10 @@ impl Checker<Op, Ret> for KvChecker {
         Linearizable::new(self.name(), Kv::plain()).watch(lines, budget, verdict_of)
     }
 
+    fn check_by_time(&self, history: &History<Op, Ret>, budget: &Budget) -> Option<Verdict> {
+        Linearizable::new(self.name(), Kv::plain()).check_by_time(history, budget)
+    }
+
     fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
         let checker = Linearizable::new(self.name(), Kv::of(history)).ruled_by(&rules::KV);
         checker.with(self.setup).check(history, budget)

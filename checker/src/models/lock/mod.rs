@@ -20,6 +20,7 @@
 //! A [mutex](super::mutex) has the same ops, and anyone may release it.
 
 mod fencing;
+mod turns;
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use fencing::Fencing;
 use history::{Answered, Asked, Attempt, History, Key, Operation, Unreadable};
 use serde_json::Value;
+use turns::{Order, Turn, turns};
 
 use crate::TimeUse;
 use crate::evidence::explain::index;
@@ -34,8 +36,8 @@ use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::linearizable::Linearizable;
 use crate::models::ordered::{self, Clash};
 use crate::models::{bad, bad_value, fields};
-use crate::span::Span;
-use crate::verdict::Verdict;
+use crate::span::{Span, span_at};
+use crate::verdict::{By, Verdict, Witness};
 
 /// An op on a lock, with the number of the hold: 0 without one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -148,8 +150,7 @@ impl Checker<Op, Ret> for Lock {
         let written = keys_of(|one| matches!(one.op, Op::Write(_)) && !one.failed());
         let numbered = keys_of(|one| matches!(one.ret(), Some(Ret::Token(_))));
         let fenced: HashSet<Option<&Key>> = written.intersection(&numbered).copied().collect();
-        let held_twice = |spans: &[Span<'_, Op>]| held_twice(spans, &fenced, Duration::MAX);
-        let holders = ordered::check(history, "a lock has one holder", held_twice);
+        let holders = check_holders(history, &fenced, Duration::MAX);
         if fenced.is_empty() || matches!(holders, Verdict::Invalid { .. }) {
             return holders;
         }
@@ -198,37 +199,37 @@ impl Checker<Op, Ret> for Leased {
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
-        ordered::check(history, "a lock has one holder", |spans| held_twice(spans, &HashSet::new(), self.0))
+        check_holders(history, &HashSet::new(), self.0)
     }
 }
 
-/// What a line does to the holds of its client.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Turn {
-    Acquired,
-    Released,
-    /// The client is gone.
-    Left,
+/// Checks that no lock has two holders, except locks with fencing. No hold is longer than `most`.
+fn check_holders(history: &History<Op, Ret>, fenced: &HashSet<Option<&Key>>, most: Duration) -> Verdict {
+    const SINCE: &str = "a lock has one holder";
+    let order = Order::from_history(history);
+    if order == Order::ByLine {
+        return ordered::check(history, SINCE, |spans| held_twice(spans, fenced, most, order));
+    }
+
+    // Don't search for the shortest prefix. One that ends among equal timestamps may lack a release that came in time.
+    let spans: Vec<_> = history.attempts.iter().map(|attempt| span_at(attempt, u64::MAX)).collect();
+    let Some(Clash { sentence, ops }) = held_twice(&spans, fenced, most, order) else {
+        return Verdict::Valid { linearization: None };
+    };
+    let ops: Vec<_> = ops.into_iter().map(|op| spans[op].attempt).collect();
+    let by = By { engine: "order".into(), since: SINCE.into() };
+    Verdict::Invalid { witness: Box::new(Witness::of_rule(by, sentence, &ops)) }
 }
 
-/// The first time that a client gets a lock which another one holds, except locks with fencing. No hold is longer than `most`.
-fn held_twice(spans: &[Span<'_, Op>], fenced: &HashSet<Option<&Key>>, most: Duration) -> Option<Clash> {
-    let mut turns: Vec<(u64, Turn, usize)> = Vec::new();
-    for (number, span) in spans.iter().enumerate() {
-        let attempt = span.attempt;
-        match attempt.op {
-            Op::Acquire(_) if span.ret() == Some(&Ret::Refused) => {}
-            Op::Acquire(_) => turns.extend(span.to().map(|to| (to, Turn::Acquired, number))),
-            Op::Release(_) if !attempt.failed() => turns.push((span.from(), Turn::Released, number)),
-            Op::Release(_) | Op::Write(_) => {}
-        }
-        if attempt.is_open() {
-            turns.extend(attempt.completed.map(|end| (end.index, Turn::Left, number)));
-        }
-    }
-    turns.sort_unstable();
+/// Finds the first time that a client gets a lock which another client holds.
+fn held_twice(
+    spans: &[Span<'_, Op>],
+    fenced: &HashSet<Option<&Key>>,
+    most: Duration,
+    order: Order,
+) -> Option<Clash> {
     let mut held: HashMap<Option<&Key>, usize> = HashMap::new();
-    for (_, turn, number) in turns {
+    for (turn, number) in turns(spans, order) {
         let span = &spans[number];
         let (key, process) = (span.attempt.key.as_ref(), span.attempt.process);
         let is_own = |holder: usize| spans[holder].attempt.process == process;

@@ -18,7 +18,7 @@ use terminal::source::{self, Remarks, RunRecord, Source};
 use terminal::{overwrite, threads};
 
 use super::online::{self, Lag};
-use super::{guesses, report};
+use super::{guesses, report, ties};
 use crate::args::CheckArgs;
 
 /// What `--time-limit` is if the user does not name it.
@@ -114,7 +114,7 @@ pub(super) fn load_untimed(args: &CheckArgs, source: Source) -> Result<Loaded<Tx
 pub(super) fn at_once<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     args: &CheckArgs,
-    Loaded { path, history, lines, remarks }: Loaded<O>,
+    Loaded { path, mut history, lines, remarks }: Loaded<O>,
     run: Option<&RunRecord>,
     budget: &Budget,
 ) -> Result<Findings, Refusal> {
@@ -125,11 +125,16 @@ pub(super) fn at_once<O: Operation>(
     let started = Instant::now();
     // A line without a time may be much later than the line before it. Then no duration is certain.
     let ignores_times = times == TimeUse::Optional && remarks.lacks_some_times;
-    let mut assessment = if ignores_times {
-        checker.assess(&guesses::with_times(&history, |_| 0), budget)
-    } else {
-        checker.assess(&history, budget)
+    let assess = |history: &mut History<O, O::Ret>| {
+        if args.together {
+            ties::assess_merged(checker, history, budget)
+        } else {
+            checker.assess(history, budget)
+        }
     };
+    let as_read = (args.together && times != TimeUse::None).then(|| history.clone());
+    let mut assessment =
+        if ignores_times { assess(&mut guesses::with_times(&history, |_| 0)) } else { assess(&mut history) };
     let took = started.elapsed();
     let unchecked = unchecked.or(refuse_if_unfit(assessment.caveat.clone(), checker.name(), &path)?);
 
@@ -137,9 +142,13 @@ pub(super) fn at_once<O: Operation>(
     let are_too_short = remarks.doubt.is_some() && matches!(remarks.units, Some((TimeUnit::Nanoseconds, _)));
     let may_depend_on_unit = times != TimeUse::None && run.is_none() && !ignores_times && !are_too_short;
     if let Some(units) = remarks.units.filter(|_| may_depend_on_unit) {
-        guesses::require_same_verdict(&path, &history, &assessment, units, |other| {
-            checker.assess(other, budget)
-        })?;
+        guesses::require_same_verdict(
+            &path,
+            as_read.as_ref().unwrap_or(&history),
+            &assessment,
+            units,
+            assess,
+        )?;
     }
     let mut of_checker = std::mem::take(&mut assessment.remarks);
     if remarks.impossible_answer.is_some() {
@@ -153,7 +162,11 @@ pub(super) fn at_once<O: Operation>(
     let unread_modifier = guesses::unread_modifier(checker.name(), args, verdict, &remarks);
 
     let doubt = if ignores_times { Some("some of its lines have no time") } else { remarks.doubt };
+    let has_all_times = remarks.has_times && !remarks.lacks_some_times;
     let mut notes = with_idle_flags(args, remarks);
+    if has_all_times && !args.together && run.is_none() {
+        notes.extend(ties::note_on_line_order(&history.untyped(), verdict));
+    }
     if let Some(doubt) = doubt {
         if times != TimeUse::None && unchecked.is_some() {
             notes.push(format!("times could decide this, but {doubt}"));

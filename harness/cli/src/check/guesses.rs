@@ -81,14 +81,14 @@ pub(super) fn require_same_verdict<O: Operation>(
     history: &History<O, O::Ret>,
     assessment: &Assessment,
     (guessed, other): (TimeUnit, TimeUnit),
-    assess: impl Fn(&History<O, O::Ret>) -> Assessment,
+    assess: impl Fn(&mut History<O, O::Ret>) -> Assessment,
 ) -> Result<(), Refusal> {
-    let history = with_times(history, |time| {
+    let mut history = with_times(history, |time| {
         let converted =
             u128::from(time) * u128::from(other.nanoseconds()) / u128::from(guessed.nanoseconds());
         u64::try_from(converted).unwrap_or(u64::MAX)
     });
-    if earned(&assess(&history)) == earned(assessment) {
+    if earned(&assess(&mut history)) == earned(assessment) {
         return Ok(());
     }
     // The first remark on a valid history names the durations that the model has assumed.

@@ -18,6 +18,8 @@ struct Entry {
     /// None for a line about a fault.
     client: Option<Client>,
     begins: bool,
+    /// Whether it ends an op with `ok` or `fail`.
+    completes: bool,
 }
 
 impl Entry {
@@ -27,8 +29,9 @@ impl Entry {
                 time: seen.time,
                 client: Some((file, seen.process)),
                 begins: matches!(seen.kind, Kind::Invoke(_)),
+                completes: matches!(seen.kind, Kind::Ok(_) | Kind::Fail(_)),
             },
-            Line::Nemesis(op) => Entry { time: op.time, client: None, begins: true },
+            Line::Nemesis(op) => Entry { time: op.time, client: None, begins: true, completes: false },
         }
     }
 }
@@ -93,20 +96,24 @@ impl Source {
     }
 }
 
-/// The order of their times. Lines of one time may have happened in any order, so ops overlap then: what begins comes first,
-/// and what ends comes last, unless the same client begins something after it.
+/// Sorts lines by timestamp. Among lines with equal timestamps, invocations come first and completions last, so that their
+/// ops overlap. The exception is a completion that the same client follows with another invocation.
+///
+/// If two clients do that at the same timestamp, this is only one of several possible orders. The caller must then
+/// make sure that a violation doesn't depend on it.
 fn order(entries: &[Entry]) -> Vec<usize> {
     let mut turns: Vec<u32> = Vec::with_capacity(entries.len());
     // The last line of each client, and how many ops it has begun after others at that time.
     let mut last: HashMap<Client, (usize, u32)> = HashMap::new();
-    for (number, Entry { time, client, begins }) in entries.iter().enumerate() {
+    for (number, Entry { time, client, begins, completes }) in entries.iter().enumerate() {
         let before = client.and_then(|client| last.get(&client).copied());
         let before = before.filter(|(before, _)| entries[*before].time == *time);
         let round = before.map_or(0, |(_, round)| round + u32::from(*begins));
         if let Some((before, _)) = before.filter(|_| *begins) {
             turns[before] = 2 * round - 1;
         }
-        turns.push(if *begins { 2 * round } else { u32::MAX });
+        // An `info` line orders no ops, but it frees the locks of its client. So it comes as early as possible.
+        turns.push(if *completes { u32::MAX } else { 2 * round });
         last.extend(client.map(|client| (client, (number, round))));
     }
     let mut order: Vec<usize> = (0..entries.len()).collect();
@@ -132,7 +139,12 @@ mod tests {
 
     #[test]
     fn ops_of_one_time_overlap() {
-        let entry = |time, client, begins| Entry { time, client: Some((client, Process(0))), begins };
+        let entry = |time, client, begins| Entry {
+            time,
+            client: Some((client, Process(0))),
+            begins,
+            completes: !begins,
+        };
         // The first client ends an op and begins another one when the second one ends its own.
         let first = [entry(1, 0, true), entry(5, 0, false), entry(5, 0, true), entry(9, 0, false)];
         let second = [entry(5, 1, true), entry(5, 1, false)];

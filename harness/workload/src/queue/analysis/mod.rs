@@ -76,7 +76,7 @@ impl<'a> Analysis<'a> {
         }
         analysis.has_acks |= !analysis.returns.is_empty();
 
-        ops.sort_by_key(|op| attempts[*op].completed.map_or(u64::MAX, |at| at.index));
+        ops.sort_by_key(|op| analysis.end_of(*op));
         for &op in &ops {
             analysis.ended(op, findings);
         }
@@ -94,6 +94,22 @@ impl<'a> Analysis<'a> {
             Op::Dequeue(_) | Op::Drain => self.unanswered.extend(attempt.is_open().then_some(op)),
             Op::Ack(_) => self.has_acks = true,
             Op::Nack(_) | Op::Close => self.returns.observe(op, attempt),
+        }
+    }
+
+    /// Returns the line by which an op had ended.
+    ///
+    /// In a history that was merged by timestamp, a dequeue can overlap the nack that follows it. That dequeue must still
+    /// come before the dequeue that gets the message next.
+    fn end_of(&self, op: usize) -> u64 {
+        let attempt = &self.attempts[op];
+        let end = attempt.completed.map_or(u64::MAX, |at| at.index);
+        match attempt.ret() {
+            Some(Ret::Delivered { batch, .. }) if !self.returns.is_empty() => {
+                let returns = batch.messages().iter().filter_map(|message| self.return_after(op, message));
+                returns.map(|back| self.attempts[back].invoked.index).fold(end, u64::min)
+            }
+            _ => end,
         }
     }
 

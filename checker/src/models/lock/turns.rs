@@ -1,0 +1,90 @@
+//! The moments at which clients get and give up locks, in the order in which they are checked.
+
+use history::{History, Moment};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::{Op, Ret};
+use crate::span::Span;
+
+/// The effect of a line on the holds of its client.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Turn {
+    Acquired,
+    Released,
+    /// The client is gone.
+    Left,
+}
+
+/// The way in which a history orders the lines of different clients.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    ByLine,
+    /// Lines with equal timestamps may have happened in any order.
+    ByTime,
+}
+
+impl Order {
+    /// A client's own ops overlap only in a history that was merged by timestamp.
+    pub(super) fn from_history(history: &History<Op, Ret>) -> Order {
+        let mut last_ends = FxHashMap::default();
+        let has_overlap = history.attempts.iter().any(|attempt| {
+            let last_end = last_ends.insert(attempt.process, attempt.completed).flatten();
+            last_end.is_some_and(|end| end.index > attempt.invoked.index)
+        });
+        if has_overlap { Order::ByTime } else { Order::ByLine }
+    }
+}
+
+/// Returns all turns in order, each with the number of its op.
+pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(Turn, usize)> {
+    let mut turns: Vec<(Moment, Turn, usize)> = Vec::new();
+    for (number, span) in spans.iter().enumerate() {
+        let attempt = span.attempt;
+        match attempt.op {
+            Op::Acquire(_) if span.ret() == Some(&Ret::Refused) => {}
+            Op::Acquire(_) => turns.extend(span.when().to.map(|end| (end, Turn::Acquired, number))),
+            Op::Release(_) if !attempt.failed() => turns.push((attempt.invoked, Turn::Released, number)),
+            Op::Release(_) | Op::Write(_) => {}
+        }
+        if attempt.is_open() {
+            turns.extend(attempt.completed.map(|end| (end, Turn::Left, number)));
+        }
+    }
+    turns.sort_unstable_by_key(|&(at, turn, number)| (at.index, turn, number));
+
+    let without_moment = |&(_, turn, number): &(Moment, Turn, usize)| (turn, number);
+    match order {
+        Order::ByLine => turns.iter().map(without_moment).collect(),
+        Order::ByTime => {
+            let ticks = turns.chunk_by(|one, next| one.0.time == next.0.time);
+            ticks.flat_map(|tick| untangle(spans, tick.iter().map(without_moment).collect())).collect()
+        }
+    }
+}
+
+/// Arranges turns with equal timestamps so that holds overlap only if they must.
+///
+/// Earlier holds end first. Then each client in turn has the holds that both begin and end at this timestamp. Holds that
+/// last longer begin last.
+fn untangle(spans: &[Span<'_, Op>], mut tick: Vec<(Turn, usize)>) -> Vec<(Turn, usize)> {
+    tick.sort_by_key(|&(turn, number)| (spans[number].attempt.process, number, turn));
+    let endings = tick.iter().copied().filter(|&(turn, _)| turn != Turn::Acquired);
+
+    // Go backwards, to know whether a client gives up a lock again.
+    let mut released = FxHashSet::default();
+    let mut gone = FxHashSet::default();
+    let mut brief = Vec::new();
+    let mut lasting = Vec::new();
+    for &(turn, number) in tick.iter().rev() {
+        let process = spans[number].attempt.process;
+        let hold = (process, spans[number].attempt.key.as_ref());
+        match turn {
+            Turn::Released => _ = released.insert(hold),
+            Turn::Left => _ = gone.insert(process),
+            Turn::Acquired => {}
+        }
+        let is_brief = released.contains(&hold) || gone.contains(&process);
+        if is_brief { &mut brief } else { &mut lasting }.push((turn, number));
+    }
+    endings.chain(brief.into_iter().rev()).chain(lasting.into_iter().rev()).collect()
+}

@@ -1,0 +1,170 @@
+//! Keeps a violation from resting on the order of lines that have equal timestamps.
+//!
+//! `--together` merges files into one order that fits their timestamps. If that order is valid, so is the history. A
+//! violation in it proves nothing yet, because the lines of different clients may have happened in another order. So we
+//! check again, in two ways:
+//!
+//! - [`Checker::check_by_time`] considers every possible order. Only some checkers support it, and its evidence is poor.
+//! - We *widen* the ops, so that all ops that share a timestamp overlap. This only removes constraints, so a violation
+//!   that remains is real, and its evidence is as good as usual.
+
+use std::time::Duration;
+
+use checker::{Assessment, Budget, Checker, Verdict};
+use history::{Attempt, History, Operation, Process, Untyped};
+use itertools::Itertools as _;
+
+/// The time limit for the first try of [`Checker::check_by_time`], which is fast if the history is valid.
+const FIRST_TRY: Duration = Duration::from_secs(1);
+
+/// Checks a history that was merged by timestamp. Renumbers its lines if the result refers to widened ops.
+pub(super) fn assess_merged<O: Operation>(
+    checker: &dyn Checker<O, O::Ret>,
+    history: &mut History<O, O::Ret>,
+    budget: &Budget,
+) -> Assessment {
+    let merged = checker.assess(history, budget);
+    let Verdict::Invalid { witness } = &merged.verdict else { return merged };
+    let suspects = witness.ops.iter().rev().map(|op| op.process).collect_vec();
+    let Some(widened) = widen(history, &suspects) else { return merged };
+
+    let half = Budget { time: budget.time / 2, ..*budget };
+    let mut exact = checker.check_by_time(history, &Budget { time: half.time.min(FIRST_TRY), ..half });
+    if let Some(valid @ Verdict::Valid { .. }) = exact {
+        return Assessment::new(valid, Vec::new());
+    }
+
+    let mut assessment = checker.assess(&widened, &half);
+    if !matches!(assessment.verdict, Verdict::Invalid { .. }) {
+        // Widening also hides a violation that depends on the order within two clients.
+        if matches!(exact, Some(Verdict::Unknown { .. })) {
+            exact = checker.check_by_time(history, &half);
+        }
+        if let Some(verdict @ (Verdict::Valid { .. } | Verdict::Invalid { .. })) = exact {
+            return Assessment::new(verdict, Vec::new());
+        }
+        let remark =
+            "ops with equal timestamps were treated as concurrent; a finer clock can reveal more violations";
+        assessment.remarks.push(remark.to_owned());
+    }
+    *history = widened;
+    assessment
+}
+
+/// A line of a client.
+#[derive(Clone, Copy)]
+struct Event {
+    index: u64,
+    time: u64,
+    process: Process,
+    /// The position of its op in the history.
+    op: usize,
+    kind: EventKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EventKind {
+    Invocation,
+    Completion,
+    /// An `info` line. It doesn't say that the op has ended, so it orders nothing.
+    Timeout,
+}
+
+/// Returns a copy of the history in which equal timestamps order no ops of different clients, or `None` if the history
+/// already is like that.
+fn widen<Op: Clone, Ret: Clone>(
+    history: &History<Op, Ret>,
+    suspects: &[Process],
+) -> Option<History<Op, Ret>> {
+    let mut events = Vec::new();
+    for (op, attempt) in history.attempts.iter().enumerate() {
+        let end = if attempt.is_open() { EventKind::Timeout } else { EventKind::Completion };
+        for (at, kind) in [(Some(attempt.invoked), EventKind::Invocation), (attempt.completed, end)] {
+            events.extend(at.map(|at| Event {
+                index: at.index,
+                time: at.time,
+                process: attempt.process,
+                op,
+                kind,
+            }));
+        }
+    }
+    let moves = moves(events, suspects);
+    if moves.is_empty() {
+        return None;
+    }
+
+    let mut widened = history.clone();
+    for (event, index) in moves {
+        let attempt = &mut widened.attempts[event.op];
+        match &mut attempt.completed {
+            Some(end) if event.kind != EventKind::Invocation => end.index = index,
+            _ => attempt.invoked.index = index,
+        }
+    }
+    widened.attempts.sort_by_key(|attempt| attempt.invoked.index);
+    Some(widened)
+}
+
+/// Returns the lines that must be reordered, each with its new index.
+///
+/// At each timestamp, the ops of one client can stay in sequence while all other ops span them. We prefer the clients
+/// in `suspects`, because the violation may depend on their own order.
+fn moves(mut events: Vec<Event>, suspects: &[Process]) -> Vec<(Event, u64)> {
+    events.sort_unstable_by_key(|event| event.index);
+    let mut moves = Vec::new();
+    for tick in events.chunk_by(|one, next| one.time == next.time) {
+        let busy = clients_with_consecutive_ops(tick);
+        if busy.len() < 2 {
+            continue;
+        }
+        let in_sequence = suspects.iter().find(|suspect| busy.contains(suspect)).unwrap_or(&busy[0]);
+        let reordered = tick.iter().copied().sorted_by_key(|event| match event.kind {
+            _ if event.process == *in_sequence => 1,
+            EventKind::Invocation | EventKind::Timeout => 0,
+            EventKind::Completion => 2,
+        });
+        moves.extend(reordered.zip(tick.iter().map(|event| event.index)));
+    }
+    moves
+}
+
+/// Returns the clients that complete one op and invoke another within these lines.
+fn clients_with_consecutive_ops(tick: &[Event]) -> Vec<Process> {
+    let mut completed = Vec::new();
+    let mut busy = Vec::new();
+    for Event { process, kind, .. } in tick {
+        match kind {
+            EventKind::Completion if !completed.contains(process) => completed.push(*process),
+            EventKind::Invocation if completed.contains(process) && !busy.contains(process) => {
+                busy.push(*process)
+            }
+            _ => {}
+        }
+    }
+    busy
+}
+
+/// Returns a note if the evidence in a single file has two ops that only their lines put in order.
+pub(super) fn note_on_line_order(history: &History<Untyped<'_>, ()>, verdict: &Verdict) -> Option<String> {
+    let Verdict::Invalid { witness } = verdict else { return None };
+    let is_evidence = |attempt: &&Attempt<Untyped<'_>, ()>| {
+        witness.ops.iter().any(|op| op.invoked == attempt.invoked.index && (op.needed || op.named))
+    };
+    let ops = history.attempts.iter().filter(is_evidence).collect_vec();
+    ops.iter().array_combinations().find_map(|[first, second]| {
+        let end = first.ret().and(first.completed)?;
+        let begin = second.invoked;
+        let is_tie = first.process != second.process && end.time == begin.time && end.index < begin.index;
+        is_tie.then(|| {
+            format!(
+                "the lines at index {} and {} have the same timestamp, so their order in the file was used; if the file \
+                 was sorted or concatenated, add --together",
+                end.index, begin.index
+            )
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests;
