@@ -55,6 +55,8 @@ pub struct Settings {
     pub needs_successes: bool,
     /// Whether each kind of op must still be served at the end. If one is not, ops go on after the time limit.
     pub needs_progress: bool,
+    /// True if clients continue after the time limit until the cluster has recovered from its faults.
+    pub awaits_recovery: bool,
     /// The settings that [`Settings::varied`] draws.
     pub choices: Vec<Choice>,
     /// Whether `lin-kv` writes each value once, and reads its keys back after faults.
@@ -90,6 +92,7 @@ impl Settings {
             strict: false,
             needs_successes: true,
             needs_progress: false,
+            awaits_recovery: true,
             choices: Vec::new(),
             reads_back: false,
             min_timeout: 0,

@@ -298,3 +298,31 @@ fn run_without_ops_is_unknown() {
     settings.rate = 0.0;
     assert_eq!(play(&settings, &Script::default(), true).1.verdict.word(), "unknown");
 }
+
+#[test]
+fn clients_wait_for_a_node_that_was_killed_near_the_end() {
+    let settings = settings(1, &[]);
+    let mut script = Script::default();
+    script.faults.push(PlannedFault::new(17 * SECOND, 18 * SECOND, Fault::Kill { node: NodeId(1) }));
+    let (record, _) = play(&settings, &script, true);
+
+    // The client of n1 waits for 5 s, so the time limit has passed when it asks the new process.
+    let ops = record.script.ops.as_ref().unwrap();
+    let first_after_restart = ops.iter().find(|op| op.client == 1 && op.time > 18 * SECOND).unwrap();
+    assert!(first_after_restart.time > settings.time_limit);
+    assert_eq!(record.outage, None);
+}
+
+#[test]
+fn op_that_is_never_served_after_the_last_fault_is_unknown() {
+    let settings = settings(1, &[]);
+    let script = with_fault(Fault::Pause { node: NodeId(1) });
+    for (recovery, reason) in [
+        (50, None),
+        (1000, Some("no `broadcast` was served after the last fault, although clients continued for 60 s")),
+    ] {
+        let mut place = Gossip { retry: true, outage: 10 * SECOND..recovery * SECOND, ..Gossip::default() };
+        let record = run(&settings, &script, &mut place, &mut ()).unwrap();
+        assert_eq!(check(&settings, &record, &Budget::default()).verdict.reason(), reason);
+    }
+}

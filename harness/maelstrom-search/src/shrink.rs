@@ -10,7 +10,7 @@
 use std::io;
 
 use engine::{Reducer, Reducible};
-use maelstrom_core::{Finding, MILLISECOND, Observer as _, PlannedOp, SECOND};
+use maelstrom_core::{Finding, MILLISECOND, Observer as _, PlannedOp, Record, SECOND, Settings};
 
 use crate::case::{Case, Run, Subject};
 
@@ -60,7 +60,7 @@ pub fn shrink_finding(
     finding: &Finding,
     progress: &mut dyn FnMut(&Case),
 ) -> io::Result<Option<Shrunk>> {
-    let case = Case { settings: case.settings.clone(), script: failed.record.script.clone() };
+    let case = Case::replaying(&case.settings, &failed.record);
     if RULES_OF_PROGRESS.contains(&finding.rule) || case.size() == 0 {
         return Ok(None);
     }
@@ -77,6 +77,17 @@ pub fn shrink_finding(
 }
 
 impl Case {
+    /// Returns the case that repeats the ops and faults of a run, including the ops after its time limit.
+    pub fn replaying(settings: &Settings, record: &Record) -> Case {
+        let mut case = Case { settings: settings.clone(), script: record.script.clone() };
+        for planned in &mut case.script.faults {
+            planned.until = planned.until.min(settings.time_limit);
+        }
+        let last_op = case.ops().iter().map(|op| op.time).max().unwrap_or_default();
+        case.settings.time_limit = settings.time_limit.max(last_op + 1);
+        case
+    }
+
     /// The ops before the final reads; none if the workload draws them.
     pub fn ops(&self) -> &[PlannedOp] {
         self.script.ops.as_deref().unwrap_or_default()

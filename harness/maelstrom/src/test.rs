@@ -184,7 +184,7 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
 
     let mut last: Option<Report> = None;
     for of_seed in repeated {
-        let mut case = of_seed.case();
+        let case = of_seed.case();
         let test = of_seed.for_case(&case);
         if !json {
             let gap = if last.is_some() { "\n" } else { "" };
@@ -203,7 +203,7 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
                 "a majority did nothing during a partition; only a run in virtual time tells slow from stuck";
             results.verdict = results.verdict.and(maelstrom_core::Verdict::Unknown(why.to_owned()));
         }
-        case.script = record.script.clone();
+        let case = Case::replaying(&case.settings, &record);
         results.remarks.extend(of_seed.drawn_settings(&case));
         if matches!(results.verdict, maelstrom_core::Verdict::Invalid(_)) && !case.ops().is_empty() {
             let path = CaseFile::of(&of_seed, &case).write(&folder)?;

@@ -282,6 +282,11 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
     {
         results.add(Verdict::Invalid(Finding::new("no-progress", stall.sentence.clone())));
     }
+    if let Some(outage) = &record.outage {
+        let seconds = progress::RECOVERY_TIME / crate::SECOND;
+        results.is_suspicious = true;
+        results.add(Verdict::Unknown(format!("{outage}, although clients continued for {seconds} s")));
+    }
     results.remarks.extend(hints::closed_client(&record.journal));
     results.remarks.extend(hints::endless_messages(settings, &record.journal));
     results.remarks.extend(results.stack_traces.values().cloned());

@@ -4,8 +4,8 @@
 //! the last op of some kind that was served, if later ones were not. Each kind counts by itself, so reads do not make up
 //! for writes. All nodes count together, since a follower may refuse every op.
 //!
-//! A run can end in a stall because a fault is still active, or because recovery is slow. So if progress is required,
-//! clients go on after the time limit, without faults, until each kind is served again or [`RECOVERY_TIME`] has passed.
+//! A run can end in a stall because a fault is still active, or because recovery is slow. So after faults, or if
+//! progress is required, clients continue after the time limit until each kind is served again or [`RECOVERY_TIME`] has passed.
 
 use std::collections::BTreeMap;
 
@@ -223,6 +223,7 @@ mod tests {
             began: 0,
             ending: Ending::Complete,
             complaints: Vec::new(),
+            outage: None,
             error_codes,
         };
         (settings, record)

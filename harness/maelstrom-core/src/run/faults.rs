@@ -169,6 +169,17 @@ impl Run<'_> {
             self.router.release_all(self.now);
         }
         self.source.on_heal();
+
+        // Ops from a list cannot continue.
+        if self.settings.awaits_recovery && self.source.is_drawn() {
+            let node = match fault {
+                Fault::Kill { node } | Fault::Pause { node } => {
+                    self.settings.nodes.iter().position(|other| *other == node)
+                }
+                _ => None,
+            };
+            self.recovery.on_heal(self.lines, node);
+        }
     }
 
     /// Brings each node into the state that the active faults ask for. So faults may overlap in any way.

@@ -1,9 +1,8 @@
 //! The course of a run.
 //!
 //! 1. The nodes start, and answer `init`, and `topology` if the workload has one.
-//! 2. Until the time limit, clients invoke ops, and faults come and go. If progress is required, clients go on
-//!    until each kind of op is served again. Open ops may then still end. A drawn case gets there sooner if its history
-//!    is already invalid.
+//! 2. Until the time limit, clients invoke ops, and faults come and go. Clients then continue until the cluster has
+//!    [recovered](recovery). Open ops may still end. A generated case gets there sooner if its history is already invalid.
 //! 3. If the workload has final reads, the healed nodes get time to settle, and every client reads.
 //!
 //! One thread does everything, in one loop: deliver what has arrived, do what is due, wait for the nodes. The parts of
@@ -14,8 +13,8 @@ mod faults;
 mod network;
 mod nodes;
 mod ops;
+mod recovery;
 
-use std::collections::BTreeSet;
 use std::io;
 
 use history::{Answered, Pairing, Plain};
@@ -23,6 +22,7 @@ use history::{Answered, Pairing, Plain};
 use self::faults::Faults;
 use self::nodes::Node;
 use self::ops::Source;
+use self::recovery::Recovery;
 use crate::SECOND;
 use crate::activity::Activity;
 use crate::check::is_already_invalid;
@@ -68,7 +68,8 @@ pub fn run(
         clients: Vec::new(),
         source: Source::new(settings, script),
         ends: Ends::default(),
-        awaited: BTreeSet::new(),
+        recovery: Recovery::new(settings.nodes.len().min(settings.concurrency)),
+        outage: None,
         faults: Faults::new(settings, script),
         history: Pairing::default(),
         lines: 0,
@@ -88,8 +89,17 @@ pub fn run(
     for node in 0..run.nodes.len() {
         run.flush_log(node);
     }
-    let Run { history, journal, played, began, complaints, error_codes, .. } = run;
-    Ok(Record { history: history.finish(), journal, script: played, began, ending, complaints, error_codes })
+    let Run { history, journal, played, began, complaints, error_codes, outage, .. } = run;
+    Ok(Record {
+        history: history.finish(),
+        journal,
+        script: played,
+        began,
+        ending,
+        complaints,
+        error_codes,
+        outage,
+    })
 }
 
 struct Run<'a> {
@@ -112,8 +122,8 @@ struct Run<'a> {
     clients: Vec<Client>,
     source: Source<'a>,
     ends: Ends,
-    /// If progress is required: the kinds of op that were invoked before the time limit, and not served since.
-    awaited: BTreeSet<String>,
+    recovery: Recovery,
+    outage: Option<String>,
     faults: Faults<'a>,
 
     history: Pairing<Plain, Answered>,
@@ -133,7 +143,7 @@ enum Phase {
     Ops {
         until: u64,
     },
-    /// Ops go on without faults, since some kind is still awaited.
+    /// Ops continue without faults, until the cluster has recovered.
     Recovery {
         until: u64,
     },
@@ -208,7 +218,7 @@ impl Run<'_> {
         self.checked = elapsed;
         if is_already_invalid(self.settings, &self.history.clone().finish(), &self.error_codes) {
             self.end_faults()?;
-            self.awaited.clear();
+            self.recovery = Recovery::default();
             self.phase = Phase::Ops { until: self.now };
         }
         Ok(())
@@ -225,12 +235,15 @@ impl Run<'_> {
                 self.open_clients();
                 (Phase::Ops { until: self.now + time_limit }, "running")
             }
-            Phase::Ops { until } if self.now >= until && !self.awaited.is_empty() => (
+            Phase::Ops { until } if self.now >= until && !self.recovery.is_complete() => (
                 Phase::Recovery { until: self.now + RECOVERY_TIME },
                 "waiting until each kind of op is served",
             ),
-            Phase::Recovery { .. } if self.awaited.is_empty() => drain,
-            Phase::Ops { until } | Phase::Recovery { until } if self.now >= until => drain,
+            Phase::Ops { until } if self.now >= until => drain,
+            Phase::Recovery { until } if self.now >= until || self.recovery.is_complete() => {
+                self.outage = self.recovery.outage(&self.settings.nodes);
+                drain
+            }
             Phase::Drain if is_idle && workload.has_final_reads() => {
                 (Phase::Settle { until: self.now + settle }, "waiting for the nodes to settle")
             }

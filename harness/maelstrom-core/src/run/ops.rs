@@ -144,7 +144,7 @@ impl Run<'_> {
     fn await_service(&mut self, op: &Op) {
         let can_go_on = matches!((self.phase, &self.source), (Phase::Ops { .. }, Source::Drawn(_)));
         if self.settings.needs_progress && can_go_on {
-            self.awaited.extend(progress::kind_of(&op.asked));
+            self.recovery.require(progress::kind_of(&op.asked));
         }
     }
 
@@ -237,7 +237,7 @@ impl Run<'_> {
         if progress::is_served(&op.asked, &outcome, self.error_codes.get(&index).copied()) {
             self.source.on_served(&op);
             if let Some(kind) = progress::kind_of(&op.asked) {
-                self.awaited.remove(&kind);
+                self.recovery.on_served(index, kind);
             }
         }
         let is_unknown = matches!(outcome, Outcome::Info(_));
@@ -335,6 +335,9 @@ impl Run<'_> {
             return Err(Stop::Limit(format!(
                 "the replies to clients exceed {limit} MiB: lower --rate or --time-limit"
             )));
+        }
+        if let Some(open) = &self.clients[client].open {
+            self.recovery.on_reply(open.index, self.clients[client].connection.node);
         }
         match request.reply(&message.body) {
             Reply::Ok(answer) => {

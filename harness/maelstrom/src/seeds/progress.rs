@@ -32,20 +32,21 @@ impl Trials<'_> {
     /// Whether a run that would pass has ended in a stall, although progress is required. Ops from a list cannot go on.
     pub(super) fn may_be_stuck(&self, case: &Case, run: &Run) -> bool {
         let is_required = self.test.settings.needs_progress && !case.settings.needs_progress;
-        let would_pass = run.results.verdict == Verdict::Valid;
+        let would_pass = run.finding().is_none() && run.record.ending == Ending::Complete;
         is_required && would_pass && case.script.ops.is_none() && run.results.stall.is_some()
     }
 
-    /// Repeats a run, and lets it go on after its time limit. Returns that longer run if the cluster stays stuck.
+    /// Repeats a run, and lets it go on after its time limit. Returns that longer run if the cluster stays stuck,
+    /// or if the additional ops show a violation.
     pub(super) fn await_recovery(&self, case: Case, mut run: Run) -> Result<(Case, Run), Refusal> {
         let mut longer_case = case.clone();
         longer_case.settings.needs_progress = true;
         let longer = self.run_case(&longer_case)?;
 
         let is_same_stall = |stall: &Stall| stall.since < case.settings.time_limit;
-        if longer.results.stall.as_ref().is_some_and(is_same_stall)
-            && longer.results.verdict != Verdict::Valid
-        {
+        let is_stuck = longer.results.stall.as_ref().is_some_and(is_same_stall)
+            && longer.results.verdict != Verdict::Valid;
+        if is_stuck || longer.finding().is_some_and(|finding| finding.rule != "no-progress") {
             return Ok((longer_case, longer));
         }
         run.results.stall = longer.results.stall.filter(is_same_stall);
@@ -79,6 +80,7 @@ impl Trials<'_> {
             let mut other = case.clone();
             other.settings.time_limit = faults.last().map_or(0, |last| last.until);
             other.settings.needs_progress = false;
+            other.settings.awaits_recovery = false;
             other.settings.needs_successes = false;
             other.script.faults = faults;
             // Ops from a list cannot go on.

@@ -247,6 +247,7 @@ impl Trial {
             let signature = match record.ending {
                 _ if *was_too_costly => TOO_COSTLY,
                 _ if *was_stuck => "virtual time cannot follow a node",
+                Ending::Complete if record.outage.is_some() => "the cluster did not recover",
                 Ending::Complete => "the check did not decide",
                 _ => "the run reached a limit",
             };
