@@ -183,6 +183,18 @@ impl Fault {
         })
     }
 
+    /// True if the fault always stops the processes of its nodes, and its heal starts new ones.
+    pub fn restarts_nodes(&self) -> bool {
+        matches!(
+            self,
+            Fault::Kill { .. }
+                | Fault::Power { .. }
+                | Fault::BitFlip { .. }
+                | Fault::Wipe { .. }
+                | Fault::Restart { .. }
+        )
+    }
+
     /// All nodes that it involves.
     pub fn nodes(&self) -> Nodes {
         match self {

@@ -176,6 +176,7 @@ fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     overrides.keeps_time_limit = args.common.is_limited();
 
     overrides.mounts_disks = args.disk == Some(DiskArg::Faulty);
+    overrides.loses_startup_writes = args.lose_startup_writes;
     overrides.disks.rules = args.crash_model.rules();
     overrides.disks.sync_delay = Duration::from_millis(args.sync_delay.unwrap_or(SYNC_DELAY_MS));
     overrides.disks.capacity = args.disk_size.unwrap_or(DISK_SIZE_MIB) << 20;

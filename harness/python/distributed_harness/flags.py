@@ -61,6 +61,7 @@ class RunFlags(_CheckerFlags, _DiskFlags, total=False):
     interval: Time | Sequence[float | timedelta]
     keep: Literal["unless-valid", "always", "never"] | None
     link_delay: Time
+    lose_startup_writes: bool
     nemesis: Names
     network: Literal["private", "proxy"] | None
     no_compaction_at_deletions: bool

@@ -97,6 +97,10 @@ pub trait Generator: Send {
 
     /// The system no longer accepts the login of this process.
     fn end_login(&mut self, _process: Process) {}
+
+    /// Asks for ops with these names soon, in place of an earlier request. A run uses it to try rare ops after the last
+    /// fault. A generator that chooses all of its ops often can ignore it.
+    fn prefer(&mut self, _ops: &[String]) {}
 }
 
 impl<G: Generator + ?Sized> Generator for Box<G> {
@@ -137,6 +141,10 @@ impl<G: Generator + ?Sized> Generator for Box<G> {
 
     fn end_login(&mut self, process: Process) {
         (**self).end_login(process);
+    }
+
+    fn prefer(&mut self, ops: &[String]) {
+        (**self).prefer(ops);
     }
 }
 

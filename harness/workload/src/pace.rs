@@ -96,6 +96,10 @@ impl<G: Generator> Generator for Stagger<G> {
     fn end_login(&mut self, process: Process) {
         self.inner.end_login(process);
     }
+
+    fn prefer(&mut self, ops: &[String]) {
+        self.inner.prefer(ops);
+    }
 }
 
 /// Ends the main phase at a certain time.

@@ -278,6 +278,11 @@ impl<G: Generator> ClientSlots<G> {
         self.generator.end_login(process);
     }
 
+    /// Asks the generator to [invoke these kinds of op soon](Generator::prefer).
+    pub fn prefer(&mut self, ops: &[String]) {
+        self.generator.prefer(ops);
+    }
+
     /// The faults are healed and no op is open: from now on, only the final reads.
     pub fn conclude(&mut self) {
         assert!(self.idle(), "all ops end before the final reads");

@@ -163,10 +163,23 @@ impl Disk {
         self.shared.lock().mapped.values().cloned().collect()
     }
 
+    /// Marks the end of the programs' startup. Bit flips prefer files that are written after it.
+    pub fn end_startup(&self) {
+        let mut state = self.shared.lock();
+        state.startup.is_over = true;
+        state.settled = state.now();
+    }
+
+    /// The files that were written during the startup and never synced, but that a power failure would leave intact.
+    pub fn spared_startup_files(&self) -> Vec<String> {
+        let state = self.shared.lock();
+        state.startup.spared_files(&state.files)
+    }
+
     /// Makes everything durable.
     pub fn settle(&self) {
         let mut state = self.shared.lock();
-        state.apply(&Op::SyncAll);
+        state.make_durable();
         state.settled = state.now();
         // A database that has just created its files leaves many versions of their pages behind.
         crate::sys::release_free_memory();
@@ -241,7 +254,7 @@ impl Disk {
     pub fn flip_bit(&self, rng: &mut impl Rng) -> Option<Flip> {
         let mut state = self.shared.lock();
         state.disconnect();
-        state.apply(&Op::SyncAll);
+        state.make_durable();
         let flip = Flip::choose(&state.files, state.settled, rng)?;
         state.files.flip(flip.inode, flip.offset, flip.bit);
         state.flips.push(flip.clone());

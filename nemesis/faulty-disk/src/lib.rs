@@ -31,6 +31,7 @@ mod mappings;
 pub mod model;
 mod mount;
 mod server;
+mod startup;
 mod state;
 mod sys;
 mod trap;

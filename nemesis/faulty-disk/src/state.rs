@@ -14,6 +14,7 @@ use crate::bit_flip::Flip;
 use crate::disk::{Counts, Settings};
 use crate::model::content::Content;
 use crate::model::{FileSystem, Image, Inode, Op};
+use crate::startup::Startup;
 use crate::trap::Traps;
 
 /// How often old data is written back, and deleted files are freed.
@@ -65,7 +66,8 @@ pub(crate) struct State {
     pub(crate) overtaken: Option<Vec<(Inode, Range<u64>)>>,
     /// How often the kernel has been told of each inode that it has not forgotten.
     pub(crate) lookups: BTreeMap<Inode, u64>,
-    /// When everything was last declared durable.
+    pub(crate) startup: Startup,
+    /// When the startup ended, or everything was last declared durable.
     pub(crate) settled: Duration,
     /// Why the file system itself does not work.
     pub(crate) failure: Option<String>,
@@ -121,6 +123,7 @@ impl Shared {
             mapped: BTreeMap::new(),
             overtaken: None,
             lookups: BTreeMap::new(),
+            startup: Startup::default(),
             settled: Duration::ZERO,
             failure: None,
             has_overflowed: false,
@@ -231,7 +234,18 @@ impl State {
         }
     }
 
+    /// Applies an op of a program.
     pub(crate) fn apply(&mut self, op: &Op) {
+        self.startup.observe(op);
+        self.apply_to_files(op);
+    }
+
+    /// Makes everything durable, although no program has asked for that.
+    pub(crate) fn make_durable(&mut self) {
+        self.apply_to_files(&Op::SyncAll);
+    }
+
+    fn apply_to_files(&mut self, op: &Op) {
         let now = self.now();
         if let Some(observer) = &mut self.observer {
             observer(&self.files, op, self.caller, now);

@@ -41,10 +41,12 @@ impl Effect {
     }
 }
 
-/// Decides by the evidence of injection and heal, and by what clients experienced in between. Without an
-/// active client nothing was tested: a cut that only affected heartbeats does not count.
+/// Decides by the evidence of injection and heal, and by what clients experienced in between.
+///
+/// Most faults test nothing without an active client: a partition that only affected heartbeats does not count. A fault
+/// that replaces a process is different. Every later op goes to the new process, however short the outage was.
 pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met) -> Effect {
-    if met.ops == 0 {
+    if met.ops == 0 && !fault.restarts_nodes() {
         return Effect::NotObserved("no client was active while it lasted".to_owned());
     }
     match fault {
@@ -258,8 +260,8 @@ fn bit_flip_effect(injected: &Evidence, healed: &Evidence) -> Effect {
         return Effect::NotObserved("no flipped bit was read".to_owned());
     };
     let after = match refusal(healed, *node) {
-        Some(words) => format!("the node detected it and refused to start: {words}"),
-        None => "the node read it and started nevertheless".to_owned(),
+        Some(words) => format!("the node detected it and exited: {words}"),
+        None => "the node read it and kept running".to_owned(),
     };
     Effect::Observed(format!(
         "bit {} of byte {} of `{}` on {node} was flipped; {after}",

@@ -117,10 +117,9 @@ fn because(bite: &Effect) -> &str {
 fn bit(fault: &Fault, injected: &Evidence, healed: &Evidence) -> String {
     let effect = effect_of(fault, injected, healed, met(5));
     assert!(effect.is_observed(), "{fault}: {}", because(&effect));
-    assert!(
-        !effect_of(fault, injected, healed, met(0)).is_observed(),
-        "{fault} had an effect without clients"
-    );
+    // Later ops meet a restarted node, even if there was none during the outage.
+    let needs_clients = !["kill", "power", "bit-flip", "wipe", "restart"].contains(&fault.kind().name());
+    assert_eq!(effect_of(fault, injected, healed, met(0)).is_observed(), !needs_clients, "{fault}");
     because(&effect).to_owned()
 }
 
@@ -233,7 +232,7 @@ fn bit_flip_needs_a_read_or_a_refusal() {
         "{message}"
     );
     let read = Evidence { rotten: rotten().rotten, ..born() };
-    assert!(bit(&flip, &rotten(), &read).ends_with("the node read it and started nevertheless"));
+    assert!(bit(&flip, &rotten(), &read).ends_with("the node read it and kept running"));
     assert_eq!(missed(&flip, &rotten(), &born()), "no flipped bit was read");
     assert_eq!(missed(&flip, &died(), &born()), "no disk held any data to corrupt");
     missed(&flip, &rotten(), &Evidence::default());

@@ -31,7 +31,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ),
     ("Input", "format semantics time-unit together"),
     ("Faults", "nemesis schedule chain interval nemesis-interval upgrade-to"),
-    ("Disks", "disk crash-model sector sync-delay disk-size"),
+    ("Disks", "disk lose-startup-writes crash-model sector sync-delay disk-size"),
     ("Network", "network link-delay latency latency-dist capture toxiproxy"),
     ("Timeouts", "start-timeout setup-timeout op-timeout failover-timeout"),
     (

@@ -48,6 +48,10 @@ pub(crate) struct RunFlags {
     #[serde(flatten)]
     pub(crate) crash_model: CrashModelArgs,
 
+    /// Let power failures also lose unsynced files that the nodes wrote before the clients started
+    #[arg(long)]
+    pub(crate) lose_startup_writes: bool,
+
     /// How long each sync takes on a faulty disk, in milliseconds [default: 1]
     #[arg(long, value_name = "MS", allow_negative_numbers = true,
         value_parser = clap::value_parser!(u64).range(DELAYS_MS))]

@@ -28,6 +28,8 @@ elif [ "$HARNESS_INDEX" = 1 ] && ! [ -e /tmp/users.sql ]; then
     printf '%s\n' 'FLUSH PRIVILEGES;' 'CREATE DATABASE test;' 'CREATE USER root;' 'GRANT ALL ON *.* TO root;' >/tmp/users.sql
     mariadb-install-db --no-defaults --datadir=. --skip-test-db --skip-name-resolve --innodb-log-file-size=8M || exit
     "$HARNESS_PROGRAM" "$@" --wsrep-on=OFF --wsrep-provider=none --bootstrap </tmp/users.sql || exit
+    # Installing doesn't sync everything, and a power failure should test only the server.
+    [ -z "$HARNESS_FAULTY_DISK" ] || find . -exec sync {} +
     exec "$HARNESS_PROGRAM" "$@" --wsrep-new-cluster
 fi
 exec "$HARNESS_PROGRAM" "$@"

@@ -8,6 +8,8 @@ if ! [ -e mysql ]; then
     else
         "$HARNESS_PROGRAM" --no-defaults --initialize-insecure --datadir=. || exit
     fi
+    # Installing doesn't sync everything, and a power failure should test only the server.
+    [ -z "$HARNESS_FAULTY_DISK" ] || find . -exec sync {} +
 fi
 
 # For the harness's own clients, the lock timeout is the smallest that InnoDB allows. An application gets the defaults.

@@ -24,7 +24,6 @@ bootstrap:
         deadlock_timeout: 20ms
         shared_buffers: 32MB
   initdb:
-    - no-sync
     - encoding: UTF8
     - locale: C
 

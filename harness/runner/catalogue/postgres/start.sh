@@ -7,6 +7,8 @@ if ! [ -e PG_VERSION ]; then
     # In virtual time, a server cannot look up its network.
     if [ -n "${VIRTUAL_TIME_HOST-}" ]; then network=$VIRTUAL_TIME_HOST/24; else network=samenet; fi
     printf '%s\n' 'local all all trust' "host all all $network trust" >pg_hba.conf
+    # Installing doesn't sync everything, and a power failure should test only the server.
+    [ -z "$HARNESS_FAULTY_DISK" ] || find . -exec sync {} +
 fi
 
 # Behind an application, all limits are PostgreSQL's own.
@@ -15,9 +17,9 @@ if [ "$HARNESS_HAS_CLIENTS" = yes ]; then
     # limit is low. It leaves room for the probes, and for the old connections of clients that have timed out.
     connections=$((HARNESS_CLIENTS + HARNESS_CLIENTS / 2 + 8))
 
-    # statement_timeout ends a statement whose client has given up, except for a commit.
+    # lock_timeout ends a wait before the client gives up. Unlike statement_timeout, it doesn't cancel a slow `setup`.
     set -- -c max_connections=$connections -c autovacuum_max_workers=1 -c max_worker_processes=0 -c max_wal_senders=0 \
-        -c max_pred_locks_per_transaction=256 -c deadlock_timeout=10ms -c statement_timeout=900ms "$@"
+        -c max_pred_locks_per_transaction=256 -c deadlock_timeout=10ms -c lock_timeout=900ms "$@"
 fi
 exec "$program" -D . -c listen_addresses="$HARNESS_HOST" -c port="$HARNESS_PORT" -c unix_socket_directories= \
     -c shared_buffers=32MB "$@"

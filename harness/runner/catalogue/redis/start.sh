@@ -12,6 +12,8 @@ if ! [ -e redis.conf ]; then
         cat "$HARNESS_CONFIG/sentinel.conf" >>sentinel.conf
     fi
     printf '%s\n' "$@" >>redis.conf
+    # A power failure should test the server, and not this script.
+    [ -z "$HARNESS_FAULTY_DISK" ] || find . -exec sync {} +
 fi
 if [ "$HARNESS_NODES" != 1 ]; then
     "$HARNESS_PROGRAM" sentinel.conf --sentinel &

@@ -27,6 +27,8 @@ pub(crate) enum Reason {
     MembershipStuck,
     NodeKeepsFailing,
     NoRecovery,
+    /// An operation worked until a fault, and has only been rejected since.
+    OnlyRejections,
     OpNeverSucceeded,
     NoAgreement,
     FinalReadsMissing,
@@ -75,6 +77,7 @@ impl Reason {
             Reason::MembershipStuck => (Undecided, "a membership change did not finish"),
             Reason::NodeKeepsFailing => (Undecided, "a supervised node keeps failing"),
             Reason::NoRecovery => (Undecided, "the cluster did not recover"),
+            Reason::OnlyRejections => (Undecided, "an operation is always rejected since a fault"),
             Reason::OpNeverSucceeded => (Undecided, "an operation never succeeded"),
             Reason::NoAgreement => (Undecided, "the nodes were not shown to agree"),
             Reason::FinalReadsMissing => (Undecided, "the final reads failed"),

@@ -226,6 +226,11 @@ impl<'a> Drive<'a> {
         self.ops.slots().reopen();
     }
 
+    /// Asks the workload to invoke these kinds of op soon.
+    pub(crate) fn prefer(&mut self, ops: &[String]) {
+        self.ops.prefer(ops);
+    }
+
     /// The faults are healed: from now on, only the final reads.
     pub fn conclude(&mut self) {
         self.ops.conclude();

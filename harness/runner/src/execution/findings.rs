@@ -121,7 +121,7 @@ pub struct FaultReport {
     pub heal_requested: Time,
     /// When it was healed completely, and all nodes had been started again.
     pub heal_effective: Time,
-    /// Client ops that were open when it took effect, or began before its end was requested.
+    /// Client ops that were open when it took effect, or began before it ended.
     pub ops: u64,
     /// Whether it took effect.
     pub took_effect: bool,
@@ -130,6 +130,15 @@ pub struct FaultReport {
     /// Both, as earlier releases wrote them.
     #[doc(hidden)]
     pub bite: Standing,
+}
+
+impl FaultReport {
+    /// Replaces the effect of the fault, when later evidence has changed it.
+    pub(crate) fn set_effect(&mut self, effect: Effect) {
+        self.bite = Standing::from(effect);
+        self.took_effect = self.bite.bit;
+        self.because.clone_from(&self.bite.because);
+    }
 }
 
 impl fmt::Display for FaultReport {

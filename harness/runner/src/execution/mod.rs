@@ -1,6 +1,7 @@
 //! The course of a run: clients, faults, and the recorded history. It ends with an [`Outcome`](outcome::Outcome), and
 //! decides no verdict.
 
+mod aftermath;
 pub(crate) mod course;
 mod coverage;
 pub(crate) mod doubt;

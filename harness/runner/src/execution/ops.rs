@@ -41,6 +41,9 @@ pub(crate) trait Ops: Send {
         invalid: Option<InvalidResponse>,
     ) -> Result<(), Error>;
 
+    /// Asks the generator to invoke these kinds of op soon.
+    fn prefer(&mut self, ops: &[String]);
+
     /// The faults are healed: from now on, only the final reads.
     fn conclude(&mut self);
 
@@ -322,6 +325,10 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             self.clients.end_login(process);
         }
         Ok(())
+    }
+
+    fn prefer(&mut self, ops: &[String]) {
+        self.clients.prefer(ops);
     }
 
     fn conclude(&mut self) {

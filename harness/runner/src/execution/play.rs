@@ -18,8 +18,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::Cluster;
+use crate::cluster::disks::Repair;
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
+use crate::execution::aftermath::{self, Aftermath};
 use crate::execution::effects::{self, Onset};
 use crate::execution::failover::Failovers;
 use crate::execution::findings::{FaultReport, Standing, Untested};
@@ -101,9 +103,24 @@ pub struct Played {
     without_moment: Vec<Kind>,
     /// The leaders of other roles than the default one.
     pub(super) other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
+    aftermath: Aftermath,
+    /// The restarts that became necessary after disk faults.
+    pub(crate) repairs: Vec<Repair>,
 }
 
 impl Played {
+    /// Handles the [late effects](aftermath) of disk faults, and returns the nodes that it has restarted. This call blocks.
+    pub(super) fn follow_disk_faults(&mut self, cluster: &mut Cluster) -> Result<Nodes, Error> {
+        let on_nodes = self.active.iter().filter(|active| ends_nodes(&active.fault));
+        let faulty = on_nodes.flat_map(|active| active.fault.nodes()).collect();
+        self.aftermath.follow(cluster, &faulty, &mut self.faults)
+    }
+
+    /// Shortens a wait, if disk faults have to be followed meanwhile.
+    fn next_check(&self, until: Instant) -> Instant {
+        if self.aftermath.is_empty() { until } else { until.min(Instant::now() + aftermath::POLL) }
+    }
+
     /// When the first fault began, and when the last one was healed.
     pub(super) fn span(&self) -> Option<(Time, Time)> {
         let built_in = self.faults.iter().map(|fault| (fault.began, fault.heal_effective));
@@ -190,6 +207,9 @@ impl Player {
         let mut moments = Moments::default();
         while !stop.is_cancelled() {
             self.watch(&mut moments)?;
+            for node in played.follow_disk_faults(&mut self.cluster)? {
+                self.report(&format!("restarted {node}, which had exited after a fault of its disk"));
+            }
             let seen = self.seen();
             self.nemesis.observe_writes(self.recorder.writes());
             for (role, leadership) in &played.other_leaders {
@@ -232,12 +252,16 @@ impl Player {
                     let until = self.recorder.schedule_instant(until);
                     let until =
                         if moments.is_empty() { until } else { until.min(Instant::now() + moments::POLL) };
-                    runtime.block_on(pause(until, stop));
+                    runtime.block_on(pause(played.next_check(until), stop));
                 }
                 // The schedule is done.
                 _ => {
                     self.recorder.note_last_heal();
-                    runtime.block_on(stop.cancelled());
+                    if played.aftermath.is_empty() {
+                        runtime.block_on(stop.cancelled());
+                    } else {
+                        runtime.block_on(pause(Instant::now() + aftermath::POLL, stop));
+                    }
                 }
             }
         }
@@ -334,13 +358,17 @@ impl Player {
         let requested = self.recorder.nemesis(name, line_value(fault, None))?;
         let mut met = met(&active, requested, self.recorder.client_state(&fault.nodes()));
         let symptoms = self.symptoms(&active.onset, &fault.nodes(), played);
-        self.recorder.fault_ended();
-        let evidence = fault.heal(&mut self.cluster).map_err(|source| failed(fault, name, source))?;
-        let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
         // A node is down until it has started again, which may take much longer than the fault itself.
-        if fault.harm().is_some_and(|(harm, _)| harm.ends_nodes()) {
+        let lasts_until_restart = fault.harm().is_some_and(|(harm, _)| harm.ends_nodes());
+        if !lasts_until_restart {
+            self.recorder.fault_ended();
+        }
+        let evidence = fault.heal(&mut self.cluster).map_err(|source| failed(fault, name, source))?;
+        if lasts_until_restart {
+            self.recorder.fault_ended();
             met.ops = ops_since(&active, self.recorder.client_state(&fault.nodes()));
         }
+        let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
         let mut effect = match self.cluster.breakdown() {
             Some(why) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
                 Effect::NotObserved(format!("its effect is unknown: {why}"))
@@ -364,6 +392,7 @@ impl Player {
             because: bite.because.clone(),
             bite,
         });
+        played.aftermath.add(fault, active.onset.time, active.evidence, evidence);
         self.publish(played)
     }
 

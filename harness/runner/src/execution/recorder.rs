@@ -378,6 +378,7 @@ impl Recorder {
         let mut inner = self.lock();
         inner.faults -= 1;
         inner.last_heal = self.time();
+        inner.log.note_heal();
     }
 
     /// The current state of the clients, with the share of these nodes.
@@ -407,6 +408,7 @@ impl Inner {
 
     fn log(&mut self, open: &Open, seen: &PlainLine, Meaning { is_write, is_read, is_refused }: Meaning) {
         let (answer, error) = match &seen.kind {
+            Kind::Fail(why) if is_refused => (Answer::Refusal, Some(why.as_str())),
             _ if is_refused => (Answer::Refusal, None),
             Kind::Ok(_) | Kind::Invoke(_) => (Answer::Success, None),
             Kind::Fail(why) => (Answer::Failure(Reason::of(why)), Some(why.as_str())),

@@ -181,6 +181,7 @@ fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     let (disks, usual) = (overrides.disks, faulty_disk::Settings::default());
     let of_disks = [
         (overrides.mounts_disks, "--disk faulty".to_owned()),
+        (overrides.loses_startup_writes, "--lose-startup-writes".to_owned()),
         (disks.rules.names != usual.rules.names, format!("--crash-model {}", disks.rules.names.name())),
         (disks.rules.sector != usual.rules.sector, format!("--sector {}", disks.rules.sector.bytes())),
         (disks.sync_delay != usual.sync_delay, format!("--sync-delay {}", disks.sync_delay.as_millis())),

@@ -17,7 +17,7 @@ use crate::logs::Growth;
 use crate::report::again::Commands;
 use crate::report::details::{page_details, write_logs};
 use crate::report::judgment::{Facts, Judgment};
-use crate::report::{Figures, Report, Results, note_on_service};
+use crate::report::{Figures, Report, Results, note_on_service, suspects};
 use crate::settings::Settings;
 use crate::settings::layout::{Layout, LeaderSource};
 
@@ -29,7 +29,7 @@ pub(crate) fn conclude(
     folder: &Folder,
     commands: Commands,
 ) -> Result<Results, Error> {
-    let Outcome { recorder, ending, checked } = outcome;
+    let Outcome { recorder, mut ending, checked } = outcome;
     let Settings { plan, layout, .. } = settings;
     let history = checked.history.untyped();
     let fates = checked.fates.as_ref();
@@ -47,8 +47,18 @@ pub(crate) fn conclude(
         logs: &logs,
         leadership: &leadership,
     };
-    let Judgment { verdict, reason, findings, doubts, untested, unused_doubts, checker_gave_up, diagnosis } =
-        facts.judge(&history);
+    let Judgment {
+        verdict,
+        reason,
+        findings,
+        doubts,
+        mut untested,
+        unused_doubts,
+        checker_gave_up,
+        diagnosis,
+    } = facts.judge(&history);
+    let all_findings = findings.iter().map(|(finding, _)| finding);
+    suspects::count_as_tried(all_findings, &mut ending.played, &mut ending.coverage, &mut untested);
     // The HTML report draws the first contradiction, if there is one.
     let wrong = checked.checks.iter().position(|check| matches!(check.verdict, Verdict::Invalid { .. }));
     let shown = if checked.checks.is_empty() {

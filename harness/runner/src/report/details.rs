@@ -12,6 +12,7 @@ use nemesis::{NodeId, Time};
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use crate::cluster::disks::Repair;
 use crate::error::Error;
 use crate::execution::play::Played;
 use crate::folder::Folder;
@@ -46,6 +47,7 @@ pub(super) fn write_logs<Op, Ret>(
     let stopped = seconds(ends.chain(history.nemesis.iter().map(|op| op.time)).max().unwrap_or_default());
     let mut marks = marks_of_faults(played);
     marks.extend(marks_of_processes(&history.nemesis));
+    marks.extend(played.repairs.iter().map(|repair| mark_of_repair(repair, zero)));
     marks.push(Mark {
         seconds: stopped,
         node: None,
@@ -67,6 +69,16 @@ fn marks_of_faults(played: &Played) -> Vec<Mark> {
         [mark(began, format!("fault: {fault}")), mark(healed, format!("heal: {fault}"))]
     };
     built_in.chain(own).flat_map(both).collect()
+}
+
+fn mark_of_repair(Repair { at, node, exit }: &Repair, zero: Instant) -> Mark {
+    let text = match exit {
+        Some(status) => {
+            format!("the process has exited after a disk fault ({status}); the harness restarts it")
+        }
+        None => "the process has not recovered from a disk fault; the harness restarts it".to_owned(),
+    };
+    Mark { seconds: at.saturating_duration_since(zero).as_secs_f64(), node: Some(*node), text }
 }
 
 /// The ends and restarts of processes, from the evidence of faults.

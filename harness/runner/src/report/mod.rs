@@ -8,6 +8,7 @@ mod findings;
 mod judgment;
 mod results;
 mod startup;
+mod suspects;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

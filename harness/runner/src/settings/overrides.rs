@@ -43,6 +43,8 @@ pub struct Overrides {
     pub disks: faulty_disk::Settings,
     /// Whether it has them even if no fault needs them.
     pub mounts_disks: bool,
+    /// True if a power failure can also lose what nodes wrote before the clients started.
+    pub loses_startup_writes: bool,
     /// The password for a system that the plan names by URL.
     pub password: Option<Password>,
     /// Whether the run is in virtual time. It must then be made inside a [machine](crate::virtual_time).

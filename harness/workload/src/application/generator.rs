@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use history::{Kind, Observation, Process};
-use rand::seq::IndexedRandom as _;
+use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Map, Value};
 
 use super::call::{Call, text_of};
 use super::ops::{Argument, OpSpec, Ops, part_of};
-use crate::final_reads::FinalReads;
+use crate::final_reads::{FinalReads, in_turn};
 use crate::generator::{Generator, Next, Now};
 
 /// An argument comes from one of this many latest answers. Old ones mostly name things that are gone.
@@ -34,8 +34,12 @@ pub(super) struct Clients {
     sessions: BTreeMap<Process, Session>,
     /// The processes whose next op is a read, if there is one.
     readers: BTreeSet<Process>,
+    /// The ops to invoke soon, whatever their weights.
+    preferred: Vec<String>,
     final_ops: Option<FinalReads<Call>>,
     final_logins: u32,
+    /// The process that logged in last for the final ops.
+    last_final_login: Option<Process>,
 }
 
 /// What a process has learned since it logged in.
@@ -60,8 +64,10 @@ impl Clients {
             open: BTreeMap::new(),
             sessions: BTreeMap::new(),
             readers: BTreeSet::new(),
+            preferred: Vec::new(),
             final_ops: None,
             final_logins: 0,
+            last_final_login: None,
         }
     }
 
@@ -83,6 +89,24 @@ impl Clients {
             self.ops[f].arguments.values().filter(|argument| matches!(argument, Argument::Last { .. }));
         let has_own = needed.count() == self.own_offer(f, process).map_or(0, Map::len);
         has_own && self.offers[f].values().all(|offers| !offers.is_empty())
+    }
+
+    /// Chooses a preferred op for this process, or else an op whose result a preferred op needs.
+    fn choose_preferred(&mut self, process: Process) -> Option<String> {
+        // Half of the ops stay random, because a preferred op may depend on others in ways that only the system knows.
+        if self.preferred.is_empty() || self.rng.random() {
+            return None;
+        }
+        let mut f = self.preferred.choose(&mut self.rng)?.as_str();
+        // A chain of sources can't be longer than this without a cycle.
+        for _ in 0..self.ops.len() {
+            let spec = self.ops.get(f).filter(|spec| spec.weight > 0)?;
+            if self.is_possible(f, Some(process)) {
+                return Some(f.to_owned());
+            }
+            (f, _) = spec.sources().choose(&mut self.rng)?;
+        }
+        None
     }
 
     fn call(&mut self, f: &str, process: Option<Process>) -> Call {
@@ -168,10 +192,11 @@ impl Clients {
             && !has_session
             && !has_given_up
             && self.open.is_empty()
-            && let Some(&process) = now.free.choose(&mut self.rng)
+            && let Some(process) = in_turn(now.free, self.last_final_login)
             && let Some(login) = self.due_login(process)
         {
             self.final_logins += 1;
+            self.last_final_login = Some(process);
             return self.invoke(&login, process);
         }
         next
@@ -208,6 +233,9 @@ impl Generator for Clients {
         if let Some(login) = self.due_login(process) {
             return self.invoke(&login, process);
         }
+        if let Some(preferred) = self.choose_preferred(process) {
+            return self.invoke(&preferred, process);
+        }
         let ops = Arc::clone(&self.ops);
         let mut possible: Vec<_> = ops.iter().filter(|(f, _)| self.is_possible(f, Some(process))).collect();
         let is_read = |(_, spec): &(&String, &OpSpec)| spec.only_reads && spec.weight > 0;
@@ -230,8 +258,9 @@ impl Generator for Clients {
         if let (Some(call), Kind::Ok(answer)) = (self.open.remove(&seen.process), &seen.kind) {
             self.remember(seen.process, &call, answer);
         }
-        // This process invokes no further op.
-        if matches!(seen.kind, Kind::Info(_)) {
+        // After `info`, this process invokes no further op. A failed final op gets a new login, perhaps at another node.
+        let has_failed_at_end = self.final_ops.is_some() && matches!(seen.kind, Kind::Fail(_));
+        if matches!(seen.kind, Kind::Info(_)) || has_failed_at_end {
             self.sessions.remove(&seen.process);
         }
     }
@@ -247,6 +276,10 @@ impl Generator for Clients {
 
     fn end_login(&mut self, process: Process) {
         self.sessions.remove(&process);
+    }
+
+    fn prefer(&mut self, ops: &[String]) {
+        self.preferred = ops.to_vec();
     }
 
     fn read_next(&mut self, process: Process) {

@@ -85,6 +85,30 @@ fn each_process_logs_in_first_and_uses_its_own_last_answer() {
     assert!(names.contains(&"write") && names.ends_with(&["login", "list"]), "{names:?}");
 }
 
+#[test]
+fn preferred_op_comes_soon_after_the_op_that_it_needs() {
+    let last = Argument::Last { op: "draft".to_owned(), path: vec!["id".to_owned()] };
+    let ops = Ops::from([
+        ("common".to_owned(), op(1_000_000, &[])),
+        ("draft".to_owned(), op(1, &[])),
+        ("share".to_owned(), op(1, &[("id", last)])),
+    ]);
+    let mut generator = Application(Arc::new(ops)).generator(1);
+    generator.prefer(&["share".to_owned()]);
+
+    let process = history::Process(0);
+    let mut names = Vec::new();
+    for _ in 0..30 {
+        let next = generator.next(crate::Now { time: 0, free: &[process] });
+        let crate::Next::Invoke { op, .. } = next else { panic!("a client is free") };
+        names.push(op.f);
+        let kind = history::Kind::Ok(json!({ "id": 7 }));
+        generator.observe(&history::Observation { index: 0, time: 0, process, node: None, key: None, kind });
+    }
+    names.retain(|name| name != "common");
+    assert_eq!(names[..2], ["draft", "share"]);
+}
+
 /// A model's program that is a function.
 struct Function(fn(&Value) -> Value, Value);
 

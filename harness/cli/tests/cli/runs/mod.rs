@@ -42,6 +42,7 @@ mod power;
 mod private_network;
 mod processes;
 mod raft_node;
+mod recovery;
 mod running;
 mod search;
 mod searches;

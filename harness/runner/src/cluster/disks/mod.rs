@@ -7,6 +7,7 @@ pub(super) mod cooperative;
 pub(super) mod mounted;
 mod power;
 mod recovery;
+mod startup;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +16,7 @@ use std::sync::OnceLock;
 use nemesis::{Activity, DiskCounts, Kind, NodeId, Nodes, Trouble};
 use system_file::DISK_FAULTS;
 
-pub(crate) use self::recovery::FailedRecovery;
+pub(crate) use self::recovery::{FailedRecovery, Repair};
 use super::Cluster;
 use crate::cluster::interface::system::System;
 use crate::settings::overrides::Overrides;

@@ -15,7 +15,7 @@ use nemesis_net::Launch;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
-use super::recovery::Recovery;
+use super::recovery::{Recovery, Repair};
 use crate::cluster::addresses::Endpoints;
 
 /// The random stream of disks, apart from those of the schedule.
@@ -34,6 +34,7 @@ pub(crate) struct MountedDisks {
     pub(super) rng: ChaCha8Rng,
     /// What each power failure has lost, in a sentence.
     pub(crate) losses: Vec<String>,
+    pub(crate) repairs: Vec<Repair>,
 }
 
 /// The disk of one node.
@@ -51,6 +52,8 @@ pub(crate) struct NodeDisk {
     pub(super) power_failures: u32,
     /// The files that lost bytes in the last of them, until that is reported. The greatest loss comes first.
     pub(super) damaged_files: Vec<String>,
+    /// The files that were written at startup and never synced, but that its first power failure did not damage.
+    pub(super) spared_files: Vec<String>,
     /// How the node has fared since its last power failure.
     pub(super) recovery: Option<Recovery>,
 }
@@ -59,7 +62,7 @@ impl MountedDisks {
     pub(crate) fn new(settings: Option<Settings>, seed: u64) -> MountedDisks {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         rng.set_stream(STREAM);
-        MountedDisks { settings, nodes: BTreeMap::new(), rng, losses: Vec::new() }
+        MountedDisks { settings, nodes: BTreeMap::new(), rng, losses: Vec::new(), repairs: Vec::new() }
     }
 
     /// Takes over the data folder of a node, if the run needs that.
@@ -76,6 +79,7 @@ impl MountedDisks {
             flip: None,
             power_failures: 0,
             damaged_files: Vec::new(),
+            spared_files: Vec::new(),
             recovery: None,
         };
         self.nodes.insert(node, own);
@@ -94,9 +98,11 @@ impl MountedDisks {
     }
 
     /// How to start the next process of a node on its disk.
-    pub(crate) fn launch(&mut self, node: NodeId, launch: Launch) -> Launch {
+    pub(crate) fn launch(&mut self, node: NodeId, mut launch: Launch) -> Launch {
         let Some(own) = self.nodes.get_mut(&node) else { return launch };
         own.at_start = own.disk.counts();
+        // A start script can then sync the files that it creates, without slowing down other runs.
+        launch.environment.push(("HARNESS_FAULTY_DISK".into(), Some("yes".into())));
         let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
         Launch {
             arguments: [own.disk.helper_arguments(&launch.program, name), launch.arguments].concat(),
@@ -109,11 +115,6 @@ impl MountedDisks {
     /// Applies a guard to the disk of each of these nodes.
     pub(crate) fn guards(&self, nodes: &Nodes, guard: fn(&Disk) -> Guard) -> Vec<Guard> {
         nodes.iter().filter_map(|node| self.get(*node)).map(|own| guard(&own.disk)).collect()
-    }
-
-    /// Makes everything durable. Installers, such as `initdb --no-sync`, need not survive a power failure.
-    pub(crate) fn settle(&self) {
-        self.nodes.values().for_each(|own| own.disk.settle());
     }
 
     /// Flips a bit on each of these disks that has data.
@@ -237,9 +238,13 @@ impl NodeDisk {
     /// Whether the node's process had a right to end: it got an error, or its data may be corrupt. A flipped bit can
     /// spread to other files, so that holds for the rest of the run.
     pub(crate) fn explains_exit(&self) -> bool {
+        self.has_returned_errors() || self.flip.is_some() || self.disk.has_overflowed()
+    }
+
+    /// True if a write or a sync of the node's current process has failed.
+    pub(super) fn has_returned_errors(&self) -> bool {
         let now = self.disk.counts();
-        let has_failed = now.refused > self.at_start.refused || now.failed_syncs > self.at_start.failed_syncs;
-        has_failed || self.flip.is_some() || self.disk.has_overflowed()
+        now.refused > self.at_start.refused || now.failed_syncs > self.at_start.failed_syncs
     }
 
     /// Whether anything but a power failure has ever damaged its data.

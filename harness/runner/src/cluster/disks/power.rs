@@ -53,6 +53,9 @@ impl Cluster {
         let number = own.power_failures;
         let drawn =
             PATTERNS.choose_weighted(&mut rng, |(_, weight)| *weight).expect("the weights are positive");
+        if number == 1 {
+            own.spared_files = own.disk.spared_startup_files();
+        }
         let outcome = own.disk.cut_power(if number == 1 { Pattern::Everything } else { drawn.0 }, &mut rng);
         own.damaged_files = greatest_first(&outcome).map(|lost| lost.path.clone()).collect();
         self.mounted.rng = rng;

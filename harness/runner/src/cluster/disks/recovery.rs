@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nemesis::{NodeId, Nodes, Refusal, Rot, Target as _};
 use nemesis_net::process::describe;
@@ -37,6 +37,14 @@ pub(crate) struct FailedRecovery {
     pub(crate) failure: NodeFailure,
     /// The end of its output.
     pub(crate) output: Vec<String>,
+}
+
+/// A restart that no fault has scheduled, because a node didn't recover from a fault of its disk by itself.
+pub(crate) struct Repair {
+    pub(crate) at: Instant,
+    pub(crate) node: NodeId,
+    /// How the node's process had ended. `None` if it was still running.
+    pub(crate) exit: Option<String>,
 }
 
 impl Cluster {
@@ -68,14 +76,34 @@ impl Cluster {
         refused.map(|node| Refusal { node, words: self.last_words(node).line }).collect()
     }
 
-    /// The flipped bits that these nodes have read. A node that has refused to start gets its bit back.
+    /// Those of these nodes that have exited after a disk error or with corrupt data.
+    pub(crate) fn exits_caused_by_disks(&mut self, nodes: &Nodes) -> Vec<Refusal> {
+        let mut exits = self.refused_starts(nodes);
+        exits.retain(|exit| self.mounted.get(exit.node).is_some_and(NodeDisk::explains_exit));
+        exits
+    }
+
+    /// The flipped bits that the current processes of these nodes have read.
+    pub(crate) fn flips_that_were_read(&self, nodes: &Nodes) -> BTreeMap<NodeId, Rot> {
+        nodes
+            .iter()
+            .filter_map(|node| Some((*node, self.mounted.get(*node)?.flip_that_was_read()?)))
+            .collect()
+    }
+
+    /// Returns the flipped bits that these nodes have read. A node that has refused to start gets its bit back.
     pub(in crate::cluster) fn end_bit_flips(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
-        let read =
-            nodes.iter().filter_map(|node| Some((*node, self.mounted.get(*node)?.flip_that_was_read()?)));
-        let read = read.collect();
         let refused = self.refused_starts(nodes).into_iter().map(|refusal| refusal.node).collect();
-        self.repair_and_restart(&refused)?;
+        let read = self.flips_that_were_read(nodes);
+        self.repair(&refused)?;
         Ok(read)
+    }
+
+    /// The nodes whose current process got an error from a full disk or a failed sync. Many servers then stay read-only
+    /// by design, until an operator restarts them.
+    pub(crate) fn nodes_with_disk_errors(&self) -> Nodes {
+        let affected = self.mounted.nodes.iter().filter(|(_, own)| own.has_returned_errors());
+        affected.map(|(node, _)| *node).collect()
     }
 
     /// Starts the nodes that are down because of their disks, except for those in `tried`, and adds them to it. Returns
@@ -85,7 +113,7 @@ impl Cluster {
         let is_explained = |node: &NodeId| self.mounted.get(*node).is_some_and(NodeDisk::explains_exit);
         let down: Nodes =
             ended.filter(|node| is_explained(node) || self.failed_attempts(*node).is_some()).collect();
-        self.repair_and_restart(&down)?;
+        self.repair(&down)?;
         tried.extend(&down);
         Ok(!down.is_empty())
     }
@@ -102,17 +130,20 @@ impl Cluster {
         damaged
     }
 
-    /// Does for running nodes what an operator would: stops them, restores their files and starts them. Damage that the
-    /// flipped bits do not explain stays.
+    /// Does what an operator would do: stops the nodes if they are running, restores their flipped bits and starts them.
+    /// Any other damage stays.
     pub(crate) fn repair(&mut self, nodes: &Nodes) -> io::Result<()> {
-        self.kill(nodes)?;
-        self.repair_and_restart(nodes)
-    }
-
-    fn repair_and_restart(&mut self, nodes: &Nodes) -> io::Result<()> {
         if nodes.is_empty() {
             return Ok(());
         }
+        let ended: BTreeMap<_, _> = self.ended().into_iter().collect();
+        for node in nodes {
+            let exit = ended.get(node).copied().map(describe);
+            self.mounted.repairs.push(Repair { at: Instant::now(), node: *node, exit });
+        }
+
+        let running = nodes.iter().copied().filter(|node| !ended.contains_key(node)).collect();
+        self.kill(&running)?;
         for node in nodes {
             self.mounted.of(*node)?.disk.repair_bits();
         }

@@ -8,7 +8,8 @@ use std::time::Instant;
 use history::Key;
 
 use super::Run;
-use super::final_reads::{AFTER_HEAL, FINAL_READS, TRIES_PER_NODE};
+use super::final_reads::{FINAL_READS, TRIES_PER_NODE};
+use super::recovery::AFTER_HEAL;
 use crate::error::Error;
 use crate::execution::drive::Drive;
 use crate::execution::recorder::Recorder;

@@ -1,28 +1,23 @@
-//! The end of a run: the healed cluster recovers, its nodes agree, and clients read every key once more.
+//! The end of a run: the healed cluster [recovers](super::recovery), its nodes agree, and clients read every key once more.
 
 use std::time::{Duration, Instant};
 
 use history::Key;
-use nemesis::{Nodes, Target as _, Time};
+use nemesis::{Target as _, Time};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
 use super::Run;
+use super::recovery::AFTER_HEAL;
 use crate::cluster::Cluster;
 use crate::cluster::disks::FailedRecovery;
 use crate::cluster::interface::protocol::NoAgreement;
 use crate::error::Error;
-use crate::execution::coverage::service::Requirement;
 use crate::execution::doubt::Reason;
 use crate::execution::drive::{Drive, End};
 use crate::execution::progress::Phase;
 use crate::execution::recorder::Recorder;
 
-/// How long clients continue at least after the heal.
-pub(super) const AFTER_HEAL: Duration = Duration::from_millis(500);
-/// For how many timeouts of an op clients try to be served at the end: after faults, and in a run without any.
-const TIMEOUTS_AFTER_FAULTS: u32 = 15;
-const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
 /// How often the nodes are compared until they agree: by the harness, and by a command of the system file.
 const COMPARE_EVERY: Duration = Duration::from_millis(100);
 const ASK_EVERY: Duration = Duration::from_millis(500);
@@ -84,7 +79,7 @@ impl Run {
     /// Waits until the recovered cluster serves clients and its nodes agree.
     async fn prepare_final_reads(
         &mut self,
-        cluster: &Cluster,
+        cluster: &mut Cluster,
         drive: &mut Drive<'_>,
         recorder: &Recorder,
     ) -> Result<(), Error> {
@@ -95,7 +90,7 @@ impl Run {
 
         let avoids_writes = self.has_stopped_early && drive.can_read_keys();
         if !avoids_writes {
-            self.await_service(drive, recorder).await?;
+            self.await_service(cluster, drive, recorder).await?;
         } else if self.settings.has_faults() {
             // A deposed leader needs the same time as in any other run to notice the heal.
             self.pause(AFTER_HEAL).await;
@@ -114,62 +109,6 @@ impl Run {
     /// Sleeps. Returns false if the run is cancelled meanwhile.
     pub(super) async fn pause(&self, duration: Duration) -> bool {
         self.cancel.run_until_cancelled(tokio::time::sleep(duration)).await.is_some()
-    }
-
-    /// How long clients try to be served after the main phase.
-    pub(super) fn service_limit(&self) -> Duration {
-        let timeouts = self.settings.layout.timeouts;
-        if self.ending.played.span().is_none() {
-            return timeouts.for_op() * TIMEOUTS_WITHOUT_FAULTS;
-        }
-        let to_reconnect = (timeouts.for_op() * TIMEOUTS_AFTER_FAULTS).min(timeouts.for_recovery());
-        to_reconnect.max(timeouts.failover.unwrap_or_default())
-    }
-
-    /// Lets clients continue until the system has shown that it still serves them.
-    async fn await_service(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
-        if self.cancel.is_cancelled() {
-            return Ok(());
-        }
-        let layout = &self.settings.layout;
-        let requirement = Requirement {
-            faults: self.ending.played.span(),
-            closing: recorder.time(),
-            nodes: &layout.clients,
-            has_plain_refusals: self.system.protocol().starts_programs(),
-            login: self.login(),
-        };
-        let deadline = Instant::now() + self.service_limit();
-
-        if self.settings.has_faults() {
-            drive.go_on();
-            drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
-        }
-        // The report already names nodes that have not recovered.
-        if !self.ending.failings.stuck.is_empty() {
-            return Ok(());
-        }
-        let mut gaps = recorder.with_log(|log| requirement.gaps(log));
-        while !gaps.is_empty() && Instant::now() < deadline && !self.cancel.is_cancelled() {
-            drive.go_on();
-            let end = drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
-            gaps = recorder.with_log(|log| requirement.gaps(log));
-            if end == End::Done {
-                break;
-            }
-        }
-        // The system has not had its time to close the gaps.
-        if self.cancel.is_cancelled() {
-            return Ok(());
-        }
-        // The first gap is the most general one.
-        let Some(gap) = gaps.into_iter().find(|gap| gap.is_decisive) else { return Ok(()) };
-        if gap.has_errors {
-            self.ending.outage = Some(gap.sentence.clone());
-        }
-        let reason = if gap.has_errors { Reason::NoRecovery } else { Reason::TooFewOps };
-        self.ending.doubts.push(reason.because(gap.sentence));
-        Ok(())
     }
 
     /// An invariant may rely on every op of its application, above all on the final ones.
@@ -196,45 +135,6 @@ impl Run {
             Some(concluded) => concluded,
             None => Ok(()),
         }
-    }
-
-    /// Gives the healed cluster time to recover, and records the beginning and the result.
-    async fn recover(&mut self, cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
-        recorder.nemesis("await-health", Value::Null)?;
-        let limit = cluster.layout.timeouts.for_recovery();
-        let failure =
-            |source| Error::Machine { what: "restarting nodes after faults of their disks", source };
-        let (mut revived, mut repaired) = (Nodes::new(), Nodes::new());
-        block_in_place(|| cluster.revive(&mut revived)).map_err(failure)?;
-        let missing = loop {
-            let Some(missing) = self.cancel.run_until_cancelled(cluster.await_health(limit)).await else {
-                return Ok(());
-            };
-            if block_in_place(|| cluster.revive(&mut revived)).map_err(failure)? {
-                continue;
-            }
-            // A node that detects a flipped bit may refuse to read that file, and keep running.
-            let damaged = self.cancel.run_until_cancelled(cluster.damaged_by_flips(&repaired)).await;
-            let Some(damaged) = damaged.filter(|nodes| !nodes.is_empty()) else { break missing };
-            block_in_place(|| cluster.repair(&damaged)).map_err(failure)?;
-            repaired.extend(damaged);
-        };
-        recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
-        if let Some(first) = missing.first() {
-            self.ending.explanations.extend(cluster.unfinished_recoveries(&missing));
-            let nodes = itertools::join(&missing, " ");
-            let refusal = cluster.probes().of(*first).refusal().await;
-            let why = refusal.map_or_else(String::new, |why| format!(" ({first}: {why:.300})"));
-            let sentence =
-                format!("{nodes} did not resume serving clients after the faults were healed{why}");
-            self.ending.outage = Some(sentence.clone());
-            self.ending.doubts.push(Reason::NoRecovery.because(&sentence));
-            self.ending.failings.stuck.push(sentence);
-        }
-        for node in missing {
-            self.ending.node_failures.extend(cluster.hanging_restart(node));
-        }
-        Ok(())
     }
 
     /// Waits until the nodes agree: a final read at a replica that is behind would look like a lost write.

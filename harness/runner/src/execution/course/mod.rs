@@ -6,7 +6,7 @@
 //! client programs answer their first op      the time of the schedule begins after that
 //! clients and faults are active              until the time limit, plus the wait for failovers
 //! heal all faults ─ wait until each serves   with a deadline: TCP and elections need a moment
-//! clients continue until all is served       with a deadline: only a later write shows that the system works
+//! retry each kind of op until it works       with a deadline: only a later success shows that the system works
 //! wait until the nodes agree                 with a deadline: replicas need a moment
 //! read every key once more                   some workloads: kill all nodes, start them, read again
 //! read again where a write is missing        at every node, for a few seconds: a replica may lag
@@ -19,6 +19,7 @@
 mod early_stop;
 mod final_reads;
 mod observer;
+mod recovery;
 
 use std::io;
 use std::path::PathBuf;
@@ -304,6 +305,9 @@ impl Run {
         self.ending.notes.extend(cluster.supervised_restarts());
         self.ending.upgrades = cluster.upgrades(&record.versions).await;
         self.ending.notes.extend(cluster.mounted.note_on_syncs());
+        let loses_startup_writes = self.settings.overrides.loses_startup_writes;
+        self.ending.coverage_notes.extend(cluster.mounted.note_on_startup_files(loses_startup_writes));
+        self.ending.played.repairs = std::mem::take(&mut cluster.mounted.repairs);
         self.ending.explanations.splice(..0, std::mem::take(&mut cluster.mounted.losses));
         self.ending.own_failure = cluster.own_failure();
         let overflow = cluster.mounted.overflows().next();
@@ -379,7 +383,7 @@ impl Run {
         }
 
         // The nemesis takes the cluster to a thread of its own.
-        cluster.mounted.settle();
+        cluster.mounted.end_startup(self.settings.overrides.loses_startup_writes);
         let limit = Time::default().after(self.settings.plan.time_limit);
         let player = Player {
             nemesis: nemesis_of(&self.settings, &*self.system, limit),

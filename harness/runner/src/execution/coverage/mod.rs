@@ -5,6 +5,7 @@
 
 pub(crate) mod op_log;
 pub(crate) mod service;
+mod service_record;
 pub(crate) mod symptoms;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ use engine::{Coverage, Fact};
 use nemesis::{Fault, Kind, NodeId, Nodes, Time};
 
 use self::op_log::{Answer, OpLog, Phase};
+use super::findings::FaultReport;
 use super::play::Played;
 use crate::cluster::leaders::LeaderChange;
 use crate::settings::layout::Layout;
@@ -31,12 +33,25 @@ struct EffectiveFault<'a> {
     built_in: Option<&'a Fault>,
     nodes: Nodes,
     began: Time,
-    heal_requested: Time,
+    /// When its heal was requested or, if its nodes had to restart, when they were back.
+    ended: Time,
+}
+
+impl<'a> From<&'a FaultReport> for EffectiveFault<'a> {
+    fn from(report: &'a FaultReport) -> EffectiveFault<'a> {
+        EffectiveFault {
+            name: report.fault.kind().name(),
+            built_in: Some(&report.fault),
+            nodes: report.fault.nodes(),
+            began: report.began,
+            ended: if report.fault.restarts_nodes() { report.heal_effective } else { report.heal_requested },
+        }
+    }
 }
 
 impl EffectiveFault<'_> {
     fn is_active_at(&self, time: Time) -> bool {
-        (self.began..self.heal_requested).contains(&time)
+        (self.began..self.ended).contains(&time)
     }
 
     fn ends_nodes(&self) -> bool {
@@ -90,8 +105,13 @@ pub(super) fn tried(
             }),
         );
     }
+    // A power failure that lost no data has still restarted its nodes, and so has a bit flip that nobody noticed.
+    let is_restart = |report: &&FaultReport| {
+        report.took_effect || matches!(report.fault, Fault::Power { .. } | Fault::BitFlip { .. })
+    };
+    let restarts: Vec<_> = played.faults.iter().filter(is_restart).map(EffectiveFault::from).collect();
     for role in roles.iter().filter(|role| role.nodes().len() > 1 && role.allows(Kind::Kill)) {
-        coverage.add(Fact::MAJORITY_RESTART, majority_restarts(&faults, role.nodes()));
+        coverage.add(Fact::MAJORITY_RESTART, majority_restarts(&restarts, role.nodes()));
     }
 
     if layout.can_show_failover() {
@@ -147,19 +167,13 @@ fn count<T>(all: impl Iterator<Item = T>, counts: impl FnMut(&T) -> bool) -> u64
 
 /// In the order of their beginnings.
 fn effective_faults(played: &Played) -> Vec<EffectiveFault<'_>> {
-    let built_in = played.faults.iter().filter(|report| report.took_effect).map(|report| EffectiveFault {
-        name: report.fault.kind().name(),
-        built_in: Some(&report.fault),
-        nodes: report.fault.nodes(),
-        began: report.began,
-        heal_requested: report.heal_requested,
-    });
+    let built_in = played.faults.iter().filter(|report| report.took_effect).map(EffectiveFault::from);
     let own = played.own.reports.iter().filter(|report| report.took_effect).map(|report| EffectiveFault {
         name: &report.fault,
         built_in: None,
         nodes: report.nodes.clone(),
         began: report.began,
-        heal_requested: report.heal_requested,
+        ended: report.heal_requested,
     });
     let mut all: Vec<EffectiveFault<'_>> = built_in.chain(own).collect();
     all.sort_by_key(|fault| fault.began);
@@ -204,7 +218,7 @@ fn deposed_leaders(
     for (index, &(deposed, change)) in leaders.iter().enumerate() {
         let isolating =
             faults.iter().filter(|fault| fault.is_active_at(change.at) && fault.isolates(deposed));
-        let Some(healed) = isolating.map(|fault| fault.heal_requested).max() else { continue };
+        let Some(healed) = isolating.map(|fault| fault.ended).max() else { continue };
         let reelected = leaders[index..].iter().find(|(_, later)| later.leader == deposed);
         let until = reelected.map_or(healed, |(_, later)| later.at.min(healed));
 

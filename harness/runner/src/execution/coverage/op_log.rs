@@ -1,13 +1,17 @@
 //! What clients have experienced, in a few bytes for each op and in the same terms for all workloads.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use nemesis::{NodeId, Time};
 
+use super::service_record::ServiceRecord;
+
 /// One or two failures between successes can be accidents of the service.
 const ENOUGH_ALTERNATIONS: u32 = 3;
+/// Bounds the memory if every error has a different text.
+const MAX_REASONS: usize = 10_000;
 /// A number after one of these words, or at the start of an error, tells its kind.
 const BEFORE_STATUS: [&str; 5] = ["", "http", "status", "code", "error"];
 
@@ -83,38 +87,47 @@ impl LoggedOp {
     }
 }
 
-/// The failures that the data has caused, by the name of the op.
+/// Learns which plain failures the data has caused: those that alternate with successes of the same op at the same node,
+/// before the first fault.
 #[derive(Default)]
-pub(super) struct Refusals(HashSet<(usize, Reason)>);
+pub(super) struct Refusals {
+    /// For each op that has succeeded at a node, the reasons for which it has failed there since.
+    recent: HashMap<(usize, bool, NodeId), HashSet<Reason>>,
+    alternations: HashMap<(usize, Reason), u32>,
+    has_met_fault: bool,
+}
 
 impl Refusals {
-    /// The failures that alternate with successes of the same op at the same node, while no fault is active.
-    pub(super) fn among(ops: &[LoggedOp]) -> Refusals {
-        // For each op that has succeeded at a node, the reasons for which it has failed there since.
-        let mut failures: HashMap<_, HashSet<Reason>> = HashMap::new();
-        let mut alternations: HashMap<_, u32> = HashMap::new();
-        for op in ops.iter().take_while(|op| op.phase == Phase::Calm) {
-            // Transactions have one name, whether they write or not.
-            let place = (op.name, op.is_write, op.node);
-            if op.answer == Answer::Success {
-                for reason in failures.entry(place).or_default().drain() {
-                    *alternations.entry((op.name, reason)).or_default() += 1;
-                }
-            } else if let Answer::Failure(reason) = op.answer
-                && let Some(reasons) = failures.get_mut(&place)
-            {
-                reasons.insert(reason);
-            }
+    fn observe(&mut self, op: &LoggedOp) {
+        self.has_met_fault |= op.phase != Phase::Calm;
+        if self.has_met_fault {
+            return;
         }
-        alternations.retain(|_, count| *count >= ENOUGH_ALTERNATIONS);
-        Refusals(alternations.into_keys().collect())
+        // Transactions have one name, whether they write or not.
+        let place = (op.name, op.is_write, op.node);
+        if op.answer == Answer::Success {
+            for reason in self.recent.entry(place).or_default().drain() {
+                let key = (op.name, reason);
+                if self.alternations.len() < MAX_REASONS || self.alternations.contains_key(&key) {
+                    let count = self.alternations.entry(key).or_default();
+                    *count = count.saturating_add(1);
+                }
+            }
+        } else if let Answer::Failure(reason) = op.answer
+            && let Some(reasons) = self.recent.get_mut(&place)
+            && reasons.len() < MAX_REASONS
+        {
+            reasons.insert(reason);
+        }
     }
 
     /// Whether an op has succeeded, or was refused because of the data.
     pub(super) fn is_served(&self, op: &LoggedOp) -> bool {
         match op.answer {
             Answer::Success | Answer::Refusal => true,
-            Answer::Failure(reason) => self.0.contains(&(op.name, reason)),
+            Answer::Failure(reason) => {
+                self.alternations.get(&(op.name, reason)) >= Some(&ENOUGH_ALTERNATIONS)
+            }
             Answer::Unknown => false,
         }
     }
@@ -125,28 +138,72 @@ impl Refusals {
 pub(crate) struct OpLog {
     ops: Vec<LoggedOp>,
     names: Vec<Name>,
+    refusals: Refusals,
+    /// The service record without the learned refusals, and with them.
+    services: [ServiceRecord; 2],
+    outcomes: BTreeMap<(NodeId, usize, bool), Outcomes>,
 }
 
+#[derive(Default)]
 struct Name {
     text: String,
     last_error: String,
+    last_rejection: String,
+}
+
+/// Counts of ops.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Outcomes {
+    pub(super) successes: u64,
+    pub(super) failures: u64,
 }
 
 impl OpLog {
     /// The number that stands for this name of ops.
     pub(crate) fn number_of(&mut self, name: &str) -> usize {
         self.names.iter().position(|known| known.text == name).unwrap_or_else(|| {
-            self.names.push(Name { text: name.to_owned(), last_error: String::new() });
+            self.names.push(Name { text: name.to_owned(), ..Name::default() });
             self.names.len() - 1
         })
     }
 
     /// `error` says why the op did not succeed.
     pub(crate) fn push(&mut self, op: LoggedOp, error: Option<&str>) {
-        if let Some(error) = error.filter(|_| op.is_error()) {
-            error.clone_into(&mut self.names[op.name].last_error);
+        let name = &mut self.names[op.name];
+        let outcomes = self.outcomes.entry((op.node, op.name, op.is_read)).or_default();
+        if op.answer == Answer::Success {
+            outcomes.successes += 1;
+        } else {
+            outcomes.failures += 1;
+            let last = if op.is_error() { &mut name.last_error } else { &mut name.last_rejection };
+            error.unwrap_or("rejected").clone_into(last);
         }
+
+        self.refusals.observe(&op);
+        let [strict, lenient] = &mut self.services;
+        strict.observe(&op, !op.is_error());
+        lenient.observe(&op, self.refusals.is_served(&op));
         self.ops.push(op);
+    }
+
+    /// Records that a fault has ended.
+    pub(crate) fn note_heal(&mut self) {
+        self.refusals.has_met_fault = true;
+        self.services.iter_mut().for_each(ServiceRecord::note_heal);
+    }
+
+    pub(super) fn refusals(&self) -> &Refusals {
+        &self.refusals
+    }
+
+    /// Returns the service record. With `has_plain_refusals`, the [learned refusals](Refusals) count as served.
+    pub(super) fn service(&self, has_plain_refusals: bool) -> &ServiceRecord {
+        &self.services[usize::from(has_plain_refusals)]
+    }
+
+    /// The outcomes of all ops, by their node, their name, and whether they read.
+    pub(super) fn outcomes(&self) -> &BTreeMap<(NodeId, usize, bool), Outcomes> {
+        &self.outcomes
     }
 
     pub(super) fn all(&self) -> &[LoggedOp] {
@@ -165,6 +222,11 @@ impl OpLog {
     /// The latest error of an op with this name.
     pub(super) fn last_error(&self, number: usize) -> &str {
         &self.names[number].last_error
+    }
+
+    /// The response to the latest op with this name that was rejected because of the data.
+    pub(super) fn last_rejection(&self, number: usize) -> &str {
+        &self.names[number].last_rejection
     }
 
     /// Returns the error of the latest op that had one.

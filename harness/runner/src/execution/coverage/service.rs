@@ -1,158 +1,179 @@
-//! Whether the system still serves at the end of a run.
+//! Decides whether the system still works at the end of a run.
 //!
-//! A system that stops contradicts nothing, so every checker passes it. A run is therefore valid only if a write was served
-//! after the last fault, and if nothing that once worked has stopped working: no kind of op, and neither reads nor writes
-//! at a node, if every node used to serve them. An op is *served* if it succeeded, or was refused because of the data.
+//! A system that stops contradicts nothing, so every checker passes it. A run is therefore valid only if everything that
+//! worked before also works after the last fault: writes, each kind of op, and each node if all nodes used to serve. The
+//! [service record](super::service_record) defines what *works* means.
 //!
-//! Slow is not stuck: clients go on after the time limit until that is shown, or until a deadline has passed.
+//! A slow system is not a broken one, so clients continue after the time limit until these gaps have closed.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use nemesis::{NodeId, Nodes, Time};
+use engine::words::count;
+use nemesis::{Nodes, Time};
 
-use super::op_log::{Answer, LoggedOp, OpLog, Refusals};
+use super::op_log::{Answer, OpLog, Outcomes};
+use super::service_record::{Group, Service, ServiceRecord};
 
-/// Fewer errors in a row do not show that a kind of op or a node has stopped working.
-const ENOUGH_ERRORS: u64 = 3;
+/// Fewer failures in a row do not show that a kind of op or a node has stopped working.
+const ENOUGH_FAILURES: u64 = 3;
 
 /// The moments and the nodes that decide what must be served.
 pub(crate) struct Requirement<'a> {
-    /// When the first fault began, and when the last one was healed.
-    pub(crate) faults: Option<(Time, Time)>,
+    /// When the last fault was healed, if there was one.
+    pub(crate) healed: Option<Time>,
     /// When the main phase was over. What is served after that has been shown to work.
     pub(crate) closing: Time,
     /// The nodes that clients connect to.
     pub(crate) nodes: &'a Nodes,
-    /// Whether clients may report a refusal as a plain failure, as client programs do.
+    /// Whether clients may report a rejection as a plain failure, as client programs do.
     pub(crate) has_plain_refusals: bool,
+    /// True if the workload can invoke any kind of op on request, as an application can.
+    pub(crate) can_choose_ops: bool,
     /// The op that a client makes only when its login has ended, so that it may never come again.
     pub(crate) login: Option<&'a str>,
 }
 
-/// Ops that must go on being served.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Group {
-    Writes,
-    Name(usize),
-    Node { node: NodeId, is_write: bool },
-}
-
-/// What has become of the ops of a group.
-#[derive(Default)]
-struct Service {
-    /// When the latest op that was served had begun.
-    last_served: Option<Time>,
-    /// When the latest op had begun, served or not.
-    last_invoked: Time,
-    /// The errors since the last served op, and since the last fault.
-    errors: u64,
-    /// The latest op with an error.
-    last_failed: Option<LoggedOp>,
-}
-
 /// Something that is not shown to work.
 pub(crate) struct Gap {
-    pub(crate) sentence: String,
-    /// Whether it makes the run unknown if it stays.
+    pub(crate) cause: Cause,
+    /// The name of the op, if the gap is about one kind of op.
+    pub(crate) op: Option<String>,
+    /// True if it makes the run unknown. Otherwise it is only listed as not tested.
     pub(crate) is_decisive: bool,
-    /// Whether enough ops have failed to blame the system for it.
-    pub(crate) has_errors: bool,
+    /// The ops in question, such as "write at n2".
+    pub(crate) subject: String,
+    /// The time since which they haven't worked, such as "the last fault".
+    since: String,
+    attempts: u64,
+    last_error: String,
+}
+
+/// Why something is not shown to work.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Cause {
+    NotInvoked,
+    /// There were errors, but too few to blame the system.
+    FewErrors,
+    Errors,
+    /// The ops succeeded until a fault, and have only been rejected since.
+    Rejections,
+}
+
+impl Gap {
+    /// Describes a gap that is still open after clients have waited this long. `flag` would let them wait longer.
+    pub(crate) fn sentence(&self, waited: Duration, flag: &str) -> String {
+        let Gap { subject, since, last_error, .. } = self;
+        let attempts = count(self.attempts, "attempt");
+        let wait = format!("clients waited {} s, and {flag} allows more time", waited.as_secs());
+        match self.cause {
+            Cause::NotInvoked => format!("no {subject} was invoked after {since}; raise --rate"),
+            Cause::FewErrors | Cause::Errors => {
+                format!(
+                    "no {subject} succeeded after {since}, in {attempts} ({wait}); the last error: {last_error}"
+                )
+            }
+            Cause::Rejections => format!(
+                "no {subject} succeeded after {since}: it worked until a fault, and was then rejected in {attempts} \
+                 ({wait}); the last response: {last_error}"
+            ),
+        }
+    }
 }
 
 /// The nodes at which all reads have failed, or all ops but successful logins. The run says nothing about their data.
 pub(crate) fn nodes_without_service(log: &OpLog, login: Option<&str>) -> Nodes {
-    let asked: Nodes = log.all().iter().map(|op| op.node).collect();
-    let has_logged_in = |op: &LoggedOp| op.answer == Answer::Success && login == Some(log.name(op.name));
-    let has_no_service = |node: &NodeId| {
-        let ops = log.all().iter().filter(|op| op.node == *node && !has_logged_in(op));
-        // A client may send its writes elsewhere, so these say little about the node.
-        let reads = ops.clone().filter(|op| op.is_read);
-        have_all_failed(reads) || have_all_failed(ops)
+    let has_no_service = |node: &_| {
+        let mut reads = Outcomes::default();
+        let mut all = Outcomes::default();
+        for (&(_, name, is_read), &Outcomes { successes, failures }) in
+            log.outcomes().iter().filter(|((at, ..), _)| at == node)
+        {
+            // A login says nothing about the data, so it is neither a read nor a sign of service.
+            let is_login = login == Some(log.name(name));
+            all.failures += failures;
+            if !is_login {
+                all.successes += successes;
+            }
+            // A client may send its writes elsewhere, so these say little about the node.
+            if is_read && !is_login {
+                reads.successes += successes;
+                reads.failures += failures;
+            }
+        }
+        [reads, all].iter().any(|ops| ops.successes == 0 && ops.failures >= ENOUGH_FAILURES)
     };
-    asked.into_iter().filter(has_no_service).collect()
-}
-
-fn have_all_failed<'a>(ops: impl Iterator<Item = &'a LoggedOp> + Clone) -> bool {
-    ops.clone().all(|op| op.answer != Answer::Success) && ops.count() as u64 >= ENOUGH_ERRORS
+    log.outcomes().keys().map(|(node, ..)| *node).filter(has_no_service).collect()
 }
 
 impl Requirement<'_> {
-    /// What is not shown to work so far. What never worked is reported elsewhere.
+    /// Returns what is not shown to work so far, the most general gap first. What never worked is reported elsewhere.
     pub(crate) fn gaps(&self, log: &OpLog) -> Vec<Gap> {
-        let healed = self.faults.map_or(Time::default(), |(_, healed)| healed);
-        let mut gaps = Vec::new();
-        for (group, service) in self.services(log) {
-            let Some(last_served) = service.last_served else { continue };
-            let has_stopped = service.errors > 0 && last_served < self.closing;
-            let lacks_write = group == Group::Writes && (has_stopped || last_served < healed);
-            // A rare op needs time to be drawn again. Ops that only set something up will not be.
-            let is_awaited = last_served < healed && service.last_invoked.0 > healed.0 / 2;
-            if has_stopped || lacks_write || is_awaited {
-                let sentence = self.describe(group, &service, log);
-                let has_errors = service.errors >= ENOUGH_ERRORS;
-                gaps.push(Gap { sentence, is_decisive: lacks_write || has_errors, has_errors });
-            }
-        }
-        gaps
+        let record = log.service(self.has_plain_refusals);
+        let required = record.groups.iter().filter(|(group, _)| self.is_required(**group, record));
+        required.filter_map(|(group, service)| self.gap(*group, service, record, log)).collect()
     }
 
-    fn services(&self, log: &OpLog) -> BTreeMap<Group, Service> {
-        let (first_fault, healed) = self.faults.unwrap_or((self.closing, Time::default()));
-        let (calm, _) = log.split_at(first_fault);
-        let refusals = if self.has_plain_refusals { Refusals::among(calm) } else { Refusals::default() };
-        // Where only some nodes serve, a failover may change which.
-        let do_all_serve = |is_write: bool| {
-            let served = calm.iter().filter(|op| op.is_write == is_write && refusals.is_served(op));
-            self.nodes.iter().all(|node| served.clone().any(|op| op.node == *node))
-        };
-        let (all_read, all_write) = (do_all_serve(false), do_all_serve(true));
-
-        let mut services: BTreeMap<Group, Service> = BTreeMap::new();
-        for op in log.all() {
-            let is_node_required = if op.is_write { all_write } else { all_read };
-            let groups = [
-                op.is_write.then_some(Group::Writes),
-                Some(Group::Name(op.name)),
-                is_node_required.then_some(Group::Node { node: op.node, is_write: op.is_write }),
-            ];
-            for group in groups.into_iter().flatten() {
-                let service = services.entry(group).or_default();
-                if self.login != Some(log.name(op.name)) {
-                    service.last_invoked = service.last_invoked.max(op.began);
-                }
-                if refusals.is_served(op) {
-                    service.last_served = service.last_served.max(Some(op.began));
-                    service.errors = 0;
-                } else {
-                    service.errors += u64::from(op.began >= healed);
-                    service.last_failed = Some(*op);
-                }
-            }
-        }
-        services
+    /// Where only some nodes serve, a failover may change which. So a node must serve only if all nodes did at first.
+    fn is_required(&self, group: Group, record: &ServiceRecord) -> bool {
+        let Group::Node { is_write, .. } = group else { return true };
+        self.nodes.iter().all(|&node| {
+            let service = record.groups.get(&Group::Node { node, is_write });
+            service.is_some_and(|service| service.was_served_before_faults)
+        })
     }
 
-    fn describe(&self, group: Group, service: &Service, log: &OpLog) -> String {
-        let subject = match group {
-            Group::Writes => "no write".to_owned(),
-            Group::Name(name) => format!("no `{}`", log.name(name)),
-            Group::Node { node, is_write: true } => format!("no write at {node}"),
-            Group::Node { node, is_write: false } => format!("no read at {node}"),
+    fn gap(&self, group: Group, service: &Service, record: &ServiceRecord, log: &OpLog) -> Option<Gap> {
+        let last_served = service.last_served?;
+        let op = if let Group::Name(name) = group { Some(log.name(name)) } else { None };
+        let is_before_heal = |time: Time| self.healed.is_some_and(|healed| time < healed);
+
+        // Decide whether anything is missing.
+        let needs_success = !service.is_exhausted && service.last_success.is_some_and(is_before_heal);
+        let is_unproven = needs_success || is_before_heal(last_served);
+        let is_login = op.is_some() && op == self.login;
+        let has_stopped = service.errors > 0 && last_served < self.closing;
+        if !has_stopped && (!is_unproven || is_login) {
+            return None;
+        }
+
+        // Decide how much it matters. An op may need the result of another one, which can't come once the data has run out.
+        let rejections = if needs_success { service.rejections } else { 0 };
+        let cause = match service.errors {
+            ENOUGH_FAILURES.. => Cause::Errors,
+            _ if rejections > 0 => Cause::Rejections,
+            0 => Cause::NotInvoked,
+            _ => Cause::FewErrors,
         };
-        let last_served = service.last_served.unwrap_or_default();
-        let when = if self.faults.is_some_and(|(_, healed)| last_served < healed) {
+        let attempts = service.errors + rejections;
+        let can_be_invoked = self.can_choose_ops && !record.groups.values().any(|other| other.is_exhausted);
+        let was_requested = is_unproven && op.is_some() && !is_login && can_be_invoked;
+        let is_decisive = group == Group::Writes || attempts >= ENOUGH_FAILURES || was_requested;
+
+        let since = if is_unproven {
             "the last fault".to_owned()
         } else {
             format!("second {:.1}", last_served.since(Time::default()).as_secs_f64())
         };
-        let Some(failed) = service.last_failed.filter(|_| service.errors > 0) else {
-            return format!("{subject} was invoked after {when}; raise --rate");
+        let subject = match group {
+            Group::Writes => "write".to_owned(),
+            Group::Name(name) => format!("`{}`", log.name(name)),
+            Group::Node { node, is_write: true } => format!("write at {node}"),
+            Group::Node { node, is_write: false } => format!("read at {node}"),
         };
-        let attempts = engine::words::count(service.errors, "attempt");
-        let error = log.last_error(failed.name);
-        let may_be_refusal = self.has_plain_refusals && matches!(failed.answer, Answer::Failure(_));
+        let last_error = self.last_error(service, cause, log);
+        Some(Gap { cause, op: op.map(str::to_owned), is_decisive, subject, since, attempts, last_error })
+    }
+
+    fn last_error(&self, service: &Service, cause: Cause, log: &OpLog) -> String {
+        let Some(failed) = service.last_failed else { return String::new() };
+        if failed.answer == Answer::Refusal {
+            return format!("{:.200}", log.last_rejection(failed.name));
+        }
+        let may_be_rejection = self.has_plain_refusals
+            && matches!(failed.answer, Answer::Failure(_))
+            && cause != Cause::Rejections;
         let hint =
-            if may_be_refusal { " (if the data caused it, the client must add `refused`)" } else { "" };
-        format!("{subject} succeeded after {when}, in {attempts}; the last error: {error:.200}{hint}")
+            if may_be_rejection { " (if the data caused it, the client must add `refused`)" } else { "" };
+        format!("{:.200}{hint}", log.last_error(failed.name))
     }
 }

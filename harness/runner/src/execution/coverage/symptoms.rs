@@ -9,7 +9,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use nemesis::{NodeId, Nodes, Time};
 
-use super::op_log::{LoggedOp, OpLog, Phase, Refusals};
+use super::op_log::{LoggedOp, OpLog, Phase};
 
 /// How many calm ops are compared.
 const CALM_OPS: usize = 10_000;
@@ -45,7 +45,7 @@ pub(crate) fn symptom(
 ) -> Option<String> {
     // Collect both groups. An open op tells nothing until it is slow.
     let (before, since) = log.split_at(began);
-    let refusals = Refusals::among(before);
+    let refusals = log.refusals();
     let sample =
         |op: &LoggedOp| Sample { node: op.node, latency: op.latency(), is_error: !refusals.is_served(op) };
     let calm =

@@ -11,7 +11,7 @@ use workload::{ClientSlots, Turn, Workload};
 
 use super::op_log::Answer::{Refusal, Success, Unknown};
 use super::op_log::{LoggedOp, Reason};
-use super::service::Requirement;
+use super::service::{Cause, Gap, Requirement};
 use super::symptoms::symptom;
 use super::*;
 use crate::execution::findings::{FaultReport, Standing};
@@ -67,25 +67,32 @@ impl Recording {
 
     fn inject(&mut self) -> &mut Recording {
         self.fault = Some(self.now);
+        self.healed = None;
         self
     }
 
     fn heal(&mut self) -> &mut Recording {
         self.healed = Some(self.now);
+        self.log.note_heal();
         self
+    }
+
+    fn gaps(&self, nodes: u16, has_plain_refusals: bool, can_choose_ops: bool) -> Vec<Gap> {
+        let requirement = Requirement {
+            healed: self.healed,
+            closing: self.now,
+            nodes: &cluster(nodes),
+            has_plain_refusals,
+            can_choose_ops,
+            login: None,
+        };
+        requirement.gaps(&self.log)
     }
 
     /// Why a run with these nodes is unknown, if it ends now.
     fn doubt(&self, nodes: u16, has_plain_refusals: bool) -> Option<String> {
-        let faults = self.fault.zip(self.healed);
-        let requirement = Requirement {
-            faults,
-            closing: self.now,
-            nodes: &cluster(nodes),
-            has_plain_refusals,
-            login: None,
-        };
-        requirement.gaps(&self.log).into_iter().find(|gap| gap.is_decisive).map(|gap| gap.sentence)
+        let gap = self.gaps(nodes, has_plain_refusals, false).into_iter().find(|gap| gap.is_decisive)?;
+        Some(gap.sentence(Duration::from_secs(30), "--start-timeout"))
     }
 
     fn symptom(&self, open: &[(NodeId, Duration)]) -> Option<String> {
@@ -174,9 +181,41 @@ fn survived_fault_does_not_excuse_the_last_one() {
     run.writes(5, &[Success]).inject().writes(5, &[Unknown, Success]).heal();
     assert_eq!(run.doubt(1, false).unwrap(), "no write was invoked after the last fault; raise --rate");
     run.writes(4, &[Unknown]);
-    let doubt = "no write succeeded after the last fault, in 4 attempts; the last error: boom";
+    let doubt = "no write succeeded after the last fault, in 4 attempts (clients waited 30 s, and --start-timeout allows \
+                 more time); the last error: boom";
     assert_eq!(run.doubt(1, false).unwrap(), doubt);
-    assert_eq!(run.writes(1, &[Refusal]).doubt(1, false), None);
+    assert_eq!(run.writes(1, &[Success]).doubt(1, false), None);
+}
+
+#[test]
+fn op_that_is_rejected_only_since_a_fault_must_succeed_again() {
+    for usual in [&[Success][..], &[Success, Refusal], &[Refusal, Success, Refusal, Refusal]] {
+        for later_faults in 0..3 {
+            let mut run = Recording::default();
+            run.writes(30, usual).inject().heal().writes(30, usual).inject().heal().writes(50, &[Refusal]);
+            for _ in 0..later_faults {
+                run.inject().writes(50, &[Refusal]).heal().writes(50, &[Refusal]);
+            }
+            let doubt = run.doubt(1, false).unwrap();
+            assert!(
+                doubt.contains("it worked until a fault, and was then rejected in 50 attempts"),
+                "{doubt}"
+            );
+            assert_eq!(run.writes(1, &[Success]).doubt(1, false), None);
+        }
+    }
+}
+
+#[test]
+fn op_whose_data_ran_out_may_stay_rejected() {
+    let doubt = |run: &mut Recording| run.heal().writes(50, &[Refusal]).doubt(1, false);
+    let new = Recording::default;
+    assert_eq!(doubt(new().writes(50, &[Success]).writes(2, &[Refusal]).inject()), None, "the stock ran out");
+    assert_eq!(doubt(new().writes(50, &[Refusal]).inject()), None, "it never succeeded");
+
+    // Random seats get rare, and the last one is sold during the fault.
+    let rarely = [[Refusal; 9].as_slice(), &[Success]].concat();
+    assert_eq!(doubt(new().writes(20, &[Success, Refusal]).inject().writes(3, &rarely)), None);
 }
 
 #[test]
@@ -217,6 +256,9 @@ fn node_that_never_served_is_named() {
         run.op(4, &("ping".to_owned(), false), Success);
         run.op(4, &("list".to_owned(), false), Refusal);
         run.op(5, &("login".to_owned(), false), failure("403"));
+        // Logins that failed during a fault are not failed reads.
+        run.op(6, &("login".to_owned(), false), failure("503"));
+        run.op(6, &write(), Success);
     }
     run.op(3, &write(), Unknown);
     assert_eq!(service::nodes_without_service(&run.log, Some("login")), [2, 4, 5].map(NodeId).into());
@@ -266,23 +308,20 @@ fn node_that_answers_only_reads_has_stopped() {
 }
 
 #[test]
-fn rare_op_is_awaited_after_the_last_fault() {
-    let is_awaited = |before, after| {
-        let mut run = Recording::default();
-        run.writes(before, &[Success]).op(1, &("cancel".to_owned(), true), Success);
-        run.writes(after, &[Success]).inject().heal().writes(1, &[Success]);
-        let faults = run.fault.zip(run.healed);
-        let requirement = Requirement {
-            faults,
-            closing: run.now,
-            nodes: &cluster(1),
-            has_plain_refusals: false,
-            login: None,
-        };
-        !requirement.gaps(&run.log).is_empty()
-    };
-    assert!(is_awaited(20, 5));
-    assert!(!is_awaited(0, 25), "an op from the start of a run may never come again");
+fn every_op_that_worked_is_awaited_after_the_last_fault() {
+    let cancel = ("cancel".to_owned(), true);
+    let mut run = Recording::default();
+    run.op(1, &cancel, Success);
+    run.writes(100, &[Success]).inject().heal().writes(1, &[Success]);
+
+    for can_choose_ops in [false, true] {
+        let gaps = run.gaps(1, false, can_choose_ops);
+        let [gap] = gaps.as_slice() else { panic!("there are {} gaps", gaps.len()) };
+        assert_eq!((gap.op.as_deref(), gap.cause), (Some("cancel"), Cause::NotInvoked));
+        assert_eq!(gap.is_decisive, can_choose_ops);
+    }
+    run.op(1, &cancel, Success);
+    assert!(run.gaps(1, false, true).is_empty());
 }
 
 #[test]

@@ -268,3 +268,27 @@ fn frequent_op_must_succeed_once() {
     assert_eq!(doubt(0, 6, 4).unwrap(), "of 10 ops `write`, none was acknowledged");
     assert_eq!((doubt(0, 5, 4), doubt(1, 60, 40)), (None, None));
 }
+
+#[test]
+fn fault_that_a_finding_names_counts_as_tried() {
+    let forced_restart = |scenario: &mut Scenario| {
+        scenario.plan.nemesis = Kinds::of([Kind::Restart]);
+        scenario.ending.coverage.add_faults("restart", 0);
+        let report = &mut scenario.ending.played.faults[0];
+        report.fault = Fault::Restart { nodes: nemesis::cluster(1) };
+        report.began = Time::default();
+        report.set_effect(nemesis::Effect::NotObserved("it had to be killed".to_owned()));
+    };
+    let quiet = results_after(forced_restart);
+    assert_eq!((quiet.coverage.effective("restart"), quiet.report.untested.len()), (0, 1));
+
+    let crashed = results_after(|scenario| {
+        forced_restart(scenario);
+        crash(scenario);
+    });
+    assert_eq!((crashed.coverage.effective("restart"), crashed.report.untested.len()), (1, 0));
+    assert_eq!(
+        crashed.report.faults[0].because,
+        "a finding followed the restart, although it had to be killed"
+    );
+}

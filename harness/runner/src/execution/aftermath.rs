@@ -1,0 +1,94 @@
+//! Follows disk faults after their heal, because their effects can come late.
+//!
+//! A server may open its port first, and read its files a second later. Only then does it detect a flipped bit and exit.
+//! The harness then does what an operator would do: it restores the bit and restarts the node, so that the run can go on.
+//! It also corrects the report of the fault, which had no visible effect when it was healed.
+
+use std::time::Duration;
+
+use nemesis::{Evidence, Fault, Met, Nodes, Time, effect_of};
+
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::execution::findings::FaultReport;
+
+/// The interval between two checks of the affected nodes.
+pub(super) const POLL: Duration = Duration::from_millis(100);
+
+/// The healed disk faults that may still have an effect.
+#[derive(Default)]
+pub(super) struct Aftermath {
+    /// The nodes that get a restart if they exit. Each fault earns one, so that a crash loop ends.
+    restartable: Nodes,
+    flips: Vec<Flip>,
+}
+
+/// A `bit-flip` fault, with the evidence so far.
+struct Flip {
+    /// Identifies the report of the fault.
+    began: Time,
+    /// The nodes that have not detected their flipped bit, and have not been given another one.
+    nodes: Nodes,
+    injected: Evidence,
+    healed: Evidence,
+}
+
+impl Aftermath {
+    /// Starts to follow a fault that was just healed, if it has damaged a disk.
+    pub(super) fn add(&mut self, fault: &Fault, began: Time, injected: Evidence, healed: Evidence) {
+        match fault {
+            Fault::FullDisk { nodes } | Fault::FailedSync { nodes } => self.restartable.extend(nodes),
+            Fault::BitFlip { nodes } => {
+                for earlier in &mut self.flips {
+                    earlier.nodes.retain(|node| !nodes.contains(node));
+                }
+                // The heal has already restored the bits that were detected immediately.
+                let detected: Nodes = healed.refusals.iter().map(|refusal| refusal.node).collect();
+                let nodes = nodes - &detected;
+                self.restartable.extend(&nodes);
+                self.flips.push(Flip { began, nodes, injected, healed });
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.restartable.is_empty()
+    }
+
+    /// Updates the `reports` of bit flips, and restarts the nodes that have exited because of their disks. Nodes in
+    /// `faulty` have an active fault, and are left alone. Returns the restarted nodes. This call blocks.
+    pub(super) fn follow(
+        &mut self,
+        cluster: &mut Cluster,
+        faulty: &Nodes,
+        reports: &mut [FaultReport],
+    ) -> Result<Nodes, Error> {
+        if self.is_empty() {
+            return Ok(Nodes::new());
+        }
+        // Look at the exits first. A node that is known to have exited has also finished reading.
+        let exits = cluster.exits_caused_by_disks(&(&self.restartable - faulty));
+        let exited: Nodes = exits.iter().map(|exit| exit.node).collect();
+
+        self.flips.retain(|flip| !flip.nodes.is_empty());
+        for flip in &mut self.flips {
+            let read = cluster.flips_that_were_read(&(&flip.nodes - faulty));
+            let detections = exits.iter().filter(|exit| read.contains_key(&exit.node));
+            flip.healed.refusals.extend(detections.cloned());
+            flip.healed.rotten.extend(read);
+            flip.nodes.retain(|node| !exited.contains(node));
+            if let Some(report) = reports.iter_mut().rfind(|report| report.began == flip.began) {
+                report.set_effect(effect_of(&report.fault, &flip.injected, &flip.healed, Met::default()));
+            }
+        }
+
+        self.restartable.retain(|node| !exited.contains(node));
+        cluster.repair(&exited).map_err(restart_error)?;
+        Ok(exited)
+    }
+}
+
+pub(super) fn restart_error(source: std::io::Error) -> Error {
+    Error::Machine { what: "restarting nodes after faults of their disks", source }
+}

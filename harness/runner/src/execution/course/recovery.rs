@@ -1,0 +1,212 @@
+//! The recovery phase: after the last heal, the system has to show that it works again.
+//!
+//! First every node must pass its readiness check. That check may be as weak as an open port, so then clients continue
+//! until every kind of op that worked before has [worked again](crate::execution::coverage::service). Each step may take
+//! the whole recovery timeout before it counts as a failure.
+
+use std::time::{Duration, Instant};
+
+use itertools::Itertools as _;
+use nemesis::{NodeId, Nodes};
+use serde_json::{Value, json};
+use tokio::task::block_in_place;
+
+use super::Run;
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::execution::aftermath::restart_error;
+use crate::execution::coverage::service::{Cause, Gap, Requirement};
+use crate::execution::doubt::Reason;
+use crate::execution::drive::{Drive, End};
+use crate::execution::recorder::Recorder;
+
+/// How long clients continue at least after the heal, and between two checks of their results.
+pub(super) const AFTER_HEAL: Duration = Duration::from_millis(500);
+/// The number of op timeouts for which clients continue in a run without faults.
+const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
+/// The number of op timeouts that a working system needs at most for its clients to reconnect and to try every op.
+const TIMEOUTS_TO_RECONNECT: u32 = 15;
+
+impl Run {
+    /// Waits until the nodes of the healed cluster are ready, and records the beginning and the result.
+    pub(super) async fn recover(&mut self, cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
+        recorder.nemesis("await-health", Value::Null)?;
+        let limit = cluster.layout.timeouts.for_recovery();
+        let mut revived = Nodes::new();
+        let mut repaired = Nodes::new();
+        self.revive(cluster, &mut revived)?;
+        let missing = loop {
+            let Some(missing) = self.cancel.run_until_cancelled(cluster.await_health(limit)).await else {
+                return Ok(());
+            };
+            if self.revive(cluster, &mut revived)? {
+                continue;
+            }
+            // A node that detects a flipped bit may refuse to read that file, and keep running.
+            let damaged = self.cancel.run_until_cancelled(cluster.damaged_by_flips(&repaired)).await;
+            let Some(mut damaged) = damaged else { break missing };
+            let stalled = &cluster.nodes_with_disk_errors() - &repaired;
+            damaged.extend(self.explain_restarts(stalled.into_iter().filter(|node| missing.contains(node))));
+            if damaged.is_empty() {
+                break missing;
+            }
+            block_in_place(|| cluster.repair(&damaged)).map_err(restart_error)?;
+            repaired.extend(damaged);
+        };
+        recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
+        self.report_missing_nodes(cluster, &missing, limit).await;
+        Ok(())
+    }
+
+    /// Starts the nodes that are down because of their disks, except for those in `tried`. Returns true if there were any.
+    fn revive(&mut self, cluster: &mut Cluster, tried: &mut Nodes) -> Result<bool, Error> {
+        block_in_place(|| {
+            let restarted = self.ending.played.follow_disk_faults(cluster)?;
+            Ok(cluster.revive(tried).map_err(restart_error)? || !restarted.is_empty())
+        })
+    }
+
+    /// Tells the user that these nodes needed a restart after a disk error, and returns them.
+    fn explain_restarts(&mut self, nodes: impl Iterator<Item = NodeId>) -> Nodes {
+        let nodes: Nodes = nodes.collect();
+        if !nodes.is_empty() {
+            let names = nodes.iter().join(" ");
+            let note = format!(
+                "the harness restarted {names}, because the system didn't recover from disk errors by itself"
+            );
+            self.ending.notes.push(note);
+        }
+        nodes
+    }
+
+    async fn report_missing_nodes(&mut self, cluster: &mut Cluster, missing: &[NodeId], limit: Duration) {
+        let Some(first) = missing.first() else { return };
+        self.ending.explanations.extend(cluster.unfinished_recoveries(missing));
+        let nodes = missing.iter().join(" ");
+        let refusal = cluster.probes().of(*first).refusal().await;
+        let why = refusal.map_or_else(String::new, |why| format!(" ({first}: {why:.300})"));
+
+        // More time would only help a node that is still running.
+        let has_waited = missing.iter().any(|node| !cluster.has_ended(*node).unwrap_or(true));
+        let wait = if has_waited {
+            format!("; the harness waited {} s, and --start-timeout allows more time", limit.as_secs())
+        } else {
+            String::new()
+        };
+        let sentence =
+            format!("{nodes} did not resume serving clients after the faults were healed{why}{wait}");
+        self.ending.outage = Some(sentence.clone());
+        self.ending.doubts.push(Reason::NoRecovery.because(&sentence));
+        self.ending.failings.stuck.push(sentence);
+        for node in missing {
+            self.ending.node_failures.extend(cluster.hanging_restart(*node));
+        }
+    }
+
+    /// How long clients keep trying after the main phase, while ops fail.
+    pub(super) fn service_limit(&self) -> Duration {
+        let timeouts = self.settings.layout.timeouts;
+        if self.ending.played.span().is_none() {
+            return timeouts.for_op() * TIMEOUTS_WITHOUT_FAULTS;
+        }
+        timeouts.for_recovery().max(timeouts.failover.unwrap_or_default())
+    }
+
+    /// Lets clients continue until the system has shown that it still serves them.
+    pub(super) async fn await_service(
+        &mut self,
+        cluster: &mut Cluster,
+        drive: &mut Drive<'_>,
+        recorder: &Recorder,
+    ) -> Result<(), Error> {
+        if self.cancel.is_cancelled() {
+            return Ok(());
+        }
+        let layout = self.settings.layout.clone();
+        let login = self.login().map(str::to_owned);
+        let requirement = Requirement {
+            healed: self.ending.played.span().map(|(_, healed)| healed),
+            closing: recorder.time(),
+            nodes: &layout.clients,
+            has_plain_refusals: self.system.protocol().starts_programs(),
+            can_choose_ops: !layout.ops.is_empty() && self.settings.overrides.script.is_none(),
+            login: login.as_deref(),
+        };
+        let limit = self.service_limit();
+        let short_limit = (layout.timeouts.for_op() * TIMEOUTS_TO_RECONNECT).min(limit);
+        let mut began = Instant::now();
+
+        if self.settings.has_faults() {
+            drive.go_on();
+            drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
+        }
+        // The report already names nodes that have not recovered.
+        if !self.ending.failings.stuck.is_empty() {
+            return Ok(());
+        }
+
+        let mut last_failure = began;
+        let mut repaired = Nodes::new();
+        let mut can_continue = true;
+        let gaps = loop {
+            // The system has not had its time to close the gaps.
+            if self.cancel.is_cancelled() {
+                return Ok(());
+            }
+            // A restarted node has to recover from the beginning.
+            if !block_in_place(|| self.ending.played.follow_disk_faults(cluster))?.is_empty() {
+                began = Instant::now();
+            }
+            let gaps = recorder.with_log(|log| requirement.gaps(log));
+            if gaps.is_empty() || !can_continue {
+                break gaps;
+            }
+
+            // A rare op that the workload just hasn't chosen yet is not worth the whole timeout.
+            if gaps.iter().any(|gap| gap.is_decisive || gap.cause != Cause::NotInvoked) {
+                last_failure = Instant::now();
+            } else if last_failure.elapsed() >= short_limit {
+                break gaps;
+            }
+            if began.elapsed() >= short_limit && gaps.iter().any(|gap| gap.is_decisive) {
+                let stalled =
+                    self.explain_restarts((&cluster.nodes_with_disk_errors() - &repaired).into_iter());
+                if !stalled.is_empty() {
+                    block_in_place(|| cluster.repair(&stalled)).map_err(restart_error)?;
+                    repaired.extend(stalled);
+                    began = Instant::now();
+                }
+            }
+            if began.elapsed() >= limit {
+                break gaps;
+            }
+
+            drive.prefer(&gaps.into_iter().filter_map(|gap| gap.op).collect_vec());
+            drive.go_on();
+            can_continue = drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await? != End::Done;
+        };
+        self.report_gaps(&gaps, began.elapsed().min(limit), requirement.healed.is_some());
+        Ok(())
+    }
+
+    fn report_gaps(&mut self, gaps: &[Gap], waited: Duration, has_had_faults: bool) {
+        // The first gap is the most general one, and explains the others.
+        let Some(gap) = gaps.iter().find(|gap| gap.is_decisive) else {
+            if has_had_faults && !gaps.is_empty() {
+                let subjects = gaps.iter().map(|gap| &gap.subject).join(", ");
+                self.ending.coverage_notes.push(format!("not tested after the last fault: {subjects}"));
+            }
+            return;
+        };
+        let sentence = gap.sentence(waited, if has_had_faults { "--start-timeout" } else { "--op-timeout" });
+        let reason = match gap.cause {
+            Cause::NotInvoked | Cause::FewErrors => Reason::TooFewOps,
+            Cause::Rejections => Reason::OnlyRejections,
+            Cause::Errors => {
+                self.ending.outage = Some(sentence.clone());
+                Reason::NoRecovery
+            }
+        };
+        self.ending.doubts.push(reason.because(sentence));
+    }
+}

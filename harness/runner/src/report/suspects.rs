@@ -1,0 +1,46 @@
+//! Keeps a report from blaming a fault for a finding, and also saying that the fault was not tried.
+//!
+//! A fault counts only with direct evidence of its effect. For example, a power failure must lose data. But one that loses
+//! nothing still kills its node, and that may be what causes a finding.
+
+use engine::{Coverage, Finding};
+use itertools::Itertools as _;
+use nemesis::{Effect, Time};
+
+use crate::execution::findings::Untested;
+use crate::execution::play::Played;
+
+/// Counts each fault as tried that a finding names as a possible cause.
+pub(super) fn count_as_tried<'a>(
+    findings: impl Iterator<Item = &'a Finding> + Clone,
+    played: &mut Played,
+    coverage: &mut Coverage,
+    untested: &mut Vec<Untested>,
+) {
+    let is_suspect = |description: &String, began: Time| {
+        let began = began.since(Time::default()).as_millis();
+        let follows = |finding: &&Finding| finding.at_millis.is_some_and(|at| u128::from(at) >= began);
+        findings.clone().filter(follows).any(|finding| finding.faults.contains(description))
+    };
+    let mut count = |kind: &str| {
+        coverage.add_faults(kind, 1);
+        untested.retain(|untested| untested.fault != kind);
+    };
+
+    for report in played.faults.iter_mut().filter(|report| !report.took_effect) {
+        if !is_suspect(&report.fault.to_string(), report.began) {
+            continue;
+        }
+        count(report.fault.kind().name());
+        // Only a restart is an effect for certain. Any other fault may have had nothing to do with the finding.
+        if report.fault.restarts_nodes() {
+            let because = format!("a finding followed the restart, although {}", report.because);
+            report.set_effect(Effect::Observed(because));
+        }
+    }
+    for report in played.own.reports.iter().filter(|report| !report.took_effect) {
+        if is_suspect(&format!("{} {}", report.fault, report.nodes.iter().join(" ")), report.began) {
+            count(&report.fault);
+        }
+    }
+}
