@@ -1,8 +1,10 @@
 //! What a system's own client would read beside the URL.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::path::PathBuf;
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+
+use crate::error::{BadValue, Problem};
 
 /// The variables, the user and the folders of a process. The default is empty.
 ///
@@ -28,12 +30,17 @@ impl Environment {
     }
 
     /// An empty variable counts as none.
-    pub(crate) fn variable(&self, name: &str) -> Option<String> {
-        let value = self.variables.get(&OsString::from(name)).filter(|value| !value.is_empty())?;
-        Some(value.to_string_lossy().into_owned())
+    pub(crate) fn variable(&self, name: &'static str) -> Result<Option<String>, Problem> {
+        let Some(value) = self.raw_variable(name).filter(|value| !value.is_empty()) else { return Ok(None) };
+        let value = value.to_str().ok_or(Problem::Variable { name, why: BadValue::NotUtf8 })?;
+        Ok(Some(value.to_owned()))
     }
 
-    pub(crate) fn in_home(&self, path: &str) -> Option<PathBuf> {
+    pub(crate) fn raw_variable(&self, name: &str) -> Option<&OsStr> {
+        self.variables.get(OsStr::new(name)).map(OsString::as_os_str)
+    }
+
+    pub(crate) fn in_home(&self, path: impl AsRef<Path>) -> Option<PathBuf> {
         Some(self.home.as_ref()?.join(path))
     }
 

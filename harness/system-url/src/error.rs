@@ -35,6 +35,8 @@ pub(crate) enum Problem {
     StrayPassword,
     #[error("write the colon before a password as it is, and a user with a colon as `?user=`")]
     ColonInUser,
+    #[error("a space follows the password; remove it, or write it as %20")]
+    SpaceAfterPassword,
     #[error("it must name a user")]
     NoUser,
 
@@ -75,6 +77,14 @@ pub(crate) enum Problem {
     FileOption { name: &'static str, file: PathBuf, why: BadValue },
     #[error("{}: {why}", file.display())]
     UnreadableFile { file: PathBuf, why: io::Error },
+    #[error("an option file includes the directory {}, which can't be read: {why}", directory.display())]
+    UnreadableIncludeDirectory { directory: PathBuf, why: io::Error },
+    #[error("{}:{line}: {why}", file.display())]
+    FileLine { file: PathBuf, line: usize, why: LineError },
+    #[error(
+        "an option file has `password` without a value, but the harness can't prompt for a password; add the value there or in the URL"
+    )]
+    PasswordPrompt,
     #[error("{}: option files include each other more than {max} times", file.display())]
     IncludeDepth { file: PathBuf, max: usize },
     #[error("the password file has different passwords for its hosts; a run needs one for all")]
@@ -112,4 +122,29 @@ pub(crate) enum BadValue {
     Only { values: &'static [&'static str] },
     #[error("is not supported, and cannot be ignored safely")]
     Unsupported,
+    #[error("is not valid UTF-8, which the harness requires")]
+    NotUtf8,
+    #[error("needs `=` and a value")]
+    Missing,
+    #[error("has a prefix such as `skip-` or `enable-`, which is not supported for it; remove the prefix")]
+    Modifier,
+}
+
+/// A mistake in a line of an option file or a password file.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LineError {
+    #[error("the line has a byte order mark or a NUL byte; save the file as UTF-8 without a byte order mark")]
+    Encoding,
+    #[error("the password is not valid UTF-8, which the harness requires")]
+    PasswordNotUtf8,
+    #[error("the line is longer than the client's limit of {max} bytes")]
+    TooLong { max: usize },
+    #[error("this option belongs to no group; add a line such as `[client]` before it")]
+    NoGroup,
+    #[error("the group name has no closing `]`")]
+    UnclosedGroup,
+    #[error("the directive needs a path")]
+    NoPath,
+    #[error("the home directory in this path is not known; write an absolute path")]
+    UnknownHome,
 }

@@ -93,13 +93,23 @@ pub(crate) fn is_same_word(one: &str, other: &str) -> bool {
 pub(crate) struct Settings {
     values: BTreeMap<Key, String>,
     pub(crate) password: Option<Password>,
+    /// Set if a source says explicitly that it has no password. That hides the passwords of later sources.
+    pub(crate) no_password: Option<NoPassword>,
+}
+
+/// The reason why a source has no password.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NoPassword {
+    Empty,
+    /// The client would ask the user.
+    Prompt,
 }
 
 impl Settings {
     pub(crate) fn of_login(given: &GivenLogin) -> Settings {
         let parts = [(Key::User, given.user.clone()), (Key::Database, given.database.clone())];
         let values = parts.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-        Settings { values, password: given.password.clone() }
+        Settings { values, password: given.password.clone(), no_password: None }
     }
 
     /// The settings that the variables of these parameters give.
@@ -110,7 +120,7 @@ impl Settings {
         let mut settings = Settings::default();
         for Parameter { variable, meaning, .. } in parameters {
             if let Some(name) = variable
-                && let Some(value) = environment.variable(name)
+                && let Some(value) = environment.variable(name)?
             {
                 settings.apply_default(*meaning, &value).map_err(|why| Problem::Variable { name, why })?;
             }
@@ -145,9 +155,15 @@ impl Settings {
     pub(crate) fn set(&mut self, key: Key, value: &str) {
         if key == Key::Password {
             self.password = Some(value.to_owned().into()).filter(|_| !value.is_empty());
+            self.no_password = None;
         } else {
             self.values.insert(key, value.to_owned());
         }
+    }
+
+    pub(crate) fn clear_password(&mut self, reason: NoPassword) {
+        self.password = None;
+        self.no_password = Some(reason);
     }
 
     pub(crate) fn set_default(&mut self, key: Key, value: &str) {
@@ -167,7 +183,10 @@ impl Settings {
         for (key, value) in other.values {
             self.values.entry(key).or_insert(value);
         }
-        self.password = self.password.take().or(other.password);
+        if self.password.is_none() && self.no_password.is_none() {
+            self.password = other.password;
+            self.no_password = other.no_password;
+        }
     }
 
     pub(crate) fn make_relative_to(&mut self, folder: &Path) {

@@ -22,6 +22,13 @@ impl Machine {
         machine
     }
 
+    /// A machine with one file, which may have any encoding.
+    fn with_bytes(name: &str, content: &[u8]) -> Machine {
+        let machine = Machine::with(&[(name, "")]);
+        fs::write(machine.0.path().join(name), content).unwrap();
+        machine
+    }
+
     fn root(&self) -> &str {
         self.0.path().to_str().unwrap()
     }
@@ -128,6 +135,99 @@ fn mysql_follows_its_option_files() {
             "mysql://me@[::1]:3306?sslmode=verify-full&ca=/c",
         ),
     ]);
+}
+
+#[test]
+fn postgres_reads_its_password_file_as_bytes() {
+    let resolve = |content: &[u8], command: &str| {
+        let resolved = Machine::with_bytes("home/.pgpass", content).resolve(command);
+        resolved.map_or_else(|error| error.to_string(), |url| url.replace("postgres://u@[::1]:5432/d", ""))
+    };
+    for (content, expected) in [
+        (&b"# Z\xfcrich\n*:*:*:other:\xfc\n*:*:*:*:one\n"[..], " one"),
+        (b"\xef\xbb\xbf*:*:*:*:one\n*:*:*:*:two\n", " two"),
+        (b"\\*:*:*:*:one\n*:*:*:*:two\n", " two"),
+        (b"::1:*:*:*:one\n", " one"),
+        (b"*:*:*:*:one\rtwo\r\r\n", " one\rtwo"),
+        (b"*:*:*:*:one # two:three\n", " one # two"),
+        (b"\n*:*:*:*:Z\xfcrich\n", ".pgpass:2: the password is not valid UTF-8, which the harness requires"),
+        (b"\xff\xfe*\0:\0", "save the file as UTF-8 without a byte order mark"),
+    ] {
+        let found = resolve(content, "postgres://u@[::1]/d");
+        assert!(found.ends_with(expected), "{}: {found}", content.escape_ascii());
+    }
+
+    assert!(take_password("postgres://db?password=one ").is_err(), "the space may be a part of the password");
+
+    // An empty parameter hides the variable, also after the password was taken out of the URL.
+    let (url, _) = take_password("postgres://u@[::1]/d?password=").unwrap();
+    assert_eq!(resolve(b"*:*:*:*:file", &format!("PGPASSWORD=variable {url}")), " file");
+}
+
+#[test]
+fn variable_that_is_not_utf8_is_rejected() {
+    use std::os::unix::ffi::OsStringExt as _;
+    let variables = [("PGPASSWORD".into(), std::ffi::OsString::from_vec(b"Z\xfcrich".to_vec()))].into();
+    let environment = Environment { variables, ..Environment::default() };
+    let resolved =
+        WrittenUrl::parse("postgres://u@db").unwrap().resolve(&GivenLogin::default(), &environment);
+    assert!(resolved.unwrap_err().to_string().contains("PGPASSWORD is not valid UTF-8"));
+}
+
+#[test]
+fn mysql_password_is_read_as_in_the_client() {
+    for (lines, password) in [
+        (&b"password='one' # it's mine"[..], "one"),
+        (b"password=it's#1", "it's#1"),
+        (b"password='a\\'#b' # \xfc", "a'#b"),
+        (b"password='a'b", "'a'b"),
+        (b"password=a\rb\r", "a\rb"),
+        (b"password=\xe2\x80\x83a", "\u{2003}a"),
+        (b"LOOSE_Pas = one", "one"),
+        (b"password=", ""),
+        (b"password=one\nskip-password", ""),
+        (b"password\npassword=one", "one"),
+        (b"[ client]\npassword=one", "variable"),
+    ] {
+        let machine = Machine::with_bytes("home/.my.cnf", &[b"[client]\n", lines].concat());
+        let expected = format!("mysql://me@[::1]:3306 {password}");
+        machine.assert_resolves(&[("MYSQL_PWD=variable mysql://[::1]", expected.trim_end())]);
+    }
+}
+
+#[test]
+fn mysql_server_is_chosen_as_in_the_client() {
+    for (variables, lines, port) in [
+        ("MYSQL_GROUP_SUFFIX=_Stage", "[CLIENT_stage]\nport=2", 2),
+        ("MYSQL_GROUP_SUFFIX=t", "", 1),
+        ("MYSQL_TCP_PORT=2", "port=", 2),
+        ("", "po=2", 2),
+        ("", "! include ~/more", 3),
+        ("", "!includeROOT/home/more", 1),
+    ] {
+        let own = format!("[client]\nport=1\n{lines}\n");
+        Machine::with(&[("home/.my.cnf", &own), ("home/more", "[client]\nport=3")])
+            .assert_resolves(&[(&format!("{variables} mysql://[::1]"), &format!("mysql://me@[::1]:{port}"))]);
+    }
+}
+
+#[test]
+fn mysql_option_file_that_cannot_be_followed_is_rejected() {
+    for (content, why) in [
+        (&b"\xef\xbb\xbf[client]"[..], ".my.cnf:1: the line has a byte order mark"),
+        (b"\nport=1", ".my.cnf:2: this option belongs to no group"),
+        (b"[client", "no closing `]`"),
+        (b"!includedir /no/such/directory", "includes the directory /no/such/directory"),
+        (b"[client]\npassword=Z\xfcrich", "is not valid UTF-8"),
+        (b"[client]\npassword=one\npassword", "can't prompt for a password"),
+        (b"[client]\nskip-user", "remove the prefix"),
+        (b"[client]\nport", "needs `=` and a value"),
+        (b"[client]\npassword one", "needs `=` and a value"),
+    ] {
+        let error =
+            Machine::with_bytes("home/.my.cnf", content).resolve("mysql://db").unwrap_err().to_string();
+        assert!(error.contains(why), "{}: {error}", content.escape_ascii());
+    }
 }
 
 #[test]

@@ -12,7 +12,9 @@ use crate::error::{Problem, UrlError};
 use crate::host::{is_name, parse_port};
 use crate::login::Password;
 use crate::scheme::Scheme;
-use crate::settings::{Key, Meaning, Settings};
+use crate::settings::{Key, Meaning, NoPassword, Settings};
+
+const EMPTY_PASSWORD: &str = "password=";
 
 /// A URL whose parts are all understood.
 pub struct WrittenUrl {
@@ -72,6 +74,10 @@ impl WrittenUrl {
         }
         url.public.push_str(place);
         url.read_query(query)?;
+        // Versions of libpq disagree about whether such a space is a part of the password.
+        if text.ends_with(' ') && query.rsplit('&').next().is_some_and(|last| last.starts_with("password=")) {
+            return Err(Problem::SpaceAfterPassword.into());
+        }
 
         // Refuse the parts that this protocol does not have.
         let database = url.settings.get(Key::Database).unwrap_or_default();
@@ -126,7 +132,8 @@ impl WrittenUrl {
 
     /// After a mistyped separator, the password is a part of the user, the database or another parameter.
     fn refuse_stray_password(self) -> Result<WrittenUrl, UrlError> {
-        let public = percent_decode_str(&self.public).decode_utf8_lossy().to_lowercase();
+        let public: String = self.public.split(['?', '&']).filter(|part| *part != EMPTY_PASSWORD).collect();
+        let public = percent_decode_str(&public).decode_utf8_lossy().to_lowercase();
         if ["password=", "passwd=", "pwd="].iter().any(|name| public.contains(name)) {
             return Err(Problem::StrayPassword.into());
         }
@@ -193,7 +200,13 @@ impl WrittenUrl {
             if requested_tls.is_some() && requested_tls != self.settings.requests_tls() {
                 return Err(Problem::ContradictoryTls { name });
             }
-            if !matches!(meaning, Meaning::Sets(Key::Password)) {
+            // An empty password hides `PGPASSWORD`, so it must stay in the URL.
+            let is_password = matches!(meaning, Meaning::Sets(Key::Password));
+            let hides_variable = text == EMPTY_PASSWORD && self.scheme.protocol == "postgres";
+            if hides_variable {
+                self.settings.clear_password(NoPassword::Empty);
+            }
+            if !is_password || hides_variable {
                 self.public.extend([separator, text]);
                 separator = "&";
             }

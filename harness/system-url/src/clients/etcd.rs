@@ -34,7 +34,7 @@ const TLS_VARIABLES: &[Parameter] = &[
 
 fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
     settings.add_missing(Settings::of_variables(PARAMETERS, environment)?);
-    if let Some(login) = environment.variable("ETCDCTL_USER") {
+    if let Some(login) = environment.variable("ETCDCTL_USER")? {
         let (user, password) = login.split_once(':').unwrap_or((&login, ""));
         settings.set_default(Key::User, user);
         if settings.password.is_none() && settings.get(Key::User) == Some(user) {

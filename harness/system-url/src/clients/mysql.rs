@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Client, nothing, option_files};
+use super::option_files::{self, FileOption};
+use super::{Client, nothing};
 use crate::environment::Environment;
-use crate::error::Problem;
+use crate::error::{BadValue, Problem};
 use crate::settings::Meaning::{Chooses, Harmless, Sets, Unsupported};
-use crate::settings::{Key, Meaning, Parameter, SWITCH, Settings, parameter, variable};
+use crate::settings::{Key, Meaning, NoPassword, Parameter, SWITCH, Settings, parameter, variable};
 
 pub(crate) static MYSQL: Client = Client {
     parameters: PARAMETERS,
@@ -36,6 +37,19 @@ const PARAMETERS: &[Parameter] = &[
 /// The groups of option files that the clients of MySQL and MariaDB read.
 const GROUPS: [&str; 5] = ["client", "mysql", "client-server", "client-mariadb", "mariadb-client"];
 
+/// MariaDB's client accepts any unambiguous prefix of an option. These are the shortest prefixes, and the full names.
+const ABBREVIATIONS: [(&str, &str); 9] = [
+    ("da", "database"),
+    ("ho", "host"),
+    ("ini", "init-command"),
+    ("pas", "password"),
+    ("po", "port"),
+    ("prot", "protocol"),
+    ("so", "socket"),
+    ("ssl-v", "ssl-verify-server-cert"),
+    ("us", "user"),
+];
+
 fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
     let is_complete = [Key::Host, Key::Port, Key::User].iter().all(|key| settings.get(*key).is_some());
     if !is_complete && environment.in_home(".mylogin.cnf").is_some_and(|path| path.exists()) {
@@ -44,13 +58,17 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
 
     // Collect the defaults: the files of the user beat those of the machine, which beat the variables.
     let of_machine = ["etc/my.cnf", "etc/mysql/my.cnf"].map(|path| environment.in_root(path));
-    let server_home = environment.variable("MARIADB_HOME").or(environment.variable("MYSQL_HOME"));
-    let of_user =
-        [server_home.map(|folder| Path::new(&folder).join("my.cnf")), environment.in_home(".my.cnf")];
+    let server_home = environment.raw_variable("MARIADB_HOME").or(environment.raw_variable("MYSQL_HOME"));
+    let server_home = server_home.filter(|directory| !directory.is_empty()).map(Path::new);
+    let of_user = [server_home.map(|directory| directory.join("my.cnf")), environment.in_home(".my.cnf")];
     let mut defaults = of_files(of_user, environment)?;
     let variables = Settings::of_variables(PARAMETERS, environment)?;
     let user_has_socket = defaults.get(Key::Socket).or(variables.get(Key::Socket)).is_some();
     defaults.add_missing(of_files(of_machine, environment)?);
+    // In a file, `port=` and `port=0` both ask for the default, which the variable can change.
+    if matches!(defaults.get(Key::Port), None | Some("0")) {
+        defaults.set(Key::Port, variables.get(Key::Port).unwrap_or_default());
+    }
     defaults.add_missing(variables);
 
     // Packages name a socket even if the server is not installed.
@@ -60,6 +78,9 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
     let own_socket = settings.get(Key::Socket).map(str::to_owned);
     let has_own_port = settings.get(Key::Port).is_some();
     settings.add_missing(defaults);
+    if settings.no_password == Some(NoPassword::Prompt) {
+        return Err(Problem::PasswordPrompt);
+    }
     settings.fill_list(Key::Host, "localhost");
     settings.fill_list(Key::Port, &default_port);
     settings.set_default(Key::User, environment.user.as_deref().unwrap_or_default());
@@ -81,29 +102,91 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
 
 /// Later files and later lines win.
 fn of_files(paths: [Option<PathBuf>; 2], environment: &Environment) -> Result<Settings, Problem> {
-    let suffix = environment.variable("MYSQL_GROUP_SUFFIX").unwrap_or_default();
-    let is_for_clients = |group: &str| GROUPS.contains(&group.strip_suffix(&suffix).unwrap_or(group));
+    let suffix = environment.variable("MYSQL_GROUP_SUFFIX")?.unwrap_or_default().to_ascii_lowercase();
+    let is_for_clients = |option: &FileOption| {
+        let mut suffixes = GROUPS.iter().filter_map(|group| option.group.strip_prefix(group));
+        suffixes.any(|found| found.is_empty() || found == suffix)
+    };
     let mut settings = Settings::default();
     for path in paths.into_iter().flatten() {
-        for option in option_files::read(&path)?.iter().filter(|option| is_for_clients(&option.group)) {
-            let Some((name, meaning)) = find_option(&option.name) else { continue };
-            let value = match (&option.value, meaning) {
-                (Some(value), Chooses(..)) => option_files::as_digit(value),
-                (Some(value), _) => value,
-                (None, Chooses(..)) => "1",
-                // A bare `password` makes the client ask for it.
-                (None, _) => continue,
+        for option in option_files::read(&path, environment)?.into_iter().filter(is_for_clients) {
+            let (modifier, name) = split_modifier(&option.name);
+            // `port 3307` lacks its `=`. It must not pass for an unknown option.
+            let name = name.split_whitespace().next().unwrap_or_default();
+            // The other options only concern the client itself.
+            let Some((name, meaning)) = find_option(name) else { continue };
+            let applied = if option.name.contains(char::is_whitespace) {
+                Err(BadValue::Missing)
+            } else {
+                apply_option(&mut settings, meaning, modifier, option.value.as_deref())
             };
-            let applied = settings.apply_default(meaning, value);
-            applied.map_err(|why| Problem::FileOption { name, file: option.file.clone(), why })?;
+            applied.map_err(|why| Problem::FileOption { name, file: option.file, why })?;
         }
     }
     Ok(settings)
 }
 
-/// MariaDB's client also takes the beginning of a name, such as `pass`. Other options only concern that client.
+/// A prefix that changes the meaning of an option.
+#[derive(Clone, Copy)]
+enum Modifier {
+    Enable,
+    Disable,
+    /// A prefix that is meant for the variables of a server.
+    Other,
+}
+
+/// Splits `loose-skip-ssl` into `Disable` and `ssl`. The prefix `loose-` only says that an option may be unknown.
+fn split_modifier(name: &str) -> (Option<Modifier>, &str) {
+    let name = name.trim_start_matches("loose-");
+    let (modifier, rest) = match name.split_once('-') {
+        Some(("enable", rest)) => (Modifier::Enable, rest),
+        Some(("skip" | "disable", rest)) => (Modifier::Disable, rest),
+        Some(("maximum" | "autoset", rest)) => (Modifier::Other, rest),
+        _ => return (None, name),
+    };
+    (Some(modifier), rest.trim_start_matches("loose-"))
+}
+
 fn find_option(name: &str) -> Option<(&'static str, Meaning)> {
-    let long_names = ["host", "port", "socket", "user", "password", "database"];
-    let long_name = long_names.into_iter().find(|long| name.len() >= 3 && long.starts_with(name));
-    MYSQL.find(long_name.unwrap_or(name))
+    let abbreviated =
+        ABBREVIATIONS.iter().find(|(shortest, full)| name.starts_with(shortest) && full.starts_with(name));
+    MYSQL.find(abbreviated.map_or(name, |(_, full)| full))
+}
+
+fn apply_option(
+    settings: &mut Settings,
+    meaning: Meaning,
+    modifier: Option<Modifier>,
+    value: Option<&[u8]>,
+) -> Result<(), BadValue> {
+    if matches!(meaning, Harmless) {
+        return Ok(());
+    }
+    let value = value.map(str::from_utf8).transpose().map_err(|_| BadValue::NotUtf8)?;
+    match (meaning, modifier, value) {
+        (Sets(Key::Password), None, None) => settings.clear_password(NoPassword::Prompt),
+        (Sets(Key::Password), None, Some("")) | (Sets(Key::Password), Some(Modifier::Disable), None) => {
+            settings.clear_password(NoPassword::Empty);
+        }
+        (Chooses(..), None | Some(Modifier::Enable), _) => {
+            settings.apply_default(meaning, value.map_or("1", as_digit))?;
+        }
+        (Chooses(..), Some(Modifier::Disable), _) => {
+            let is_negated_twice = value.map(as_digit) == Some("0");
+            settings.apply_default(meaning, if is_negated_twice { "1" } else { "0" })?;
+        }
+        (_, Some(_), _) => return Err(BadValue::Modifier),
+        (_, None, Some(value)) => settings.apply_default(meaning, value)?,
+        (_, None, None) => return Err(BadValue::Missing),
+    }
+    Ok(())
+}
+
+/// The value of a switch as `1` or `0`. Any other value stays as it is.
+fn as_digit(value: &str) -> &str {
+    match value.to_lowercase().as_str() {
+        "on" | "true" => "1",
+        "off" | "false" => "0",
+        _ => value,
+    }
 }

@@ -1,113 +1,222 @@
 //! The option files of MySQL and MariaDB, such as `~/.my.cnf`.
+//!
+//! The client reads bytes, not characters. A comment may have any encoding, only a line feed ends a line, and a byte
+//! order mark is an error. A file that the client rejects is rejected here too.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use itertools::Itertools as _;
 
-use crate::error::Problem;
+use crate::environment::Environment;
+use crate::error::{LineError, Problem};
 
 /// How deeply files may include each other, as in the client.
 const MAX_DEPTH: usize = 10;
+/// The client reads the rest of a longer line as a separate line.
+const MAX_LINE_LENGTH: usize = 4094;
 
 /// A line of a file. It may be a password, so it cannot be printed.
 pub(super) struct FileOption {
     pub(super) file: PathBuf,
+    /// The group, in lower case.
     pub(super) group: String,
+    /// The name, in lower case and with `-` for `_`.
     pub(super) name: String,
-    pub(super) value: Option<String>,
+    pub(super) value: Option<Vec<u8>>,
 }
 
 /// The options of a file, and of the files that it includes.
-pub(super) fn read(path: &Path) -> Result<Vec<FileOption>, Problem> {
-    let mut options = Vec::new();
-    read_into(path, 0, &mut options)?;
-    Ok(options)
+pub(super) fn read(path: &Path, environment: &Environment) -> Result<Vec<FileOption>, Problem> {
+    let mut reader = Reader { environment, options: Vec::new() };
+    reader.read_file(path, 0)?;
+    Ok(reader.options)
 }
 
-fn read_into(path: &Path, depth: usize, options: &mut Vec<FileOption>) -> Result<(), Problem> {
-    if depth > MAX_DEPTH {
-        return Err(Problem::IncludeDepth { file: path.to_owned(), max: MAX_DEPTH });
-    }
-    // The client ignores a file that every user can change.
-    if fs::metadata(path).is_ok_and(|about| about.is_file() && about.permissions().mode() & 0o002 != 0) {
-        return Ok(());
-    }
-    let text = match history::read_text(path) {
-        Ok(text) => text,
-        // The client skips a file that it cannot open, too.
-        Err(error) if [io::ErrorKind::NotFound, io::ErrorKind::PermissionDenied].contains(&error.kind()) => {
-            return Ok(());
+struct Reader<'a> {
+    environment: &'a Environment,
+    options: Vec<FileOption>,
+}
+
+impl Reader<'_> {
+    fn read_file(&mut self, path: &Path, depth: usize) -> Result<(), Problem> {
+        if depth > MAX_DEPTH {
+            return Err(Problem::IncludeDepth { file: path.to_owned(), max: MAX_DEPTH });
         }
-        Err(why) => return Err(Problem::UnreadableFile { file: path.to_owned(), why }),
-    };
-    let mut group = String::new();
-    for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', ';'])) {
-        if let Some(folder) = line.strip_prefix("!includedir") {
-            for file in files_in(Path::new(folder.trim())) {
-                read_into(&file, depth + 1, options)?;
+        let content = content_of(path)?;
+        let mut group = None;
+        for (line, number) in content.split(|byte| *byte == b'\n').zip(1..) {
+            let error = |why| Problem::FileLine { file: path.to_owned(), line: number, why };
+            match Line::parse(line).map_err(error)? {
+                Line::Ignored => {}
+                Line::Include(file) => {
+                    let file = self.expand_home(file).map_err(error)?;
+                    self.read_file(&file, depth + 1)?;
+                }
+                Line::IncludeDirectory(directory) => {
+                    for file in option_files_in(directory)? {
+                        self.read_file(&file, depth + 1)?;
+                    }
+                }
+                Line::Group(name) => group = Some(name),
+                Line::Option { name, value } => {
+                    let group = group.clone().ok_or_else(|| error(LineError::NoGroup))?;
+                    self.options.push(FileOption { file: path.to_owned(), group, name, value });
+                }
             }
-        } else if let Some(file) = line.strip_prefix("!include") {
-            read_into(Path::new(file.trim()), depth + 1, options)?;
-        } else if let Some(rest) = line.strip_prefix('[') {
-            group = rest.split(']').next().unwrap_or_default().trim().to_lowercase();
-        } else {
-            let (name, value) = name_and_value(line);
-            options.push(FileOption { file: path.to_owned(), group: group.clone(), name, value });
         }
+        Ok(())
     }
-    Ok(())
-}
 
-fn files_in(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.filter(|path| path.extension().is_some_and(|ending| ending == "cnf")).sorted()
-}
-
-/// `skip-ssl` is `ssl=0`, and `loose-` only says that an option may be unknown.
-fn name_and_value(line: &str) -> (String, Option<String>) {
-    let (name, value) = match line.split_once('=').filter(|(name, _)| !name.contains('#')) {
-        Some((name, value)) => (name, Some(unquoted(value.trim()))),
-        None => (line.split('#').next().unwrap_or_default(), None),
-    };
-    let name = name.trim().replace('_', "-");
-    let name = name.strip_prefix("loose-").unwrap_or(&name);
-    match name.strip_prefix("skip-").or(name.strip_prefix("disable-")) {
-        Some(switch) if switch.starts_with("ssl") => (switch.to_owned(), Some("0".to_owned())),
-        _ => (name.strip_prefix("enable-").unwrap_or(name).to_owned(), value),
+    fn expand_home(&self, path: &Path) -> Result<PathBuf, LineError> {
+        if !path.as_os_str().as_bytes().starts_with(b"~") {
+            return Ok(path.to_owned());
+        }
+        let in_home = path.strip_prefix("~").ok().and_then(|rest| self.environment.in_home(rest));
+        in_home.ok_or(LineError::UnknownHome)
     }
 }
 
-/// Outside of quotes, `#` begins a comment.
-fn unquoted(text: &str) -> String {
-    let quoted =
-        ['"', '\''].into_iter().find_map(|quote| Some(text.strip_prefix(quote)?.rsplit_once(quote)?.0));
-    let mut letters = quoted.unwrap_or_else(|| text.split('#').next().unwrap_or_default().trim_end()).chars();
-    let mut value = String::new();
-    while let Some(letter) = letters.next() {
-        if letter != '\\' {
-            value.push(letter);
-            continue;
-        }
-        match letters.next() {
-            Some('s') => value.push(' '),
-            Some('t') => value.push('\t'),
-            Some('n') => value.push('\n'),
-            Some('r') => value.push('\r'),
-            Some('b') => value.push('\x08'),
-            Some(escaped @ ('"' | '\'' | '\\')) => value.push(escaped),
-            other => value.extend(['\\'].into_iter().chain(other)),
-        }
+/// Returns no content for a file that the client skips.
+fn content_of(path: &Path) -> Result<Vec<u8>, Problem> {
+    let is_world_writable = |about: fs::Metadata| about.is_file() && about.permissions().mode() & 0o002 != 0;
+    if fs::metadata(path).is_ok_and(is_world_writable) {
+        return Ok(Vec::new());
     }
-    value
+    match fs::read(path) {
+        Err(error) if [io::ErrorKind::NotFound, io::ErrorKind::PermissionDenied].contains(&error.kind()) => {
+            Ok(Vec::new())
+        }
+        content => content.map_err(|why| Problem::UnreadableFile { file: path.to_owned(), why }),
+    }
 }
 
-/// The value of a switch as `1` or `0`. Any other value stays as it is.
-pub(super) fn as_digit(value: &str) -> &str {
-    match value.to_lowercase().as_str() {
-        "on" | "true" => "1",
-        "off" | "false" => "0",
+fn option_files_in(directory: &Path) -> Result<Vec<PathBuf>, Problem> {
+    let entries = fs::read_dir(directory)
+        .map_err(|why| Problem::UnreadableIncludeDirectory { directory: directory.to_owned(), why })?;
+    let paths = entries.flatten().map(|entry| entry.path());
+    Ok(paths.filter(|path| path.as_os_str().as_bytes().ends_with(b".cnf")).sorted().collect())
+}
+
+enum Line<'a> {
+    /// An empty line, a comment or an unknown directive.
+    Ignored,
+    Include(&'a Path),
+    IncludeDirectory(&'a Path),
+    Group(String),
+    Option {
+        name: String,
+        value: Option<Vec<u8>>,
+    },
+}
+
+impl Line<'_> {
+    fn parse(line: &[u8]) -> Result<Line<'_>, LineError> {
+        if line.contains(&0) || line.starts_with("\u{feff}".as_bytes()) {
+            return Err(LineError::Encoding);
+        }
+        if line.len() > MAX_LINE_LENGTH {
+            return Err(LineError::TooLong { max: MAX_LINE_LENGTH });
+        }
+        match trim(line) {
+            [] | [b'#' | b';', ..] => Ok(Line::Ignored),
+            [b'!', directive @ ..] => Line::parse_directive(trim(directive)),
+            [b'[', rest @ ..] => {
+                let (name, _) = split_once(rest, |byte| byte == b']').ok_or(LineError::UnclosedGroup)?;
+                Ok(Line::Group(lowercase(trim_end(name))))
+            }
+            option => {
+                let option = strip_comment(option);
+                let (name, value) = match split_once(option, |byte| byte == b'=') {
+                    Some((name, value)) => (name, Some(unescape(unquote(trim(value))))),
+                    None => (option, None),
+                };
+                Ok(Line::Option { name: lowercase(trim(name)).replace('_', "-"), value })
+            }
+        }
+    }
+
+    /// The path is the whole rest of the line, including any quotes and `#`.
+    fn parse_directive(directive: &[u8]) -> Result<Line<'_>, LineError> {
+        let (keyword, path) = split_once(directive, is_space).unwrap_or((directive, b""));
+        let path = Path::new(OsStr::from_bytes(trim(path)));
+        match keyword {
+            b"include" | b"includedir" if path.as_os_str().is_empty() => Err(LineError::NoPath),
+            b"include" => Ok(Line::Include(path)),
+            b"includedir" => Ok(Line::IncludeDirectory(path)),
+            _ => Ok(Line::Ignored),
+        }
+    }
+}
+
+/// Cuts the line at the first `#` outside of quotes. A quote may begin anywhere, so `it's#1` has no comment.
+fn strip_comment(line: &[u8]) -> &[u8] {
+    let mut quote = None;
+    let mut is_escaped = false;
+    for (position, &byte) in line.iter().enumerate() {
+        match (byte, quote) {
+            (b'#', None) => return &line[..position],
+            (b'\'' | b'"', None) => quote = Some(byte),
+            _ if quote == Some(byte) && !is_escaped => quote = None,
+            _ => {}
+        }
+        is_escaped = quote.is_some() && byte == b'\\' && !is_escaped;
+    }
+    line
+}
+
+/// Removes quotes only if they are the first and the last byte.
+fn unquote(value: &[u8]) -> &[u8] {
+    match value {
+        [b'\'', inside @ .., b'\''] | [b'"', inside @ .., b'"'] => inside,
         _ => value,
     }
+}
+
+fn unescape(value: &[u8]) -> Vec<u8> {
+    let mut bytes = value.iter().copied();
+    let mut unescaped = Vec::new();
+    while let Some(byte) = bytes.next() {
+        if byte != b'\\' {
+            unescaped.push(byte);
+            continue;
+        }
+        match bytes.next() {
+            Some(b's') => unescaped.push(b' '),
+            Some(b't') => unescaped.push(b'\t'),
+            Some(b'n') => unescaped.push(b'\n'),
+            Some(b'r') => unescaped.push(b'\r'),
+            Some(b'b') => unescaped.push(b'\x08'),
+            Some(escaped @ (b'"' | b'\'' | b'\\')) => unescaped.push(escaped),
+            other => unescaped.extend([b'\\'].into_iter().chain(other)),
+        }
+    }
+    unescaped
+}
+
+/// True for the white space of Latin-1, which the client assumes.
+fn is_space(byte: u8) -> bool {
+    matches!(byte, b'\t'..=b'\r' | b' ' | 0xa0)
+}
+
+fn trim(bytes: &[u8]) -> &[u8] {
+    let spaces = bytes.iter().take_while(|byte| is_space(**byte)).count();
+    trim_end(&bytes[spaces..])
+}
+
+fn trim_end(bytes: &[u8]) -> &[u8] {
+    let spaces = bytes.iter().rev().take_while(|byte| is_space(**byte)).count();
+    &bytes[..bytes.len() - spaces]
+}
+
+fn split_once(bytes: &[u8], is_separator: impl Fn(u8) -> bool) -> Option<(&[u8], &[u8])> {
+    let position = bytes.iter().position(|byte| is_separator(*byte))?;
+    Some((&bytes[..position], &bytes[position + 1..]))
+}
+
+fn lowercase(name: &[u8]) -> String {
+    String::from_utf8_lossy(name).to_ascii_lowercase()
 }

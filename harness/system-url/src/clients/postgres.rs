@@ -1,14 +1,14 @@
 //! libpq, as in the chapters "Connection Strings", "Environment Variables" and "The Password File" of its manual.
 
-use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use itertools::Itertools as _;
 
 use super::Client;
 use crate::environment::Environment;
-use crate::error::Problem;
+use crate::error::{LineError, Problem};
 use crate::settings::Meaning::{Chooses, Harmless, Only, Sets, Unsupported};
 use crate::settings::{Key, MODE, Parameter, SWITCH, Settings, parameter, variable};
 
@@ -84,16 +84,17 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
 
     // The password file comes last, and knows the default socket as `localhost`.
     if settings.password.is_none()
-        && let Some(text) = password_file(settings, environment)
+        && let Some(file) = PasswordFile::read(settings, environment)?
     {
         let database = settings.get(Key::Database).unwrap_or_default();
         let places = settings.list(Key::Host).into_iter().zip(settings.list(Key::Port).into_iter().cycle());
-        let mut passwords = places.map(|(host, port)| {
+        let passwords = places.map(|(host, port)| {
             let host = if host == sockets { "localhost" } else { host };
-            find_password(&text, [host, port, database, &user])
+            file.find([host, port, database, &user])
         });
+        let passwords: Vec<_> = passwords.try_collect()?;
         // A run has one password, and no host may get the password of another.
-        let Ok(password) = passwords.all_equal_value() else {
+        let Ok(password) = passwords.into_iter().all_equal_value() else {
             return Err(Problem::SeveralPasswords);
         };
         settings.password = password.map(Into::into);
@@ -103,7 +104,7 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
 
 fn complete_tls(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
     let existing =
-        |name: &str| environment.in_home(&format!(".postgresql/{name}")).filter(|path| path.exists());
+        |name: &str| environment.in_home(format!(".postgresql/{name}")).filter(|path| path.exists());
     if let Some(file) = existing("root.crl") {
         return Err(Problem::RevocationList { file });
     }
@@ -118,36 +119,80 @@ fn complete_tls(settings: &mut Settings, environment: &Environment) -> Result<()
     Ok(())
 }
 
-/// A file that others can read does not count.
-fn password_file(settings: &Settings, environment: &Environment) -> Option<String> {
-    let path: PathBuf =
-        settings.file(Key::PasswordFile).map(Path::to_owned).or(environment.in_home(".pgpass"))?;
-    let others_may_use = fs::metadata(&path).ok()?.permissions().mode() & 0o077 != 0;
-    if others_may_use { None } else { history::read_text(&path).ok() }
+/// The password file. libpq reads it as bytes, so a comment may have any encoding.
+struct PasswordFile {
+    path: PathBuf,
+    content: Vec<u8>,
 }
 
-/// Each line is `host:port:database:user:password`. The first one that matches counts, and `*` matches anything.
-fn find_password(text: &str, wanted: [&str; 4]) -> Option<String> {
-    text.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
-        let mut fields = fields(line).into_iter();
-        let matches =
-            wanted.iter().all(|wanted| fields.next().is_some_and(|field| field == "*" || field == *wanted));
-        fields.next().filter(|_| matches)
-    })
-}
-
-/// A backslash protects a colon or a backslash.
-fn fields(line: &str) -> Vec<String> {
-    let mut fields = Vec::new();
-    let mut field = String::new();
-    let mut letters = line.chars();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '\\' => field.push(letters.next().unwrap_or('\\')),
-            ':' => fields.push(std::mem::take(&mut field)),
-            _ => field.push(letter),
+impl PasswordFile {
+    /// Returns `None` if libpq would ignore the file, for example because other users can read it.
+    fn read(settings: &Settings, environment: &Environment) -> Result<Option<PasswordFile>, Problem> {
+        let path = settings.file(Key::PasswordFile).map(Path::to_owned).or(environment.in_home(".pgpass"));
+        let is_private = |about: fs::Metadata| about.is_file() && about.permissions().mode() & 0o077 == 0;
+        let Some(path) = path.filter(|path| fs::metadata(path).is_ok_and(is_private)) else {
+            return Ok(None);
+        };
+        match fs::read(&path) {
+            Ok(content) => Ok(Some(PasswordFile { path, content })),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(None),
+            Err(why) => Err(Problem::UnreadableFile { file: path, why }),
         }
     }
-    fields.push(field);
-    fields
+
+    /// Each line is `host:port:database:user:password`. The first line that matches counts.
+    fn find(&self, wanted: [&str; 4]) -> Result<Option<String>, Problem> {
+        for (mut line, number) in self.content.split(|byte| *byte == b'\n').zip(1..) {
+            let error = |why| Problem::FileLine { file: self.path.clone(), line: number, why };
+            if line.contains(&0) {
+                return Err(error(LineError::Encoding));
+            }
+            if line.starts_with(b"#") {
+                continue;
+            }
+            while let Some(rest) = line.strip_suffix(b"\r") {
+                line = rest;
+            }
+            if let Some(rest) = wanted.into_iter().try_fold(line, strip_matching_field) {
+                let password = unescaped(rest).take_while(|field_byte| !field_byte.is_separator);
+                let password = String::from_utf8(password.map(|field_byte| field_byte.byte).collect());
+                return password.map(Some).map_err(|_| error(LineError::PasswordNotUtf8));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the rest of the line if its first field is `*` or `wanted`. As in libpq, a colon in `wanted`, such as those
+/// of `::1`, matches even if the file doesn't escape it.
+fn strip_matching_field<'a>(line: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
+    if let Some(rest) = line.strip_prefix(b"*:") {
+        return Some(rest);
+    }
+    let mut field = unescaped(line);
+    if !wanted.bytes().all(|byte| field.next().is_some_and(|found| found.byte == byte)) {
+        return None;
+    }
+    field.next().filter(|found| found.is_separator).map(|separator| separator.rest)
+}
+
+/// A byte of a line in the password file.
+struct FieldByte<'a> {
+    byte: u8,
+    /// True for a colon without a backslash before it.
+    is_separator: bool,
+    /// The part of the line that follows.
+    rest: &'a [u8],
+}
+
+fn unescaped(mut line: &[u8]) -> impl Iterator<Item = FieldByte<'_>> {
+    std::iter::from_fn(move || {
+        let next = match line {
+            [] => return None,
+            [b'\\', byte, rest @ ..] => FieldByte { byte: *byte, is_separator: false, rest },
+            [byte, rest @ ..] => FieldByte { byte: *byte, is_separator: *byte == b':', rest },
+        };
+        line = next.rest;
+        Some(next)
+    })
 }
