@@ -3,6 +3,7 @@
 //! The generator and the checker are in [`workload::application`]. `docs/testing/applications.md` is the guide.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,6 +69,55 @@ pub enum Rule {
         /// The ops that it checks.
         scope: Scope,
     },
+    /// Acknowledged writes must survive.
+    Durability(Durability),
+}
+
+/// The rule that a value of each acknowledged op must appear in a listing at the end of the run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Durability {
+    /// The value that identifies a write.
+    pub acknowledged: OpField,
+    /// The values that have survived.
+    pub listing: Listing,
+    /// The values that other ops remove on purpose.
+    pub unless: Vec<OpField>,
+    /// Whether a value must not appear twice.
+    pub exactly_once: bool,
+}
+
+/// A list of the values that have survived.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Listing {
+    /// The rows of a query.
+    #[non_exhaustive]
+    Query {
+        /// The text of the query.
+        sql: String,
+        /// The role whose nodes run the query.
+        on: Option<String>,
+    },
+    /// The result of a final op.
+    FinalOp(OpField),
+}
+
+/// A part of an op's arguments or result, such as `book.seat`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct OpField {
+    /// The name of the op.
+    pub op: String,
+    /// The fields and list indexes that lead to the part.
+    pub path: Vec<String>,
+}
+
+impl fmt::Display for OpField {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.op)?;
+        self.path.iter().try_for_each(|step| write!(f, ".{step}"))
+    }
 }
 
 /// What a model checks.
@@ -84,7 +134,7 @@ impl Rule {
     /// The key of the file that has a command, and that command.
     pub fn command(&self) -> Option<(&'static str, &CommandLine)> {
         match self {
-            Rule::Query { .. } => None,
+            Rule::Query { .. } | Rule::Durability(_) => None,
             Rule::Program(command) => Some(("command", command)),
             Rule::Model { command, .. } => Some(("model", command)),
         }

@@ -19,6 +19,8 @@ pub struct HttpApi {
     pub keeps_cookies: bool,
     /// The statuses which say that a login has ended. None if clients do not log in.
     pub login_ends: Option<Vec<u16>>,
+    /// The paths to which the service redirects when a login has ended, if the file names them.
+    pub login_pages: Option<Vec<String>>,
 }
 
 /// One request. Its texts have placeholders.
@@ -81,6 +83,8 @@ pub enum Origin {
     Cookie(String),
     /// This part of the answer to the client's login.
     Login(Vec<String>),
+    /// The client's cookie with this name, after percent-decoding.
+    DecodedCookie(String),
 }
 
 /// A part of a response.

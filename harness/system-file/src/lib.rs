@@ -25,7 +25,7 @@ mod templates;
 mod timeouts;
 mod variation;
 
-pub use application::{HTTP, InvariantSpec, Rule, Scope, fill_arguments};
+pub use application::{Durability, HTTP, InvariantSpec, Listing, OpField, Rule, Scope, fill_arguments};
 pub use description::{
     Check, DISK_FAULTS, Description, FaultCommands, FaultSpec, Need, NetworkKind, OptionSpec, RoleSpec, Runs,
     Speaks,

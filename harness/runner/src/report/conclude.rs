@@ -6,7 +6,7 @@ use checker::draw::html::{self, RunSummary};
 use checker::{Assessment, Leadership, Verdict, Writes};
 use engine::Verdict::Invalid;
 use history::{History, Operation};
-use nemesis::{NodeId, Time};
+use nemesis::{Kind, NodeId, Time};
 
 use crate::error::Error;
 use crate::execution::findings::Check;
@@ -85,6 +85,7 @@ pub(crate) fn conclude(
     };
     let mut coverage_notes = ending.coverage_notes;
     coverage_notes.extend(note_on_leader(&report, layout, &played));
+    let durability_note = note_on_durability(layout, &played);
 
     // Explain a run that is not valid.
     let mut explanations = if report.is_valid() { Vec::new() } else { ending.explanations };
@@ -128,10 +129,10 @@ pub(crate) fn conclude(
         results.findings.push(finding);
     }
     let note = note_on_service(&results.nodes_without_service);
-    coverage_notes.extend(note.clone());
+    coverage_notes.extend(note.iter().chain(&durability_note).cloned());
     results.report.notes.extend(coverage_notes.iter().cloned());
     results.coverage_notes = coverage_notes;
-    explanations.extend(note);
+    explanations.extend(note.into_iter().chain(durability_note));
     write_page(&results, &history, &shown, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks)?;
     folder.write_json("results.json", &results)?;
@@ -198,6 +199,15 @@ fn note_on_leader(report: &Report, layout: &Layout, played: &Played) -> Option<S
             "not tested: a failover, since no other node took over during `{fault}`; --failover-timeout waits for one"
         )
     })
+}
+
+/// Says so if a fault could have lost writes, and no invariant of the system file would have noticed.
+fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
+    const LOSES_DATA: [Kind; 5] = [Kind::Kill, Kind::Power, Kind::Restart, Kind::FailedSync, Kind::Wipe];
+    const NOTE: &str = "not tested: whether acknowledged writes survive; add an [[invariant]] with \
+                        `acknowledged = \"OP.ARGUMENT\"` and `appears-in.sql = \"SELECT …\"` or `appears-in.op = \"FINAL-OP\"`";
+    let could_lose_data = played.faults.iter().any(|report| LOSES_DATA.contains(&report.fault.kind()));
+    (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 
 /// Moves certificates into a file of their own: they are as long as the history.

@@ -104,11 +104,12 @@ impl Timeline<'_> {
         // The check of an application has a witness only for the first violation.
         let mut check = Some(check);
         let mut findings = Vec::new();
-        for application::Finding { name, reason, ops, .. } in
+        for application::Finding { name, reason, ops, anomaly, .. } in
             invariants.iter().filter(|one| one.verdict == Ruling::Invalid)
         {
-            let mut finding =
-                Finding::new(Kind::Invariant, format!("invariant: {name}"), format!("\"{name}\": {reason}"));
+            let anomaly = anomaly.map_or_else(String::new, |anomaly| format!(" ({anomaly})"));
+            let signature = format!("invariant: {name}{anomaly}");
+            let mut finding = Finding::new(Kind::Invariant, signature, format!("\"{name}\": {reason}"));
             finding.former_signatures.push(format!("history: {}", application::NAME));
 
             // An invariant may name either line of an operation.

@@ -52,6 +52,8 @@ pub struct Layout {
     pub(crate) ops: Arc<Ops>,
     /// What must not be recorded of them.
     pub(crate) secrets: Arc<Secrets>,
+    /// False if the system file has ops that write, but no invariant that knows which writes were acknowledged.
+    pub(crate) can_check_durability: bool,
     /// The nodes that accept no connections.
     pub(crate) without_port: Nodes,
     /// The nodes that are started again when they end by themselves.
@@ -81,6 +83,7 @@ impl Layout {
             warnings: Vec::new(),
             ops: Arc::default(),
             secrets: Arc::default(),
+            can_check_durability: true,
             without_port: Nodes::new(),
             supervised: Nodes::new(),
             running: Vec::new(),

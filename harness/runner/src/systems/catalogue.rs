@@ -67,7 +67,7 @@ static ENTRIES: &[Entry] = &[
     entry!("redis-cluster" in "../../docs/examples/redis-cluster": "system.toml"),
     entry!("redis-sentinel" in "../../docs/examples/redis-sentinel": "system.toml", "start.sh"),
     entry!("postgres-replicas" in "../../docs/examples/postgres-replicas": "system.toml", "start.sh"),
-    entry!("booking" in "../../docs/examples/booking": "system.toml", "service.py", "confirmed.py", "test_booking.py"),
+    entry!("booking" in "../../docs/examples/booking": "system.toml", "service.py", "test_booking.py"),
     entry!("example" in "../../docs/examples/own-system": "system.toml", "server.py", "client.py"),
 ];
 

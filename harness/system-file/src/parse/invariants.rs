@@ -5,15 +5,16 @@ use serde::Deserialize;
 use toml::Spanned;
 use workload::application::Ops;
 
-use super::reader::Reader;
-use crate::application::{InvariantSpec, Rule, Scope};
+use super::durability::{DurabilityEntry, ListingEntry};
+use super::reader::{Names, Reader};
+use crate::application::{Application, InvariantSpec, Rule, Scope};
 use crate::error::ParseError;
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct InvariantEntry {
     name: Spanned<String>,
-    pub(super) sql: Option<String>,
+    sql: Option<String>,
     on: Option<String>,
     every: Option<Spanned<String>>,
     eventually: Option<Spanned<String>>,
@@ -21,47 +22,94 @@ pub(super) struct InvariantEntry {
     model: Option<Spanned<Vec<String>>>,
     key: Option<Spanned<String>>,
     ops: Option<Vec<Spanned<String>>>,
+    acknowledged: Option<Spanned<String>>,
+    appears_in: Option<ListingEntry>,
+    unless: Option<Spanned<Names>>,
+    exactly_once: Option<bool>,
+}
+
+impl InvariantEntry {
+    pub(super) fn has_query(&self) -> bool {
+        self.sql.is_some() || self.appears_in.as_ref().is_some_and(|listing| listing.sql.is_some())
+    }
+
+    /// Returns the reason why its keys don't fit together, if they don't.
+    fn conflict(&self) -> Option<&'static str> {
+        let is_durability = self.acknowledged.is_some();
+        if is_durability && self.sql.is_some() {
+            Some(
+                "with `acknowledged`, write the query as `appears-in.sql`; `sql` is for a query that must return no row",
+            )
+        } else if !is_durability
+            && (self.appears_in.is_some() || self.unless.is_some() || self.exactly_once.is_some())
+        {
+            Some("`appears-in`, `unless` and `exactly-once` need `acknowledged = \"OP.ARGUMENT\"`")
+        } else if self.sql.is_none() && self.every.is_some() {
+            Some("`every` is only for an invariant with `sql`")
+        } else if !self.has_query() && self.on.is_some() {
+            Some("`on` is only for an invariant with `sql` or `appears-in.sql`")
+        } else if self.model.is_none() && (self.key.is_some() || self.ops.is_some()) {
+            Some("`key` and `ops` are only for an invariant with `model`")
+        } else if self.eventually.is_some() && (self.model.is_some() || self.every.is_some()) {
+            Some("`eventually` is for a rule that may be broken meanwhile, so not for `every` or `model`")
+        } else {
+            None
+        }
+    }
 }
 
 impl Reader<'_> {
     pub(super) fn invariants(
         &self,
         entries: Vec<InvariantEntry>,
-        ops: &Ops,
+        application: &Application,
     ) -> Result<Vec<InvariantSpec>, ParseError> {
         if let Some(name) = entries.iter().map(|entry| &entry.name).duplicates().next() {
             return Err(self.error(name.span(), "another invariant has the same name"));
         }
-        entries.into_iter().map(|entry| self.invariant(entry, ops)).collect()
+        entries.into_iter().map(|entry| self.invariant(entry, application)).collect()
     }
 
-    fn invariant(&self, entry: InvariantEntry, ops: &Ops) -> Result<InvariantSpec, ParseError> {
-        let InvariantEntry { name, sql, on, every, eventually, command, model, key, ops: chosen } = entry;
-        let refuse = |why| Err(self.error(name.span(), why));
+    fn invariant(
+        &self,
+        entry: InvariantEntry,
+        application: &Application,
+    ) -> Result<InvariantSpec, ParseError> {
+        let ops = &*application.ops;
+        let span = entry.name.span();
+        let reject = |why| Err(self.error(span.clone(), why));
         if ops.is_empty() {
-            return refuse("an invariant needs ops of your own: add a table [op.NAME]");
+            return reject("an invariant needs ops of your own: add a table [op.NAME]");
         }
-        if sql.is_none() && (on.is_some() || every.is_some()) {
-            return refuse("`on` and `every` are only for an invariant with `sql`");
+        if let Some(why) = entry.conflict() {
+            return reject(why);
         }
-        if model.is_none() && (key.is_some() || chosen.is_some()) {
-            return refuse("`key` and `ops` are only for an invariant with `model`");
-        }
-        if eventually.is_some() && (model.is_some() || every.is_some()) {
-            return refuse(
-                "`eventually` is for a rule that may be broken meanwhile, so not for `every` or `model`",
-            );
-        }
-        let eventually = self.timeout(eventually.as_ref())?;
-        let rule = match (sql, command, model) {
-            (Some(sql), None, None) => Rule::Query { sql, on, every: self.timeout(every.as_ref())? },
-            (None, Some(command), None) => Rule::Program(self.command(command)?),
-            (None, None, Some(model)) => {
-                Rule::Model { command: self.command(model)?, scope: self.scope(chosen, key, ops)? }
+        let eventually = self.timeout(entry.eventually.as_ref())?;
+        let rule = match (entry.sql, entry.command, entry.model, entry.acknowledged) {
+            (Some(sql), None, None, None) => {
+                Rule::Query { sql, on: entry.on, every: self.timeout(entry.every.as_ref())? }
             }
-            _ => return refuse("an invariant needs exactly one of `sql`, `command` and `model`"),
+            (None, Some(command), None, None) => Rule::Program(self.command(command)?),
+            (None, None, Some(model), None) => {
+                Rule::Model { command: self.command(model)?, scope: self.scope(entry.ops, entry.key, ops)? }
+            }
+            (None, None, None, Some(acknowledged)) => {
+                let keys = DurabilityEntry {
+                    acknowledged,
+                    appears_in: entry.appears_in.unwrap_or_default(),
+                    on: entry.on,
+                    unless: entry.unless,
+                    exactly_once: entry.exactly_once.unwrap_or(false),
+                };
+                Rule::Durability(self.durability(keys, application)?)
+            }
+            _ => {
+                return reject(
+                    "an invariant needs exactly one of `sql`, `acknowledged`, `command` and `model`",
+                );
+            }
         };
-        Ok(InvariantSpec { name: name.into_inner(), rule, eventually })
+        Ok(InvariantSpec { name: entry.name.into_inner(), rule, eventually })
     }
 
     /// An op without the key could change what the model does not see, so it must be left out on purpose.

@@ -1,5 +1,6 @@
 //! Reads a system file. Settings that cannot work are refused here, with their line.
 
+mod durability;
 mod invariants;
 mod ops;
 mod order;
@@ -194,13 +195,13 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     let has_running_nodes = document.role.values().chain([&reader.toml()?]).any(RoleEntry::is_running);
     let logs_in = usual_login.is_some()
         || has_running_nodes
-        || document.invariant.iter().any(|entry| entry.sql.is_some());
+        || document.invariant.iter().any(InvariantEntry::has_query);
     let given_login = reader.login(logs_in, [document.user, document.password, document.database])?;
     let login = usual_login.map(|usual| given_login.over(usual));
 
     // A file with ops of its own runs these by default.
     let mut application = reader.ops(&protocol, document.protocol.span())?;
-    application.invariants = reader.invariants(document.invariant, &application.ops)?;
+    application.invariants = reader.invariants(document.invariant, &application)?;
     let mut defaults = reader.defaults(document.defaults)?;
     if !application.ops.is_empty() {
         defaults.insert("workload".to_owned(), workload::application::NAME.to_owned());

@@ -21,7 +21,7 @@ use crate::http::{HttpApi, HttpHeader, LOGIN, Origin};
 use crate::placeholders::{Known, names_in_op};
 
 const KEYS: [&str; 4] = ["arguments", "final", "only-reads", "weight"];
-const LOGIN_KEYS: [&str; 2] = ["arguments", "expired"];
+const LOGIN_KEYS: [&str; 3] = ["arguments", "expired", "page"];
 /// The keys at the top of a file that only the protocol `http` has.
 const HTTP_FILE_KEYS: [&str; 3] = ["cookies", "headers", "login"];
 
@@ -55,6 +55,7 @@ struct OpEntry {
     #[serde(default)]
     arguments: BTreeMap<Spanned<String>, ArgumentEntry>,
     expired: Option<Vec<Spanned<u16>>>,
+    page: Option<Spanned<Names>>,
     sql: Option<Spanned<Names>>,
 }
 
@@ -287,6 +288,7 @@ impl Reader<'_> {
             if spec.is_login {
                 api.login_ends =
                     Some(entry.expired.as_ref().map_or(Ok(vec![401]), |list| self.statuses(list))?);
+                api.login_pages = entry.page.as_ref().map(|pages| self.login_pages(pages)).transpose()?;
             } else {
                 let is_safe = requests.iter().all(|request| request.method.is_safe());
                 spec.only_reads = entry.only_reads.unwrap_or(is_safe);
@@ -294,6 +296,15 @@ impl Reader<'_> {
             api.ops.insert(name.into_inner(), requests);
         }
         Ok(api)
+    }
+
+    fn login_pages(&self, pages: &Spanned<Names>) -> Result<Vec<String>, ParseError> {
+        let paths = pages.get_ref().as_slice();
+        if paths.iter().any(|path| !path.starts_with('/') || path.contains('{')) {
+            let why = "`page` must be a path without placeholders, such as \"/session/new\", or a list of such paths";
+            return Err(self.error(pages.span(), why));
+        }
+        Ok(paths.to_vec())
     }
 
     fn statements(

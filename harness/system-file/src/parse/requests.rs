@@ -233,7 +233,12 @@ impl Reader<'_> {
             _ if self.known.options().contains(&name) => return Ok(Origin::Option),
             Some(("env", variable)) => return Ok(Origin::Environment(variable.to_owned())),
             Some(("cookie", cookie)) if around.keeps_cookies => return Ok(Origin::Cookie(cookie.to_owned())),
-            Some(("cookie", _)) => "clients keep cookies only with a table [login], or with `cookies = true`",
+            Some(("decoded-cookie", cookie)) if around.keeps_cookies => {
+                return Ok(Origin::DecodedCookie(cookie.to_owned()));
+            }
+            Some(("cookie" | "decoded-cookie", _)) => {
+                "clients keep cookies only with a table [login], or with `cookies = true`"
+            }
             Some(("login", path)) if around.has_login => {
                 return Ok(Origin::Login(path.split('.').map(str::to_owned).collect()));
             }

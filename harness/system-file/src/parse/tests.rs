@@ -243,6 +243,57 @@ fn key_below_environment_gets_a_warning() {
 }
 
 #[test]
+fn durability_rule_that_could_miss_a_loss_is_rejected() {
+    let file = |rule: &str| {
+        parse(&format!(
+            "protocol = 'http'
+            start = ['app']
+            [op]
+            add.request = 'POST /'
+            add.arguments = {{ id = 'unique', name.text = 'n{{id}}', size = {{ min = 1, max = 9 }}, tag.text = 't{{size}}' }}
+            take = {{ request = 'POST /', take.number = 'n' }}
+            drop = {{ request = 'DELETE /', arguments.id.earlier = 'add.id' }}
+            list = {{ request = 'GET /', final = true }}
+            [[invariant]]
+            name = 'kept'
+            {rule}"
+        ))
+    };
+    let listed = |field: &str| file(&format!("acknowledged = '{field}'\nappears-in.op = 'list.items'"));
+    let with = |keys: &str| file(&format!("acknowledged = 'add.id'\n{keys}"));
+    for accepted in [
+        listed("add.name"),
+        listed("add.result.id"),
+        listed("take.number"),
+        with("appears-in.op = 'list'\nunless = 'drop.id'\neventually = '1s'"),
+        with("appears-in.sql = 'SELECT DISTINCT (SELECT id FROM a LIMIT 1) FROM b -- LIMIT 1'"),
+    ] {
+        accepted.unwrap();
+    }
+    for (result, words) in [
+        (listed("ad.id"), "line 11: unknown op `ad`; did you mean `add`?"),
+        (listed("take.numbr"), "unknown field `numbr`; did you mean `number`?"),
+        (listed("add"), "name the argument or the field"),
+        (listed("add.size"), "two ops can have the same `size`"),
+        (listed("add.tag"), "two ops can have the same `tag`"),
+        (listed("list.id"), "`list` only reads"),
+        (with(""), "needs either `appears-in.sql"),
+        (with("appears-in = 'list'"), "expected `appears-in.sql"),
+        (with("sql = 'SELECT 1'"), "write the query as `appears-in.sql`"),
+        (with("appears-in.op = 'drop'"), "line 12: the op `drop` needs `final = true`"),
+        (with("appears-in.op = 'list'\nunless = ['add.id']"), "would exempt every write"),
+        (with("appears-in.op = 'list'\nunless = 'list.id'"), "`list` only reads"),
+        (with("appears-in.op = 'list'\non = 'db'"), "`on` is only for"),
+        (with("appears-in.sql = 'SELECT id FROM a limit 9'"), "remove LIMIT"),
+        (with("appears-in.sql = 'SELECT DISTINCT id FROM a'\nexactly-once = true"), "remove DISTINCT"),
+        (file("exactly-once = true\nsql = 'SELECT 1'"), "need `acknowledged"),
+    ] {
+        let error = result.unwrap_err();
+        assert!(error.contains(words), "{error}");
+    }
+}
+
+#[test]
 fn mistakes_in_ops_and_invariants_are_refused() {
     let file =
         |protocol: &str, rest: &str| parse(&format!("protocol = '{protocol}'\nstart = ['app']\n{rest}"));
@@ -261,6 +312,7 @@ fn mistakes_in_ops_and_invariants_are_refused() {
         (file("mysql", "[op.a]\nsql = 'SELECT 1; SELECT 2'"), "several statements as a list"),
         (get("body = { n = '{seatId}' }"), "unknown argument `seatId`"),
         (get("[[invariant]]\nname = 'x'\nmodel = ['c']\nkey = 'k'"), "the op `a` has no argument `k`"),
+        (get("[login]\nrequest = 'POST /'\npage = 'in'"), "line 7: `page` must be a path"),
         (get("wieght = 1"), "line 5: unknown key `wieght`; did you mean `weight`?"),
         (get("body = { n = ['{m}'] }"), "unknown argument `m`"),
         (get("ok = [200]\nfail = [200]"), "line 6: the status 200 is listed twice"),

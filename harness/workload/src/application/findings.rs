@@ -3,10 +3,11 @@
 //! A violation during the run has a line at once. One last line has the results of all other invariants, so a history
 //! that was cut short cannot be *valid*.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use checker::proof::INVARIANTS;
-use checker::{Assessment, Budget, By, Caveat, Checker, Verdict, Witness};
+use checker::{Assessment, Budget, By, Caveat, Checker, Fates, Verdict, Witness};
 use history::{Attempt, History, Line, NemesisOp, Pairing};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -29,6 +30,43 @@ pub enum Ruling {
     Unknown,
 }
 
+/// The kind of violation that a durability rule has found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Anomaly {
+    /// An acknowledged write is missing everywhere.
+    LostWrite,
+    /// An acknowledged write is missing at some nodes of the database. It may be lost, or these nodes may lag.
+    MissedWrite,
+    /// A write appears more than once.
+    Duplicate,
+}
+
+impl fmt::Display for Anomaly {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Anomaly::LostWrite => "lost write",
+            Anomaly::MissedWrite => "missed write",
+            Anomaly::Duplicate => "duplicate",
+        })
+    }
+}
+
+/// The fate of the writes that a durability rule has checked.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Survival {
+    /// The name of the op that writes.
+    pub op: String,
+    /// The number of acknowledged ops whose values must appear.
+    pub acknowledged: usize,
+    /// The number of these ops whose values provably appear.
+    pub kept: usize,
+    /// The index at which each lost op was invoked.
+    pub lost: Vec<u64>,
+}
+
 /// The result of one invariant.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -45,12 +83,26 @@ pub struct Finding {
     /// So do all earlier ops with one of these arguments, each a name and a value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arguments: Vec<(String, String)>,
+    /// The kind of violation, if a durability rule is violated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anomaly: Option<Anomaly>,
+    /// The fate of the writes, if a durability rule was evaluated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writes: Option<Survival>,
 }
 
 impl Finding {
     /// A result that names no ops.
     pub fn new(name: &str, verdict: Ruling, reason: String) -> Finding {
-        Finding { name: name.to_owned(), verdict, reason, ops: Vec::new(), arguments: Vec::new() }
+        Finding {
+            name: name.to_owned(),
+            verdict,
+            reason,
+            ops: Vec::new(),
+            arguments: Vec::new(),
+            anomaly: None,
+            writes: None,
+        }
     }
 
     /// Returns the results that a line of a history records. A damaged line has none, and the checker reports it.
@@ -99,6 +151,7 @@ impl Checker<Call, Value> for Recorded {
     fn assess(&self, history: &History<Call, Value>, _: &Budget) -> Assessment {
         let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
         let mut doubts = Vec::new();
+        let mut survivals = Vec::new();
         for line in &history.nemesis {
             let findings = findings_on(line).unwrap_or_else(|error| {
                 doubts.push(format!("the invariants at index {} cannot be read: {error}", line.index));
@@ -121,6 +174,7 @@ impl Checker<Call, Value> for Recorded {
                     _ => {}
                 }
                 assessment.remarks.push(remark);
+                survivals.extend(finding.writes);
             }
         }
         if assessment.remarks.is_empty() && doubts.is_empty() {
@@ -129,6 +183,7 @@ impl Checker<Call, Value> for Recorded {
         if !matches!(assessment.verdict, Verdict::Invalid { .. }) {
             assessment.remarks.extend(remark_on_empty_lists(history));
         }
+        assessment.fates = fates(&survivals, history);
         assessment.caveat = (!doubts.is_empty()).then(|| Caveat::Unchecked(doubts.join("; ")));
         assessment
     }
@@ -161,6 +216,30 @@ impl Checker<Call, Value> for Recorded {
     fn can_fail_early(&self) -> bool {
         true
     }
+}
+
+/// Adds up the writes that durability rules have checked. An op that several rules check counts once.
+fn fates(survivals: &[Survival], history: &History<Call, Value>) -> Option<Fates> {
+    if survivals.is_empty() {
+        return None;
+    }
+    let lost: BTreeSet<_> = survivals.iter().flat_map(|survival| &survival.lost).collect();
+    let lost = history.attempts.iter().filter(|attempt| lost.contains(&attempt.invoked.index));
+    let lost: Vec<_> = lost.filter_map(|attempt| attempt.completed).collect();
+
+    let mut by_op: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+    for survival in survivals {
+        let (acknowledged, not_kept) = by_op.entry(&survival.op).or_default();
+        *acknowledged = survival.acknowledged.max(*acknowledged);
+        *not_kept = survival.acknowledged.saturating_sub(survival.kept).max(*not_kept);
+    }
+    let acknowledged = by_op.values().map(|(acknowledged, _)| acknowledged).sum::<usize>().max(lost.len());
+    let not_kept = by_op.values().map(|(_, not_kept)| not_kept).sum::<usize>().max(lost.len());
+    let mut fates = Fates::default();
+    fates.acknowledged = acknowledged;
+    fates.kept = acknowledged - not_kept;
+    fates.lost = lost;
+    Some(fates)
 }
 
 /// Most invariants hold if nothing was written, and a service may answer an error with status 200. An op that always returns

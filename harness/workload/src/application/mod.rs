@@ -18,7 +18,7 @@ use checker::Checker;
 use serde_json::Value;
 
 pub use self::call::{Call, calls_of, text_of};
-pub use self::findings::{Finding, Ruling};
+pub use self::findings::{Anomaly, Finding, Ruling, Survival};
 pub use self::model::{Steps, UserModel};
 pub use self::ops::{Argument, OpSpec, Ops, part_of};
 use crate::generator::{Generator, Workload};

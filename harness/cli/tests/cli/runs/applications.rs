@@ -153,7 +153,7 @@ options.password.default = ""
 secrets = ["password", "key"]
 headers.Authorization = "Bearer {login.jwt}"
 login = { request = "POST /login", form = { password = "{password}", tenant = "{env.TENANT}" } }
-invariant = [{ name = "anything", command = ["echo", '{"verdict":"valid"}'] }]
+invariant = [{ name = "sees", command = ["sh", "-c", 'grep hush "$1" && echo "$0"', '{"verdict":"valid"}', "{history}"] }]
 op.read = { request = "GET /", final = true, weight = 1 }
 [op.write]
 arguments.key.last = "read.note.key"
@@ -174,6 +174,7 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
     let counts = &run.report["figures"]["by_f"];
     assert!(counts["login"]["ok"].as_u64() > Some(1) && counts["write"]["ok"].as_u64() > Some(0), "{run}");
     assert_eq!(run.report["figures"]["ops"]["info"], 0, "{run}");
+    assert_eq!(run.report["invariants"][0]["verdict"], "valid", "it must see the real values: {run}");
 
     assert!(!run.to_string().contains("hush"), "{run}");
     for file in fs::read_dir(folder.path().join("latest")).unwrap().map(|entry| entry.unwrap().path()) {
@@ -289,6 +290,29 @@ fn queries_name_their_ops_and_cannot_write() {
 
     let run = with("SELECT id FROM notes FOR UPDATE", "");
     assert!(run.code == Some(254) && format!("{run}").contains("read-only transaction"), "{run}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn query_finds_lost_and_duplicate_writes() {
+    if !has_namespaces() || !has_postgres() {
+        return;
+    }
+    let with = |sql: &str| {
+        let rule = format!("acknowledged = 'note.id'\nexactly-once = true\nappears-in.sql = {sql:?}");
+        let system = DATABASE.replace("every = \"100ms\"", &rule);
+        run(&folder(&[("system.toml", &system)]), "--system system.toml --time-limit 3")
+    };
+    // The limit for the rows of other queries must not apply.
+    with("SELECT -n AS id FROM generate_series(1, 300) AS n UNION ALL SELECT id FROM notes")
+        .assert_verdict("valid");
+
+    let run = with("SELECT CASE id WHEN 3 THEN 4 ELSE id END FROM notes");
+    run.assert_verdict("invalid");
+    let names = [0, 1].map(|index| &run.report["findings"][index]["name"]);
+    assert_eq!(names, ["invariant: the other (lost write)", "invariant: the other (duplicate)"]);
+    assert!(matches!(shown_ops(&run), [op] if op["value"]["id"] == 3), "{run}");
+    assert_eq!(run.report["writes"]["lost"], 1);
 }
 
 #[test]

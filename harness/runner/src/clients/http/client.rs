@@ -1,15 +1,16 @@
 //! One user of a service: the requests of its ops, its login, and what each response says about the op.
 
-use std::env;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{env, mem};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use history::{Answered, Asked};
-use http::header::{COOKIE, LOCATION, SET_COOKIE};
-use http::{HeaderValue, Response, StatusCode, Uri};
+use history::{Answered, Asked, printable};
+use http::header::{COOKIE, SET_COOKIE};
+use http::{HeaderValue, StatusCode};
+use percent_encoding::percent_decode;
 use serde_json::{Map, Value};
 use system_file::{HttpRequest, LOGIN, Origin, Placeholders};
 use tokio::time::{Instant, timeout_at};
@@ -17,10 +18,12 @@ use workload::application::part_of;
 
 use super::connection::Connection;
 use super::cookies::Cookies;
+use super::login_pages::{Target, Visit, login_pages};
 use super::request::{self, Request};
+use super::response::{self, Response, header_text};
 use super::{AnyError, Service};
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp};
-use crate::settings::secrets::for_each_text;
+use crate::settings::secrets::for_each_scalar;
 
 pub(super) struct Client {
     service: Arc<Service>,
@@ -30,16 +33,29 @@ pub(super) struct Client {
     cookies: Cookies,
     /// The answer to its login, while that lasts.
     login: Option<Value>,
+    /// A redirect to one of these pages ends that login.
+    login_pages: Vec<Target>,
+}
+
+/// An op whose requests are being sent.
+struct Exchange<'a> {
+    f: &'a str,
+    arguments: &'a Value,
+    /// The time for each request.
+    limit: Duration,
+    /// The parts that the op has taken from its responses so far.
+    taken: Map<String, Value>,
+    visits: Vec<Visit>,
 }
 
 /// Why a request has not succeeded.
-struct Failure {
-    cause: Cause,
-    why: String,
+pub(super) struct Failure {
+    pub(super) cause: Cause,
+    pub(super) why: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Cause {
+pub(super) enum Cause {
     /// The request has certainly had no effect.
     NoEffect,
     /// The same, and the data is the cause.
@@ -75,65 +91,83 @@ impl protocol::Client for Client {
 
 impl Client {
     pub(super) fn new(service: Arc<Service>, address: SocketAddr, options: Placeholders) -> Client {
-        Client { service, address, options, connection: None, cookies: Cookies::default(), login: None }
+        Client {
+            service,
+            address,
+            options,
+            connection: None,
+            cookies: Cookies::default(),
+            login: None,
+            login_pages: Vec::new(),
+        }
     }
 
-    async fn carry_out(&mut self, f: &str, arguments: &Value, limit: Duration) -> Result<Value, Failure> {
-        let service = Arc::clone(&self.service);
-        let requests = &service.api.ops[f];
-        if service.api.login_ends.is_none() {
-            return self.send_all(requests, arguments, limit).await;
+    pub(super) async fn carry_out(
+        &mut self,
+        f: &str,
+        arguments: &Value,
+        limit: Duration,
+    ) -> Result<Value, Failure> {
+        let mut exchange = Exchange { f, arguments, limit, taken: Map::new(), visits: Vec::new() };
+        if self.is_login(f) {
+            return self.log_in(exchange).await;
         }
-        if f != LOGIN {
-            // A client that follows the leader is replaced when that changes.
-            if self.login.is_none() {
-                return Err(Cause::Logout.because("not sent: the client has not logged in at this node"));
-            }
-            return self.send_all(requests, arguments, limit).await;
+        // A client that follows the leader is replaced when that changes.
+        if self.service.api.login_ends.is_some() && self.login.is_none() {
+            return Err(Cause::Logout.because("not sent: the client has not logged in at this node"));
         }
+        self.send_all(&mut exchange).await
+    }
 
+    fn is_login(&self, f: &str) -> bool {
+        f == LOGIN && self.service.api.login_ends.is_some()
+    }
+
+    async fn log_in(&mut self, mut exchange: Exchange<'_>) -> Result<Value, Failure> {
         // A login begins as a new user would.
         self.login = None;
         self.cookies = Cookies::default();
-        let mut answer = self.send_all(requests, arguments, limit.max(service.login_timeout)).await?;
-        for_each_text(&mut answer, &mut |text| service.secrets.suspect(text));
-        for path in service.api.credentials_of_login() {
-            service.secrets.learn(part_of(&answer, path).and_then(Value::as_str).unwrap_or_default());
+        exchange.limit = exchange.limit.max(self.service.login_timeout);
+        let answer = self.send_all(&mut exchange).await?;
+
+        // The result goes into the history, so anything in it that could be a token becomes a secret.
+        let Service { api, secrets, .. } = &*self.service;
+        secrets.suspect_words(&answer.to_string());
+        for_each_scalar(&answer, &mut |part| secrets.suspect(part.as_str().unwrap_or_default()));
+        for path in api.credentials_of_login() {
+            secrets.learn(part_of(&answer, path).and_then(Value::as_str).unwrap_or_default());
         }
+
+        self.login_pages = match &api.login_pages {
+            Some(pages) => pages.iter().map(|page| Target::new(page)).collect(),
+            None => login_pages(&exchange.visits),
+        };
         self.login = Some(answer.clone());
         Ok(answer)
     }
 
     /// Sends the requests of an op in their order. The answer is what they take, or else the last body.
-    async fn send_all(
-        &mut self,
-        requests: &[HttpRequest],
-        arguments: &Value,
-        limit: Duration,
-    ) -> Result<Value, Failure> {
-        let mut taken = Map::new();
+    async fn send_all(&mut self, exchange: &mut Exchange<'_>) -> Result<Value, Failure> {
+        let service = Arc::clone(&self.service);
+        let requests = &service.api.ops[exchange.f];
         let mut last_body = Value::Null;
         for (position, kind) in requests.iter().enumerate() {
-            let sent = self.send(kind, arguments, &mut taken, limit).await;
+            let sent = self.send(kind, exchange).await;
             last_body = sent.map_err(|failure| of_op(failure, requests, position))?;
         }
-        Ok(if taken.is_empty() { last_body } else { taken.into() })
+        Ok(if exchange.taken.is_empty() { last_body } else { mem::take(&mut exchange.taken).into() })
     }
 
     /// Sends one request, adds to what the op has taken, and returns the body.
-    async fn send(
-        &mut self,
-        kind: &HttpRequest,
-        arguments: &Value,
-        taken: &mut Map<String, Value>,
-        limit: Duration,
-    ) -> Result<Value, Failure> {
+    async fn send(&mut self, kind: &HttpRequest, exchange: &mut Exchange<'_>) -> Result<Value, Failure> {
+        let limit = exchange.limit;
         let deadline = Instant::now() + limit;
         let late = || AnyError::from(format!("no answer within {limit:?}"));
         let not_sent = |error: AnyError| Cause::NoEffect.because(format_args!("not sent: {error}"));
 
         // Until the request is handed to the connection, it has had no effect.
-        let request = self.request(kind, arguments, taken).map_err(not_sent)?;
+        let request = self.request(kind, exchange.arguments, &exchange.taken).map_err(not_sent)?;
+        let path = request.uri().to_string();
         let connecting = Connection::ready(self.connection.take(), &self.service.transport, self.address);
         let mut connection =
             timeout_at(deadline, connecting).await.unwrap_or_else(|_| Err(late())).map_err(not_sent)?;
@@ -145,15 +179,48 @@ impl Client {
             self.keep_cookies(&response);
         }
 
-        if let Some(cause) = self.cause_of(kind, &response) {
-            return Err(cause.because(self.describe(&response)));
+        let redirect = response::location(&response).map(|location| Target::resolve(&path, &location));
+        let body = self.read(kind, &response, redirect.as_ref(), exchange)?;
+        exchange.visits.push(Visit { method: kind.method.clone(), target: Target::new(&path), redirect });
+        Ok(body)
+    }
+
+    /// Decides whether a request has succeeded. If so, adds to what the op has taken, and returns the body.
+    fn read(
+        &self,
+        kind: &HttpRequest,
+        response: &Response,
+        redirect: Option<&Target>,
+        exchange: &mut Exchange<'_>,
+    ) -> Result<Value, Failure> {
+        // An error may quote the response, so its tokens must be known first.
+        let secrets = &self.service.secrets;
+        let has_credentials =
+            self.is_login(exchange.f) || kind.take.iter().any(|(name, _)| secrets.is_named(name));
+        if has_credentials {
+            response::learn_credentials(response, secrets);
+        }
+        let describe = || response::describe(response, has_credentials, secrets);
+
+        let is_login_page = |target: &Target| self.login_pages.iter().any(|page| target.is_at(page));
+        let leads_to_login = self.login.is_some() && redirect.is_some_and(is_login_page);
+        match self.cause_of(kind, response.status(), leads_to_login) {
+            Some(Cause::Unknown) if leads_to_login => {
+                let hint = "which is the login page; if it is not, set `page` in [login]";
+                return Err(Cause::Unknown.because(format_args!("{}, {hint}", describe())));
+            }
+            Some(cause) => return Err(cause.because(describe())),
+            None => {}
+        }
+        if let Some(why) = response::body_error(kind, response) {
+            return Err(Cause::Unknown.because(format_args!("{}, but {why}", response.status())));
         }
         for (name, part) in &kind.take {
-            let missing =
-                || Cause::Unknown.because(format_args!("no `{name}` in {}", self.describe(&response)));
-            taken.insert(name.clone(), request::take(part, &response).ok_or_else(missing)?);
+            let missing = || Cause::Unknown.because(format_args!("no `{name}` in {}", describe()));
+            exchange.taken.insert(name.clone(), response::take(part, response).ok_or_else(missing)?);
         }
-        Ok(request::body_of(&response))
+        self.service.latest_pages.update(exchange.f, || response::pagination(response));
+        Ok(response::body_of(response))
     }
 
     fn request(
@@ -168,7 +235,12 @@ impl Client {
             let value = match origin {
                 Origin::Option => self.options.get(name).map(Value::from),
                 Origin::Environment(variable) => env::var(variable).ok().map(Value::from),
-                Origin::Cookie(cookie) => self.cookies.get(cookie).map(Value::from),
+                Origin::Cookie(cookie) => {
+                    self.cookies.get(cookie).map(|value| String::from_utf8_lossy(&value).into())
+                }
+                Origin::DecodedCookie(cookie) => {
+                    self.cookies.get(cookie).map(|value| percent_decode(&value).decode_utf8_lossy().into())
+                }
                 Origin::Login(path) => self.login.as_ref().and_then(|answer| part_of(answer, path)).cloned(),
                 _ => arguments.get(name).or_else(|| taken.get(name)).cloned(),
             };
@@ -183,20 +255,25 @@ impl Client {
 
         // A service may repeat what lets a client in, for example in an error.
         for header in kind.headers.iter().filter(|header| header.has_credentials()) {
-            let value =
-                request.headers().get(&header.name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+            let value = request.headers().get(&header.name).map(header_text).unwrap_or_default();
+            let secrets = &self.service.secrets;
             if header.name == COOKIE {
-                value.split(';').for_each(|cookie| self.service.secrets.learn(value_of(cookie)));
-            } else {
-                self.service.secrets.learn(value.rsplit(' ').next().unwrap_or_default());
+                value.split(';').for_each(|cookie| secrets.learn(value_of(cookie)));
+                continue;
+            }
+            let (scheme, credentials) = value.rsplit_once(' ').unwrap_or(("", &value));
+            secrets.learn(credentials);
+            if scheme.eq_ignore_ascii_case("basic") {
+                secrets.learn_basic_password(credentials);
             }
         }
         if self.service.api.keeps_cookies {
-            let cookies = self.cookies.header_for(&request);
-            let given = request.headers().get(COOKIE).and_then(|given| given.to_str().ok());
-            let all = given.map_or(cookies.clone(), |given| format!("{given}; {cookies}"));
+            let mut cookies = self.cookies.header_for(&request);
             if !cookies.is_empty() {
-                request.headers_mut().insert(COOKIE, HeaderValue::try_from(all)?);
+                if let Some(given) = request.headers().get(COOKIE) {
+                    cookies = [given.as_bytes(), b"; ", &cookies].concat();
+                }
+                request.headers_mut().insert(COOKIE, HeaderValue::try_from(cookies)?);
             }
         }
         Ok(request)
@@ -204,24 +281,25 @@ impl Client {
 
     /// Whether a placeholder is only in headers for all ops, which are also for the requests that lead to its value.
     fn may_lack(&self, kind: &HttpRequest, name: &str, origin: &Origin) -> bool {
-        let is_early = matches!(origin, Origin::Cookie(_)) || self.login.is_none();
+        let is_early = matches!(origin, Origin::Cookie(_) | Origin::DecodedCookie(_)) || self.login.is_none();
         is_early && !kind.required.contains(name)
     }
 
-    fn keep_cookies(&mut self, response: &Response<String>) {
-        for header in response.headers().get_all(SET_COOKIE).iter().filter_map(|header| header.to_str().ok())
-        {
-            self.service.secrets.suspect(value_of(header));
-            self.cookies.set(header);
+    fn keep_cookies(&mut self, response: &Response) {
+        for header in response.headers().get_all(SET_COOKIE) {
+            self.service.secrets.suspect(value_of(&header_text(header)));
+            if let Some(hint) = self.cookies.set(header.as_bytes())
+                && self.service.cookie_hint.set(hint.clone()).is_ok()
+            {
+                tracing::warn!("{}", printable(&hint));
+            }
         }
     }
 
     /// None if the request has succeeded.
-    fn cause_of(&self, kind: &HttpRequest, response: &Response<String>) -> Option<Cause> {
-        let status = response.status();
+    fn cause_of(&self, kind: &HttpRequest, status: StatusCode, leads_to_login: bool) -> Option<Cause> {
         let is_listed = |statuses: &[u16]| statuses.contains(&status.as_u16());
         let ends_login = self.service.api.login_ends.as_deref().is_some_and(is_listed);
-        let leads_to_login = self.login.is_some() && self.leads_to_login(response);
         if leads_to_login && is_listed(&kind.ok) {
             // A form that changes the password leads there after it has succeeded, too.
             Some(Cause::Unknown)
@@ -233,37 +311,12 @@ impl Client {
             (!is_listed(&kind.ok)).then_some(Cause::Unknown)
         }
     }
-
-    /// Whether it redirects to the form of the login.
-    fn leads_to_login(&self, response: &Response<String>) -> bool {
-        let login = &self.service.api.ops[LOGIN];
-        let target = location(response).and_then(|location| location.parse::<Uri>().ok());
-        let is_login = |target: Uri| {
-            login
-                .iter()
-                .any(|kind| !kind.method.is_safe() && kind.path.split('?').next() == Some(target.path()))
-        };
-        response.status().is_redirection() && target.is_some_and(is_login)
-    }
-
-    fn describe(&self, response: &Response<String>) -> String {
-        let text = location(response)
-            .map_or_else(|| response.body().trim().to_owned(), |target| format!("to {target}"));
-        // A secret that is cut off would not be recognized.
-        let text = self.service.secrets.concealed_body(&text);
-        format!("{} {text:.200}", response.status()).trim_end().to_owned()
-    }
 }
 
 /// The value in `name=value; attributes`.
 fn value_of(cookie: &str) -> &str {
     let pair = cookie.split(';').next().and_then(|pair| pair.split_once('='));
     pair.map_or("", |(_, value)| value.trim().trim_matches('"'))
-}
-
-fn location(response: &Response<String>) -> Option<&str> {
-    let header = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
-    header.to_str().ok()
 }
 
 /// What the failure of the request at this position means for the whole op.

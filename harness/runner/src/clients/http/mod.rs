@@ -1,15 +1,19 @@
 //! The protocol `http`: each op is one request or a few, as the system file describes them.
 //!
 //! A request is sent once, and no redirect is followed. An op has failed only if none of its requests can have changed
-//! anything: each was not sent, or only reads, or has a status of which the file says so. Any other status, a timeout or
-//! a broken connection leaves the outcome open.
+//! anything: each was not sent, or only reads, or has a status of which the file says so. Any other status, a timeout, a
+//! broken connection or a truncated body leaves the outcome open.
 
 mod client;
 mod connection;
 mod cookies;
+mod login_pages;
 mod request;
+mod response;
+#[cfg(test)]
+mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ::connection::Transport;
@@ -20,6 +24,7 @@ use workload::registry::Entry;
 
 use self::client::Client;
 use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::pagination::LatestPages;
 use crate::cluster::interface::protocol::{self, Protocol};
 use crate::cluster::probe::Listening;
 use crate::settings::layout::Ports;
@@ -46,6 +51,9 @@ pub(crate) struct Service {
     pub(crate) secrets: Arc<Secrets>,
     /// The least time for a login. Checking a password is slow on purpose, and all clients log in at once.
     pub(crate) login_timeout: Duration,
+    pub(crate) latest_pages: LatestPages,
+    /// The hint about the first cookie that was ignored because of its domain. It is printed once.
+    pub(crate) cookie_hint: OnceLock<String>,
 }
 
 impl Protocol for Http {

@@ -1,13 +1,13 @@
-//! Builds a request from its description in the file, and takes values from its response.
+//! Builds a request from its description in the file.
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HOST};
-use http::{HeaderValue, Response, Uri};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST};
+use http::{HeaderValue, Uri};
 use http_body_util::Full;
 use itertools::Itertools as _;
 use serde_json::Value;
-use system_file::{HttpBody, HttpRequest, Take, fill_arguments};
-use workload::application::{part_of, text_of};
+use system_file::{HttpBody, HttpRequest, fill_arguments};
+use workload::application::text_of;
 
 use super::AnyError;
 use crate::settings::secrets::percent_encoded;
@@ -30,6 +30,10 @@ pub(super) fn build(kind: &HttpRequest, values: &Value, host: &str) -> Result<Re
         Some(HttpBody::Text(text)) => fill_arguments(text, values, text_of),
         _ => String::new(),
     };
+    // `hyper` omits the length of an empty body, and some servers then respond with 411.
+    if kind.body.is_some() && body.is_empty() {
+        request = request.header(CONTENT_LENGTH, 0);
+    }
     let mut request = request.body(Full::new(body.into()))?;
     for header in &kind.headers {
         if header.placeholders().all(|name| values.get(name).is_some()) {
@@ -83,22 +87,6 @@ fn fill_form(fields: &[(String, Value)], values: &Value) -> String {
     pairs.iter().map(|pair| pair.iter().map(|text| percent_encoded(text)).join("=")).join("&")
 }
 
-/// The body of a response: JSON if it is that, and else its text.
-pub(super) fn body_of(response: &Response<String>) -> Value {
-    let text = response.body().as_str();
-    serde_json::from_str(text).unwrap_or_else(|_| if text.is_empty() { Value::Null } else { text.into() })
-}
-
-/// This part of a response, if it has one.
-pub(super) fn take(part: &Take, response: &Response<String>) -> Option<Value> {
-    match part {
-        Take::Field(path) => part_of(&body_of(response), path).cloned(),
-        Take::Header(name) => Some(response.headers().get(name)?.to_str().ok()?.into()),
-        Take::Pattern(regex) => Some(regex.captures(response.body())?.get(1)?.as_str().into()),
-        _ => unreachable!("the parser has no other part"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt as _;
@@ -137,6 +125,12 @@ mod tests {
         assert_eq!(body(form).await, "a%5Bb%5D=x%26y%3Dz&a%5Bb%5D=2");
         let text = built("request = 'POST /'\nheaders.Content-Type = 'text/csv'\nbody = '{name},{row}'", "x");
         assert_eq!(body(text.unwrap()).await, "x,-7");
+    }
+
+    #[test]
+    fn empty_form_has_a_length() {
+        assert_eq!(built("request = 'POST /'\nform = {}", "").unwrap().headers()[CONTENT_LENGTH], "0");
+        assert!(!built("request = 'GET /'", "").unwrap().headers().contains_key(CONTENT_LENGTH));
     }
 
     #[test]

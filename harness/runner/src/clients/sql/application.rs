@@ -21,7 +21,7 @@ use super::transaction::Transaction;
 use super::{Client, Sql, open};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::Statements;
-use crate::cluster::interface::invariant::{MAX_ROWS, Query, QueryError, QuerySession, Row};
+use crate::cluster::interface::invariant::{Query, QueryError, QuerySession, Row};
 use crate::cluster::interface::protocol::{self, Protocol};
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
@@ -110,10 +110,10 @@ fn rows_of(Answer { columns, rows, .. }: Answer) -> Vec<Row> {
 }
 
 /// The query of an invariant.
-pub(super) fn query(dialect: Dialect, login: Login, sql: &str) -> Box<dyn Query> {
+pub(super) fn query(dialect: Dialect, login: Login, sql: &str, max_rows: usize) -> Box<dyn Query> {
     // The line break ends a comment.
     let inner = sql.trim_end().trim_end_matches(';');
-    let sql = format!("SELECT * FROM ({inner}\n) AS violations LIMIT {MAX_ROWS}");
+    let sql = format!("SELECT * FROM ({inner}\n) AS violations LIMIT {max_rows}");
     Box::new(SqlQuery { dialect, login, sql })
 }
 

@@ -127,7 +127,7 @@ pub(crate) const POSTGRES: ClientEntry = ClientEntry {
     }),
     for_sql: Some(ForSql {
         create: |login, statements| application::protocol(Dialect::Postgres, login, statements),
-        query: |login, sql| application::query(Dialect::Postgres, login, sql),
+        query: |login, sql, max_rows| application::query(Dialect::Postgres, login, sql, max_rows),
     }),
 };
 
@@ -142,7 +142,7 @@ pub(crate) const MYSQL: ClientEntry = ClientEntry {
     }),
     for_sql: Some(ForSql {
         create: |login, statements| application::protocol(Dialect::MySql, login, statements),
-        query: |login, sql| application::query(Dialect::MySql, login, sql),
+        query: |login, sql, max_rows| application::query(Dialect::MySql, login, sql, max_rows),
     }),
 };
 

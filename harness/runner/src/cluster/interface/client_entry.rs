@@ -36,8 +36,8 @@ pub struct ClientEntry {
 pub(crate) struct ForSql {
     /// Creates a client whose ops are these transactions.
     pub(crate) create: fn(Login, Statements) -> Box<dyn Protocol>,
-    /// Creates the query of an invariant.
-    pub(crate) query: fn(Login, &str) -> Box<dyn Query>,
+    /// Creates the query of an invariant, with a limit for its rows.
+    pub(crate) query: fn(Login, &str, usize) -> Box<dyn Query>,
 }
 
 /// What a client needs to work beside the data of others.

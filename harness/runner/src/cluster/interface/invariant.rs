@@ -5,10 +5,12 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use nemesis::NodeId;
 use nemesis_net::Launch;
-use system_file::Scope;
+use system_file::{Durability, OpField, Scope};
+
+use super::pagination::LatestPages;
 
 /// An invariant of one cluster.
 #[derive(Debug)]
@@ -22,13 +24,41 @@ pub(crate) struct Invariant {
 /// What is asked, and where.
 #[derive(Debug)]
 pub(crate) enum Subject {
-    Query { query: Box<dyn Query>, nodes: BTreeMap<NodeId, SocketAddr>, every: Option<Duration> },
+    Query { query: BoundQuery, every: Option<Duration> },
     Program(Launch),
     Model { launch: Launch, scope: Scope },
+    Durability { rule: Durability, source: Source },
 }
 
-/// A query returns at most so many rows.
+/// The source of the values that have survived.
+#[derive(Debug)]
+pub(crate) enum Source {
+    Query(BoundQuery),
+    FinalOp { field: OpField, pages: LatestPages },
+}
+
+/// A query, and the nodes that run it.
+#[derive(Debug)]
+pub(crate) struct BoundQuery {
+    pub(crate) query: Box<dyn Query>,
+    pub(crate) nodes: BTreeMap<NodeId, SocketAddr>,
+}
+
+impl BoundQuery {
+    /// Runs the query once at each node.
+    pub(crate) async fn run_everywhere(
+        &self,
+        limit: Duration,
+    ) -> Vec<(NodeId, Result<Vec<Row>, QueryError>)> {
+        let nodes = self.nodes.iter();
+        join_all(nodes.map(async |(node, address)| (*node, self.query.at(*address).rows(limit).await))).await
+    }
+}
+
+/// A query for violations returns at most this many rows.
 pub(crate) const MAX_ROWS: usize = 200;
+/// A query for the values that have survived returns at most this many rows.
+pub(crate) const MAX_LISTED_ROWS: usize = 5_000_000;
 
 /// The name and the text of each column.
 pub(crate) type Row = Vec<(String, Option<String>)>;

@@ -5,5 +5,6 @@
 
 pub(crate) mod client_entry;
 pub(crate) mod invariant;
+pub(crate) mod pagination;
 pub(crate) mod protocol;
 pub(crate) mod system;

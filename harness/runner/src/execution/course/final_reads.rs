@@ -130,8 +130,7 @@ impl Run {
         if self.ending.misses_final_reads {
             return Ok(());
         }
-        let history = self.folder.file("history.jsonl");
-        match self.cancel.run_until_cancelled(self.invariants.conclude(recorder, &history)).await {
+        match self.cancel.run_until_cancelled(self.invariants.conclude(recorder)).await {
             Some(concluded) => concluded,
             None => Ok(()),
         }

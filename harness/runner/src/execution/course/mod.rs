@@ -176,7 +176,7 @@ impl Run {
     async fn set_up(&mut self, cluster: &mut Cluster, record: &mut RunRecord) -> Result<(), Error> {
         let layout = &self.settings.layout;
         let invariants = std::mem::take(&mut cluster.invariants);
-        self.invariants = Evaluation::new(invariants, layout);
+        self.invariants = Evaluation::new(invariants, layout, self.folder.file("history.jsonl"));
         record.nodes = table(cluster);
         record.write(&self.settings, &self.folder)?;
         cluster.record_own_faults_in(&self.cleanup);

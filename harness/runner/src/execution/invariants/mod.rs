@@ -3,25 +3,28 @@
 //! An invariant with `eventually` waits for work in the background. All others are evaluated after that wait, since the
 //! same work may break them.
 
+mod durability;
 pub(super) mod model;
 mod programs;
 mod queries;
+mod unredacted;
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use checker::proof;
 use serde_json::json;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, block_in_place};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use workload::application::{Finding, Ruling};
 
 use self::programs::{check_model, run_program};
 use self::queries::Watched;
-use crate::cluster::interface::invariant::{Invariant, Subject};
+use self::unredacted::Unredacted;
+use crate::cluster::interface::invariant::{Invariant, Source, Subject};
 use crate::error::Error;
 use crate::execution::recorder::Recorder;
 use crate::settings::layout::Layout;
@@ -29,11 +32,16 @@ use crate::settings::layout::Layout;
 /// The time between two evaluations of an invariant that is not true yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The findings of one invariant, or the reason why it is undecided. Lost writes and duplicates are separate findings.
+type Results = Result<Vec<Finding>, String>;
+
 /// The invariants of a run under way.
 #[derive(Default)]
 pub(crate) struct Evaluation {
     invariants: Vec<Arc<Watched>>,
     watchers: JoinSet<Result<(), Error>>,
+    /// The recorder's file.
+    history: PathBuf,
     /// The time for each invariant at the start and at the end.
     limit: Duration,
     /// When clients stopped giving the system work.
@@ -45,10 +53,11 @@ pub(crate) struct Evaluation {
 }
 
 impl Evaluation {
-    pub(crate) fn new(invariants: Vec<Invariant>, layout: &Layout) -> Evaluation {
+    pub(crate) fn new(invariants: Vec<Invariant>, layout: &Layout, history: PathBuf) -> Evaluation {
         let invariants = invariants.into_iter().map(|invariant| Arc::new(Watched::new(invariant, layout)));
         Evaluation {
             invariants: invariants.collect(),
+            history,
             limit: layout.timeouts.for_setup(),
             has_final_writes: layout.ops.values().any(|op| op.is_final && !op.only_reads),
             ..Evaluation::default()
@@ -66,8 +75,8 @@ impl Evaluation {
     /// Begins to repeat the queries that have an interval.
     pub(crate) fn watch(&mut self, recorder: &Arc<Recorder>) {
         for watched in &self.invariants {
-            let Subject::Query { nodes, .. } = &watched.invariant.subject else { continue };
-            for node in nodes.keys() {
+            let Subject::Query { query, .. } = &watched.invariant.subject else { continue };
+            for node in query.nodes.keys() {
                 self.watchers.spawn(Arc::clone(watched).watch(*node, Arc::clone(recorder)));
             }
         }
@@ -92,19 +101,29 @@ impl Evaluation {
     pub(crate) async fn await_background_work(&mut self) {
         let idle_since = *self.idle_since.insert(Instant::now());
         for watched in &self.invariants {
-            let Invariant { subject: Subject::Query { .. }, eventually: Some(allowed), .. } =
-                &watched.invariant
-            else {
-                continue;
-            };
-            while !holds(&watched.ask_at_end(self.limit).await) && idle_since.elapsed() < *allowed {
+            let Invariant { subject, eventually: Some(allowed), .. } = &watched.invariant else { continue };
+            loop {
+                let is_done = match subject {
+                    Subject::Query { .. } => {
+                        holds(&watched.ask_at_end(self.limit).await.map(|one| vec![one]))
+                    }
+                    Subject::Durability { source: Source::Query(_), .. } => {
+                        holds(&durability::check(watched, &self.history, self.limit).await)
+                    }
+                    // A final op runs only once, so it has to wait for the whole time.
+                    Subject::Durability { source: Source::FinalOp { .. }, .. } => false,
+                    Subject::Program(_) | Subject::Model { .. } => true,
+                };
+                if is_done || idle_since.elapsed() >= *allowed {
+                    break;
+                }
                 sleep(RETRY_INTERVAL).await;
             }
         }
     }
 
-    /// Evaluates all invariants that still hold, after the last op. `history` is the recorder's file.
-    pub(crate) async fn conclude(&mut self, recorder: &Recorder, history: &Path) -> Result<(), Error> {
+    /// Evaluates all invariants that still hold, after the last op.
+    pub(crate) async fn conclude(&mut self, recorder: &Recorder) -> Result<(), Error> {
         let mut open: Vec<_> = self.invariants.iter().cloned().enumerate().collect();
         open.sort_by_key(|(_, watched)| watched.invariant.eventually.unwrap_or(Duration::MAX));
         if self.has_final_writes {
@@ -119,12 +138,13 @@ impl Evaluation {
             if watched.is_violated.load(Ordering::Relaxed) {
                 continue;
             }
-            let finding = self.evaluate_in_time(&watched, recorder, history).await;
-            self.final_checks += u64::from(finding.is_ok());
-            let mut finding =
-                finding.unwrap_or_else(|why| Finding::new(&watched.invariant.name, Ruling::Unknown, why));
-            finding.reason = watched.secrets.concealed(&finding.reason);
-            findings.push((position, finding));
+            let results = self.evaluate_in_time(&watched, recorder).await;
+            self.final_checks += u64::from(results.is_ok());
+            let undecided = |why| vec![Finding::new(&watched.invariant.name, Ruling::Unknown, why)];
+            for mut finding in results.unwrap_or_else(undecided) {
+                finding.reason = watched.secrets.concealed(&finding.reason);
+                findings.push((position, finding));
+            }
         }
 
         // The report has the order of the file.
@@ -137,56 +157,57 @@ impl Evaluation {
     }
 
     /// Evaluates an invariant until it holds, or its time is over.
-    async fn evaluate_in_time(
-        &self,
-        watched: &Watched,
-        recorder: &Recorder,
-        history: &Path,
-    ) -> Result<Finding, String> {
+    async fn evaluate_in_time(&self, watched: &Watched, recorder: &Recorder) -> Results {
         let Some(allowed) = watched.invariant.eventually else {
-            return self.evaluate(watched, recorder, history).await;
+            return self.evaluate(watched, recorder).await;
         };
+        if let Subject::Durability { source: Source::FinalOp { .. }, .. } = watched.invariant.subject {
+            // The final op has already waited, and its result doesn't change.
+            return self.evaluate(watched, recorder).await;
+        }
         let idle_since = self.idle_since.unwrap_or_else(Instant::now);
         loop {
             // An evaluation that began in time must not be the last one, however long it takes.
             let is_last = idle_since.elapsed() >= allowed;
-            let finding = self.evaluate(watched, recorder, history).await;
-            if holds(&finding) || is_last {
-                return finding.map(|mut finding| {
-                    let waited = idle_since.elapsed().as_secs_f64();
+            let mut results = self.evaluate(watched, recorder).await;
+            if holds(&results) || is_last {
+                let waited = idle_since.elapsed().as_secs_f64();
+                for finding in results.iter_mut().flatten() {
                     finding.reason = format!("{}, {waited:.1} s after the last op", finding.reason);
-                    finding
-                });
+                }
+                return results;
             }
             sleep(RETRY_INTERVAL).await;
         }
     }
 
-    async fn evaluate(
-        &self,
-        watched: &Watched,
-        recorder: &Recorder,
-        history: &Path,
-    ) -> Result<Finding, String> {
+    async fn evaluate(&self, watched: &Watched, recorder: &Recorder) -> Results {
         let name = &watched.invariant.name;
-        match &watched.invariant.subject {
+        let unredacted = |launch| {
+            block_in_place(|| Unredacted::new(launch, &self.history, &watched.secrets))
+                .map_err(|error| format!("the history could not be prepared for its program: {error}"))
+        };
+        let finding = match &watched.invariant.subject {
+            Subject::Durability { .. } => return durability::check(watched, &self.history, self.limit).await,
             Subject::Query { .. } => watched.ask_at_end(self.limit).await,
             Subject::Program(launch) => {
-                run_program(name, launch, self.limit, recorder.next_index(), &watched.secrets).await
+                run_program(name, &unredacted(launch)?, self.limit, recorder.next_index()).await
             }
             Subject::Model { launch, scope } => {
                 // A thread does not end when this future is dropped.
                 let cancel = CancellationToken::new();
                 let _cancels = cancel.clone().drop_guard();
-                let (name, launch, scope, history) =
-                    (name.clone(), launch.clone(), scope.clone(), history.to_owned());
-                let check = move || check_model(&name, &launch, &scope, &history, cancel);
+                let program = unredacted(launch)?;
+                let name = name.clone();
+                let scope = scope.clone();
+                let check = move || check_model(&name, &program, &scope, cancel);
                 tokio::task::spawn_blocking(check).await.expect("checkers do not panic")
             }
-        }
+        };
+        finding.map(|finding| vec![finding])
     }
 }
 
-fn holds(finding: &Result<Finding, String>) -> bool {
-    finding.as_ref().is_ok_and(|finding| finding.verdict == Ruling::Valid)
+fn holds(results: &Results) -> bool {
+    results.as_ref().is_ok_and(|findings| findings.iter().all(|finding| finding.verdict == Ruling::Valid))
 }

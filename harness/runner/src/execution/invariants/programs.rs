@@ -6,20 +6,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use checker::{Budget, Checker as _, Verdict};
-use history::{Key, Operation as _, Reader};
+use history::{History, Key, Operation as _, Reader};
 use itertools::Itertools as _;
-use nemesis_net::Launch;
 use nemesis_net::process::describe;
 use serde::Deserialize;
+use serde_json::Value;
 use system_file::Scope;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use workload::application::{Call, Finding, Ruling, text_of};
 
 use super::model;
+use super::unredacted::Unredacted;
 use crate::cluster::inquiries::last_line;
 use crate::cluster::programs::Programs;
-use crate::settings::secrets::Secrets;
 
 /// The last line of an invariant's program.
 #[derive(Deserialize)]
@@ -34,49 +34,54 @@ struct Answer {
 /// An exit code does not decide, since a program that crashes has one, too. The history has so many `lines`.
 pub(super) async fn run_program(
     name: &str,
-    launch: &Launch,
+    program: &Unredacted,
     limit: Duration,
     lines: u64,
-    secrets: &Secrets,
 ) -> Result<Finding, String> {
+    let launch = &program.launch;
     let Ok(status) = timeout(limit, Programs::default().run(launch)).await else {
         return Err(format!("its program did not end within {limit:?}; `timeouts.setup` gives it more time"));
     };
     let status = status.map_err(|error| format!("its program did not start: {error}"))?;
-    // A secret that is cut off would not be recognized.
-    let last_line = |path| last_line(path).map(|line| secrets.concealed(&line));
     let line = last_line(&launch.stdout).unwrap_or_default();
     let answer = match serde_json::from_str::<Answer>(&line) {
         Ok(answer) if status.success() || answer.verdict != Ruling::Valid => answer,
         Err(error) if status.success() => {
+            // Redact before truncating, or a secret may not be recognized.
+            let line = program.redact(&line);
+            let error = program.redact(&error.to_string());
             return Err(format!(
                 r#"its program must print a last line such as {{"verdict":"valid"}}, not `{line:.200}` ({error})"#
             ));
         }
         _ => {
-            let last = last_line(&launch.stderr).map_or_else(String::new, |line| format!(": {line:.200}"));
+            let last = last_line(&launch.stderr).map(|line| program.redact(&line));
+            let last = last.map_or_else(String::new, |line| format!(": {line:.200}"));
             return Err(format!("its program failed ({}){last}", describe(status)));
         }
     };
     if let Some(index) = answer.ops.iter().find(|index| **index >= lines) {
         return Err(format!("its program names the index {index}, which the history does not have"));
     }
-    let reason = answer.reason.unwrap_or_else(|| "its program gave no details".to_owned());
+    let reason =
+        answer.reason.map_or_else(|| "its program gave no details".to_owned(), |why| program.redact(&why));
     let mut finding = Finding::new(name, answer.verdict, reason);
     finding.ops = answer.ops;
     Ok(finding)
 }
 
+pub(super) fn read_history(path: &Path) -> Result<History<Call, Value>, String> {
+    let file = File::open(path).map_err(|error| error.to_string())?;
+    Reader::<_, Call>::new(BufReader::new(file)).read_all().map_err(|error| error.to_string())
+}
+
 pub(super) fn check_model(
     name: &str,
-    launch: &Launch,
+    program: &Unredacted,
     scope: &Scope,
-    path: &Path,
     cancel: CancellationToken,
 ) -> Result<Finding, String> {
-    let file = File::open(path).map_err(|error| error.to_string())?;
-    let mut history =
-        Reader::<_, Call>::new(BufReader::new(file)).read_all().map_err(|error| error.to_string())?;
+    let mut history = read_history(&program.history)?;
     history.attempts.retain(|attempt| scope.ops.contains(&attempt.op.ask().f));
     for attempt in &mut history.attempts {
         let key = scope.key.as_ref().and_then(|key| attempt.op.argument(key));
@@ -87,10 +92,11 @@ pub(super) fn check_model(
         return Err("none of its ops succeeded".to_owned());
     }
 
-    let model = model::start(launch, Budget::default().time, cancel).map_err(|error| error.to_string())?;
+    let model = model::start(&program.launch, Budget::default().time, cancel)
+        .map_err(|error| program.redact(&error.to_string()))?;
     let assessment = model.assess(&history, &Budget::default());
     if let Some(caveat) = assessment.caveat {
-        return Err(caveat.to_string());
+        return Err(program.redact(&caveat.to_string()));
     }
     match assessment.verdict {
         Verdict::Valid { .. } => {
@@ -107,7 +113,7 @@ pub(super) fn check_model(
             Err("the search ran out of time or memory; `key` or fewer clients shorten it".to_owned())
         }
         Verdict::Invalid { witness } => {
-            let mut finding = Finding::new(name, Ruling::Invalid, witness.sentence);
+            let mut finding = Finding::new(name, Ruling::Invalid, program.redact(&witness.sentence));
             finding.ops = witness.ops.iter().map(|op| op.invoked).collect();
             Ok(finding)
         }
@@ -116,22 +122,59 @@ pub(super) fn check_model(
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::sync::Arc;
+
     use itertools::iproduct;
+    use nemesis_net::Launch;
+    use serde_json::json;
 
     use super::*;
+    use crate::settings::secrets::Secrets;
     use crate::testing::DEADLINE;
 
     /// What a shell script says about a history of ten lines.
     async fn answer_of(script: &str) -> Result<Finding, String> {
         let folder = tempfile::tempdir().unwrap();
+        let program = shell(script, folder.path(), &Arc::default());
+        run_program("it adds up", &program, DEADLINE, 10).await
+    }
+
+    /// A script whose argument is the history in this directory.
+    fn shell(script: &str, directory: &Path, secrets: &Arc<Secrets>) -> Unredacted {
+        let history = directory.join("history.jsonl");
         let launch = Launch {
             program: "sh".into(),
-            arguments: vec!["-c".into(), script.into()],
-            stdout: folder.path().join("stdout"),
-            stderr: folder.path().join("stderr"),
+            arguments: vec!["-c".into(), script.into(), "sh".into(), history.clone().into()],
+            stdout: directory.join("stdout"),
+            stderr: directory.join("stderr"),
             ..Launch::default()
         };
-        run_program("it adds up", &launch, DEADLINE, 10, &Secrets::default()).await
+        Unredacted::new(&launch, &history, secrets).unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn program_sees_secrets_but_its_output_does_not_keep_them() {
+        let directory = tempfile::tempdir().unwrap();
+        let secrets = Arc::new(Secrets::new(["token".to_owned(), "pin".to_owned()].into()));
+        let mut line = json!({ "token": "hush-hush-hush-hush", "pin": "hush1" });
+        secrets.conceal(&mut line);
+        fs::write(directory.path().join("history.jsonl"), format!("{line}\n")).unwrap();
+
+        let script = r#"grep '"hush-hush-hush-hush","pin":"hush1"' "$1" >&2 &&
+            echo '{"verdict":"invalid","reason":"hush-hush-hush… and hush1"}'"#;
+        let program = shell(script, directory.path(), &secrets);
+        let finding = run_program("it adds up", &program, DEADLINE, 1).await.unwrap();
+        drop(program);
+
+        assert!(finding.reason.starts_with("secret-") && !finding.reason.contains("hush"), "{finding:?}");
+        let files = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path());
+        let contents = files.map(|file| fs::read_to_string(file).unwrap()).collect_vec();
+        assert_eq!(contents.len(), 3);
+        assert!(
+            contents.iter().all(|text| text.contains("secret-") && !text.contains("hush")),
+            "{contents:?}"
+        );
     }
 
     #[test]
@@ -141,19 +184,14 @@ mod tests {
         let lines = iproduct!([1, 2], ["invoke", "ok"]).map(|(id, kind)| {
             format!(r#"{{"process":0,"type":"{kind}","f":"book","value":{{"id":{id},"seat":7}}}}"#)
         });
-        std::fs::write(&path, lines.collect_vec().join("\n")).unwrap();
+        fs::write(&path, lines.collect_vec().join("\n")).unwrap();
         let check = |key: &str, answer: &str| {
             let script = format!(r#"echo '{{"state":0}}'; while read step; do echo '{answer}'; done"#);
-            let launch = Launch {
-                program: "sh".into(),
-                arguments: vec!["-c".into(), script.into()],
-                stderr: folder.path().join("stderr"),
-                ..Launch::default()
-            };
+            let program = shell(&script, folder.path(), &Arc::default());
             let mut scope = Scope::default();
             scope.ops = vec!["book".to_owned()];
             scope.key = Some(key.to_owned());
-            check_model("booked once", &launch, &scope, &path, CancellationToken::new())
+            check_model("booked once", &program, &scope, CancellationToken::new())
         };
         let accepts = r#"{"state":0}"#;
         let rejects = r#"{"impossible":true}"#;

@@ -6,21 +6,19 @@
 //! A row that the query has returned before the run is not the run's fault, but it may hide one that is. So it makes
 //! the invariant undecided. Such a row is recognized by its first column, since the others may change.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use checker::proof;
-use futures_util::future::join_all;
 use itertools::Itertools as _;
 use nemesis::NodeId;
 use serde_json::json;
 use tokio::time::sleep;
 use workload::application::{Argument, Finding, Ruling};
 
-use crate::cluster::interface::invariant::{Invariant, MAX_ROWS, Query, QueryError, Row, Subject};
+use crate::cluster::interface::invariant::{Invariant, MAX_ROWS, QueryError, Row, Source, Subject};
 use crate::error::Error;
 use crate::execution::recorder::Recorder;
 use crate::settings::layout::Layout;
@@ -45,12 +43,6 @@ pub(super) struct Watched {
     doubt: OnceLock<String>,
 }
 
-type Answers = Vec<(NodeId, Result<Vec<Row>, QueryError>)>;
-
-async fn ask_all(query: &dyn Query, nodes: &BTreeMap<NodeId, SocketAddr>, limit: Duration) -> Answers {
-    join_all(nodes.iter().map(async |(node, address)| (*node, query.at(*address).rows(limit).await))).await
-}
-
 impl Watched {
     pub(super) fn new(invariant: Invariant, layout: &Layout) -> Watched {
         let arguments = layout.ops.values().flat_map(|op| &op.arguments);
@@ -68,18 +60,32 @@ impl Watched {
 
     /// Runs the query before the clients begin. Refuses it if no node can run it.
     pub(super) async fn note_old_rows(&self, limit: Duration) -> Result<(), Error> {
-        let Invariant { name, subject: Subject::Query { query, nodes, .. }, .. } = &self.invariant else {
+        let (Subject::Query { query, .. } | Subject::Durability { source: Source::Query(query), .. }) =
+            &self.invariant.subject
+        else {
             return Ok(());
         };
-        let answers = ask_all(&**query, nodes, limit).await;
+        let name = &self.invariant.name;
+        let answers = query.run_everywhere(limit).await;
         if let Some((node, Err(why))) =
             answers.first().filter(|_| answers.iter().all(|(_, rows)| rows.is_err()))
         {
             return Err(Error::Plan(format!("the query of the invariant \"{name}\" fails at {node}: {why}")));
         }
-        self.old_rows
-            .get_or_init(|| answers.into_iter().flat_map(|(_, rows)| rows).flatten().unique().collect());
+        let rows_by_node = answers.into_iter().flat_map(|(_, rows)| rows);
+        let old_rows = if matches!(self.invariant.subject, Subject::Query { .. }) {
+            rows_by_node.flatten().unique().collect()
+        } else {
+            // Equal rows must be counted, but not once for each replica.
+            rows_by_node.max_by_key(Vec::len).unwrap_or_default()
+        };
+        self.old_rows.get_or_init(|| old_rows);
         Ok(())
+    }
+
+    /// The rows that the query returned before the run.
+    pub(super) fn old_rows(&self) -> &[Row] {
+        self.old_rows.get().map_or(&[], Vec::as_slice)
     }
 
     /// Repeats the query at one node, if it has an interval, until it is violated.
@@ -88,10 +94,10 @@ impl Watched {
         node: NodeId,
         recorder: Arc<Recorder>,
     ) -> Result<(), Error> {
-        let Subject::Query { query, nodes, every: Some(every) } = &self.invariant.subject else {
+        let Subject::Query { query, every: Some(every) } = &self.invariant.subject else {
             return Ok(());
         };
-        let mut session = query.at(nodes[&node]);
+        let mut session = query.query.at(query.nodes[&node]);
         while !self.is_violated.load(Ordering::Relaxed) {
             sleep(*every).await;
             let rows = match session.rows(QUERY_TIMEOUT).await {
@@ -117,10 +123,10 @@ impl Watched {
 
     /// The result of the query after the last op. The error says why it is undecided.
     pub(super) async fn ask_at_end(&self, limit: Duration) -> Result<Finding, String> {
-        let Subject::Query { query, nodes, every } = &self.invariant.subject else {
+        let Subject::Query { query, every } = &self.invariant.subject else {
             unreachable!("only a query is asked");
         };
-        let answers = ask_all(&**query, nodes, limit).await;
+        let answers = query.run_everywhere(limit).await;
         let violation = answers.iter().find_map(|(node, rows)| self.violation(*node, rows.as_ref().ok()?));
         if let Some(violation) = violation {
             return Ok(violation);
@@ -145,7 +151,7 @@ impl Watched {
 
     /// The violation that the run has caused, if these rows show one.
     fn violation(&self, node: NodeId, rows: &[Row]) -> Option<Finding> {
-        let old_rows = self.old_rows.get().map_or(&[][..], Vec::as_slice);
+        let old_rows = self.old_rows();
         // Beyond the limit, there were old rows that are not known.
         let is_new =
             |row: &&Row| old_rows.len() < MAX_ROWS && old_rows.iter().all(|old| old.first() != row.first());

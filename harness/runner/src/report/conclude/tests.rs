@@ -30,6 +30,7 @@ struct Scenario {
     /// What n1 has printed, and the key `output` of its system file.
     printed: &'static str,
     patterns: Option<&'static str>,
+    can_check_durability: bool,
 }
 
 /// A run in which a kill took effect, and nothing went wrong.
@@ -60,14 +61,22 @@ fn good_run() -> Scenario {
         isolation_anomalies: Vec::new(),
     };
     let plan = Plan { nemesis: Kinds::of([Kind::Kill]), ..Plan::default() };
-    Scenario { plan, overrides: Overrides::default(), ending, checked, printed: "", patterns: None }
+    Scenario {
+        plan,
+        overrides: Overrides::default(),
+        ending,
+        checked,
+        printed: "",
+        patterns: None,
+        can_check_durability: true,
+    }
 }
 
 /// The results of a good run after this change.
 fn results_after(change: impl FnOnce(&mut Scenario)) -> Results {
     let mut scenario = good_run();
     change(&mut scenario);
-    let Scenario { plan, overrides, ending, checked, printed, patterns } = scenario;
+    let Scenario { plan, overrides, ending, checked, printed, patterns, can_check_durability } = scenario;
 
     let out = tempfile::tempdir().unwrap();
     let folder = Folder::named(out.path(), "group", "run").unwrap();
@@ -77,6 +86,7 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> Results {
     let output = follower.finish();
     let recorder = Arc::new(Recorder::new(folder.create_file("history.jsonl").unwrap()));
     let mut layout = plan.layout(&*plan.check().unwrap()).unwrap();
+    layout.can_check_durability = can_check_durability;
     layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
     let settings = Settings::new(plan, overrides, layout);
     conclude(Outcome { recorder, ending, checked }, &output, &settings, &folder, Commands::default()).unwrap()
@@ -171,6 +181,24 @@ fn crash_explains_only_the_doubts_that_follow_from_it() {
             vec![Reason::FinalReadsMissing.because("n1 is down"), Reason::ClientCheckFailed.because("-1")];
     });
     assert_eq!(signatures(&results.doubts), ["a check in the client failed"]);
+}
+
+#[test]
+fn run_with_a_kill_says_if_nothing_checks_durability() {
+    let has_note = |can_check, fault| {
+        let results = results_after(|run| {
+            run.can_check_durability = can_check;
+            run.ending.played.faults[0].fault = fault;
+        });
+        results.coverage_notes.iter().any(|note| note.starts_with("not tested: whether acknowledged writes"))
+    };
+    let nodes = || nemesis::cluster(1);
+    assert!(
+        has_note(false, Fault::Kill { nodes: nodes() }) && has_note(false, Fault::Power { nodes: nodes() })
+    );
+    assert!(
+        !has_note(true, Fault::Kill { nodes: nodes() }) && !has_note(false, Fault::Pause { nodes: nodes() })
+    );
 }
 
 #[test]

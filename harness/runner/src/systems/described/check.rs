@@ -1,7 +1,7 @@
 //! Refuses a plan that a described system cannot run, before anything starts.
 
 use nemesis::Kind;
-use system_file::{CommandLine, InvariantSpec, Rule, node_number};
+use system_file::{CommandLine, Durability, InvariantSpec, Listing, Rule, node_number};
 
 use super::error::Unfit;
 use super::installed::SearchPath;
@@ -46,7 +46,9 @@ fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
     }
 
     for InvariantSpec { name, rule, .. } in &system.file.application.invariants {
-        if let Rule::Query { on, .. } = rule {
+        if let Rule::Query { on, .. }
+        | Rule::Durability(Durability { listing: Listing::Query { on, .. }, .. }) = rule
+        {
             let database = invariants::database(system, roster, on.as_deref());
             database.map_err(|why| why.at(format!("the invariant \"{name}\"")))?;
         }

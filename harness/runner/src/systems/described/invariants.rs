@@ -3,7 +3,7 @@
 use connection::Login;
 use itertools::Itertools as _;
 use nemesis_net::Launch;
-use system_file::{CommandLine, InvariantSpec, Rule};
+use system_file::{CommandLine, Description, InvariantSpec, Listing, Rule};
 
 use super::Described;
 use super::error::Unfit;
@@ -11,7 +11,9 @@ use super::launcher::Launcher;
 use super::roster::{Role, Roster};
 use crate::cluster::addresses::ClusterMap;
 use crate::cluster::interface::client_entry::ForSql;
-use crate::cluster::interface::invariant::{Invariant, Subject};
+use crate::cluster::interface::invariant::{
+    BoundQuery, Invariant, MAX_LISTED_ROWS, MAX_ROWS, Source, Subject,
+};
 use crate::registry;
 
 /// The invariants of a cluster whose roster was [checked](database). Programs get the placeholders of `launcher`.
@@ -21,6 +23,11 @@ pub(super) fn of_cluster(
     map: &ClusterMap,
     launcher: &Launcher,
 ) -> Vec<Invariant> {
+    let bind_query = |sql: &str, on: Option<&str>, max_rows| {
+        let (role, client, login) = database(system, roster, on).expect("the plan was checked");
+        let nodes = role.nodes.iter().map(|node| (*node, map.nodes[node].client)).collect();
+        BoundQuery { query: (client.query)(login, sql, max_rows), nodes }
+    };
     let bind = |(InvariantSpec { name, rule, eventually, .. }, number): (&InvariantSpec, usize)| {
         let launch = |command: &CommandLine| {
             let output = |stream| map.run_folder().join(format!("invariant-{number}.{stream}"));
@@ -32,17 +39,33 @@ pub(super) fn of_cluster(
                 Subject::Model { launch: launch(command), scope: scope.clone() }
             }
             Rule::Query { sql, on, every, .. } => {
-                let (role, client, login) =
-                    database(system, roster, on.as_deref()).expect("the plan was checked");
-                let query = (client.query)(login, sql);
-                let nodes = role.nodes.iter().map(|node| (*node, map.nodes[node].client)).collect();
-                Subject::Query { query, nodes, every: *every }
+                Subject::Query { query: bind_query(sql, on.as_deref(), MAX_ROWS), every: *every }
+            }
+            Rule::Durability(rule) => {
+                let source = match &rule.listing {
+                    Listing::Query { sql, on, .. } => {
+                        Source::Query(bind_query(sql, on.as_deref(), MAX_LISTED_ROWS))
+                    }
+                    Listing::FinalOp(field) => {
+                        system.latest_pages.watch(&field.op);
+                        Source::FinalOp { field: field.clone(), pages: system.latest_pages.clone() }
+                    }
+                    _ => unreachable!("the parser has no other listing"),
+                };
+                Subject::Durability { rule: rule.clone(), source }
             }
             _ => unreachable!("the parser has no other rule"),
         };
         Invariant { name: name.clone(), subject, eventually: *eventually }
     };
     system.file.application.invariants.iter().zip(1..).map(bind).collect()
+}
+
+/// False if the file has ops that write, but only invariants that can't see the history.
+pub(super) fn can_check_durability(file: &Description) -> bool {
+    let application = &file.application;
+    let sees_history = |invariant: &InvariantSpec| !matches!(invariant.rule, Rule::Query { .. });
+    application.ops.values().all(|op| op.only_reads) || application.invariants.iter().any(sees_history)
 }
 
 /// The role that a query runs on, with its client and login. `on` is its name, if the file gives one.

@@ -24,7 +24,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use itertools::Itertools as _;
@@ -41,6 +41,7 @@ use self::running::RunningRoles;
 use crate::cluster::addresses::{ClusterMap, Endpoints, Links, url};
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::client_entry::ClientEntry;
+use crate::cluster::interface::pagination::LatestPages;
 use crate::cluster::interface::protocol::{Probe, Protocol};
 use crate::cluster::interface::system::{Commands, System, ports_of};
 use crate::cluster::probe::Listening;
@@ -68,6 +69,7 @@ pub(super) struct Described {
     launchers: Launchers,
     running: RunningRoles,
     secrets: Arc<Secrets>,
+    latest_pages: LatestPages,
     /// The cluster that was started last; before that, the default one.
     current: Mutex<Arc<Current>>,
 }
@@ -120,7 +122,9 @@ impl Described {
         let programs = Programs::default();
         let launchers = Launchers::default();
         let secrets = Arc::new(Secrets::new(file.application.secrets.clone()));
-        let protocol = protocol_of(&file, overrides, &running, &launchers, &programs, &secrets);
+        let latest_pages = LatestPages::default();
+        let protocol =
+            protocol_of(&file, overrides, &running, &launchers, &programs, &secrets, &latest_pages);
         let current = Mutex::new(Current::of(roster, &running, None));
         Ok(Described {
             file,
@@ -134,6 +138,7 @@ impl Described {
             launchers,
             running,
             secrets,
+            latest_pages,
             current,
         })
     }
@@ -417,6 +422,7 @@ impl System for Described {
             defaults: self.file.defaults.clone(),
             ops: secrets::with_stand_ins(self.running.ops(&self.file), &self.secrets),
             secrets: Arc::clone(&self.secrets),
+            can_check_durability: invariants::can_check_durability(&self.file),
             without_port: nodes_where(|role| !role.spec.listens),
             supervised: nodes_where(|role| role.spec.is_supervised),
             warnings: self
@@ -514,6 +520,7 @@ fn protocol_of(
     launchers: &Launchers,
     programs: &Programs,
     secrets: &Arc<Secrets>,
+    latest_pages: &LatestPages,
 ) -> Box<dyn Protocol> {
     let has_own_ops = !file.application.ops.is_empty();
     let name = match &file.protocol {
@@ -543,6 +550,8 @@ fn protocol_of(
             transport: login.transport,
             secrets: Arc::clone(secrets),
             login_timeout: overrides.timeouts.or(file.timeouts).for_client(),
+            latest_pages: latest_pages.clone(),
+            cookie_hint: OnceLock::new(),
         };
         let launchers = launchers.clone();
         let options = move |node, endpoints: &Endpoints| launchers.of(node, endpoints).values;

@@ -1,0 +1,121 @@
+//! Collects the writes of a durability rule from the history.
+
+use std::collections::{HashMap, HashSet};
+
+use checker::proof;
+use history::{Attempt, History, Operation as _};
+use serde_json::Value;
+use system_file::{Durability, OpField};
+use workload::application::{Call, text_of};
+
+use super::value::{Id, select};
+use crate::settings::secrets::Secrets;
+
+/// A value that an op has written, or may have written.
+pub(super) struct Write {
+    pub(super) id: Id,
+    /// The value as the op has it. It may be a secret.
+    pub(super) text: String,
+    /// The index of the op's invocation.
+    pub(super) invoked: u64,
+    /// The index of the acknowledgement, if the op succeeded before the values were listed.
+    pub(super) acknowledged: Option<u64>,
+}
+
+/// The parts of a history that a durability rule depends on.
+#[derive(Default)]
+pub(super) struct Writes {
+    pub(super) all: Vec<Write>,
+    /// The number of writes with each value.
+    pub(super) counts: HashMap<Id, usize>,
+    /// The values that an op of `unless` has removed, or may have removed.
+    pub(super) removed: HashSet<Id>,
+    /// The number of ops of `unless` that may have removed a value without saying which.
+    pub(super) unknown_removals: usize,
+    /// The index of each line that begins or ends a fault.
+    pub(super) faults: Vec<u64>,
+    /// The first reason why some writes can't be checked.
+    pub(super) doubt: Option<String>,
+}
+
+impl Writes {
+    /// `listed_at` is the index at which the final op was invoked, if the rule has one.
+    pub(super) fn new(
+        history: &History<Call, Value>,
+        rule: &Durability,
+        listed_at: Option<u64>,
+        secrets: &Secrets,
+    ) -> Writes {
+        let mut writes = Writes::default();
+        for attempt in attempts_of(history, &rule.acknowledged.op) {
+            let values = values_of(attempt, &rule.acknowledged, secrets).unwrap_or_default();
+            let invoked = attempt.invoked.index;
+            let acknowledged = attempt.ret().and(attempt.completed).map(|completed| completed.index);
+            let acknowledged = acknowledged.filter(|index| listed_at.is_none_or(|listed| *index < listed));
+            if acknowledged.is_some() && values.is_empty() {
+                writes.doubt.get_or_insert_with(|| missing_field(&rule.acknowledged, invoked));
+            }
+            for (id, text) in values {
+                *writes.counts.entry(id.clone()).or_default() += 1;
+                writes.all.push(Write { id, text, invoked, acknowledged });
+            }
+        }
+        for field in &rule.unless {
+            writes.add_removals(history, field, secrets);
+        }
+
+        let is_fault = |f: &str| ![proof::INVARIANTS, proof::ROLES].contains(&f) && !f.starts_with("await");
+        writes.faults =
+            history.nemesis.iter().filter(|line| is_fault(&line.f)).map(|line| line.index).collect();
+        writes
+    }
+
+    fn add_removals(&mut self, history: &History<Call, Value>, field: &OpField, secrets: &Secrets) {
+        let mut has_field = false;
+        let mut without_field = Vec::new();
+        for attempt in attempts_of(history, &field.op).filter(|attempt| !attempt.failed()) {
+            match values_of(attempt, field, secrets) {
+                Some(values) => {
+                    has_field = true;
+                    self.removed.extend(values.into_iter().map(|(id, _)| id));
+                }
+                None if attempt.is_open() => self.unknown_removals += 1,
+                None => without_field.push(attempt.invoked.index),
+            }
+        }
+        // Some ops may remove nothing, like a pop from an empty queue. If none has the field, its name is wrong.
+        if !has_field && let Some(first) = without_field.first() {
+            self.doubt.get_or_insert_with(|| missing_field(field, *first));
+            self.unknown_removals += without_field.len();
+        }
+    }
+}
+
+pub(super) fn attempts_of<'a>(
+    history: &'a History<Call, Value>,
+    op: &str,
+) -> impl DoubleEndedIterator<Item = &'a Attempt<Call, Value>> {
+    history.attempts.iter().filter(move |attempt| attempt.op.ask().f == op)
+}
+
+/// Returns the real values of a field, with their text. An argument has priority over a field of the result, so that a
+/// service can't hide a loss by responding with another value.
+fn values_of(
+    attempt: &Attempt<Call, Value>,
+    field: &OpField,
+    secrets: &Secrets,
+) -> Option<Vec<(Id, String)>> {
+    let is_argument = attempt.op.argument(&field.path[0]).is_some();
+    let mut whole = if is_argument { attempt.op.ask().value } else { attempt.ret()?.clone() };
+    secrets.reveal(&mut whole);
+    let values = select(&whole, &field.path).filter(|_| !whole.is_null())?;
+    values.into_iter().map(|value| Some((Id::from_json(value)?, text_of(value)))).collect()
+}
+
+fn missing_field(field: &OpField, index: u64) -> String {
+    format!(
+        "the `{}` at index {index} succeeded, but neither its arguments nor its result have a string or number `{}`",
+        field.op,
+        field.path.join(".")
+    )
+}

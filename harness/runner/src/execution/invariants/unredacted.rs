@@ -1,0 +1,131 @@
+//! Gives the program of an invariant the real values, and keeps them out of the files that remain.
+//!
+//! The recorded history has placeholders, so the program reads a temporary copy with the secrets put back. It may print
+//! them, so its output also goes to temporary files, and is redacted afterwards. Only the owner can read these files. A
+//! helper process deletes them, even if the harness is killed.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+
+use nemesis_net::Launch;
+use serde_json::Value;
+
+use crate::settings::secrets::{PREFIX, Secrets};
+
+/// A program with temporary files. Dropping it saves the redacted output, and deletes the files.
+pub(super) struct Unredacted {
+    pub(super) launch: Launch,
+    /// The history with the real values.
+    pub(super) history: PathBuf,
+    secrets: Arc<Secrets>,
+    /// The files for the redacted output.
+    outputs: Vec<PathBuf>,
+    /// Deletes the temporary files when its input closes. A run without secrets needs no such files.
+    cleaner: Option<Child>,
+}
+
+impl Unredacted {
+    /// Prepares a program that would otherwise read the recorded `history`.
+    pub(super) fn new(launch: &Launch, history: &Path, secrets: &Arc<Secrets>) -> io::Result<Unredacted> {
+        let mut program = Unredacted {
+            launch: launch.clone(),
+            history: history.to_owned(),
+            secrets: Arc::clone(secrets),
+            outputs: Vec::new(),
+            cleaner: None,
+        };
+        if secrets.is_empty() {
+            return Ok(program);
+        }
+
+        // The cleaner starts before the files exist, so that no crash can leave them behind.
+        let files = [history, &launch.stdout, &launch.stderr].map(temporary_path);
+        program.cleaner = Some(start_cleaner(&files)?);
+        let [copy, stdout, stderr] = files;
+        write_revealed(history, create_private(&copy)?, secrets)?;
+        create_private(&stdout)?;
+        create_private(&stderr)?;
+
+        // `{history}` may be a part of any argument or variable.
+        let variables = program.launch.environment.iter_mut().filter_map(|(_, value)| value.as_mut());
+        for word in program.launch.arguments.iter_mut().chain(variables) {
+            replace_path(word, history, &copy);
+        }
+        program.history = copy;
+        program.launch.stdout = stdout;
+        program.launch.stderr = stderr;
+        program.outputs = vec![launch.stdout.clone(), launch.stderr.clone()];
+        Ok(program)
+    }
+
+    /// Redacts a string that the program has printed.
+    pub(super) fn redact(&self, text: &str) -> String {
+        self.secrets.concealed_output(text)
+    }
+
+    fn save(&self, output: &Path) -> io::Result<()> {
+        let printed = fs::read(temporary_path(output))?;
+        let redacted = self.redact(&String::from_utf8_lossy(&printed));
+        File::options().append(true).create(true).open(output)?.write_all(redacted.as_bytes())
+    }
+}
+
+impl Drop for Unredacted {
+    fn drop(&mut self) {
+        for output in &self.outputs {
+            if let Err(error) = self.save(output) {
+                tracing::warn!("{}: {error}", output.display());
+            }
+        }
+        if let Some(cleaner) = &mut self.cleaner {
+            // Waiting closes its input first.
+            drop(cleaner.wait());
+        }
+    }
+}
+
+/// Returns a path in the same directory, since a program may look for other files beside the history.
+fn temporary_path(path: &Path) -> PathBuf {
+    let mut name = OsString::from("unredacted-");
+    name.push(path.file_name().unwrap_or_default());
+    path.with_file_name(name)
+}
+
+fn create_private(path: &Path) -> io::Result<File> {
+    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
+}
+
+fn start_cleaner(files: &[PathBuf]) -> io::Result<Child> {
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", r#"read -r line; command -p rm -f -- "$@""#, "cleaner"]).args(files);
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+    // Ctrl-C must not reach it.
+    command.process_group(0).spawn()
+}
+
+fn write_revealed(history: &Path, copy: File, secrets: &Secrets) -> io::Result<()> {
+    let mut copy = BufWriter::new(copy);
+    for line in BufReader::new(File::open(history)?).lines() {
+        let line = line?;
+        if line.contains(PREFIX) {
+            let mut value: Value = serde_json::from_str(&line)?;
+            secrets.reveal(&mut value);
+            writeln!(copy, "{value}")?;
+        } else {
+            writeln!(copy, "{line}")?;
+        }
+    }
+    copy.flush()
+}
+
+fn replace_path(word: &mut OsString, from: &Path, to: &Path) {
+    if let Some(text) = word.to_str() {
+        *word = text.replace(&*from.to_string_lossy(), &to.to_string_lossy()).into();
+    }
+}

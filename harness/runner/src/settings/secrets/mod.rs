@@ -1,0 +1,262 @@
+//! Keeps the secrets of an application out of histories, reports and messages.
+//!
+//! A secret is replaced by a placeholder where it enters the harness, in the response to an op. The placeholder is
+//! replaced by the secret where it leaves: in the arguments of an op, and in the history that an invariant reads. So
+//! generators and reports never hold a secret. Equal values have equal placeholders, and each placeholder stands for
+//! exactly one spelling, so the replacement can be undone.
+//!
+//! A placeholder is a hash with a random key, so it does not help to guess a weak password.
+
+mod encodings;
+mod matcher;
+#[cfg(test)]
+mod tests;
+mod tokens;
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{fmt, mem};
+
+use itertools::Itertools as _;
+use serde_json::Value;
+use workload::application::text_of;
+
+pub(crate) use self::encodings::percent_encoded;
+use self::matcher::Matcher;
+pub(crate) use self::tokens::is_credential_name;
+use self::tokens::{TOKEN_LENGTH, find_tokens, is_ordinary_data};
+
+/// The beginning of every placeholder.
+pub(crate) const PREFIX: &str = "secret-";
+const PLACEHOLDER_LENGTH: usize = PREFIX.len() + 16;
+
+/// The secrets of one system.
+#[derive(Default)]
+pub(crate) struct Secrets {
+    /// The names of the fields and arguments whose values are secret.
+    names: BTreeSet<String>,
+    key: RandomState,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    by_placeholder: HashMap<String, Value>,
+    matcher: Matcher,
+    /// The hashes of the long strings that the history already has.
+    public: HashSet<u64>,
+}
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secrets").field("names", &self.names).finish_non_exhaustive()
+    }
+}
+
+impl Secrets {
+    pub(crate) fn new(names: BTreeSet<String>) -> Secrets {
+        Secrets { names, ..Secrets::default() }
+    }
+
+    pub(crate) fn is_named(&self, name: &str) -> bool {
+        self.names.contains(name)
+    }
+
+    /// True if the run has not met any secret yet.
+    pub(crate) fn is_empty(&self) -> bool {
+        let known = self.lock();
+        known.matcher.is_empty() && known.by_placeholder.is_empty()
+    }
+
+    /// From now on, this string is replaced wherever it occurs, unless it is short.
+    pub(crate) fn learn(&self, secret: &str) {
+        self.lock().matcher.add(secret);
+    }
+
+    /// Learns the password in the credentials of HTTP Basic authentication.
+    pub(crate) fn learn_basic_password(&self, credentials: &str) {
+        let decoded = encodings::decode_base64(credentials.as_bytes());
+        if let Some((_, password)) = String::from_utf8_lossy(&decoded).split_once(':') {
+            self.learn(password);
+        }
+    }
+
+    /// Learns a string if it is long enough to be a token.
+    pub(crate) fn suspect(&self, text: &str) {
+        if text.len() >= TOKEN_LENGTH && !is_ordinary_data(text) {
+            self.learn_unless_public(text);
+        }
+    }
+
+    /// Learns the words of a text that look like tokens.
+    pub(crate) fn suspect_words(&self, text: &str) {
+        for token in find_tokens(text) {
+            self.learn_unless_public(token);
+        }
+    }
+
+    /// If the history already has the string, a placeholder would hide nothing, and would make equal values look
+    /// different.
+    fn learn_unless_public(&self, text: &str) {
+        let is_public = self.lock().public.contains(&self.key.hash_one(text));
+        if !is_public {
+            self.learn(text);
+        }
+    }
+
+    fn publish(&self, text: &str) {
+        if text.len() >= TOKEN_LENGTH {
+            self.lock().public.insert(self.key.hash_one(text));
+        }
+    }
+
+    /// Makes this value a secret, with all strings and numbers in it, and returns its placeholder.
+    pub(crate) fn stand_in(&self, secret: &Value) -> String {
+        for_each_scalar(secret, &mut |part| {
+            let text = text_of(part);
+            let matcher = &mut self.lock().matcher;
+            matcher.add(&text);
+            matcher.add_short(&text);
+        });
+        self.placeholder(secret.clone())
+    }
+
+    fn placeholder(&self, secret: Value) -> String {
+        let placeholder = format!("{PREFIX}{:016x}", self.key.hash_one(secret.to_string()));
+        self.lock().by_placeholder.insert(placeholder.clone(), secret);
+        placeholder
+    }
+
+    /// Replaces the fields that are named as secret, and all known secrets within strings.
+    pub(crate) fn conceal(&self, value: &mut Value) {
+        // Another field may repeat a secret before the field that names it.
+        self.conceal_named(value);
+        for_each_text(value, &mut |text| {
+            *text = self.concealed(text);
+            self.publish(text);
+        });
+    }
+
+    fn conceal_named(&self, value: &mut Value) {
+        match value {
+            Value::Array(elements) => elements.iter_mut().for_each(|element| self.conceal_named(element)),
+            Value::Object(fields) => {
+                for (name, field) in fields {
+                    if !self.is_named(name) {
+                        self.conceal_named(field);
+                    } else if !field.is_null() {
+                        *field = self.stand_in(field).into();
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the text with all known secrets replaced.
+    pub(crate) fn concealed(&self, text: &str) -> String {
+        let found = self.lock().matcher.find(text);
+        self.replace(text, found)
+    }
+
+    /// Redacts the output of code that has seen the real values, such as an invariant. This also replaces short secrets
+    /// and truncated ones, which would hit too much ordinary data in a history.
+    pub(crate) fn concealed_output(&self, text: &str) -> String {
+        let known = self.lock();
+        let matcher = &known.matcher;
+        let found = [matcher.find(text), matcher.find_short(text), matcher.find_truncated(text)].concat();
+        drop(known);
+        self.replace(text, found)
+    }
+
+    /// Redacts a text that may be JSON, whose fields can name further secrets.
+    pub(crate) fn concealed_body(&self, text: &str) -> String {
+        let Ok(original) = serde_json::from_str::<Value>(text) else { return self.concealed(text) };
+        let mut value = original.clone();
+        // The caller may quote only a part of the body, so its strings don't become public.
+        self.conceal_named(&mut value);
+        self.concealed(&if value == original { text.to_owned() } else { value.to_string() })
+    }
+
+    /// Replaces each of these parts of the text. Parts that overlap get one placeholder.
+    fn replace(&self, text: &str, parts: Vec<Range<usize>>) -> String {
+        let parts = parts.into_iter().sorted_by_key(|part| part.start).coalesce(|first, second| {
+            if second.start < first.end {
+                Ok(first.start..first.end.max(second.end))
+            } else {
+                Err((first, second))
+            }
+        });
+        let mut replaced = String::new();
+        let mut end = 0;
+        for part in parts {
+            replaced.push_str(&text[end..part.start]);
+            end = part.end;
+            replaced.push_str(&self.placeholder(text[part].into()));
+        }
+        replaced + &text[end..]
+    }
+
+    /// Puts the secrets back into the arguments of an op, or into a line of the history.
+    pub(crate) fn reveal(&self, value: &mut Value) {
+        match value {
+            Value::Array(elements) => elements.iter_mut().for_each(|element| self.reveal(element)),
+            Value::Object(fields) => {
+                for (name, mut field) in mem::take(fields) {
+                    self.reveal(&mut field);
+                    fields.insert(text_of(&self.revealed(&name)), field);
+                }
+            }
+            Value::String(text) => *value = self.revealed(text),
+            _ => {}
+        }
+    }
+
+    fn revealed(&self, text: &str) -> Value {
+        self.publish(text);
+        let known = self.lock();
+        if let Some(secret) = known.by_placeholder.get(text) {
+            return secret.clone();
+        }
+        let candidates =
+            text.match_indices(PREFIX).filter_map(|(start, _)| text.get(start..start + PLACEHOLDER_LENGTH));
+        let mut revealed = text.to_owned();
+        for (placeholder, secret) in candidates.filter_map(|found| known.by_placeholder.get_key_value(found))
+        {
+            revealed = revealed.replace(placeholder, &text_of(secret));
+        }
+        revealed.into()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Calls `change` for each string in a value, and for the name of each field.
+pub(crate) fn for_each_text(value: &mut Value, change: &mut dyn FnMut(&mut String)) {
+    match value {
+        Value::Array(elements) => elements.iter_mut().for_each(|element| for_each_text(element, change)),
+        Value::Object(fields) => {
+            for (mut name, mut field) in mem::take(fields) {
+                change(&mut name);
+                for_each_text(&mut field, change);
+                fields.insert(name, field);
+            }
+        }
+        Value::String(text) => change(text),
+        _ => {}
+    }
+}
+
+/// Calls `visitor` for each string and number in a value.
+pub(crate) fn for_each_scalar(value: &Value, visitor: &mut dyn FnMut(&Value)) {
+    match value {
+        Value::Array(elements) => elements.iter().for_each(|element| for_each_scalar(element, visitor)),
+        Value::Object(fields) => fields.values().for_each(|field| for_each_scalar(field, visitor)),
+        Value::String(_) | Value::Number(_) => visitor(value),
+        Value::Bool(_) | Value::Null => {}
+    }
+}

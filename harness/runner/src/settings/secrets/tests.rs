@@ -1,0 +1,100 @@
+use serde_json::json;
+
+use super::*;
+
+fn secrets() -> Secrets {
+    Secrets::new(["token".to_owned(), "pin".to_owned()].into())
+}
+
+/// Returns the text with `#` in place of each placeholder.
+fn masked(mut text: String) -> String {
+    while let Some(start) = text.find(PREFIX) {
+        text.replace_range(start..start + PLACEHOLDER_LENGTH, "#");
+    }
+    text
+}
+
+#[test]
+fn named_field_is_replaced_wherever_its_value_occurs_and_restored_exactly() {
+    let secrets = secrets();
+    let answer = json!({
+        "link": "é /x?t=a%2Fb-long-one&",
+        "in": [{ "token": "a/b-long-one", "pin": 12 }],
+        "a/b-long-one": 12,
+    });
+    let mut concealed = answer.clone();
+    secrets.conceal(&mut concealed);
+    assert_eq!(
+        masked(concealed.to_string()),
+        r##"{"link":"é /x?t=#&","in":[{"token":"#","pin":"#"}],"#":12}"##
+    );
+    let token = concealed["in"][0]["token"].as_str().unwrap();
+    assert_eq!(secrets.concealed("a/b-long-onea/b-long-one."), format!("{token}{token}."));
+
+    secrets.reveal(&mut concealed);
+    assert_eq!(concealed, answer);
+}
+
+#[test]
+fn secret_is_found_in_common_encodings() {
+    let secrets = secrets();
+    secrets.learn("k/y &é+😀'x");
+    for spelling in [
+        "k%2Fy%20%26%C3%A9%2B%F0%9F%98%80%27x",
+        "k/y%20%26%c3%a9+%f0%9f%98%80'x",
+        "k%2Fy+%26%C3%A9%2B%F0%9F%98%80%27x",
+        "k%252Fy%2520%2526é%252B😀'x",
+        "k/y &amp;é+😀&#39;x",
+        "k&#x2F;y &amp;&#233;+😀&apos;x",
+        r"k\/y \u0026\u00e9+\ud83d\ude00'x",
+        r"k/y &\xc3\xa9+\xf0\x9f\x98\x80\'x",
+        r"k\/y \u0026amp;é+😀'x",
+        "ay95ICbDqSvwn5iAJ3g",
+        "/to/YW5uOmsveSAmw6kr8J-YgCd4",
+    ] {
+        assert_eq!(masked(secrets.concealed(&format!("é%41 {spelling} &lt;"))), "é%41 # &lt;", "{spelling}");
+    }
+
+    secrets.learn("cookie%3D%3Dvalue");
+    assert_eq!(masked(secrets.concealed("cookie==value")), "#");
+}
+
+#[test]
+fn output_also_loses_short_and_truncated_secrets() {
+    let secrets = secrets();
+    secrets.conceal(&mut json!({ "pin": 4821, "token": { "value": "abcdefghijklmnopqrstuvwxyz" } }));
+    let text = "{'pin': 4821} 148210 abcdefghijklmn…";
+    assert_eq!(secrets.concealed(text), text);
+    assert_eq!(masked(secrets.concealed_output(text)), "{'pin': #} 148210 #…");
+}
+
+#[test]
+fn only_equal_secrets_of_one_system_have_equal_placeholders() {
+    let [one, other] = [secrets(), secrets()];
+    assert_eq!(one.stand_in(&json!("x")), one.stand_in(&json!("x")));
+    assert_ne!(one.stand_in(&json!("x")), one.stand_in(&json!("y")));
+    assert_ne!(one.stand_in(&json!("x")), other.stand_in(&json!("x")));
+}
+
+#[test]
+fn suspect_is_secret_only_if_it_is_long_and_new_and_no_ordinary_data() {
+    let secrets = secrets();
+    let [argument, answer, token] = ["argument", "answer", "token"].map(|text| text.repeat(4));
+    secrets.reveal(&mut json!({ "order": argument }));
+    secrets.conceal(&mut json!([answer]));
+    let ordinary = ["confirmed", "2031-05-06T07:08:09.123+02:00", "annabelle@shop.example"];
+    for text in [&argument, &answer, &token].map(String::as_str).into_iter().chain(ordinary) {
+        secrets.suspect(text);
+        assert_eq!(secrets.concealed(text) != text, text == token, "{text}");
+    }
+}
+
+#[test]
+fn tokens_are_told_from_error_messages() {
+    let text = "NotAuthorizedException: invalid_username_or_password, password required. \
+                sid=ab12cd34&next=/welcome/0123456789abcdef0123. {\"mfa\":\"QwErTyUiOpAsDfGhJkLz";
+    assert_eq!(
+        find_tokens(text),
+        ["ab12cd34", "/welcome/0123456789abcdef0123", "0123456789abcdef0123", "QwErTyUiOpAsDfGhJkLz"]
+    );
+}

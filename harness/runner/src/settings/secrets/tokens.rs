@@ -1,0 +1,76 @@
+//! Guesses which parts of a login response are tokens.
+//!
+//! A wrong guess only makes the history harder to read, since invariants see the real values. A missed token is a leak.
+
+use super::matcher::MIN_LENGTH;
+
+/// A shorter string is a token only if its name or the system file says so.
+pub(super) const TOKEN_LENGTH: usize = 20;
+/// The endings of names whose values are credentials, such as `access_token` or `X-Api-Key`.
+const CREDENTIAL_ENDINGS: [&str; 11] = [
+    "token",
+    "secret",
+    "password",
+    "jwt",
+    "key",
+    "session",
+    "sessionid",
+    "sid",
+    "auth",
+    "authorization",
+    "bearer",
+];
+
+/// True if a field or header with this name probably holds a credential.
+pub(crate) fn is_credential_name(name: &str) -> bool {
+    let letters = name.to_ascii_lowercase().replace(['-', '_'], "");
+    CREDENTIAL_ENDINGS.iter().any(|ending| letters.ends_with(ending))
+}
+
+/// Returns the words of a text that look like tokens. The text may be JSON, a form, HTML or a URL, and may be truncated.
+pub(super) fn find_tokens(text: &str) -> Vec<&str> {
+    let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !"-_.~+/%".contains(letter);
+    let words = text.split(is_separator).map(|word| word.trim_matches('.')).filter(|word| !word.is_empty());
+    let mut tokens = Vec::new();
+    let mut previous = "";
+    for word in words {
+        // In all these formats, the name of a value is the word before it.
+        let is_long = word.len() >= TOKEN_LENGTH;
+        let is_token = if is_credential_name(previous) {
+            is_long || (word.len() >= MIN_LENGTH && looks_random(word))
+        } else {
+            is_long && looks_random(word)
+        };
+        if is_token {
+            tokens.push(word);
+            // The word may be a path that ends in the token.
+            tokens.extend(word.split('/').filter(|part| part.len() >= TOKEN_LENGTH && *part != word));
+        }
+        previous = word;
+    }
+    tokens
+}
+
+/// False for words and error codes, such as `invalid_grant` or `NotAuthorizedException`.
+fn looks_random(word: &str) -> bool {
+    let capitals = word.bytes().filter(u8::is_ascii_uppercase).count();
+    let has_mixed_case = capitals * 4 >= word.len() && word.bytes().any(|byte| byte.is_ascii_lowercase());
+    has_mixed_case || word.bytes().any(|byte| byte.is_ascii_digit())
+}
+
+/// True for a timestamp or an email address. Both are long and common in login responses, but grant no access.
+pub(super) fn is_ordinary_data(text: &str) -> bool {
+    is_timestamp(text) || is_email_address(text)
+}
+
+/// Recognizes RFC 3339, also with a space before the time.
+fn is_timestamp(text: &str) -> bool {
+    let shape = text.replace(|letter: char| letter.is_ascii_digit(), "0").replace(' ', "T");
+    let rest = shape.strip_prefix("0000-00-00T00:00:00");
+    rest.is_some_and(|rest| rest.chars().all(|letter| "0.:+-TZ".contains(letter)))
+}
+
+fn is_email_address(text: &str) -> bool {
+    let is_name = |part: &str| part.chars().all(|letter| letter.is_alphanumeric() || "-_.+".contains(letter));
+    text.split_once('@').is_some_and(|(user, host)| is_name(user) && is_name(host) && host.contains('.'))
+}
